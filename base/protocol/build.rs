@@ -85,7 +85,8 @@ fn field(message: &Value, definition: &Value) -> String {
     let place = format!("{name} in {}", message["name"]);
     assert!(definition["flexibleVersions"].is_null(), "{place} has its own flexible versions");
     let present = versions(&definition["versions"]).expect("a field has versions");
-    let (name, kind) = (snake_case(name), field_type(message, definition));
+    let name = snake_case(name);
+    let kind = field_type(message, definition);
     let mut code = format!("Field::new({name:?}, {kind}).since({}).until({})", present.start(), present.end());
 
     // A `Field` stays nullable once it is. A bounded range must therefore reach the field's last valid version, or end

@@ -117,8 +117,10 @@ async fn request(
             let existing = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
             let mut failed = response.topics.iter().filter(|topic| !existing.contains(&topic.error_code));
             let Some(first) = failed.next() else { return true };
-            let (topic, error) = (first.name.as_str(), ErrorCode::from_wire(first.error_code));
-            let (reason, other_topics) = (first.error_message.as_deref().unwrap_or_default(), failed.count());
+            let topic = first.name.as_str();
+            let error = ErrorCode::from_wire(first.error_code);
+            let reason = first.error_message.as_deref().unwrap_or_default();
+            let other_topics = failed.count();
             tracing::warn!(topic, %error, %reason, other_topics, "automatic topic creation failed");
             false
         }

@@ -128,7 +128,8 @@ impl ControllerAddresses {
             let known = self.known();
             let mut next = if is_leader { Voters::new() } else { known.clone() };
             next.extend(response.brokers.iter().map(|voter| {
-                let (id, listed) = (voter.broker_id.into(), host_and_port(&voter.host, voter.port));
+                let id = voter.broker_id.into();
+                let listed = host_and_port(&voter.host, voter.port);
                 // A controller on another host may list itself as `localhost`.
                 let usable =
                     if response.brokers.len() == 1 { Some(address) } else { known.get(&id).map(String::as_str) };

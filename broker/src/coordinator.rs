@@ -212,7 +212,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             });
             for (partition, (tp, leader_epoch)) in led {
                 shards.entry(partition).or_insert_with(|| {
-                    let (config, partitions) = (self.config.clone(), self.partitions.clone());
+                    let config = self.config.clone();
+                    let partitions = self.partitions.clone();
                     let shard = Arc::new(Shard::new(ShardContext { tp, leader_epoch, config, partitions }));
                     task::spawn_critical("coordinator-shard", shard.clone().run(self.load_bytes));
                     shard

@@ -201,8 +201,10 @@ impl Services {
         security: NodeSecurity,
         lifecycle: BrokerLifecycle,
     ) -> Self {
-        let (node_id, properties) = (config.node_id, &config.properties);
-        let (server_config, metadata) = (ServerConfig::new(properties), MetadataCache::new());
+        let node_id = config.node_id;
+        let properties = &config.properties;
+        let server_config = ServerConfig::new(properties);
+        let metadata = MetadataCache::new();
         let auto_creation = Arc::new(AutoTopicCreation::new(properties.clone(), metadata.clone(), forwarding.clone()));
         let share_coordinator = Arc::new(ShareCoordinator::new(node_id, properties, partitions.clone()));
         let share_persister = Arc::new(SharePersister::new(&brokers, &metadata, &share_coordinator, &auto_creation));

@@ -158,7 +158,8 @@ impl Broker {
     pub async fn start(mut config: BrokerConfig, disks: Vec<Disk>) -> Result<Self, BrokerError> {
         if config.properties.node_id().is_none() {
             // The broker's dynamic configuration is looked up by the `node.id` in its static configuration.
-            let (properties, id) = (Arc::make_mut(&mut config.properties), config.node_id.to_string());
+            let properties = Arc::make_mut(&mut config.properties);
+            let id = config.node_id.to_string();
             properties.set("node.id", &id, PropertyOrigin::CommandLine).expect("the broker id is not negative");
         }
         if config.controllers.is_empty() && config.bootstrap_servers.is_empty() {
@@ -184,7 +185,8 @@ impl Broker {
         let fetching = fetcher_config(&config, brokers.clone());
         let cluster_id = config.cluster_id.clone();
         let (links, source, voters_link) = links(&config, &partitions, brokers, login);
-        let (controllers, heartbeat_link) = (links.controllers.clone(), source.heartbeats.clone());
+        let controllers = links.controllers.clone();
+        let heartbeat_link = source.heartbeats.clone();
         let lifecycle = BrokerLifecycle::new(incarnation_id, previous_broker_epoch);
         let services = Arc::new(Services::new(config, partitions.clone(), links, security, lifecycle));
         let failure = Arc::new(watch::channel(None).0);
@@ -203,7 +205,8 @@ impl Broker {
             listener.serve(&server);
         }
         let pending = PendingListeners { server: server.clone(), inter_broker: held, clients: others };
-        let ((stop_tasks, stop), (_stop_monitor, monitoring)) = (shutdown(), shutdown());
+        let (stop_tasks, stop) = shutdown();
+        let (_stop_monitor, monitoring) = shutdown();
         task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
         let repairs = partitions.clone().run_repairs(fetching.brokers.clone(), channels.repairs, stop.clone());
         let context = partitions.context().clone();
@@ -284,7 +287,8 @@ impl Broker {
     /// Returns whether a replica on this broker is outside the ISR, other than one that a reassignment adds, or one
     /// that cannot catch up because it has no leader or no log.
     fn is_catching_up(&self, image: &Image) -> bool {
-        let (node_id, without_log) = (self.node_id(), self.services.partitions.without_log());
+        let node_id = self.node_id();
+        let without_log = self.services.partitions.without_log();
         image.partitions().any(|(tp, state)| {
             let is_missing = state.replicas.contains(&node_id) && !state.isr.contains(&node_id);
             let can_follow = || state.leader.is_some() && image.is_online(state, node_id) && !without_log.contains(&tp);
@@ -365,8 +369,10 @@ impl Broker {
 
 impl BrokerNetwork {
     async fn bind(config: &BrokerConfig) -> Result<Self, BrokerError> {
-        let (name, mut security) = (config.inter_broker_listener.clone(), NodeSecurity::new(config.properties.clone()));
-        let (mut inter_broker, mut others) = (None, Vec::new());
+        let name = config.inter_broker_listener.clone();
+        let mut security = NodeSecurity::new(config.properties.clone());
+        let mut inter_broker = None;
+        let mut others = Vec::new();
         for listener in &config.listeners {
             if listener.name == name {
                 let secured = security.add_listener(&listener.name, ListenerPeers::Nodes).await?;
@@ -491,7 +497,8 @@ fn replicate(
     serving: &watch::Receiver<bool>,
     stop: Shutdown,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let (has_stores, mut serving) = (services.security.needs_refresh(), serving.clone());
+    let has_stores = services.security.needs_refresh();
+    let mut serving = serving.clone();
     let metadata = services.metadata.clone();
     let brokers = fetchers.brokers().clone();
     async move {
@@ -515,7 +522,9 @@ async fn serve_when_unfenced(
     failure: FailureSlot,
     stop: Shutdown,
 ) {
-    let (metadata, lifecycle, node_id) = (&services.metadata, &services.lifecycle, services.config.node_id);
+    let metadata = &services.metadata;
+    let lifecycle = &services.lifecycle;
+    let node_id = services.config.node_id;
     let security = &services.security;
     let unfenced = async {
         let far_future = time::now() + Duration::from_secs(u64::from(u32::MAX));

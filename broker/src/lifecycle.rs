@@ -80,7 +80,8 @@ impl BrokerLifecycle {
     /// Creates the lifecycle of a starting broker. `previous_broker_epoch` comes from the clean shutdown file, if any.
     pub fn new(incarnation_id: IncarnationId, previous_broker_epoch: Option<BrokerEpoch>) -> Self {
         let state = LifecycleState::new(previous_broker_epoch.unwrap_or(BrokerEpoch::UNKNOWN));
-        let (accepted_at, has_caught_up) = (Lock::new(LockRank::LastHeartbeat, None), AtomicBool::new(false));
+        let accepted_at = Lock::new(LockRank::LastHeartbeat, None);
+        let has_caught_up = AtomicBool::new(false);
         Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new(), accepted_at, has_caught_up }
     }
 

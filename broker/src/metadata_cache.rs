@@ -353,8 +353,10 @@ mod tests {
                 backoff_max: MAX_WAIT,
                 socket_timeout: MAX_WAIT,
             };
-            let (cache, image) = (MetadataCache::new(), Image::clone(&context.image.get()));
-            let ((commands, changes), (_trigger, stop)) = (mpsc::unbounded_channel(), shutdown());
+            let cache = MetadataCache::new();
+            let image = Image::clone(&context.image.get());
+            let (commands, changes) = mpsc::unbounded_channel();
+            let (_trigger, stop) = shutdown();
             let fetchers = FetcherManager::new(context.clone(), config, changes);
             let _running = runtime::task::spawn("fetchers", fetchers.run(cache.clone(), stop));
             // Each fetcher holds the context.

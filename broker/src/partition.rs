@@ -169,7 +169,8 @@ impl Partition {
         checkpoint: Option<Offset>,
         context: Arc<ReplicaContext>,
     ) -> Arc<Self> {
-        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let start = log.log_start_offset();
+        let end = log.log_end_offset();
         let checkpoint = checkpoint.unwrap_or(start);
         let clamped = initial_high_watermark(checkpoint, start, end);
         let high_watermark = mutated!("checkpoint-without-clamp", clamped, checkpoint);
@@ -177,7 +178,8 @@ impl Partition {
         log.release_transactions(high_watermark);
         let lag_max = runtime::mutated!("lag-limit-too-long", context.lag_max, context.lag_max * 5);
         let state = PartitionState::new(context.local, lag_max, (start, end), high_watermark);
-        let (local, name) = (context.local, topic.clone());
+        let local = context.local;
+        let name = topic.clone();
         let stand_in = move || Replica::unavailable(id, &name, local);
         let changes = Arc::new(ChangeTracker::new(id, directory, context.clone()));
         let log = TrackedLog::new(log, Some(changes.clone()));
@@ -250,7 +252,8 @@ impl Partition {
         {
             self.fail(&mut replica, &error);
         }
-        let (isr, was_elected) = (replica.state.isr(), replica.state.is_elected());
+        let isr = replica.state.isr();
+        let was_elected = replica.state.is_elected();
         let transition = replica.state.on_metadata(update, monotonic_now());
         self.update_repair(&mut replica);
         match transition {
@@ -425,7 +428,8 @@ impl Partition {
     /// Completes a truncation's sync even if the handle is dropped. The log rejects appends until then.
     fn spawn_sync(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, durable: SyncTask) -> task::JoinHandle<()> {
         replica.pending_syncs += 1;
-        let (partition, directory) = (self.clone(), self.directory());
+        let partition = self.clone();
+        let directory = self.directory();
         task::spawn("log-sync", async move {
             let done = durable.await;
             let mut replica = partition.replica.lock();

@@ -281,7 +281,8 @@ impl ReplicaManager {
     /// Warns if the node's static `min.insync.replicas` differs from the cluster-wide value, which overrides it.
     fn check_min_insync_replicas(&self, image: &Image) {
         let name = "min.insync.replicas";
-        let (own, all) = (self.properties.get(name), image.configs.get(&ConfigResource::Broker(None), name));
+        let own = self.properties.get(name);
+        let all = image.configs.get(&ConfigResource::Broker(None), name);
         if let (Some(own), Some(all)) = (own, all)
             && own.value != all
         {
@@ -332,7 +333,8 @@ impl ReplicaManager {
                 self.update(&partition, state, config);
             }
             None => {
-                let (partitions, topic) = (self.clone(), topic.name.clone());
+                let partitions = self.clone();
+                let topic = topic.name.clone();
                 task::spawn("log-creation", async move {
                     // The inner future is large and thousands may be queued, so it is allocated only when the job
                     // starts.
@@ -389,7 +391,8 @@ impl ReplicaManager {
 
     fn replica_config(&self, image: &Arc<Image>, partition: &Partition) -> ReplicaConfig {
         let config = self.topic_configs.get(image, partition.topic());
-        let (index, local) = (partition.id().partition, self.context.local);
+        let index = partition.id().partition;
+        let local = self.context.local;
         let throttled = ThrottledRoles {
             leader: config.leader_throttled_replicas.contains(index, local),
             follower: config.follower_throttled_replicas.contains(index, local),

@@ -23,7 +23,9 @@ pub(crate) const PARTITION_SERIES_MAX: usize = 5_000;
 /// Writes the metrics that only a broker has. `all_partitions` includes the per-partition series regardless of the
 /// partition count.
 pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partitions: bool) -> fmt::Result {
-    let (node_id, image, replicas) = (services.config.node_id, services.metadata.image(), services.partitions.all());
+    let node_id = services.config.node_id;
+    let image = services.metadata.image();
+    let replicas = services.partitions.all();
     let counts = PartitionCounts::of(&services.config, &image);
     quotas(out, services)?;
     share_state(out, services)?;
@@ -52,7 +54,8 @@ fn quotas(out: &mut MetricWriter<'_>, services: &Services) -> fmt::Result {
 }
 
 fn share_state(out: &mut MetricWriter<'_>, services: &Services) -> fmt::Result {
-    let (coordinator, letters) = (&services.share_coordinator, services.dead_letters.metrics());
+    let coordinator = &services.share_coordinator;
+    let letters = services.dead_letters.metrics();
     let help = "Share partitions whose state this broker stores";
     out.gauge("gregor_share_coordinator_partitions", help, coordinator.partition_count())?;
     let help = "Records that the share coordinator has appended";
@@ -344,7 +347,8 @@ fn partitions(
     image: &Image,
     replicas: &[Arc<Partition>],
 ) -> fmt::Result {
-    let (mut sizes, mut led) = (Vec::with_capacity(replicas.len()), Vec::new());
+    let mut sizes = Vec::with_capacity(replicas.len());
+    let mut led = Vec::new();
     for replica in replicas {
         let read = replica.unless_stalled(|| (replica.id(), replica.status(), replica.last_stable_offset_lag()));
         let Some((tp, status, stable_offset_lag)) = read else { continue };

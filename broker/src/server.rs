@@ -76,7 +76,8 @@ impl BoundListener {
             0 => socket.local_address().port(),
             advertised => advertised,
         };
-        let (name, host) = (config.name.clone(), config.advertised_host.clone());
+        let name = config.name.clone();
+        let host = config.advertised_host.clone();
         let endpoint = Endpoint { name, host, port, security_protocol: security.protocol };
         Ok(Self { listener: ServerListener { socket, security, role }, endpoint })
     }

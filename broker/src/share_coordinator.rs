@@ -71,7 +71,8 @@ impl ShareCoordinator {
         key: &SharePartitionKey,
         operation: &StateOperation,
     ) -> impl Future<Output = StateResult> + use<> {
-        let (uncommitted, deadline) = (self.append(key, operation), time::now() + self.commit_timeout);
+        let uncommitted = self.append(key, operation);
+        let deadline = time::now() + self.commit_timeout;
         async move {
             let (result, barrier) = uncommitted?;
             // Boxed, because a request holds one of these futures for each partition.
@@ -86,7 +87,8 @@ impl ShareCoordinator {
         let shard = self.shards.shard(tp.partition).ok_or(ErrorCode::NotCoordinator)?;
         shard.execute(|hosted, clock| {
             // Under the lock, so that a topic's deletion either shows here or removes this record's state later.
-            let (image, mut effects) = (current_image(), Effects::default());
+            let image = current_image();
+            let mut effects = Effects::default();
             // The next coordinator takes a topic that is newer than its own epoch for a deleted one.
             if image.partition(tp).is_none_or(|state| state.leader_epoch != shard.context().leader_epoch) {
                 return (Err(ErrorCode::NotCoordinator.into()), effects);

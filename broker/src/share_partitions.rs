@@ -200,7 +200,8 @@ impl SharePartitionManager {
         group_id: &Arc<str>,
         replica: Arc<Partition>,
     ) -> Result<Option<Arc<SharePartition>>, ErrorCode> {
-        let (mut partitions, tp) = (self.partitions.lock(), replica.id());
+        let mut partitions = self.partitions.lock();
+        let tp = replica.id();
         let leader_epoch = self.leader_epoch(tp)?;
         if let Some(known) = partitions.get(group_id).and_then(|group| group.get(&tp)) {
             if Arc::ptr_eq(&known.replica, &replica) {
@@ -221,7 +222,8 @@ impl SharePartitionManager {
 
     /// Removes a share partition if `condition` holds, during which no request can find it. Returns the condition.
     fn remove_if(&self, partition: &Arc<SharePartition>, condition: &dyn Fn() -> bool) -> bool {
-        let (mut partitions, key) = (self.partitions.lock(), &partition.key);
+        let mut partitions = self.partitions.lock();
+        let key = &partition.key;
         if !condition() {
             return false;
         }

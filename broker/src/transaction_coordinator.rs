@@ -235,7 +235,8 @@ impl TransactionCoordinator {
     ) -> Result<T, ErrorCode> {
         let shard = self.shard_for(transactional_id)?;
         let wait_until = deadline.min(time::now() + markers_wait);
-        let (mut allocation, mut unused_id) = (pin!(allocation), None);
+        let mut allocation = pin!(allocation);
+        let mut unused_id = None;
         loop {
             let (result, barrier) = shard.execute(|hosted, clock| {
                 let mut effects = Effects::default();

@@ -206,7 +206,8 @@ async fn accept(cluster: FakeCluster, broker: BrokerId, listener: Listener, stop
             () = stopped.requested() => return,
             accepted = listener.accept() => {
                 let Ok((stream, _)) = accepted else { return };
-                let (cluster, stopped) = (cluster.clone(), stopped.clone());
+                let cluster = cluster.clone();
+                let stopped = stopped.clone();
                 task::spawn("fake-connection", async move {
                     runtime::select! {
                         () = stopped.requested() => {}

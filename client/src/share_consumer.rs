@@ -215,7 +215,8 @@ impl ShareConsumer {
     /// # Errors
     /// See [`ShareConsumerError`].
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ShareRecord>, ShareConsumerError> {
-        let (shared, deadline) = (&self.shared, time::now() + timeout);
+        let shared = &self.shared;
+        let deadline = time::now() + timeout;
         loop {
             let mut progress = pin!(shared.progress.notified());
             progress.as_mut().enable();

@@ -127,7 +127,8 @@ impl Controller {
             return Err(ControllerError::NotAVoter(node_id));
         }
         let lock = lock(&disk)?;
-        let (address, mut security) = (listener.local_address(), NodeSecurity::new(config.properties.clone()));
+        let address = listener.local_address();
+        let mut security = NodeSecurity::new(config.properties.clone());
         let listeners = secure_listeners(listener, &config, &mut security).await?;
         let quorum = QuorumConfig {
             node_id,
@@ -157,12 +158,14 @@ impl Controller {
             shutdown: event_loop,
         };
         let handlers = Arc::new(new_apis(&config, quorum, &raft, &decisions));
-        let (metrics, security) = (handlers.metrics.clone(), Arc::new(security));
+        let metrics = handlers.metrics.clone();
+        let security = Arc::new(security);
         tracing::info!(%node_id, %address, "controller started");
         let mut tasks =
             vec![task::spawn_critical("controller-server", server::serve(listeners, handlers, serving.clone()))];
         if security.needs_refresh() {
-            let (security, applied) = (security.clone(), raft.applied().clone());
+            let security = security.clone();
+            let applied = raft.applied().clone();
             // The probes must not log in to a broker by a trust store that a dynamic config has replaced.
             security.refresh(&applied.image()).await;
             tasks.push(task::spawn_critical(
@@ -234,7 +237,8 @@ impl Controller {
     /// Shuts down gracefully: stops processing requests, transfers leadership to another controller and flushes the
     /// log. It gives up if the metadata log directory hangs.
     pub async fn stop(self) {
-        let (raft, io_timeout) = (self.raft.clone(), self.io_timeout);
+        let raft = self.raft.clone();
+        let io_timeout = self.io_timeout;
         runtime::select! {
             // In another task, because it takes the lock of the log.
             _ = task::spawn("controller-shutdown", self.stop_gracefully()) => {}

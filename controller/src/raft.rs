@@ -176,7 +176,8 @@ impl Raft {
         let machine =
             StateMachine::open(disk, DIRECTORY, identity.clone(), options.recent_bytes, quorum.metadata_versions);
         let machine = machine.map_err(RaftStartError::Snapshot)?;
-        let (quorum, stores) = (Arc::new(quorum), (log.clone(), machine.applied().clone(), identity));
+        let quorum = Arc::new(quorum);
+        let stores = (log.clone(), machine.applied().clone(), identity);
         let voter = Arc::new(LocalVoter::open(disk, quorum.clone(), stores, logged_voters(&log, &machine))?);
         voter.check_directory_id(log.memberships().pop().or_else(|| machine.first_membership()))?;
         let peers = PeerOptions {
@@ -196,7 +197,9 @@ impl Raft {
         voter.server.get_or_init(|| raft.server_metrics());
         voter.leadership.get_or_init(|| leadership.clone());
         let reassembly = Arc::new(Lock::new(LockRank::Reassembly, Reassembly::default()));
-        let (contact, change, options) = (Arc::default(), Arc::new(AsyncMutex::new(())), Arc::new(options));
+        let contact = Arc::default();
+        let change = Arc::new(AsyncMutex::new(()));
+        let options = Arc::new(options);
         Ok(Self { raft, machine, log, voter, peers, reassembly, contact, leadership, change, quorum, options })
     }
 

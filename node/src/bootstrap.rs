@@ -103,7 +103,8 @@ pub(super) fn protect_log(disk: &Disk) {
 
 /// Returns the users that [`write()`] stored, if any.
 pub(super) fn read(disk: &Disk) -> Result<Vec<Record>, NodeError> {
-    let (path, text) = (Path::new(&disk.root()).join(FILE), read_text(disk, FILE)?);
+    let path = Path::new(&disk.root()).join(FILE);
+    let text = read_text(disk, FILE)?;
     let record = |line| Record::decode(&BASE64_STANDARD.decode(line).ok()?).ok();
     let users = text.lines().map(|line| record(line).filter(|it| matches!(it, Record::UserScramCredential { .. })));
     users.collect::<Option<_>>().ok_or(NodeError::CorruptBootstrapFile(path))

@@ -73,7 +73,8 @@ impl Node {
     /// Adds what the metadata directory says to a controller's configuration.
     fn with_format(&self, mut config: ControllerConfig) -> Result<ControllerConfig, NodeError> {
         let directory = &self.config.metadata_directory;
-        let (disk, meta) = (&self.disks[directory], self.inspect(directory));
+        let disk = &self.disks[directory];
+        let meta = self.inspect(directory);
         let meta = meta.map_err(|source| NodeError::Directory { directory: directory.clone(), source })?;
         config.dynamic.directory_id = meta.and_then(|meta| meta.directory_id).unwrap_or_default();
         let format = bootstrap::read_format(disk)?;

@@ -269,7 +269,8 @@ impl Recording {
 
     /// Records an event of a node. `applied` is whether the ledger has applied it.
     pub fn observe(&mut self, node: NodeId, observed: &ObservedEvent<'_>, ledger: &Ledger, applied: bool) {
-        let (at, node) = (observed.at, self.id_of(node));
+        let at = observed.at;
+        let node = self.id_of(node);
         match observed.event {
             AnyEvent::Simulator(event) => self.simulator_event(at, event, ledger),
             // The recording has the same messages as network events.
@@ -303,7 +304,9 @@ impl Recording {
                     (None, AnyEvent::ShareClient(event)) => event.action.partition().map(|tp| tp.to_string()),
                     (None, _) => None,
                 };
-                let (event, description, notable) = (text.event.to_owned(), text.what, text.notable);
+                let event = text.event.to_owned();
+                let description = text.what;
+                let notable = text.notable;
                 self.add(at, node, RecordedEvent::Observed { event, partition, description, notable });
             }
         }
@@ -347,11 +350,13 @@ impl Recording {
                 self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
             ClusterEvent::DiskChanged { broker, change } => {
-                let (event, description) = ("disk-changed".to_owned(), change.to_string());
+                let event = "disk-changed".to_owned();
+                let description = change.to_string();
                 self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
             ClusterEvent::NodeLost { broker } => {
-                let (event, description) = ("node-lost".to_owned(), "is permanently lost".to_owned());
+                let event = "node-lost".to_owned();
+                let description = "is permanently lost".to_owned();
                 self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
             ClusterEvent::Exited { broker, .. } => {

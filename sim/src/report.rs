@@ -169,14 +169,19 @@ fn host(scenario: &Scenario, id: i32, fetches: bool) -> Value {
 fn timeline(scenario: &Scenario, entries: &[RecordingEntry], setup_micros: i64) -> Value {
     let clock = |nanos: u64| ((nanos + 500) / 1_000) as i64 - setup_micros;
     let mut apis: Vec<&str> = Vec::new();
-    let (mut messages, mut events, mut logs, mut states, mut processes, mut phases) =
-        (Vec::new(), Vec::<Value>::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut messages = Vec::new();
+    let mut events = Vec::<Value>::new();
+    let mut logs = Vec::new();
+    let mut states = Vec::new();
+    let mut processes = Vec::new();
+    let mut phases = Vec::new();
     let mut watermarks: SortedMap<&str, Vec<Value>> = SortedMap::new();
     let mut faults: SortedMap<u32, Value> = SortedMap::new();
     let mut fetches: SortedMap<i32, bool> = SortedMap::new();
     let mut violating_event = None;
     for entry in entries {
-        let (at, node) = (clock(entry.at), entry.node);
+        let at = clock(entry.at);
+        let node = entry.node;
         fetches.entry(node).or_default();
         match &entry.what {
             RecordedEvent::Message { to, api, version, request, bytes, arrives } => {

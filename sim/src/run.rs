@@ -98,7 +98,9 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
     // A panic ends the run without a result, but its time must be on the same clock as all others.
     let began_at = Arc::new(OnceLock::new());
     let run = simulation::run(seed, sim_options, {
-        let (scenario, recorder, began_at) = (scenario.clone(), recorder.clone(), began_at.clone());
+        let scenario = scenario.clone();
+        let recorder = recorder.clone();
+        let began_at = began_at.clone();
         move || {
             canary.into_iter().for_each(simulation::canaries::inject);
             play(scenario, options, service, recorder, began_at)
@@ -139,7 +141,8 @@ fn runtime_failure(failure: &simulation::SimFailure, at: u64) -> RunFailure {
         simulation::SimFailure::TimeLimit => "time-limit",
         simulation::SimFailure::Stuck { .. } => "stuck",
     };
-    let (kind, what) = (FailureKind::Violation, failure.to_string());
+    let kind = FailureKind::Violation;
+    let what = failure.to_string();
     RunFailure { kind, name: name.into(), what, at_seconds: at as f64 / 1e9, after_faults: 0 }
 }
 

@@ -81,7 +81,8 @@ impl ClusterSize {
     pub fn scenario(self) -> Result<Scenario, ScenarioError> {
         let Self { brokers, partitions_per_broker } = self;
         let unwritten = brokers.saturating_mul(partitions_per_broker).saturating_sub(WRITTEN_PARTITIONS);
-        let (broker, controller) = ("leader of orders-0", "active controller");
+        let broker = "leader of orders-0";
+        let controller = "active controller";
         let steps = [
             (BROKER_CRASH, "kill", broker),
             (BROKER_ISOLATION, "isolate", broker),
@@ -92,7 +93,8 @@ impl ClusterSize {
         let steps = steps.map(|(Range { start, end }, fault, node)| {
             format!(r#"{{ at = "{start}s", fault = "{fault}", node = "{node}", duration = "{}s" }}"#, end - start)
         });
-        let (steps, duration) = (steps.join(", "), DOUBLE_CRASH.end + 1);
+        let steps = steps.join(", ");
+        let duration = DOUBLE_CRASH.end + 1;
         Scenario::parse(&format!(
             r#"
 title = "A broker and the active controller fail in a cluster of {brokers} brokers"

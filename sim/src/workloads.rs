@@ -188,7 +188,8 @@ impl RunningClients {
 
     /// Starts an application under test on a separate host.
     pub fn start_service(&mut self, world: &mut SimCluster, service: ProgramUnderTest) {
-        let (id, bootstrap) = (world.add_client(), world.bootstrap());
+        let id = world.add_client();
+        let bootstrap = world.bootstrap();
         let (done, result) = oneshot::channel();
         world.start_client(id, async move {
             let outcome = service(bootstrap).await;
@@ -271,7 +272,8 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
         transactors: Vec::new(),
     };
     let numbers = Arc::new(AtomicU32::new(1));
-    let (mut progresses, mut positions) = (SortedMap::new(), 0..);
+    let mut progresses = SortedMap::new();
+    let mut positions = 0..;
     for (index, workload) in scenario.workloads.iter().enumerate() {
         let is_admin = workload.kind.is_operator() || workload.kind == WorkloadKind::Raw;
         let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });
@@ -390,7 +392,9 @@ impl ClientSpec {
         let done = Arc::new(Lock::new(LockRank::ClientOperations, Some(done)));
         let departure = self.departure(current.clone(), done.clone());
         let mut client = WorkloadClient::new(!self.workload.kind.is_operator(), self.pending.clone(), move || {
-            let (spec, done, cluster) = (self.clone(), done.clone(), cluster.clone());
+            let spec = self.clone();
+            let done = done.clone();
+            let cluster = cluster.clone();
             let number = numbers.fetch_add(1, Ordering::Relaxed);
             current.store(number, Ordering::Relaxed);
             spec.first_process.get_or_init(|| number);
@@ -448,7 +452,8 @@ impl ClientSpec {
     async fn run(&self, options: ClusterOptions, number: u32) {
         let cluster = Cluster::new(options.clone());
         let Self { workload, topic, tenants, .. } = self;
-        let (partitions, stopping) = (topic.partitions, self.signals.stopping.clone());
+        let partitions = topic.partitions;
+        let stopping = self.signals.stopping.clone();
         match workload.kind {
             WorkloadKind::Produce => produce::run(cluster, self, number).await,
             WorkloadKind::Recreate => recreate::run(cluster, self).await,

@@ -130,7 +130,8 @@ pub struct SimCluster {
 impl SimCluster {
     /// Creates the scenario's hosts without starting them. Events are passed to `recorder`, if there is one.
     pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
-        let (cluster, first_group) = (scenario.cluster.clone(), scenario.first_group());
+        let cluster = scenario.cluster.clone();
+        let first_group = scenario.first_group();
         let mut world = Self { cluster, has_operator: scenario.stress, first_group, ..Self::default() };
         world.share_groups = scenario.share_groups_by_topic();
         world.link_key = simulation::draw("link-delays", 0, 0);
@@ -149,7 +150,8 @@ impl SimCluster {
             ledger.controller_properties = voters.iter().map(|id| world.properties[id].clone()).collect();
         }
         world.subscribe();
-        let (controllers, budget) = (voters.len() as i32, scenario.budget());
+        let controllers = voters.len() as i32;
+        let budget = scenario.budget();
         let lags = world.properties.values().map(|properties| properties.unsigned("replica.lag.time.max.ms"));
         let replica_lag_ms = lags.max().expect("the cluster has at least one node");
         observe::emit(|| ClusterEvent::Built { controllers, budget, replica_lag_ms });
@@ -214,8 +216,9 @@ impl SimCluster {
     }
 
     fn subscribe(&self) {
-        let (shared, violated, changed) =
-            (Rc::clone(&self.shared), Arc::clone(&self.violated), Arc::clone(&self.changed));
+        let shared = Rc::clone(&self.shared);
+        let violated = Arc::clone(&self.violated);
+        let changed = Arc::clone(&self.changed);
         simulation::subscribe(Box::new(move |envelope, event| {
             let mut shared = shared.borrow_mut();
             let outcome = shared.observe(envelope, event);
@@ -239,13 +242,15 @@ impl SimCluster {
             return;
         }
         self.end_second_quorum_before_start(id);
-        let (node, format) = (self.configure(id), self.format_options(id));
+        let node = self.configure(id);
+        let format = self.format_options(id);
         let host = self.hosts.get_mut(&id).expect("the node has a host");
         let (trigger, shutdown) = sync::shutdown();
         (host.running, host.paused, host.stop) = (true, false, Some(trigger));
         observe::emit(|| ClusterEvent::Started { broker: id });
         host.exit_error = Arc::default();
-        let (exited, exit_error) = (Arc::clone(&self.exited), Arc::clone(&host.exit_error));
+        let exited = Arc::clone(&self.exited);
+        let exit_error = Arc::clone(&host.exit_error);
         simulation::start(host.node, async move {
             if let Err(error) = serve(node, format, shutdown).await {
                 tracing::error!(%error, "node {id} exited with an error");
@@ -400,7 +405,8 @@ impl SimCluster {
 
     /// Returns a node with the disks that its host has now.
     fn configure(&self, id: i32) -> Node {
-        let (host, log_disks) = (&self.hosts[&id], self.present_log_disks(id));
+        let host = &self.hosts[&id];
+        let log_disks = self.present_log_disks(id);
         let metadata_disk = self.stand_ins.get(&id).unwrap_or(&host.metadata_disk);
         let setup = NodeSetup {
             voters: if self.is_standalone(id) { vec![id] } else { self.voters() },

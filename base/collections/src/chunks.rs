@@ -127,7 +127,8 @@ impl<T> Chunks<T> {
     fn merge(&mut self, chunk: usize) {
         for upper in [chunk + 1, chunk] {
             if (1..self.chunks.len()).contains(&upper) {
-                let (low, high) = (self.chunks[upper - 1].len(), self.chunks[upper].len());
+                let low = self.chunks[upper - 1].len();
+                let high = self.chunks[upper].len();
                 if low == 0 || high == 0 || low + high <= CHUNK_MAX / 2 {
                     let mut items = self.chunks.remove(upper);
                     self.chunks[upper - 1].append(&mut items);

@@ -43,7 +43,8 @@ fn change(ours: &mut SortedMap<u8, u8>, model: &mut BTreeMap<u8, u8>, (choice, k
         36 => assert_same!(ours, model, |map| map.retain(|other, old| (other ^ *old) % 4 <= value % 4)),
         37 => assert_same!(ours, model, |map| map.values_mut().for_each(|old| *old ^= value)),
         _ => {
-            let (mut upper, mut model_upper) = (ours.split_off(&key), model.split_off(&key));
+            let mut upper = ours.split_off(&key);
+            let mut model_upper = model.split_off(&key);
             upper.entries.assert_invariants();
             assert_same!(&upper, &model_upper, |map| (map, map.len()));
             if choice == 38 {
@@ -58,7 +59,8 @@ fn change(ours: &mut SortedMap<u8, u8>, model: &mut BTreeMap<u8, u8>, (choice, k
 proptest! {
     #[test]
     fn map_equals_btree_after_each_change(changes in vec((0..40u8, 0..KEYS, any::<u8>()), 0..100)) {
-        let (mut ours, mut model) = (SortedMap::new(), BTreeMap::new());
+        let mut ours = SortedMap::new();
+        let mut model = BTreeMap::new();
         for (choice, key, value) in changes {
             change(&mut ours, &mut model, (choice, key, value));
             ours.entries.assert_invariants();
@@ -72,7 +74,8 @@ proptest! {
 
     #[test]
     fn range_equals_that_of_btree(entries in vec((0..KEYS, any::<u8>()), 0..60), low in 0..KEYS, width in 1..KEYS) {
-        let (ours, model) = (SortedMap::from_iter(entries.clone()), BTreeMap::from_iter(entries));
+        let ours = SortedMap::from_iter(entries.clone());
+        let model = BTreeMap::from_iter(entries);
         for start in [Included(low), Excluded(low), Unbounded] {
             for end in [Included(low + width), Excluded(low + width), Included(low), Unbounded] {
                 assert!(ours.range((start, end)).eq(model.range((start, end))), "{start:?} {end:?}");
@@ -96,7 +99,8 @@ proptest! {
     fn encoding_and_hash_equal_those_of_btree(entries in vec((0..KEYS, vec(any::<u8>(), 0..12)), 0..20)) {
         let ours: SortedMap<_, _> = entries.iter().map(|(key, set)| (*key, SortedSet::from_iter(set.clone()))).collect();
         let model: BTreeMap<_, _> = entries.into_iter().map(|(key, set)| (key, BTreeSet::from_iter(set))).collect();
-        let (bytes, hasher) = (postcard::to_stdvec(&model).unwrap(), RandomState::new());
+        let bytes = postcard::to_stdvec(&model).unwrap();
+        let hasher = RandomState::new();
         assert_eq!(postcard::to_stdvec(&ours).unwrap(), bytes);
         assert_eq!(hasher.hash_one(&ours), hasher.hash_one(&model));
         assert_eq!(postcard::from_bytes(&bytes), Ok(ours));

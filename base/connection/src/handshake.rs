@@ -97,7 +97,8 @@ async fn connect<'a>(
     if let Some(security) = &options.security {
         stream = security.encrypt(stream, address).await.map_err(|cause| io_error(address, &cause))?;
     }
-    let (buffer, versions) = (BytesMut::new(), PeerVersions::new());
+    let buffer = BytesMut::new();
+    let versions = PeerVersions::new();
     let mut wire =
         RawConnection { stream, buffer, versions, correlation_next: 0, session_lifetime: None, address, options };
     wire.versions = wire.negotiate().await?;

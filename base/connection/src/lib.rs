@@ -94,7 +94,8 @@ impl Connection {
             security.report_failure(address, cause);
         }
         let RawConnection { stream, buffer, versions, correlation_next, session_lifetime, .. } = opened?;
-        let ((read, write), frames) = (stream.into_split(), FrameReader::new(options.frame_bytes_max));
+        let (read, write) = stream.into_split();
+        let frames = FrameReader::new(options.frame_bytes_max);
         let shared = Arc::new(Shared {
             address: address.to_owned(),
             options,

@@ -87,7 +87,8 @@ impl<W> SendQueue<W> {
             self.writer = Some(writer);
             return WriteStep::Idle;
         }
-        let (mut frames, mut bytes) = (Vec::<RequestFrame>::new(), 0);
+        let mut frames = Vec::<RequestFrame>::new();
+        let mut bytes = 0;
         while let Some(frame) = self.queue.front() {
             // An interrupted write fails all of its frames. A one-way frame is not retried then, so it ends its write
             // and takes no later frame with it.

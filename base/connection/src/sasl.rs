@@ -53,7 +53,8 @@ impl SaslTransport for Connection {
 
 /// Returns the version of SaslAuthenticate to use.
 pub(super) fn version(address: &str, peer: &PeerVersions) -> Result<i16, ClientError> {
-    let (min, max) = (SaslAuthenticateRequest::VERSIONS.min, SaslAuthenticateRequest::VERSIONS.max);
+    let min = SaslAuthenticateRequest::VERSIONS.min;
+    let max = SaslAuthenticateRequest::VERSIONS.max;
     let unsupported =
         || ClientError::UnsupportedVersion { address: address.to_owned(), api: "SaslAuthenticate", min, max };
     peer.get(&SaslAuthenticateRequest::KEY).map(|range| range.max.min(max)).ok_or_else(unsupported)

@@ -66,7 +66,9 @@ impl Digest {
 
 /// Hashes a name with 64-bit FNV-1a, at compile time if the name is a constant.
 pub const fn name_hash(name: &str) -> u64 {
-    let (bytes, mut hash, mut index) = (name.as_bytes(), 0xcbf2_9ce4_8422_2325_u64, 0);
+    let bytes = name.as_bytes();
+    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+    let mut index = 0;
     while index < bytes.len() {
         hash = (hash ^ bytes[index] as u64).wrapping_mul(0x0100_0000_01b3);
         index += 1;

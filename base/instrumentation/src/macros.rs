@@ -86,7 +86,8 @@ macro_rules! buggify {
 #[macro_export]
 macro_rules! mutated {
     ($name:literal, $correct:expr, $mutant:expr $(,)?) => {{
-        let (site, correct) = ($crate::__site!(Mutant, $name), $correct);
+        let site = $crate::__site!(Mutant, $name);
+        let correct = $correct;
         if $crate::hooks::is_mutant_enabled(const { $crate::name_hash($name) }) {
             $crate::sites::__mutated(site, correct, $mutant)
         } else {

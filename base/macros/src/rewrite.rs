@@ -25,7 +25,8 @@ pub fn function(owner: &str, signature: &Signature, body: &mut Block) {
     let scope = format!("{} {owner} {}", path_from_crate(&file), signature.ident);
     let mut rewriter = Rewriter { scope, mutants: Vec::new(), occurrences: BTreeMap::new() };
     rewriter.visit_block_mut(body);
-    let (mutants, count) = (&rewriter.mutants, rewriter.mutants.len());
+    let mutants = &rewriter.mutants;
+    let count = rewriter.mutants.len();
     if count > 0 {
         body.stmts.insert(0, statement(quote!(::instrumentation::__auto_mutants!(__MUTANTS, #count, #(#mutants),*);)));
     }
@@ -51,7 +52,8 @@ impl Rewriter {
     ///
     /// The id does not depend on the line, so that it survives edits elsewhere in the file.
     fn declare(&mut self, change: &str, code: &impl ToTokens) -> TokenStream {
-        let (line, code) = (code.span().unwrap().line() as u32, text(code));
+        let line = code.span().unwrap().line() as u32;
+        let code = text(code);
         let key: String = format!("{}{change}{code}", self.scope).split_whitespace().collect();
         let occurrence = self.occurrences.entry(key.clone()).and_modify(|count| *count += 1).or_default();
         let mut hasher = fnv::FnvHasher::default();

@@ -216,7 +216,8 @@ macro_rules! records {
                 let Some((&[t0, t1, v0, v1], body)) = bytes.split_first_chunk() else {
                     return Err(RecordError::TooShort { length: bytes.len() });
                 };
-                let (record_type, version) = (u16::from_be_bytes([t0, t1]), u16::from_be_bytes([v0, v1]));
+                let record_type = u16::from_be_bytes([t0, t1]);
+                let version = u16::from_be_bytes([v0, v1]);
                 match (record_type, version) {
                     $(($record_type, $version) => {
                         let ($($($field,)*)?) = read(stringify!($name), version, body)?;

@@ -174,7 +174,8 @@ impl RequestHead {
         if let Some(checked) = self.checked {
             return Ok(checked);
         }
-        let (api, version) = (self.api, self.api_version);
+        let api = self.api;
+        let version = self.api_version;
         let mut usage = match self.is_unsupported_api_versions() {
             true => MessageUsage::default(),
             false => guard::measure(api.request, version, &self.body, &api.limits).map_err(self.rejected())?,

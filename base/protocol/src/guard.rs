@@ -296,7 +296,8 @@ impl<'a, V: Visitor> Validator<'a, V> {
     }
 
     fn fields(&mut self, fields: &'static [Field]) -> Result<(), GuardError> {
-        let (enclosing, elements_before) = (std::mem::take(&mut self.struct_string_bytes), self.usage.elements);
+        let enclosing = std::mem::take(&mut self.struct_string_bytes);
+        let elements_before = self.usage.elements;
         self.visitor.begin_struct(fields);
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {

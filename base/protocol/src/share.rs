@@ -16,7 +16,8 @@ impl SharePartitionKey {
     /// Parses the key of a FindCoordinator request, `group:topicId:partition`. The group id may contain colons.
     pub fn parse(key: &str) -> Option<Self> {
         let mut parts = key.rsplitn(3, ':');
-        let (partition, topic_id) = (PartitionIndex(parts.next()?.parse().ok()?), TopicId::parse(parts.next()?)?);
+        let partition = PartitionIndex(parts.next()?.parse().ok()?);
+        let topic_id = TopicId::parse(parts.next()?)?;
         let group_id = parts.next().filter(|id| !id.trim().is_empty())?.to_owned();
         Some(Self { group_id, tp: TopicPartition { topic_id, partition } })
     }

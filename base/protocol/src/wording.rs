@@ -30,7 +30,8 @@ pub fn edits_max(word: &str) -> usize {
 /// Returns the valid word that `word` most likely misspells, if one is within [`edits_max`]. Case does not count, and
 /// swapping two adjacent characters is one edit. Each comparison takes time in proportion to both lengths.
 pub fn nearest<T: AsRef<str> + Ord>(word: &str, valid: impl IntoIterator<Item = T>) -> Option<T> {
-    let (allowed, word) = (edits_max(word), word.to_lowercase());
+    let allowed = edits_max(word);
+    let word = word.to_lowercase();
     let distances = valid.into_iter().map(|one| (strsim::osa_distance(&word, &one.as_ref().to_lowercase()), one));
     distances.filter(|(distance, _)| *distance <= allowed).min().map(|(_, one)| one)
 }

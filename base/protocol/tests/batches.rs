@@ -88,7 +88,8 @@ fn builder_output_matches_java() {
         "uncompressed batches must be identical"
     );
     for codec in Compression::ALL {
-        let (ours, java) = (written_by_gregor(codec), written_by_java(codec));
+        let ours = written_by_gregor(codec);
+        let java = written_by_java(codec);
         let header = |batch: &[u8]| {
             let parsed = BatchHeader::parse(batch).expect("the header is valid");
             // Compressed bytes differ between implementations, so ignore the CRC and length.

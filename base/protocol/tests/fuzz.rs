@@ -114,7 +114,8 @@ fn decoding_stays_within_cost_when_internal_request_is_mutated() {
     let (cluster_id, broker_id, broker_epoch) = Default::default();
     let request = ReplicaLogInfoRequest { cluster_id, broker_id, broker_epoch, replicas: vec![replica; 20] };
     let frame = encode_request(1, None, 0, &request).unwrap();
-    let (mut mutator, mut decoded) = (Mutator::new(SEED + 6), 0);
+    let mut mutator = Mutator::new(SEED + 6);
+    let mut decoded = 0;
     for case in 0..MUTATIONS_OF_EACH_BATCH {
         let head = parse_request_head(mutator.mutated(&frame[LENGTH_BYTES..]).into(), Plane::Controller);
         let Some(mut head) = head.ok().filter(|head| head.api_key == REPLICA_LOG_INFO) else { continue };

@@ -75,7 +75,8 @@ fn golden_frames_round_trip_through_tree() {
     for golden in all().into_iter().filter(|golden| !golden.is_unsupported_api_versions()) {
         let encoded = if golden.direction == Direction::Request {
             let head = parse_request_head(golden.bytes.clone(), golden.plane()).expect(&golden.path);
-            let (format, header) = (Format::of_request(&head), &golden.bytes[..golden.bytes.len() - head.body.len()]);
+            let format = Format::of_request(&head);
+            let header = &golden.bytes[..golden.bytes.len() - head.body.len()];
             let request = format.decode(&head.body, &head.api.limits).expect(&golden.path);
             format.encode(header, &request).slice(frame::LENGTH_BYTES..)
         } else {

@@ -347,7 +347,8 @@ impl Disk {
     /// # Errors
     /// Fails if the device fails; the pending changes may then never become durable.
     pub fn sync_directory(&self, path: &str) -> impl Future<Output = io::Result<()>> + Send + 'static + use<> {
-        let (disk, path) = (self.clone(), path.to_owned());
+        let disk = self.clone();
+        let path = path.to_owned();
         async move {
             match disk.0 {
                 Backend::Real(real) => real.clone().run(DiskWork::Sync, move || real.sync_directory(&path)).await?,
@@ -367,7 +368,9 @@ impl Disk {
         path: &str,
         contents: &[u8],
     ) -> impl Future<Output = io::Result<()>> + Send + 'static + use<> {
-        let (disk, path, contents) = (self.clone(), path.to_owned(), contents.to_vec());
+        let disk = self.clone();
+        let path = path.to_owned();
+        let contents = contents.to_vec();
         async move {
             match &disk.0 {
                 Backend::Real(real) => real.clone().write_atomically(path, contents).await,

@@ -116,7 +116,8 @@ struct Socket {
 impl Socket {
     fn new(stream: Stream) -> Self {
         let (read, write) = stream.into_split();
-        let (read, write) = (Some(read), Some(write));
+        let read = Some(read);
+        let write = Some(write);
         Self { read, reading: None, received: BytesMut::new(), write, sending: None, send_deadline: None }
     }
 

@@ -66,7 +66,8 @@ impl LogWriter {
         loop {
             let waited = self.changed.wait_while(self.lock(), |queue| queue.lines == 0);
             let mut queue = waited.unwrap_or_else(PoisonError::into_inner);
-            let (bytes, lines) = (std::mem::take(&mut queue.bytes), std::mem::take(&mut queue.lines));
+            let bytes = std::mem::take(&mut queue.bytes);
+            let lines = std::mem::take(&mut queue.lines);
             queue.is_writing = true;
             drop(queue);
             let written = output.write_all(&bytes);

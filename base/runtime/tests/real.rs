@@ -68,7 +68,8 @@ fn send_keeps_order_when_only_some_small_file_slices_are_copied() {
         let file = Disk::real(scratch.path()).unwrap().open("log", OpenMode::CreateNew).unwrap();
         let contents: Vec<u8> = (0..1 << 20).map(|index| (index / 7 % 251) as u8).collect();
         file.append(&contents).unwrap();
-        let (mut body, mut position) = (Vec::new(), 0);
+        let mut body = Vec::new();
+        let mut position = 0;
         for length in [1, 5_000, 20_000, 8_192, 300].repeat(20) {
             body.push(BodySlice::File(FileSlice { file: file.clone(), position, length }));
             position += length;
@@ -172,10 +173,8 @@ fn connect_is_refused_without_listener() {
 fn timers_and_tasks_work_on_real_runtime() {
     block_on_real(async {
         let begin = time::now();
-        let (a, b) = (
-            time::sleep(Duration::from_millis(20)),
-            time::timeout(Duration::from_millis(5), std::future::pending::<()>()),
-        );
+        let a = time::sleep(Duration::from_millis(20));
+        let b = time::timeout(Duration::from_millis(5), std::future::pending::<()>());
         assert_eq!(b.await, Err(time::Elapsed));
         a.await;
         assert!(begin.elapsed() >= Duration::from_millis(20));
@@ -266,7 +265,8 @@ fn panic_is_fatal_only_under_lock_or_in_critical_task() {
 #[test]
 fn paced_limits_starts_and_proceeds_when_earlier_jobs_hang() {
     block_on_real(async {
-        let (count, started) = (10 * task::parallelism() as u64, Arc::new(AtomicU64::new(0)));
+        let count = 10 * task::parallelism() as u64;
+        let started = Arc::new(AtomicU64::new(0));
         let mut hanging = Vec::new();
         for _ in 0..count {
             let started = started.clone();

@@ -23,7 +23,9 @@ mod tests {
 
     #[test]
     fn proof_is_valid_only_for_its_secret_brokers_and_challenge() {
-        let (secret, one, two) = (ClusterSecret([7; 32]), BrokerId(1), BrokerId(2));
+        let secret = ClusterSecret([7; 32]);
+        let one = BrokerId(1);
+        let two = BrokerId(2);
         let proof = prove(&secret, one, two, b"a");
         assert!(verify(&secret, one, two, b"a", &proof));
         assert!(!verify(&ClusterSecret([8; 32]), one, two, b"a", &proof));

@@ -54,7 +54,8 @@ fn parse(settings: &SecuritySettings, key: &str, mechanism: &str) -> Result<Logi
 
 /// Parses `Name { modules };` repeatedly.
 fn sections(text: &str) -> Option<SortedMap<String, Vec<(String, LoginOptions)>>> {
-    let (tokens, mut sections) = (tokens(text)?, SortedMap::new());
+    let tokens = tokens(text)?;
+    let mut sections = SortedMap::new();
     for section in tokens.split(|token| *token == Token::Symbol('}')) {
         match section.strip_prefix(&[Token::Symbol(';')]).unwrap_or(section) {
             [] => {}
@@ -95,7 +96,8 @@ fn tokens(mut text: &str) -> Option<Vec<Token>> {
             tokens.push(Token::Symbol(first));
             text = &text[1..];
         } else if first == '"' || first == '\'' {
-            let (mut characters, mut value) = (text[1..].chars(), String::new());
+            let mut characters = text[1..].chars();
+            let mut value = String::new();
             loop {
                 match characters.next()? {
                     '\\' => value.push(characters.next()?),

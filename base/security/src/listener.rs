@@ -134,7 +134,8 @@ impl ListenerSecurity {
         if tls.current.is_loaded_from(settings) {
             return Ok(());
         }
-        let (old, new) = (tls.current.get(), tls::server_config(settings, tls.client_auth)?);
+        let old = tls.current.get();
+        let new = tls::server_config(settings, tls.client_auth)?;
         tls.current.check_replacement(settings)?;
         let now = time::wall_now() / 1_000;
         let changed = CertificateInfo::parse(&old.certificate).zip(CertificateInfo::parse(&new.certificate));
@@ -156,7 +157,8 @@ impl ListenerSecurity {
             }
         }
         if let Some(old_client) = login.and_then(ClientSecurity::tls_config) {
-            let (new_client, distrusted) = (tls::client_config(settings)?, |error| distrusted(settings, error));
+            let new_client = tls::client_config(settings)?;
+            let distrusted = |error| distrusted(settings, error);
             new.accept(&new_client).map_err(distrusted)?;
             // If no node can connect now, as with an expired certificate in the chain, the replacement breaks nothing.
             if old.accept(&old_client).is_ok() {
@@ -196,7 +198,8 @@ impl ListenerSecurity {
 
     fn refresh_certificates(&self, settings: &SecuritySettings) {
         let Some(tls) = &self.tls else { return };
-        let (listener, settings) = (&*self.name, &settings.for_listener(&self.name));
+        let listener = &*self.name;
+        let settings = &settings.for_listener(&self.name);
         let reloaded = tls.current.reload(settings, || tls::server_config(settings, tls.client_auth));
         let expires_at = tls.current.get().expires_at;
         let expires = || time::format_wall(expires_at.saturating_mul(1_000));

@@ -23,7 +23,8 @@ impl PrincipalMapping {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let syntax = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU])?)\s*(?:,|$)";
         let syntax = Regex::new(syntax).expect("the pattern is valid");
-        let (mut rest, mut rules) = (text, Vec::new());
+        let mut rest = text;
+        let mut rules = Vec::new();
         while !rest.trim().is_empty() {
             let found = syntax.captures(rest);
             let found = found.ok_or_else(|| format!("has '{rest}': write DEFAULT or RULE:pattern/replacement/[LU]"))?;
@@ -46,7 +47,8 @@ impl PrincipalMapping {
     pub(crate) fn apply(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| {
             let Rule::Replace { pattern, replacement, case } = rule else { return Some(subject.to_owned()) };
-            let (groups, mut name) = (pattern.captures(subject)?, String::new());
+            let groups = pattern.captures(subject)?;
+            let mut name = String::new();
             for part in replacement {
                 match part {
                     ReplacementPart::Literal(symbol) => name.push(*symbol),
@@ -65,7 +67,8 @@ impl PrincipalMapping {
 /// Parses a replacement as Java's `Matcher.appendReplacement` does: `${name}` is a named group, and `$` takes as many
 /// digits as still number a group. Kafka makes a literal of a number that is no group (`escapeLiteralBackReferences`).
 fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>, String> {
-    let (mut parts, mut symbols) = (Vec::new(), text.chars().peekable());
+    let mut parts = Vec::new();
+    let mut symbols = text.chars().peekable();
     while let Some(symbol) = symbols.next() {
         if symbol == '$' && symbols.next_if_eq(&'{').is_some() {
             let name: String = symbols.by_ref().take_while(|symbol| *symbol != '}').collect();
@@ -95,7 +98,8 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>
 /// Translates the predefined classes of a Java pattern. They match only ASCII, and a hyphen after one is a literal, as
 /// in `[\w-.]`.
 fn from_java(pattern: &str) -> String {
-    let (mut translated, mut symbols) = (String::new(), pattern.chars().peekable());
+    let mut translated = String::new();
+    let mut symbols = pattern.chars().peekable();
     while let Some(symbol) = symbols.next() {
         let escaped = if symbol == '\\' { symbols.next() } else { None };
         let class = match escaped.map(|letter| letter.to_ascii_lowercase()) {

@@ -20,7 +20,8 @@ pub(crate) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>
 
 /// Returns the key and the chain of the key store, or `None` if there is no key store.
 pub(crate) fn identity(settings: &SecuritySettings) -> Result<Option<Identity>, SecurityConfigError> {
-    let (store_password, key_password) = (settings.get("ssl.keystore.password"), settings.get("ssl.key.password"));
+    let store_password = settings.get("ssl.keystore.password");
+    let key_password = settings.get("ssl.key.password");
     if let Some(key) = inline(settings, KEY, KEYSTORE)? {
         let chain = settings.get(CHAIN).ok_or_else(|| settings.error(CHAIN, format!("is missing: {KEY} needs it")))?;
         let chain = pem_certificates(chain).map_err(|reason| settings.error(CHAIN, reason))?;
@@ -128,7 +129,8 @@ fn pem_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>,
         "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(decode(contents)?.into())),
         "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(decode(contents)?.into())),
         "ENCRYPTED PRIVATE KEY" => {
-            let (der, password) = (decode(contents)?, password.ok_or("has an encrypted key: set ssl.key.password")?);
+            let der = decode(contents)?;
+            let password = password.ok_or("has an encrypted key: set ssl.key.password")?;
             let key =
                 Pkcs12Archive::from_pkcs12(&as_pkcs12(&der), password).ok().and_then(|mut archive| archive.keys.pop());
             let key = key
@@ -145,7 +147,9 @@ fn as_pkcs12(encrypted_key: &[u8]) -> Vec<u8> {
     const DATA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
     const SHROUDED_KEY_BAG: &[u8] = b"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x02";
     const VERSION: &[u8] = b"\x02\x01\x03";
-    let (sequence, explicit, octets) = (0x30, 0xa0, 0x04);
+    let sequence = 0x30;
+    let explicit = 0xa0;
+    let octets = 0x04;
     let der = |tag: u8, parts: &[&[u8]]| {
         let contents = parts.concat();
         let length: Vec<u8> = contents.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();

@@ -43,7 +43,8 @@ impl TestAuthority {
     /// Issues a certificate with the subject `CN=name`, for a client and for a server on `hosts`. Returns `None` if a
     /// host is neither an IP address nor an ASCII name.
     pub fn issue(&self, name: &str, hosts: &[&str]) -> Option<IssuedCertificate> {
-        let (mut params, key) = (params(name, hosts)?, new_key());
+        let mut params = params(name, hosts)?;
+        let key = new_key();
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.0).expect("the parameters are valid");

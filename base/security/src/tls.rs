@@ -313,7 +313,8 @@ fn certified_key(
 }
 
 fn provider(settings: &SecuritySettings) -> Arc<CryptoProvider> {
-    let (mut provider, wanted) = (default_provider(), settings.list(CIPHERS));
+    let mut provider = default_provider();
+    let wanted = settings.list(CIPHERS);
     provider.cipher_suites.retain(|suite| {
         let name = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
         wanted.is_empty() || wanted.contains(&name.as_str())

@@ -210,7 +210,8 @@ impl Authorizer {
         resource: Resource<'_>,
     ) -> Verdict<'a> {
         let (resource_type, name) = resource.pattern();
-        let (mut allowing, mut is_protected) = (None, false);
+        let mut allowing = None;
+        let mut is_protected = false;
         for pattern in acls.applying_to(resource_type, name) {
             is_protected = true;
             for acl in pattern.for_principal(&requester.principal.0).filter(|acl| covers(acl, requester, operation)) {
@@ -274,8 +275,9 @@ pub fn remedy(verdict: Verdict<'_>, principal: &Principal, operation: AclOperati
         _ => format!("--{} {}", resource_type.to_string().to_lowercase().replace('_', "-"), quote(name)),
     };
     if let Verdict::Denied(acl) = verdict {
-        let (principal, host, pattern) =
-            (quote(&acl.principal), quote(&acl.host), acl.pattern_type.to_string().to_lowercase());
+        let principal = quote(&acl.principal);
+        let host = quote(&acl.host);
+        let pattern = acl.pattern_type.to_string().to_lowercase();
         return format!(
             "kafka-acls --remove --deny-principal {principal} --deny-host {host} --operation {:?} {} \
              --resource-pattern-type {pattern}",
@@ -284,7 +286,8 @@ pub fn remedy(verdict: Verdict<'_>, principal: &Principal, operation: AclOperati
         );
     }
     let (resource_type, name) = resource.pattern();
-    let (principal, resource) = (quote(&principal.0), select(resource_type, name));
+    let principal = quote(&principal.0);
+    let resource = select(resource_type, name);
     format!("kafka-acls --add --allow-principal {principal} --operation {operation:?} {resource}")
 }
 

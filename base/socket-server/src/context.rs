@@ -174,8 +174,9 @@ impl ConnectionInfo {
         authorizer: Arc<Authorizer>,
         metrics: Arc<ServerMetrics>,
     ) -> Self {
-        let (heartbeat_senders, no_wait_before_ms, muted_until_ns) =
-            (Lock::new(LockRank::ServerConnection, SortedSet::new()), 0.into(), 0.into());
+        let heartbeat_senders = Lock::new(LockRank::ServerConnection, SortedSet::new());
+        let no_wait_before_ms = 0.into();
+        let muted_until_ns = 0.into();
         Self {
             listener,
             plane,
@@ -258,7 +259,8 @@ impl RequestContext {
     #[cold]
     fn deny(&self, operation: AclOperation, resource: Resource<'_>) -> ErrorCode {
         if !self.is_denial_logged.swap(true, Ordering::Relaxed) {
-            let (principal, name) = (&self.connection.principal, format!("{resource:?}"));
+            let principal = &self.connection.principal;
+            let name = format!("{resource:?}");
             let client_id = self.client_id.as_deref().unwrap_or_default();
             tracing::info!(
                 principal = format!("{principal:.LOGGED_MAX$}"),
@@ -413,7 +415,8 @@ impl RequestContext {
 
     /// Counts the error codes that the API's schema finds in the frame of a response.
     fn count_errors(&self, frame: &[u8]) {
-        let (api, version) = (self.api, self.api_version);
+        let api = self.api;
+        let version = self.api_version;
         // The header has the correlation id, and from its version 1 an empty section of tagged fields.
         let body = &frame[LENGTH_BYTES + size_of::<i32>() + usize::from(api.response_header_version(version) >= 1)..];
         let mut count = |code| self.count_error(ErrorCode::from_wire(code));

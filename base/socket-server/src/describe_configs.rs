@@ -121,7 +121,9 @@ fn entries(
     node: &DescribedNode<'_>,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribedConfig>, (ErrorCode, String)> {
-    let (image, properties, name) = (node.image, node.properties, resource.resource_name.as_str());
+    let image = node.image;
+    let properties = node.properties;
+    let name = resource.resource_name.as_str();
     match resource.resource_type {
         TOPIC => {
             if let Err(error) = topic_name::validate(name) {

@@ -101,7 +101,8 @@ impl MetricWriter<'_> {
     ) -> fmt::Result {
         let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
         series.into_iter().try_for_each(|(labels, histogram)| {
-            let (buckets, sum) = (histogram.buckets(), histogram.sum().as_secs_f64());
+            let buckets = histogram.buckets();
+            let sum = histogram.sum().as_secs_f64();
             let count = buckets.iter().map(|(_, count)| count).sum();
             metric.encode_family(&labels)?.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
         })

@@ -132,10 +132,12 @@ impl ServerMetrics {
 }
 
 fn write_requests(out: &mut MetricWriter<'_>, servers: &[(&str, &ServerMetrics)]) -> fmt::Result {
-    let (mut apis, mut errors) = (Vec::new(), Vec::new());
+    let mut apis = Vec::new();
+    let mut errors = Vec::new();
     for &(server, metrics) in servers {
         for api in API_TABLE {
-            let (labels, metrics) = ([("server", server), ("request", api.name)], &metrics.apis[slot(api)]);
+            let labels = [("server", server), ("request", api.name)];
+            let metrics = &metrics.apis[slot(api)];
             if metrics.requests.load(Relaxed) > 0 {
                 apis.push((labels, metrics));
             }
@@ -158,9 +160,12 @@ fn write_requests(out: &mut MetricWriter<'_>, servers: &[(&str, &ServerMetrics)]
 }
 
 fn write_connections(out: &mut MetricWriter<'_>, servers: &[(&str, &ServerMetrics)]) -> fmt::Result {
-    let (mut open, mut opened, mut closed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut opened = Vec::new();
+    let mut closed = Vec::new();
     for &(server, metrics) in servers {
-        let (labels, reasons) = ([("server", server)], metrics.closed.lock().clone());
+        let labels = [("server", server)];
+        let reasons = metrics.closed.lock().clone();
         let count = metrics.opened.load(Relaxed);
         open.push((labels, count.saturating_sub(reasons.values().sum())));
         opened.push((labels, count));
@@ -198,7 +203,8 @@ mod tests {
 
     #[test]
     fn metrics_report_latency_errors_connections_and_budgets() {
-        let (metrics, produce) = (ServerMetrics::default(), find(PRODUCE).unwrap());
+        let metrics = ServerMetrics::default();
+        let produce = find(PRODUCE).unwrap();
         metrics.request(produce);
         metrics.response(produce, Duration::from_millis(3));
         (0..2).for_each(|_| metrics.error(produce, ErrorCode::UnknownServerError));

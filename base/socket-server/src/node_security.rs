@@ -75,7 +75,8 @@ impl NodeSecurity {
         name: &str,
         mechanism_key: &'static str,
     ) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
-        let (settings, protocol) = (self.settings([]).for_listener(name), self.protocol(name));
+        let settings = self.settings([]).for_listener(name);
+        let protocol = self.protocol(name);
         let blocks = reads_documents(&settings, protocol);
         let login = offload(blocks, move || ClientSecurity::load(&settings, protocol, mechanism_key)).await?;
         self.logins.extend(login.clone().map(|login| (name.to_owned(), login)));
@@ -151,7 +152,8 @@ impl NodeSecurity {
     /// # Errors
     /// A dynamic trust store cannot be loaded, or [`Self::check_logins`] fails.
     pub async fn restore(self: &Arc<Self>, image: &Image) -> Result<(), SecurityConfigError> {
-        let (this, all) = (self.clone(), self.settings(self.dynamic_configs(image)));
+        let this = self.clone();
+        let all = self.settings(self.dynamic_configs(image));
         let trust = self.settings(self.dynamic_configs(image).filter(|(key, _)| key.contains(".ssl.truststore.")));
         let restore = move || {
             let load = |refresh: &dyn Fn(&SecuritySettings) -> Option<SecurityConfigError>| {
@@ -176,7 +178,8 @@ impl NodeSecurity {
 
     /// Applies changed files, and this node's dynamic configs in `image`.
     pub async fn refresh(self: &Arc<Self>, image: &Image) {
-        let (this, settings) = (self.clone(), self.settings(self.dynamic_configs(image)));
+        let this = self.clone();
+        let settings = self.settings(self.dynamic_configs(image));
         let refresh = move || {
             this.logins.iter().for_each(|(name, login)| login.refresh(&settings.for_listener(name)));
             this.listeners.iter().for_each(|listener| listener.refresh(&settings));

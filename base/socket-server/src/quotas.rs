@@ -59,7 +59,8 @@ impl Quota {
         let mut bucket = self.bucket.lock();
         let before = bucket.refill(time::now());
         bucket.used = (before + amount).max(0.0);
-        let (before, after) = (self.pause(before, bucket.rate), self.pause(bucket.used, bucket.rate));
+        let before = self.pause(before, bucket.rate);
+        let after = self.pause(bucket.used, bucket.rate);
         bucket.throttled = bucket.throttled.saturating_add(after.saturating_sub(before));
         after
     }
@@ -193,7 +194,8 @@ impl QuotaManager {
     }
 
     fn quota(&self, kind: QuotaKind, entity: QuotaEntity, rate: f64) -> Quota {
-        let (mut table, now) = (self.table.lock(), time::now());
+        let mut table = self.table.lock();
+        let now = time::now();
         if table.quotas.len() >= SWEEP_SIZE_MIN.max(2 * table.size_after_sweep) {
             table
                 .quotas

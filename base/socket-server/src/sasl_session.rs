@@ -177,7 +177,8 @@ impl SaslSession {
             self.fail(&SaslFailure { user: None, reason: "SaslAuthenticate without SaslHandshake".to_owned() });
             return unexpected_authenticate();
         };
-        let (mechanism, response) = (&self.listener.mechanisms[chosen], SaslAuthenticateResponse::default());
+        let mechanism = &self.listener.mechanisms[chosen];
+        let response = SaslAuthenticateResponse::default();
         let message = match mechanism.name {
             "PLAIN" => "Authentication failed: Invalid username or password".to_owned(),
             name => format!("Authentication failed due to invalid credentials with SASL mechanism {name}"),

@@ -203,7 +203,8 @@ impl SocketServer {
     /// Accepts connections on a listener until the server stops.
     pub fn serve(&self, listener: ServerListener) {
         let name = if listener.role == ListenerRole::Controller { "controller-acceptor" } else { "broker-acceptor" };
-        let (shared, stop) = (self.shared.clone(), self.stop.listener());
+        let shared = self.shared.clone();
+        let stop = self.stop.listener();
         let accepting = task::spawn_critical(name, async move {
             runtime::select! {
                 () = stop.requested() => {}

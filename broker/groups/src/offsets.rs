@@ -167,7 +167,8 @@ impl OffsetStore {
     ) -> (Vec<Record>, bool) {
         let has_pending = mutated!("pending-offset-expires", self.pending.has_group(group), false);
         sometimes!(has_pending, "offset retention checks a group with pending offsets");
-        let (mut records, mut all) = (Vec::new(), !has_pending);
+        let mut records = Vec::new();
+        let mut all = !has_pending;
         let Some((group, topics)) = self.committed.groups().get_key_value(group) else { return (records, all) };
         for (topic, partitions) in topics {
             let is_subscribed = subscribes_to(topic);

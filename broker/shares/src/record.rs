@@ -67,7 +67,8 @@ impl ShareStateRecord {
 
 #[instrumentation::mutate]
 fn encode_value(value: &ShareStateValue) -> Bytes {
-    let (mut writer, state) = (RecordWriter::new(VALUE_VERSION, true), &value.state);
+    let mut writer = RecordWriter::new(VALUE_VERSION, true);
+    let state = &value.state;
     writer.bytes.put_i32(value.snapshot_epoch);
     if value.snapshot_times.is_some() {
         writer.bytes.put_i32(state.state_epoch.0);
@@ -97,8 +98,10 @@ fn decode_value(value: &[u8], is_snapshot: bool) -> Result<ShareStateValue, Reco
         VALUE_VERSION => true,
         unknown => return Err(RecordError::UnknownValue(unknown)),
     };
-    let (snapshot_epoch, state_epoch) = (reader.i32()?, StateEpoch(if is_snapshot { reader.i32()? } else { 0 }));
-    let (leader_epoch, start_offset) = (LeaderEpoch(reader.i32()?), start_from_wire(reader.i64()?));
+    let snapshot_epoch = reader.i32()?;
+    let state_epoch = StateEpoch(if is_snapshot { reader.i32()? } else { 0 });
+    let leader_epoch = LeaderEpoch(reader.i32()?);
+    let start_offset = start_from_wire(reader.i64()?);
     let snapshot_times = if is_snapshot { Some((WallMillis(reader.i64()?), WallMillis(reader.i64()?))) } else { None };
     let batches = reader.list(|reader| {
         let batch = batch_from_wire(reader.i64()?, reader.i64()?, reader.i8()?, reader.i16()?);

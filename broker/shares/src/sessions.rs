@@ -202,7 +202,8 @@ mod tests {
 
     #[test]
     fn session_follows_epochs_and_rotates_its_partitions() {
-        let (mut cache, a) = (ShareSessionCache::new(1), &key("a"));
+        let mut cache = ShareSessionCache::new(1);
+        let a = &key("a");
         assert_eq!(cache.update(a, FIRST, adding(FINAL_EPOCH, &[])), Err(ErrorCode::ShareSessionNotFound));
         cache.update(a, FIRST, adding(0, &[tp(0), tp(1)])).unwrap();
         assert_eq!(cache.update(a, FIRST, adding(2, &[])), Err(ErrorCode::InvalidShareSessionEpoch));
@@ -217,7 +218,8 @@ mod tests {
 
     #[test]
     fn old_connection_does_not_close_the_session_that_replaced_its_own() {
-        let (mut cache, second) = (ShareSessionCache::new(1), ConnectionId(2));
+        let mut cache = ShareSessionCache::new(1);
+        let second = ConnectionId(2);
         cache.update(&key("a"), FIRST, adding(0, &[tp(0)])).unwrap();
         cache.update(&key("a"), second, adding(0, &[tp(0)])).unwrap();
         assert_eq!((cache.opened_by(FIRST), cache.opened_by(second)), (vec![], vec![key("a")]));
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn connection_above_its_limits_loses_its_own_least_recently_used_session() {
-        let (mut cache, second) = (ShareSessionCache::new(100), ConnectionId(2));
+        let mut cache = ShareSessionCache::new(100);
+        let second = ConnectionId(2);
         let many: Vec<_> = (0..CONNECTION_PARTITIONS_MAX as i32).map(tp).collect();
         cache.update(&key("large"), second, adding(0, &many)).unwrap();
         for member in 0..CONNECTION_SESSIONS_MAX {
@@ -246,7 +249,8 @@ mod tests {
 
     #[test]
     fn cache_limits_sessions_and_partitions() {
-        let (mut cache, full) = (ShareSessionCache::new(1), Err(ErrorCode::ShareSessionLimitReached));
+        let mut cache = ShareSessionCache::new(1);
+        let full = Err(ErrorCode::ShareSessionLimitReached);
         let many: Vec<_> = (0..CONNECTION_PARTITIONS_MAX as i32).map(tp).collect();
         cache.update(&key("a"), FIRST, adding(0, &many)).unwrap();
         assert_eq!(cache.update(&key("b"), FIRST, adding(0, &[])), full);

@@ -120,7 +120,8 @@ impl ShareShard {
         };
         // An update whose snapshot is pruned has no effect: a later snapshot or a tombstone follows it.
         if let Some((created, _)) = *snapshot_times {
-            let (state, snapshot_epoch) = (state.clone(), *snapshot_epoch);
+            let state = state.clone();
+            let snapshot_epoch = *snapshot_epoch;
             let share = StoredShare { state, snapshot_epoch, created, snapshot_offset: offset, updates: 0 };
             self.shares.insert(record.key.clone(), share);
         } else if let Some(share) = self.shares.get_mut(&record.key) {
@@ -140,7 +141,8 @@ impl ShareShard {
         exists: bool,
         now: WallMillis,
     ) -> Result<(ShareState, Option<ShareStateRecord>), StateError> {
-        let (share, state) = (self.shares.get(key), self.get(key));
+        let share = self.shares.get(key);
+        let state = self.get(key);
         check(key, operation, state)?;
         if !exists {
             return Err(ErrorCode::UnknownTopicOrPartition.into());
@@ -213,7 +215,8 @@ impl ShareShard {
         }
         let cold = self.shares.iter().filter(|(_, share)| share.snapshot_offset <= cold_offset);
         let snapshots = cold.map(|(key, share)| {
-            let (snapshot_epoch, snapshot_times) = (share.snapshot_epoch.wrapping_add(1), Some((share.created, now)));
+            let snapshot_epoch = share.snapshot_epoch.wrapping_add(1);
+            let snapshot_times = Some((share.created, now));
             let value = ShareStateValue { snapshot_epoch, snapshot_times, state: share.state.clone() };
             ShareStateRecord { key: key.clone(), value: Some(value) }
         });

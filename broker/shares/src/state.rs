@@ -104,7 +104,8 @@ fn precedence(batch: &StateBatch) -> (bool, i16, DeliveryState) {
 #[instrumentation::mutate]
 fn combine(mut batches: Vec<StateBatch>, mut next: Offset) -> Vec<StateBatch> {
     batches.sort_unstable_by_key(|batch| batch.first_offset);
-    let (mut later, mut begun) = (batches.into_iter().peekable(), BinaryHeap::new());
+    let mut later = batches.into_iter().peekable();
+    let mut begun = BinaryHeap::new();
     let mut combined: Vec<StateBatch> = Vec::new();
     loop {
         while let Some(batch) = later.next_if(|batch| batch.first_offset <= next) {

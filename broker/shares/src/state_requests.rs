@@ -66,7 +66,8 @@ macro_rules! flatten {
         let mut entries = Vec::new();
         for topic in &$topics {
             for $wire in &topic.partitions {
-                let (topic_id, partition) = (TopicId(topic.topic_id), PartitionIndex($wire.partition));
+                let topic_id = TopicId(topic.topic_id);
+                let partition = PartitionIndex($wire.partition);
                 entries.push((TopicPartition { topic_id, partition }, $value));
             }
         }
@@ -172,7 +173,8 @@ state_request! { WriteShareGroupStateRequest, wire;
         put_batches!(wire, batches);
     }
     get get_batches!(wire).map(|batches| {
-        let (state_epoch, leader_epoch) = (StateEpoch(wire.state_epoch), LeaderEpoch(wire.leader_epoch));
+        let state_epoch = StateEpoch(wire.state_epoch);
+        let leader_epoch = LeaderEpoch(wire.leader_epoch);
         StateOperation::Write(state_epoch, leader_epoch, start_from_wire(wire.start_offset), batches)
     });
     put _ => {}

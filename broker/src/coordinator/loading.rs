@@ -45,7 +45,9 @@ pub(super) async fn load<S: CoordinatorShard>(
     let ShardContext { tp, leader_epoch, .. } = *context;
     let replica = context.partitions.get(tp).ok_or(ShardLoadError::NotLeader)?;
     let end = replica.log_end_if_leader(leader_epoch).ok_or(ShardLoadError::NotLeader)?;
-    let (mut loader, mut reads, mut skipped) = (S::loader(context), 0, 0);
+    let mut loader = S::loader(context);
+    let mut reads = 0;
+    let mut skipped = 0;
     let mut offset = runtime::mutated!("serves-before-loaded", Offset::ZERO, end);
     while offset < end {
         if buggify!("slow-coordinator-load") {

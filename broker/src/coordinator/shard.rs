@@ -197,7 +197,8 @@ impl<S: CoordinatorShard> Shard<S> {
             return Err(ShardLoadError::NotLeader);
         }
         let (machine, deferred) = S::on_loaded(loader, &self.context, end, self.clock());
-        let (waiting, wakeup_at) = (SortedMap::new(), None);
+        let waiting = SortedMap::new();
+        let wakeup_at = None;
         let active = Active {
             replica,
             machine,
@@ -412,7 +413,8 @@ impl<S: CoordinatorShard> Shard<S> {
             runtime::observe::emit(|| crate::event::ReplicaEvent::ErrorInjected);
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        let (mut batch, mut first) = (BatchBuilder::new(Compression::None), 0);
+        let mut batch = BatchBuilder::new(Compression::None);
+        let mut first = 0;
         for (index, record) in records.iter().enumerate() {
             let (key, value) = S::encode(record);
             let size = batch.size_estimate() + key.len() + value.as_ref().map_or(0, |value| value.len());

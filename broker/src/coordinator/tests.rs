@@ -178,7 +178,8 @@ fn read_does_not_reveal_uncommitted_record() {
 fn waiting_request_gets_its_response_from_timer() {
     run(|| async {
         let broker = CounterBroker::start().await;
-        let (shard, started) = (broker.shard(), time::now());
+        let shard = broker.shard();
+        let started = time::now();
         let waited = shard.execute_and_wait(TIMEOUT, |counter, ticket, clock| {
             counter.waiting = Some((clock.now.plus(5_000), ticket));
             Effects::default()

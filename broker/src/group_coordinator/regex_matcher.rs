@@ -73,7 +73,8 @@ impl ResolvedRegexes {
     /// Finds the topics whose whole name matches, and that the sender of `request` may describe. As in Kafka, the
     /// member whose request resolves an expression decides that for the whole group.
     pub(crate) async fn resolve(&mut self, matcher: &RegexMatcher, request: &RequestContext, regex: String) {
-        let (image, request) = (self.image.clone(), request.clone());
+        let image = self.image.clone();
+        let request = request.clone();
         let matching = move |mut compiled: TopicRegex| {
             let mut matching = SortedSet::new();
             for name in image.topics().map(|topic| &*topic.name) {
@@ -123,7 +124,8 @@ mod tests {
     #[test]
     fn only_costly_regex_waits_for_another_costly_one() {
         run(|| async {
-            let (matcher, costly) = (RegexMatcher::default(), "bills|(?:a{100}){50}");
+            let matcher = RegexMatcher::default();
+            let costly = "bills|(?:a{100}){50}";
             assert_eq!(count(&matcher, costly).await, Some(1));
             let _running = matcher.costly.acquire().await;
             assert!(time::timeout(Duration::from_secs(60), count(&matcher, costly)).await.is_err());

@@ -32,7 +32,8 @@ const BACKOFF: Duration = Duration::from_millis(100);
 
 /// Starts the task for a group's pending changes of one state epoch.
 pub(super) fn start(context: &ShardContext<GroupShard>, group: &GroupId, epoch: StateEpoch) {
-    let (coordinator, group) = (context.config.coordinator.clone(), group.clone());
+    let coordinator = context.config.coordinator.clone();
+    let group = group.clone();
     let ShardContext { tp, leader_epoch, .. } = *context;
     task::spawn_critical("share-state-change", async move {
         while let Some(coordinator) = coordinator.upgrade()
@@ -80,7 +81,8 @@ impl GroupCoordinator {
         epoch: StateEpoch,
         change: ShareStateChange,
     ) -> Result<ShareStateOutcome, ErrorCode> {
-        let (persister, deadline) = (&self.share_persister, time::now() + TIMEOUT);
+        let persister = &self.share_persister;
+        let deadline = time::now() + TIMEOUT;
         let result = match change {
             ShareStateChange::Initialize(start_offset) => {
                 persister.initialize(key, epoch, start_offset, deadline).await

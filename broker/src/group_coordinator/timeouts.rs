@@ -55,7 +55,8 @@ mod tests {
     fn group_timeout_is_clamped_when_outside_broker_limits() {
         let mut image = Image::default();
         for (name, value) in [("consumer.session.timeout.ms", "90000"), ("consumer.heartbeat.interval.ms", "10")] {
-            let (resource, offset) = (ConfigResource::Group("g".into()), image.offset());
+            let resource = ConfigResource::Group("g".into());
+            let offset = image.offset();
             delta::apply(
                 &mut image,
                 offset,

@@ -70,7 +70,8 @@ impl Shard<GroupShard> {
 impl ShardContext<GroupShard> {
     /// Emits an action of this shard, if there is an observer.
     pub(crate) fn report(&self, action: impl FnOnce() -> OffsetsAction) {
-        let (partition, leader_epoch) = (self.tp, self.leader_epoch);
+        let partition = self.tp;
+        let leader_epoch = self.leader_epoch;
         observe::emit(|| ReplicaEvent::GroupOffsets { partition, leader_epoch, action: action() });
     }
 }

@@ -90,7 +90,8 @@ pub(super) async fn measure(services: &Services) -> GroupLag {
 async fn select_groups(services: &Services, image: &Image) -> GroupLag {
     let mut lag = GroupLag::default();
     let mut partition_count = 0;
-    let (mut active, mut empty) = (Vec::new(), Vec::new());
+    let mut active = Vec::new();
+    let mut empty = Vec::new();
     let shards = services.coordinator.all();
     for shard in &shards {
         let _ = shard.read_without_waiting(|groups, _| {

@@ -24,7 +24,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: AddOffsetsToTxnRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let error = add(&services, &context, &request).await.err().unwrap_or(ErrorCode::None);
         let response = AddOffsetsToTxnResponse::default()
@@ -35,7 +36,8 @@ pub(super) fn handle(
 }
 
 async fn add(services: &Services, context: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
-    let (id, group) = (request.transactional_id.as_str(), request.group_id.as_str());
+    let id = request.transactional_id.as_str();
+    let group = request.group_id.as_str();
     context.authorize(AclOperation::Write, Resource::TransactionalId(id))?;
     context.authorize(AclOperation::Read, Resource::Group(group))?;
     // A producer looks up the group coordinator only after this request, so it may be the first user of any group.

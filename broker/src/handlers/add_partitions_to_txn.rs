@@ -46,7 +46,8 @@ pub(super) fn handle(
     request: AddPartitionsToTxnRequest,
 ) -> HandlerResult {
     let response = AddPartitionsToTxnResponse::default().with_throttle_time_ms(context.throttle_time_ms());
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         if context.api_version < BROKERS_SINCE {
             let transaction = AddPartitionsToTxnTransaction::default()
@@ -76,14 +77,13 @@ async fn add(
     transaction: &AddPartitionsToTxnTransaction,
     mode: AddMode,
 ) -> AddPartitionsToTxnResult {
-    let (id, producer) =
-        (transaction.transactional_id.as_str(), producer(transaction.producer_id, transaction.producer_epoch));
-    let (mut partitions, mut rejected) = (TransactionPartitions::new(), SortedMap::new());
+    let id = transaction.transactional_id.as_str();
+    let producer = producer(transaction.producer_id, transaction.producer_epoch);
+    let mut partitions = TransactionPartitions::new();
+    let mut rejected = SortedMap::new();
     for topic in &transaction.topics {
-        let (indexes, count) = (
-            partitions.entry(topic.name.as_str().into()).or_default(),
-            partition_count(services, context, topic, mode),
-        );
+        let indexes = partitions.entry(topic.name.as_str().into()).or_default();
+        let count = partition_count(services, context, topic, mode);
         for index in topic.partitions.iter().copied().map(PartitionIndex) {
             indexes.insert(index);
             let exists = count.map(|count| usize::try_from(index.0).is_ok_and(|index| index < count));

@@ -29,7 +29,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: AlterShareGroupOffsetsRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut response = AlterShareGroupOffsetsResponse::default();
         match alter(&services, &context, request).await {
@@ -46,13 +47,16 @@ async fn alter(
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, ShareGroupError> {
     require_share_groups(services)?;
-    let (group, image) = (GroupId::from(request.group_id.as_str()), services.metadata.image());
+    let group = GroupId::from(request.group_id.as_str());
+    let image = services.metadata.image();
     let shard = shard_for_nonempty(services, context, AclOperation::Read, &group)?;
-    let (mut results, mut offsets) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut offsets = Vec::new();
     for topic in request.topics {
         let found = TopicRef::Name(topic.topic_name.as_str()).find_authorized(context, AclOperation::Read, &image);
         let partitions = topic.partitions.iter().map(|entry| {
-            let (partition, offset) = (PartitionIndex(entry.partition_index), Offset(entry.start_offset));
+            let partition = PartitionIndex(entry.partition_index);
+            let offset = Offset(entry.start_offset);
             let mut result = PartitionResult::default().with_partition_index(partition.0);
             let topic_id = found.and_then(|found| locate::topic_id(found, partition));
             match topic_id.and_then(|id| if offset < Offset::UNKNOWN { Err(ErrorCode::InvalidRequest) } else { Ok(id) })

@@ -20,7 +20,8 @@ pub(super) fn split<T: Clone, R>(
     error_result: fn(&T, ErrorCode, &str) -> R,
 ) -> (Vec<T>, Vec<Option<R>>) {
     let keys: Vec<_> = resources.iter().map(key).collect();
-    let (mut valid, mut results) = (Vec::new(), Vec::new());
+    let mut valid = Vec::new();
+    let mut results = Vec::new();
     for (resource, rejection) in resources.iter().zip(rejections(node_id, &keys)) {
         let own = own_rejection.as_ref().filter(|_| is_own(node_id, key(resource)));
         let rejection = rejection.or_else(|| own.map(|why| (ErrorCode::InvalidRequest, why.clone())));

@@ -28,7 +28,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: ConsumerGroupDescribeRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group in super::distinct(request.group_ids, Clone::clone) {

@@ -45,7 +45,8 @@ pub(super) fn handle(
     if let Err(error) = subscribed.try_for_each(|topic| context.authorize(AclOperation::Describe, topic)) {
         return HandlerResult::Done(error_response(context, error, None));
     }
-    let (group, heartbeat) = (GroupId::from(request.group_id.as_str()), to_heartbeat(context, &request));
+    let group = GroupId::from(request.group_id.as_str());
+    let heartbeat = to_heartbeat(context, &request);
     if let Err(error) = heartbeat.validate(&group, &services.coordinator.config().groups.consumer) {
         return HandlerResult::Done(error_response(context, error.code(), Some(error.to_string())));
     }
@@ -64,10 +65,12 @@ fn execute(
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(error_response(context, error, None)),
     };
-    let (member_uuid, topics) = (rand::uuid(), shard.topics().with_regexes(&resolved));
+    let member_uuid = rand::uuid();
+    let topics = shard.topics().with_regexes(&resolved);
     let pending =
         shard.execute_write(|groups, clock| groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock));
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     if let Ok((Err(HeartbeatError::UnresolvedRegexes { regexes }), _)) = pending {
         return HandlerResult::Running(Box::pin(async move {
             for regex in regexes {

@@ -19,7 +19,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DeleteGroupsRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut results = Vec::with_capacity(request.groups_names.len());
         for group in super::distinct(request.groups_names, Clone::clone) {

@@ -66,7 +66,8 @@ pub(super) fn handle(
     if pending.is_empty() {
         return context.done(&response.with_throttle_time_ms(context.throttle_time_ms()));
     }
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     let deadline = context.deadline_within(request.timeout_ms);
     HandlerResult::Waiting(Box::pin(async move {
         for ((topic, partition), low_watermark, code) in await_all(&services, pending, deadline).await {

@@ -26,7 +26,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DeleteShareGroupOffsetsRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut response = DeleteShareGroupOffsetsResponse::default();
         match delete(&services, &context, request).await {
@@ -43,7 +44,8 @@ async fn delete(
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, ShareGroupError> {
     require_share_groups(services)?;
-    let (group, image) = (GroupId::from(request.group_id.as_str()), services.metadata.image());
+    let group = GroupId::from(request.group_id.as_str());
+    let image = services.metadata.image();
     let shard = shard_for_nonempty(services, context, AclOperation::Delete, &group)?;
     let find = |name: &str| TopicRef::Name(name).find_authorized(context, AclOperation::Read, &image).map(|it| it.id);
     let found: Vec<_> = request.topics.iter().map(|topic| find(topic.topic_name.as_str())).collect();

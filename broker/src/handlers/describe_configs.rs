@@ -14,7 +14,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeConfigsRequest,
 ) -> HandlerResult {
-    let (config, image) = (&services.config, services.metadata.image());
+    let config = &services.config;
+    let image = services.metadata.image();
     let node = DescribedNode { id: config.node_id, properties: &config.properties, image: &image };
     HandlerResult::Done(respond(&node, context, &request))
 }

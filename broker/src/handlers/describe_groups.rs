@@ -29,7 +29,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeGroupsRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in super::distinct(request.groups, Clone::clone) {

@@ -45,7 +45,8 @@ pub(super) fn handle(
         });
         partitions.collect()
     });
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut results = Vec::new();
         for (number, directory) in services.partitions.describe_directories().into_iter().enumerate() {

@@ -43,7 +43,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut response = DescribeShareGroupOffsetsResponse::default();
         for group in super::distinct(request.groups, |group| group.group_id.clone()) {
@@ -67,8 +68,10 @@ async fn describe(
     require_share_groups(services)?;
     let shard = shard_for(services, context, AclOperation::Describe, group)?;
     let pending = shard.execute(|groups, _| (groups.share_partitions(group), Default::default()));
-    let (mut unread, image) = (committed(services, pending).await?, services.metadata.image());
-    let (mut results, mut to_read) = (Vec::new(), Vec::new());
+    let mut unread = committed(services, pending).await?;
+    let image = services.metadata.image();
+    let mut results = Vec::new();
+    let mut to_read = Vec::new();
     for topic in requested.unwrap_or_else(|| describable(context, &image, &unread)) {
         let found = TopicRef::Name(topic.topic_name.as_str()).find_authorized(context, AclOperation::Describe, &image);
         let topic_id = TopicId(found.map(|found| found.id.0).unwrap_or_default());

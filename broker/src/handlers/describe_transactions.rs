@@ -24,7 +24,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeTransactionsRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut response = DescribeTransactionsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         for id in super::distinct(request.transactional_ids, Clone::clone) {

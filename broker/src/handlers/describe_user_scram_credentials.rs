@@ -29,7 +29,8 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let response = || DescribeUserScramCredentialsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     if let Err(error) = context.authorize(AclOperation::Describe, Resource::Cluster) {
-        let (code, message) = (error.code(), Some(text(error.message())));
+        let code = error.code();
+        let message = Some(text(error.message()));
         let denied =
             DescribeUserScramCredentialsResult::default().with_error_code(code).with_error_message(message.clone());
         let results = request.users.iter().flatten().map(|user| denied.clone().with_user(user.name.clone()));

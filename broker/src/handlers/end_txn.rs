@@ -32,7 +32,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         result: TransactionResult::from_committed(request.committed),
         version: if context.api_version >= EPOCH_BUMP_SINCE { TransactionVersion::V2 } else { TransactionVersion::V0 },
     };
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let unused_id = unused_producer_id(&services, context.deadline);
         respond(&context, services.transactions.end_transaction(&request, unused_id, context.deadline).await)

@@ -268,7 +268,8 @@ impl Fetch {
             },
         };
         let replica = topic.and_then(|topic| locate::replica_even_if_stalled(&self.services, topic, partition));
-        let (bytes_max, has_missed_first_read) = (bytes(params.partition_max_bytes), AtomicBool::new(false));
+        let bytes_max = bytes(params.partition_max_bytes);
+        let has_missed_first_read = AtomicBool::new(false);
         PartitionFetch { partition, params, position, reader, bytes_max, replica, has_missed_first_read }
     }
 
@@ -349,7 +350,8 @@ impl Fetch {
         for arrival in
             [FetchAttempt::Prefetched, FetchAttempt::Prefetched, FetchAttempt::Prefetched, FetchAttempt::Blocking]
         {
-            let (mut loads, mut loading_bytes) = (FuturesUnordered::new(), 0);
+            let mut loads = FuturesUnordered::new();
+            let mut loading_bytes = 0;
             for (requested, fetched) in self.requested().zip(&results.partitions) {
                 if let (Ok(replica), Ok(LogReadResult { uncached_bytes: Some(bytes), max_offset, .. })) =
                     (&requested.replica, fetched)
@@ -384,7 +386,8 @@ impl Fetch {
         if results.is_uncached {
             results = Box::pin(self.prefetch(results)).await;
         }
-        let (mut checked_bytes, mut unpaced_bytes) = (0, 0);
+        let mut checked_bytes = 0;
+        let mut unpaced_bytes = 0;
         for (requested, result) in self.requested().zip(&mut results.partitions) {
             let (Ok(replica), Ok(fetched)) = (&requested.replica, &mut *result) else { continue };
             let Some(bytes) = fetched.records.as_ref().map(storage::LogSlice::bytes_to_check) else { continue };

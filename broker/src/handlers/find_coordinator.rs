@@ -56,7 +56,8 @@ pub(super) fn handle(
     else {
         return HandlerResult::Done(respond(services, context, &request));
     };
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         services.auto_creation.create_internal(missing, context.deadline).await;
         respond(&services, &context, &request)

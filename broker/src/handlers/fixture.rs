@@ -34,7 +34,8 @@ pub(super) fn topic_id(number: u128) -> TopicId {
 
 /// Returns the context of a client's request to a broker without an authorizer.
 pub(super) fn context(key: ApiKey, api_version: i16) -> RequestContext {
-    let (peer, authorizer) = (([10, 0, 0, 9], 1).into(), Arc::new(Authorizer::new(&Properties::new())));
+    let peer = ([10, 0, 0, 9], 1).into();
+    let authorizer = Arc::new(Authorizer::new(&Properties::new()));
     RequestContext {
         connection: Arc::new(ConnectionInfo::new(
             LISTENER.into(),

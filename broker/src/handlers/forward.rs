@@ -72,7 +72,8 @@ impl Forwarder {
     }
 
     async fn exchange<R: ForwardedRequest>(&self, request: &R) -> (R::Response, Option<MetadataOffset>) {
-        let (link, version) = (&self.services.forwarding, self.context.api_version);
+        let link = &self.services.forwarding;
+        let version = self.context.api_version;
         let forwarded = to_controller(link, Some(&self.context), version, request, self.response_deadline).await;
         forwarded.unwrap_or_else(|error| (request.error_response(version, error), None))
     }
@@ -91,7 +92,8 @@ pub(super) fn handle<R: ForwardedRequest>(
     context: &RequestContext,
     request: R,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let deadline = request.timeout_ms().map_or(context.deadline, |timeout_ms| context.deadline_within(timeout_ms));
         let response_deadline = deadline.max(context.deadline_within(MIN_CONTROLLER_TIMEOUT_MS));

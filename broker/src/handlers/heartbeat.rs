@@ -21,7 +21,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, error)),
     };
-    let (group, member) = (GroupId::from(request.group_id.as_str()), MemberId::from(request.member_id.as_str()));
+    let group = GroupId::from(request.group_id.as_str());
+    let member = MemberId::from(request.member_id.as_str());
     let instance: Option<InstanceId> = owned(request.group_instance_id.as_ref());
     let generation = Generation(request.generation_id);
     let pending = shard.execute(|groups, clock| {
@@ -29,7 +30,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         (result, Default::default())
     });
     let is_loading = pending.is_err() && shard.is_loading();
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let error = match committed(&services, pending).await {
             Err(ErrorCode::CoordinatorLoadInProgress) if !is_loading => ErrorCode::CoordinatorNotAvailable,

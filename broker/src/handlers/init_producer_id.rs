@@ -42,7 +42,8 @@ pub(super) fn handle(
     {
         return HandlerResult::Done(respond(context, Ok(first_epoch(id))));
     }
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let unused_id = unused_producer_id(&services, context.deadline);
         let producer = match transactional {
@@ -65,7 +66,8 @@ fn authorize(context: &RequestContext, request: &InitProducerIdRequest) -> Resul
 /// Returns the id and epoch that the producer has, if any.
 fn validate(request: &InitProducerIdRequest) -> Result<Option<ProducerIdAndEpoch>, ErrorCode> {
     let expected = producer(request.producer_id, request.producer_epoch);
-    let (has_id, has_epoch) = (expected.id != ProducerId::NONE, expected.epoch != ProducerEpoch::NONE);
+    let has_id = expected.id != ProducerId::NONE;
+    let has_epoch = expected.epoch != ProducerEpoch::NONE;
     if has_id != has_epoch || request.transactional_id.as_ref().is_some_and(|id| id.is_empty()) {
         return Err(ErrorCode::InvalidRequest);
     }

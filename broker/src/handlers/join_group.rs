@@ -41,11 +41,13 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, JoinResponse::rejected(member, error))),
     };
-    let (context, commit_timeout) = (context.clone(), services.server_config.offsets_commit_timeout);
+    let context = context.clone();
+    let commit_timeout = services.server_config.offsets_commit_timeout;
     let group = GroupId::from(request.group_id.as_str());
     let join = to_join_request(&context, &request);
     HandlerResult::Waiting(Box::pin(async move {
-        let (member_uuid, topics) = (rand::uuid(), shard.topics());
+        let member_uuid = rand::uuid();
+        let topics = shard.topics();
         let joined = shard.execute_and_wait(commit_timeout, |groups, ticket, clock| {
             groups.join(&group, join, ticket, member_uuid, &topics, clock)
         });

@@ -38,7 +38,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     };
     let topics = shard.topics();
     let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving.clone(), &topics, clock));
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let left = match committed(&services, pending).await.flatten() {
             // A missing group is an error of each member (`GroupCoordinatorService.leaveGroup`).

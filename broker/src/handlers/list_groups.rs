@@ -22,7 +22,8 @@ use std::sync::Arc;
 /// The response waits for no commit, and shows each group as it is now. A failover can revert that state, as it always
 /// can for a classic group, whose rebalances are not in the log.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListGroupsRequest) -> HandlerResult {
-    let (mut listed, matches_filter) = (Vec::new(), filter(&request));
+    let mut listed = Vec::new();
+    let matches_filter = filter(&request);
     for shard in services.coordinator.all() {
         match shard.read_without_waiting(|groups, _| groups.list()) {
             Ok(groups) => listed.extend(groups.into_iter().filter(&matches_filter)),

@@ -26,7 +26,8 @@ pub(super) async fn rejection(
     if let Err(error) = stores.try_for_each(|(name, _)| services.security.check_store_key(name)) {
         return Some(error.to_string());
     }
-    let (image, own) = (services.metadata.image(), ConfigResource::Broker(Some(services.config.node_id)));
+    let image = services.metadata.image();
+    let own = ConfigResource::Broker(Some(services.config.node_id));
     if let Err(error) = limits::check_thread_counts(&image, &services.config.properties, &changes) {
         return Some(error.to_string());
     }
@@ -71,8 +72,10 @@ mod tests {
 
     #[test]
     fn only_changes_that_affect_stores_are_validated() {
-        let (store, other) = ("listener.name.a.ssl.keystore.location", ("log.retention.ms", Some("1")));
-        let (none, old) = (SortedMap::new, || SortedMap::from([(store, "old.pem")]));
+        let store = "listener.name.a.ssl.keystore.location";
+        let other = ("log.retention.ms", Some("1"));
+        let none = SortedMap::new;
+        let old = || SortedMap::from([(store, "old.pem")]);
         assert_eq!(stores_after(old(), vec![other], true), None);
         assert_eq!(stores_after(none(), vec![other], false), None);
         assert_eq!(stores_after(old(), vec![other], false), Some(none()), "AlterConfigs deletes the store");

@@ -21,7 +21,9 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     if current.missing.is_empty() {
         return HandlerResult::Done(respond(context, current));
     }
-    let (services, context, missing) = (services.clone(), context.clone(), current.missing);
+    let services = services.clone();
+    let context = context.clone();
+    let missing = current.missing;
     HandlerResult::Waiting(Box::pin(async move {
         let deadline = (runtime::time::now() + CREATION_TIMEOUT).min(context.deadline);
         services.auto_creation.create(&context, missing, deadline).await;

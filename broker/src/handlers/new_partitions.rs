@@ -48,7 +48,8 @@ pub(super) fn when_ready<R: LeaderRequest>(
     request: R,
     handle: fn(&Arc<Services>, &RequestContext, R) -> HandlerResult,
 ) -> HandlerResult {
-    let (image, version) = (services.metadata.image(), context.api_version);
+    let image = services.metadata.image();
+    let version = context.api_version;
     let is_known = move |request: &R, image: &Image| {
         !R::WAITS_FOR_METADATA || request.partitions(version).all(|requested| find(image, requested).is_some())
     };
@@ -65,7 +66,8 @@ pub(super) fn when_ready<R: LeaderRequest>(
         return handle(services, context, request);
     }
     let deadline = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Running(Box::pin(async move {
         let metadata_deadline = deadline.min(now + METADATA_WAIT_MAX);
         let was_found = services.metadata.wait_until(metadata_deadline, |image| is_known(&request, image)).await;

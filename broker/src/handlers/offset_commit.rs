@@ -121,7 +121,8 @@ pub(super) fn handle(
     let pending = shard.execute_write(|groups, clock| {
         groups.commit(&group, &committer, commits.take_valid(), retention_ms, &shard.topics(), clock)
     });
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let outcome = committed(&services, pending).await.map_err(commit_error).and_then(|outcome| outcome);
         respond(&context, &request, commits, outcome)

@@ -25,7 +25,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: OffsetDeleteRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut response = OffsetDeleteResponse::default();
         match delete(&services, &context, &request).await {

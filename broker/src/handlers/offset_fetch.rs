@@ -60,9 +60,11 @@ type ProbedShards = SortedSet<(TopicPartition, LeaderEpoch)>;
 /// -1 and no error. With `require_stable`, one for which an open transaction has a pending offset gets
 /// `UNSTABLE_OFFSET_COMMIT`, and the client retries (KIP-447).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetFetchRequest) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
-        let (require_stable, probed) = (request.require_stable, &mut ProbedShards::new());
+        let require_stable = request.require_stable;
+        let probed = &mut ProbedShards::new();
         let response = || OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         if context.api_version >= GROUPS_SINCE {
             let mut groups = Vec::with_capacity(request.groups.len());
@@ -99,7 +101,8 @@ async fn fetch_group(
     require_stable: bool,
     probed: &mut ProbedShards,
 ) -> OffsetFetchResponseGroup {
-    let (image, has_ids) = (services.metadata.image(), context.api_version >= TOPIC_IDS_SINCE);
+    let image = services.metadata.image();
+    let has_ids = context.api_version >= TOPIC_IDS_SINCE;
     let mut unknown = Vec::new();
     let requested = group.topics.map(|topics| {
         let mut named = Vec::new();
@@ -223,7 +226,8 @@ fn reject_unstable(fetched: &mut FetchedOffsets, pending: &PendingOffsets, group
 fn to_records(group: &GroupId, fetched: &FetchedOffsets) -> Arc<[Record]> {
     let records = fetched.iter().flat_map(|(name, partitions)| {
         partitions.iter().filter_map(|(index, result)| {
-            let (group, topic) = (group.as_str().into(), name.as_str().into());
+            let group = group.as_str().into();
+            let topic = name.as_str().into();
             Some(Record::Offset { group, topic, partition: PartitionIndex(*index), value: result.clone().ok()? })
         })
     });
@@ -308,8 +312,8 @@ mod tests {
     #[test]
     fn fetch_by_id_hides_offset_of_earlier_topic() {
         let [old, new] = [1, 2].map(|id| TopicId(uuid::Uuid::from_u128(id)));
-        let (mut image, created) =
-            (Image::default(), metadata::record::Record::Topic { name: "t".into(), topic_id: new });
+        let mut image = Image::default();
+        let created = metadata::record::Record::Topic { name: "t".into(), topic_id: new };
         metadata::delta::apply(&mut image, protocol::ids::MetadataOffset(0), &created);
         let stored = [Some(old), Some(new), None].map(|id| (0, Ok(Some(offset_of(id)))));
         let result = topic_result_by_id(&image, "t", stored.to_vec()).unwrap();

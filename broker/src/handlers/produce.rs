@@ -136,7 +136,8 @@ fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceR
     let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str().to_owned());
     let transactional = TransactionalAppends::new(services, transactional_id, context.api_version);
     let topics = extract_batches(context, &image, request);
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     let mut appending = Box::pin(async move { append(services, context, &image, waits, topics, transactional).await });
     // Nearly every request is appended without a wait, and needs no task.
     appending.as_mut().now_or_never().unwrap_or_else(|| HandlerResult::Running(appending))
@@ -187,7 +188,8 @@ async fn append(
     topics: Vec<TopicBatches>,
     mut transactional: TransactionalAppends,
 ) -> HandlerResult {
-    let (mut pending, version) = (Vec::new(), context.api_version);
+    let mut pending = Vec::new();
+    let version = context.api_version;
     let mut validator = BatchValidator::new(&services.validation_slots, &context, timeout_ms);
     let mut response = ProduceResponse::default();
     for topic in topics {

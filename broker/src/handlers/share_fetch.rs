@@ -63,7 +63,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         Ok(response) => HandlerResult::Waiting(response),
         // The client tries again at once, so Kafka lets it wait.
         Err(error @ ErrorCode::ShareSessionLimitReached) => {
-            let (deadline, context) = (context.deadline_within(request.max_wait_ms), context.clone());
+            let deadline = context.deadline_within(request.max_wait_ms);
+            let context = context.clone();
             HandlerResult::Waiting(Box::pin(async move {
                 time::sleep_until(deadline).await;
                 refuse(&context, error)
@@ -99,7 +100,8 @@ fn limits(services: &Services, request: &ShareFetchRequest) -> Result<ShareFetch
 
 /// Applies what the request says about its session and its acknowledgements.
 fn apply(exchange: &mut ShareExchange, request: &ShareFetchRequest) -> Result<(), ErrorCode> {
-    let (mut requested, mut has_acknowledgements) = (RequestedPartitions::default(), false);
+    let mut requested = RequestedPartitions::default();
+    let mut has_acknowledgements = false;
     for topic in &request.topics {
         for partition in &topic.partitions {
             has_acknowledgements |= !partition.acknowledgement_batches.is_empty();
@@ -111,7 +113,8 @@ fn apply(exchange: &mut ShareExchange, request: &ShareFetchRequest) -> Result<()
     if has_acknowledgements && request.share_session_epoch == INITIAL_EPOCH {
         return Err(ErrorCode::InvalidRequest);
     }
-    let (added, mut forgotten) = (requested.0.keys().copied().collect::<Vec<_>>(), Vec::new());
+    let added = requested.0.keys().copied().collect::<Vec<_>>();
+    let mut forgotten = Vec::new();
     for topic in &request.forgotten_topics_data {
         let tp = |index: &i32| TopicPartition { topic_id: TopicId(topic.topic_id), partition: PartitionIndex(*index) };
         forgotten.extend(topic.partitions.iter().map(tp));
@@ -195,7 +198,8 @@ impl ShareFetch {
 
     async fn wait_for_records(&mut self) {
         // Most fetches find records, and need not register anywhere.
-        let (mut wait, mut attempts) = (None::<Arc<DelayedFetch>>, 0);
+        let mut wait = None::<Arc<DelayedFetch>>;
+        let mut attempts = 0;
         while self.may_acquire() {
             let is_last = time::now() >= self.deadline;
             let should_retry = (is_last || self.has_min_bytes().await) && self.acquire().await;

@@ -23,7 +23,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: ShareGroupDescribeRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut response = ShareGroupDescribeResponse::default();
         for group in super::distinct(request.group_ids, Clone::clone) {

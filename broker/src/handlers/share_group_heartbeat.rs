@@ -26,7 +26,8 @@ pub(super) fn handle(
     context: &RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> HandlerResult {
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let mut response = ShareGroupHeartbeatResponse::default();
         match heartbeat(&services, &context, request).await {
@@ -56,7 +57,8 @@ async fn heartbeat(
         client_host: client_host(context),
         ..HeartbeatRequest::default()
     };
-    let (group, coordinator) = (GroupId::from(request.group_id.as_str()), &services.coordinator);
+    let group = GroupId::from(request.group_id.as_str());
+    let coordinator = &services.coordinator;
     validate_heartbeat(&group, &heartbeat, coordinator.config().groups.consumer.record_bytes_max)?;
     let shard = coordinator.shard_for(&services.metadata.image(), &group)?;
     let config = coordinator.config().share_membership(&services.metadata.image(), &group);

@@ -30,7 +30,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, SyncResponse::rejected(sync_error(error)))),
     };
-    let (context, commit_timeout) = (context.clone(), services.server_config.offsets_commit_timeout);
+    let context = context.clone();
+    let commit_timeout = services.server_config.offsets_commit_timeout;
     let group = GroupId::from(request.group_id.as_str());
     let assignments = request.assignments.iter();
     let sync = SyncRequest {

@@ -58,7 +58,8 @@ pub(super) fn handle(
         Ok(shard) if !valid.is_empty() => shard,
         shard => return HandlerResult::Done(respond(context, &request, commits, shard.map(|_| Vec::new()))),
     };
-    let (services, context) = (services.clone(), context.clone());
+    let services = services.clone();
+    let context = context.clone();
     HandlerResult::Running(Box::pin(async move {
         let pending = append(&services, &shard, &request, context.api_version, valid).await;
         HandlerResult::Waiting(Box::pin(async move {
@@ -81,7 +82,8 @@ async fn append(
     if producer.id.0 < 0 || producer.epoch.0 < 0 {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    let (replica, transactional_id) = (shard.writable_replica()?, request.transactional_id.as_str());
+    let replica = shard.writable_replica()?;
+    let transactional_id = request.transactional_id.as_str();
     let guard = services.verifier.verify_offset_commit(&replica, transactional_id, producer, api_version).await?;
     let committer = Committer {
         member: request.member_id.as_str().into(),

@@ -36,7 +36,8 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let may_alter = context.is_authorized(AclOperation::Alter, Resource::Cluster);
     let authorized = if may_alter { Ok(()) } else { context.authorize(AclOperation::ClusterAction, Resource::Cluster) };
-    let (mut response, mut commits) = (WriteTxnMarkersResponse::default(), Vec::new());
+    let mut response = WriteTxnMarkersResponse::default();
+    let mut commits = Vec::new();
     for wire in &request.markers {
         let marker = authorized.and_then(|()| from_wire(wire, context.is_from_broker()));
         let mut topics = Vec::new();
@@ -45,7 +46,8 @@ pub(super) fn handle(
             for (position, index) in topic.partition_indexes.iter().enumerate() {
                 let commit = marker.map(|marker| {
                     let wait = if marker.decided_at.is_some() { COMMIT_WAIT_MAX } else { ADMIN_WAIT_MAX };
-                    let (partition, addressed) = (PartitionIndex(*index), marker_leader_epoch(topic, position));
+                    let partition = PartitionIndex(*index);
+                    let addressed = marker_leader_epoch(topic, position);
                     services.marker_writer.write(&topic.name, partition, addressed, marker, time::now() + wait)
                 });
                 // The wait is large, so it is allocated once, and not at all for a rejected marker.

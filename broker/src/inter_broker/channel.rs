@@ -107,7 +107,8 @@ async fn send_calls<C: BatchedCall>(
     options: ConnectionOptions,
     mut calls: mpsc::UnboundedReceiver<QueuedCall<C>>,
 ) {
-    let (mut queue, mut free) = (VecDeque::new(), Vec::<Connection>::new());
+    let mut queue = VecDeque::new();
+    let mut free = Vec::<Connection>::new();
     let mut in_flight = FuturesUnordered::new();
     let mut is_open = true;
     loop {
@@ -139,7 +140,8 @@ async fn send_calls<C: BatchedCall>(
 
 /// Removes the calls for one request from the front of the queue, and discards those whose caller has gone.
 fn take_batch<C: BatchedCall>(queue: &mut VecDeque<QueuedCall<C>>) -> SortedMap<C::Key, QueuedCall<C>> {
-    let (mut batch, mut partitions) = (SortedMap::<C::Key, QueuedCall<C>>::new(), 0);
+    let mut batch = SortedMap::<C::Key, QueuedCall<C>>::new();
+    let mut partitions = 0;
     while partitions < PARTITIONS_MAX
         && queue.front().is_some_and(|(call, _)| {
             !batch.contains_key(&call.key())
@@ -184,7 +186,8 @@ mod tests {
 
     #[test]
     fn batch_skips_cancelled_calls_and_ends_at_repeated_key_or_when_full() {
-        let (mut queue, mut callers) = (VecDeque::new(), Vec::new());
+        let mut queue = VecDeque::new();
+        let mut callers = Vec::new();
         for (producer_id, partitions) in [(1, 1), (2, 1), (3, 1), (1, PARTITIONS_MAX), (4, 1)] {
             let topic = WritableTxnMarkerTopic::default().with_partition_indexes(vec![0; partitions]);
             let marker = WritableTxnMarker::default().with_producer_id(producer_id.into()).with_topics(vec![topic]);

@@ -204,8 +204,10 @@ mod tests {
 
     #[test]
     fn duplicate_registration_is_fatal_only_when_other_process_is_alive() {
-        let (duplicate, session) = (ErrorCode::DuplicateBrokerRegistration, Duration::from_secs(3));
-        let (mut state, mut waits) = (LifecycleState::new(BrokerEpoch::UNKNOWN), Vec::new());
+        let duplicate = ErrorCode::DuplicateBrokerRegistration;
+        let session = Duration::from_secs(3);
+        let mut state = LifecycleState::new(BrokerEpoch::UNKNOWN);
+        let mut waits = Vec::new();
         while !state.is_fatal(duplicate, Some(INTERVAL), session) {
             waits.push(state.on_registration_rejected());
         }

@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn selector_leaves_deposed_leader_once_when_link_discovers_later_term() {
-        let (mut selector, elected) = (selector(), Some(QuorumLeader { id: BrokerId(2), term: 4 }));
+        let mut selector = selector();
+        let elected = Some(QuorumLeader { id: BrokerId(2), term: 4 });
         selector.on_response(Some(BrokerId(1)), false, MonotonicMillis(500));
         selector.follow(elected);
         assert_eq!(selector.target(), BrokerId(2));

@@ -109,7 +109,8 @@ impl Partition {
         if !replica.may_compact() {
             return None;
         }
-        let (high_watermark, now) = (replica.state.high_watermark(), self.context.expiry.now());
+        let high_watermark = replica.state.high_watermark();
+        let now = self.context.expiry.now();
         let mut compaction = replica.log.begin_compaction(cleaner, high_watermark, now)?;
         // The members of the ISR have all records below the high watermark.
         let image = self.context.image.get();

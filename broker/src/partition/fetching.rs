@@ -194,7 +194,8 @@ impl Partition {
         })?;
         fetched.records = Some(prefix);
         self.verify(DiskWork::Read, fetched).await?;
-        let (verified_bytes, mut bytes) = (fetched.records.as_ref().map_or(0, |records| records.slice.length), 0);
+        let verified_bytes = fetched.records.as_ref().map_or(0, |records| records.slice.length);
+        let mut bytes = 0;
         headers.retain(|header| {
             bytes += header.size() as u64;
             bytes <= verified_bytes
@@ -263,7 +264,8 @@ impl Partition {
             FetchPlan::Diverges(end) => (position.fetch_offset, Some(end)),
         };
         sometimes!(diverging.is_some() && follower.is_some(), "a follower's fetch diverges");
-        let (mut found, mut uncached_bytes) = (LocatedRecords::default(), None);
+        let mut found = LocatedRecords::default();
+        let mut uncached_bytes = None;
         if position.fetch_offset < max_offset
             && load != Some(FollowerPrefetch::Running)
             && !self.is_throttled(&replica, reader)
@@ -310,7 +312,8 @@ impl Partition {
         found: &LocatedRecords,
         last_stable_offset: Offset,
     ) {
-        let (partition, state) = (self.id, &replica.state);
+        let partition = self.id;
+        let state = &replica.state;
         let to = found.records.as_ref().map_or(from, |records| records.next_offset);
         if matches!(state.role(), ReplicaRole::Follower) {
             sometimes!(from < to, "follower served a consumer");
@@ -345,7 +348,9 @@ impl Partition {
 
     fn emit_out_of_range(&self, replica: &Replica, rejection: &FetchRejection, reader: &FetchOrigin) {
         if let (FetchRejection::OffsetOutOfRange { offset, .. }, FetchOrigin::Consumer { .. }) = (rejection, reader) {
-            let (partition, offset, leading) = (self.id, *offset, replica.state.is_leader());
+            let partition = self.id;
+            let offset = *offset;
+            let leading = replica.state.is_leader();
             observe::emit(|| ReplicaEvent::OutOfRange { partition, offset, leading });
         }
     }

@@ -200,7 +200,8 @@ impl Partition {
     }
 
     fn exchange_directories(&self, replica: &mut LockGuard<'_, Replica>, copy: &Log) -> Option<(String, bool)> {
-        let (name, is_kept) = (self.directory_name(), replica.move_source()?.is_kept);
+        let name = self.directory_name();
+        let is_kept = replica.move_source()?.is_kept;
         let retired =
             if is_kept { directory::stray_name(&name) } else { directory::deleted_name(&name, runtime::rand::uuid()) };
         replica
@@ -214,12 +215,14 @@ impl Partition {
 
     fn on_log_replaced(&self, replica: &mut LockGuard<'_, Replica>) {
         replica.moves += 1;
-        let (start, end) = (replica.log.log_start_offset(), replica.log.log_end_offset());
+        let start = replica.log.log_start_offset();
+        let end = replica.log.log_end_offset();
         if end < replica.state.log_end_offset() {
             replica.state.on_truncated(start, end);
         }
         self.end_repair(replica);
-        let (high_watermark, leader_epoch) = (replica.state.high_watermark(), replica.state.leader_epoch());
+        let high_watermark = replica.state.high_watermark();
+        let leader_epoch = replica.state.leader_epoch();
         replica.log.release_transactions(high_watermark);
         // The copy knows only the leader epochs that have batches.
         if replica.state.is_elected()

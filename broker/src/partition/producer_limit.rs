@@ -82,7 +82,8 @@ impl Drop for ProducerShare {
 impl Partition {
     /// Checks that the leader has the state of a client's producer, or room for it.
     pub(super) fn admit_producer(&self, replica: &Replica, header: &BatchHeader) -> Result<(), AppendRejection> {
-        let (limit, known) = (&self.context.producers, replica.log.producers());
+        let limit = &self.context.producers;
+        let known = replica.log.producers();
         let producers = known.count();
         let is_full = runtime::mutated!("unlimited-producer-ids", limit.is_reached(producers), false);
         if !is_full || runtime::mutated!("limit-rejects-known-producer", known.get(header.producer_id).is_some(), false)
@@ -108,7 +109,8 @@ mod tests {
     fn limit_applies_only_while_broker_is_full_and_only_from_an_equal_share() {
         let limit = Arc::new(ProducerLimit::default());
         limit.set_max(10);
-        let (mut flooded, mut other) = (limit.new_share(), limit.new_share());
+        let mut flooded = limit.new_share();
+        let mut other = limit.new_share();
         flooded.set(9);
         assert!(!limit.is_reached(9));
         other.set(1);

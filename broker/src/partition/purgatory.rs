@@ -396,7 +396,8 @@ mod tests {
 
     #[test]
     fn follower_fetch_is_notified_once_for_high_watermark_and_again_on_append() {
-        let (mut purgatory, fetches) = (purgatory(), [(); 4].map(|()| DelayedFetch::new()));
+        let mut purgatory = purgatory();
+        let fetches = [(); 4].map(|()| DelayedFetch::new());
         let take_flags = || fetches.each_ref().map(|fetch| fetch.flags.swap(0, Ordering::AcqRel));
         purgatory.add_follower(&fetches[0], Some(Offset(5)));
         purgatory.add_follower(&fetches[1], Some(Offset(7)));
@@ -415,7 +416,8 @@ mod tests {
 
     #[test]
     fn delayed_fetches_are_purged_after_cancellation() {
-        let (mut purgatory, mut waiting) = (purgatory(), [(); 4].map(|()| DelayedFetch::new()));
+        let mut purgatory = purgatory();
+        let mut waiting = [(); 4].map(|()| DelayedFetch::new());
         for at in 0..10_000 {
             waiting[at % 4] = DelayedFetch::new();
             purgatory.add_follower(&waiting[at % 4], None);

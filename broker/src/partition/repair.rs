@@ -127,8 +127,9 @@ impl Partition {
     /// outdated and gets rebuilt: it lacks a tombstone or marker that has expired, or its cleaner has removed records in
     /// favour of later ones that an unclean election has lost.
     pub(super) fn continue_from(&self, replica: &mut Replica, leader: CompactionState) -> Option<CompactionState> {
-        let (own, start, end) =
-            (replica.log.compaction_state(), replica.log.log_start_offset(), replica.log.log_end_offset());
+        let own = replica.log.compaction_state();
+        let start = replica.log.log_start_offset();
+        let end = replica.log.log_end_offset();
         let is_compacted_ahead = own.compacted_below > end && start < end;
         let lacks_records = is_compacted_ahead && self.may_be_last_copy(replica) && !own.is_confirmed_by(leader);
         let mut continued = own.continued_from(leader, end, start == end);
@@ -175,7 +176,8 @@ impl Partition {
     /// Records what the repair is doing, and tells the operator if it cannot go on.
     pub fn set_repair_status(&self, status: RepairStatus) {
         let Replica { repair: Some(repair), log, .. } = &mut *self.replica.lock() else { return };
-        let (topic, index) = (&self.topic, self.id.partition);
+        let topic = &self.topic;
+        let index = self.id.partition;
         let advice = match status {
             _ if std::mem::replace(&mut repair.status, status) == status => return,
             RepairStatus::Rebuilding => return,

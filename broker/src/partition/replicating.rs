@@ -257,7 +257,8 @@ impl Partition {
             Truncation::RestartAt(offset) => replica.log.truncate_fully_and_start_at(offset),
         };
         let durable = done.inspect_err(|error| self.fail(&mut replica, error))?;
-        let (start, truncated_to) = (replica.log.log_start_offset(), replica.log.log_end_offset());
+        let start = replica.log.log_start_offset();
+        let truncated_to = replica.log.log_end_offset();
         match truncation {
             Truncation::RestartAt(_) => {
                 runtime::reachable!("follower restarted its log at the leader's log start offset");
@@ -283,8 +284,10 @@ impl Partition {
 
 /// Returns the batches before the first one of a later leader epoch. Rejects a base offset that is far too high.
 fn appendable<'a>(data: &LeaderData<'a>, position: &FollowerPosition) -> Result<&'a [u8], FollowerAppendError> {
-    let (records, requested) = (data.records, position.leader_epoch);
-    let (mut size, mut expected) = (0, position.fetch_offset);
+    let records = data.records;
+    let requested = position.leader_epoch;
+    let mut size = 0;
+    let mut expected = position.fetch_offset;
     for batch in batches(records) {
         // Leave a malformed batch to the log, which reports the precise error.
         let Ok((header, _)) = batch else { break };

@@ -136,7 +136,8 @@ impl Partition {
     /// Awaits work on the disk's threads, and returns `None` if the disk or that work stalls first.
     pub async fn until_stalled<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let stalled = async {
-            let (disk, started) = (self.disk(), time::now());
+            let disk = self.disk();
+            let started = time::now();
             disk.timed_out_or(|| disk.is_stalled() || started.elapsed() >= READ_WAIT_MAX).await;
         };
         runtime::select! {

@@ -334,7 +334,8 @@ impl PartitionState {
     ) -> Result<FetchPlan, FetchRejection> {
         self.check_reader(position, reader, brokers)?;
         let offset = position.fetch_offset;
-        let (log_start_offset, log_end_offset) = (self.log_start_offset, self.log_end_offset);
+        let log_start_offset = self.log_start_offset;
+        let log_end_offset = self.log_end_offset;
         let out_of_range = FetchRejection::OffsetOutOfRange { offset, log_start_offset, log_end_offset };
         let not_available = FetchRejection::OffsetNotAvailable { offset, high_watermark: self.high_watermark };
         if runtime::mutated!(

@@ -85,9 +85,12 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
     let (proposals, receiver) = mpsc::unbounded_channel();
     let image = CurrentImage::default();
     image.set(Arc::new(self::image()));
-    let (failures, assignments) = (mpsc::unbounded_channel().0, mpsc::unbounded_channel().0);
-    let (local, throttles) = (BrokerId(local), Throttles::new(&Properties::new()));
-    let (lag_max, expiry) = (LAG_MAX, SharedExpiryClock::default());
+    let failures = mpsc::unbounded_channel().0;
+    let assignments = mpsc::unbounded_channel().0;
+    let local = BrokerId(local);
+    let throttles = Throttles::new(&Properties::new());
+    let lag_max = LAG_MAX;
+    let expiry = SharedExpiryClock::default();
     let quarantine_permits = vec![Semaphore::new(1)];
     let context = ReplicaContext {
         producers: Arc::default(),
@@ -255,8 +258,8 @@ fn leader_stops_committing_and_rejects_acks_all_when_under_min_isr() {
 fn delayed_produce_leaves_purgatory_when_dropped_or_timed_out() {
     run(|| async {
         let fixture = Fixture::leading(&[1, 2]).await;
-        let (late, cancelled) =
-            (fixture.append(Acks::All).unwrap().delayed.unwrap(), fixture.append(Acks::All).unwrap().delayed);
+        let late = fixture.append(Acks::All).unwrap().delayed.unwrap();
+        let cancelled = fixture.append(Acks::All).unwrap().delayed;
         drop(cancelled);
         assert_eq!(late.wait_until(soon()).await, Err(AckError::TimedOut));
         assert!(!fixture.partition.replica.lock().purgatory.has_produces());
@@ -317,7 +320,8 @@ fn replica_declines_leadership_when_log_has_later_epoch() {
 fn delayed_fetch_wakes_followers_on_append_and_consumers_on_commit() {
     run(|| async {
         let fixture = Fixture::leading(&[1, 2]).await;
-        let (follower, consumer) = (DelayedFetch::new(), DelayedFetch::new());
+        let follower = DelayedFetch::new();
+        let consumer = DelayedFetch::new();
         let (position, reader) = follower_at(2, 0, Some(0));
         fixture.partition.delay_fetch(&follower, &position, &reader, Offset(0));
         let (position, reader) = consumer_at(0);
@@ -338,14 +342,16 @@ fn follower_fetch_completes_after_linger_when_only_high_watermark_changed() {
         let fixture = Fixture::leading(&[1, 2, 3]).await;
         fixture.append(Acks::None).unwrap();
         fixture.fetch(2, 1);
-        let (wait, (position, reader)) = (DelayedFetch::new(), follower_at(2, 1, Some(0)));
+        let wait = DelayedFetch::new();
+        let (position, reader) = follower_at(2, 1, Some(0));
         fixture.partition.delay_fetch(&wait, &position, &reader, Offset(1));
         fixture.fetch(3, 1);
         let start = time::now();
         wait.ready().await;
         assert!(start.elapsed() >= Duration::from_millis(10), "{:?}", start.elapsed());
         // A follower that already has the high watermark is not woken.
-        let (wait, (position, reader)) = (DelayedFetch::new(), follower_at(2, 1, Some(1)));
+        let wait = DelayedFetch::new();
+        let (position, reader) = follower_at(2, 1, Some(1));
         fixture.partition.delay_fetch(&wait, &position, &reader, Offset(1));
         assert!(time::timeout(Duration::from_millis(500), wait.ready()).await.is_err());
     });
@@ -355,11 +361,13 @@ fn follower_fetch_completes_after_linger_when_only_high_watermark_changed() {
 fn delayed_fetch_wakes_immediately_when_state_changed_before_registration() {
     run(|| async {
         let fixture = Fixture::leading(&[1, 2]).await;
-        let (wait, (position, reader)) = (DelayedFetch::new(), follower_at(2, 0, None));
+        let wait = DelayedFetch::new();
+        let (position, reader) = follower_at(2, 0, None);
         fixture.append(Acks::None).unwrap();
         fixture.partition.delay_fetch(&wait, &position, &reader, Offset(0));
         wait.ready().await;
-        let (wait, (position, reader)) = (DelayedFetch::new(), consumer_at(0));
+        let wait = DelayedFetch::new();
+        let (position, reader) = consumer_at(0);
         fixture.update(2, 1, 1, &[1, 2]);
         fixture.partition.delay_fetch(&wait, &position, &reader, Offset(0));
         wait.ready().await;
@@ -433,7 +441,8 @@ fn leader_throttles_out_of_sync_follower_when_quota_is_exceeded() {
 #[test]
 fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
     run(|| async {
-        let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
+        let leader = Fixture::leading(&[1, 2]).await;
+        let follower = Fixture::new(2).await;
         (0..2).for_each(|_| drop(leader.append(Acks::None).unwrap()));
         follower.update(1, 5, 0, &[1, 2]);
         let mut records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
@@ -462,7 +471,8 @@ fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
 #[test]
 fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
     run(|| async {
-        let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
+        let leader = Fixture::leading(&[1, 2]).await;
+        let follower = Fixture::new(2).await;
         leader.append(Acks::None).unwrap();
         follower.update(1, 0, 0, &[1, 2]);
         let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
@@ -518,7 +528,8 @@ async fn produce_result_after_shrink() -> Result<(), AckError> {
     time::sleep(LAG_MAX * 2).await;
     fixture.partition.tick();
     let proposal = fixture.proposals.try_recv().unwrap().proposal;
-    let (leader_epoch, isr) = (proposal.leader_epoch, proposal.isr());
+    let leader_epoch = proposal.leader_epoch;
+    let isr = proposal.isr();
     let committed = Some(CommittedIsr { leader_epoch, partition_epoch: PartitionEpoch(1), isr, min_isr: 1 });
     fixture.partition.on_isr_response(&proposal, &IsrResponse { error: ErrorCode::None, committed });
     delayed.wait_until(soon()).await
@@ -615,7 +626,8 @@ fn expiry_ignores_clock_jump_before_first_retention_check() {
         let node = runtime::simulation::add_node("broker", [10, 0, 0, 1].into());
         let (report, mut reported) = mpsc::unbounded_channel();
         runtime::simulation::start(node, async move {
-            let (clock, started_at) = (SharedExpiryClock::default(), runtime::time::wall_now());
+            let clock = SharedExpiryClock::default();
+            let started_at = runtime::time::wall_now();
             runtime::simulation::set_clock(node, 86_400_000, 0);
             report.send(clock.now().0 - started_at).unwrap();
         });

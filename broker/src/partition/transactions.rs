@@ -223,7 +223,8 @@ impl Replica {
     }
 
     pub(super) fn check_tentative_sequence(&self, header: &BatchHeader) -> Result<(), ProducerError> {
-        let (producer_id, got) = (header.producer_id, header.base_sequence);
+        let producer_id = header.producer_id;
+        let got = header.base_sequence;
         match self.transactions.overtaken(ProducerIdAndEpoch::of_batch(header), got) {
             Some(first) if self.log.producers().get(producer_id).is_none() => {
                 Err(ProducerError::OutOfOrderSequence { producer_id, last: first.plus(-1), got })

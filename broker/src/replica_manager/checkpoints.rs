@@ -43,14 +43,16 @@ impl ReplicaManager {
         let failures = self.failures.lock().take();
         let failures = failures.expect("run is called only once");
         let flushes = self.directories.iter().enumerate().map(|(dir_index, directory)| {
-            let (this, shutdown) = (self.clone(), shutdown.clone());
+            let this = self.clone();
+            let shutdown = shutdown.clone();
             directory.disk.isolate(Duration::MAX, async move {
                 join(this.flush_periodically(dir_index, &shutdown), this.flush_in_background(dir_index, &shutdown))
                     .await;
             })
         });
         let checkpoints = self.directories.iter().enumerate().map(|(dir_index, directory)| {
-            let (this, shutdown) = (self.clone(), shutdown.clone());
+            let this = self.clone();
+            let shutdown = shutdown.clone();
             directory.disk.isolate(Duration::MAX, async move { this.run_maintenance(dir_index, &shutdown).await })
         });
         join3(self.fail_directories(failures, &shutdown), join_all(flushes), join_all(checkpoints)).await;
@@ -84,7 +86,8 @@ impl ReplicaManager {
         let start = time::now();
         let recovery_interval =
             if buggify!("frequent-recovery-checkpoints") { FLUSH_INTERVAL } else { RECOVERY_POINT_INTERVAL };
-        let (mut start_at, mut high_watermark_at) = (start + LOG_START_INTERVAL, start + high_watermark_interval);
+        let mut start_at = start + LOG_START_INTERVAL;
+        let mut high_watermark_at = start + high_watermark_interval;
         let mut retention_at = start + retention_interval.min(FIRST_RETENTION_MAX);
         let mut recovery_at = start + recovery_interval;
         loop {
@@ -317,7 +320,8 @@ impl ReplicaManager {
     }
 
     async fn close_directory(&self, dir_index: usize, broker_epoch: Option<BrokerEpoch>) {
-        let (directory, partitions) = (&self.directories[dir_index], self.replicas_in(dir_index));
+        let directory = &self.directories[dir_index];
+        let partitions = self.replicas_in(dir_index);
         partitions.iter().for_each(|partition| partition.stop());
         let mut is_clean = true;
         for closed in join_all(partitions.iter().map(|partition| async { partition.close()?.await })).await {

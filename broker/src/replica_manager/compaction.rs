@@ -75,8 +75,10 @@ impl ReplicaManager {
     pub async fn compact_due_logs(self: &Arc<Self>) {
         let mut skipped = SortedSet::new();
         while let Some(partition) = self.dirtiest(&skipped) {
-            let (tp, directory) = (partition.id(), partition.directory());
-            let (this, compacted) = (self.clone(), partition.clone());
+            let tp = partition.id();
+            let directory = partition.directory();
+            let this = self.clone();
+            let compacted = partition.clone();
             let compaction = async move { this.compact(&compacted).await };
             let Some(result) = partition.disk().isolate(Duration::MAX, compaction).await else { return };
             match result {
@@ -146,7 +148,9 @@ impl ReplicaManager {
         if compaction.end() <= compaction.cleanable().first_dirty {
             return Err(CleanError::Blocked(compaction.end()));
         }
-        let (started, mut bytes_read, mut bytes_written) = (time::now(), 0, 0);
+        let started = time::now();
+        let mut bytes_read = 0;
+        let mut bytes_written = 0;
         loop {
             let (returned, segment) = on_disk_thread(partition, compaction, LogCompaction::clean_next).await?;
             compaction = returned;
@@ -160,7 +164,8 @@ impl ReplicaManager {
         partition.end_compaction(&compaction)?.await?;
         partition.mark_compacted(&compaction)?;
         self.checkpoint_cleaner_offsets(dir_index).await;
-        let (from, to) = (compaction.cleanable().first_dirty, compaction.end());
+        let from = compaction.cleanable().first_dirty;
+        let to = compaction.end();
         let topic = partition.topic();
         tracing::info!(partition = %partition.id(), %topic, %from, %to, bytes_read, bytes_written, "log compaction completed");
         self.cleaner.lock().last = Some(CleanerStats { bytes_read, bytes_written, duration: started.elapsed() });

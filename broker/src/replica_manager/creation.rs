@@ -192,7 +192,8 @@ impl ReplicaManager {
     /// have the records or is the one to start empty. An empty log must not be elected ahead of the records. An ELR
     /// member counts even if its directory has failed.
     fn waits_for_leader(&self, tp: TopicPartition) -> bool {
-        let (image, local) = (self.context.image.get(), self.context.local);
+        let image = self.context.image.get();
+        let local = self.context.local;
         let Some(state) = image.partition(tp).filter(|state| state.leader.is_none()) else { return false };
         let has = |replica| state.elr.contains(&replica) || image.is_online(state, replica);
         let may_have = |replica: &BrokerId| *replica != local && has(*replica);
@@ -282,7 +283,8 @@ impl ReplicaManager {
     /// otherwise miss the loss of the log, and elect an empty one. Returns `false` if the wait has become pointless.
     async fn claim_directory(&self, tp: TopicPartition, directory: &LogDirectory, creation: u64) -> bool {
         let is_assigned_elsewhere = || {
-            let (image, local) = (self.context.image.get(), self.context.local);
+            let image = self.context.image.get();
+            let local = self.context.local;
             let online = image.partition(tp).filter(|state| image.is_online(state, local));
             online.is_some_and(|state| ![DirectoryId::ZERO, directory.id].contains(&state.directory_of(local)))
         };
@@ -388,7 +390,8 @@ fn size_of(disk: &Disk, directory: &str) -> u64 {
 }
 
 async fn has_log(disk: &Disk, name: &str) -> bool {
-    let (owned_disk, name) = (disk.clone(), name.to_owned());
+    let owned_disk = disk.clone();
+    let name = name.to_owned();
     disk.blocking(DiskWork::Lookup, move || directory::has_log(&owned_disk, &name)).await.unwrap_or(true)
 }
 

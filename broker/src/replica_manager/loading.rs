@@ -179,7 +179,9 @@ impl ReplicaManager {
             leader_lost: Notify::new(),
             jobs: JobLists::default(),
         });
-        let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
+        let mut logs = Vec::new();
+        let mut interrupted = Vec::new();
+        let mut corrupt_logs = SortedSet::new();
         let epoch_of = |opened: &OpenedDirectory| opened.shutdown.as_ref()?.broker_epoch;
         let mut proof = epoch_of(&opened[0]).filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
@@ -233,7 +235,9 @@ async fn open_directories(
     if disks.is_empty() {
         return Err(LogDirLoadError::NoDirectory);
     }
-    let (mut opened, mut offline, mut first) = (Vec::with_capacity(disks.len()), Vec::new(), None);
+    let mut opened = Vec::with_capacity(disks.len());
+    let mut offline = Vec::new();
+    let mut first = None;
     for disk in disks {
         let root = disk.root();
         match open_directory(config, disk.clone()).await {
@@ -293,7 +297,8 @@ async fn open_directory(
         }
         read => read,
     };
-    let (first, copy) = (read(checkpoint::RECOVERY_POINT)?, read(RECOVERY_POINT_COPY)?);
+    let first = read(checkpoint::RECOVERY_POINT)?;
+    let copy = read(RECOVERY_POINT_COPY)?;
     let at_shutdown = shutdown.as_ref().and_then(|shutdown| shutdown.recovery_points.as_ref());
     let recovery_points = at_shutdown.unwrap_or(if first == Checkpoint::default() { &copy } else { &first }).clone();
     for (stored, name) in [(copy, RECOVERY_POINT_COPY), (first, checkpoint::RECOVERY_POINT)] {
@@ -359,7 +364,9 @@ async fn load_logs(
                 let start = checkpoints.log_starts.get(&topic, partition);
                 let high_watermark = checkpoints.high_watermarks.get(&topic, partition);
                 let cleaned = checkpoints.first_dirty_offsets.get(&topic, partition);
-                let (defaults, context, disk) = (defaults.clone(), context.clone(), disk.clone());
+                let defaults = defaults.clone();
+                let context = context.clone();
+                let disk = disk.clone();
                 loading.push(async move {
                     let path = name.clone();
                     let opened = task::spawn("log-loading", async move {
@@ -456,7 +463,8 @@ fn incomplete_logs(
     recovery_points: &Checkpoint,
     moved_away: &SortedSet<(String, PartitionIndex)>,
 ) -> Vec<(String, PartitionIndex)> {
-    let (mut incomplete_logs, mut ends) = (Vec::new(), SortedMap::new());
+    let mut incomplete_logs = Vec::new();
+    let mut ends = SortedMap::new();
     for log in logs {
         ends.insert((&**log.topic(), log.id().partition), log.extent().end);
         // A replica that only lacks its first segments can lead: it hands over, or has them repaired.
@@ -489,11 +497,13 @@ async fn deduplicate_logs(
     opened: &[OpenedDirectory],
 ) -> Result<SortedMap<TopicPartition, Arc<Partition>>, LogDirLoadError> {
     let describe = |log: &Partition| {
-        let (root, status) = (opened[log.directory()].directory.disk.root(), log.status());
+        let root = opened[log.directory()].directory.disk.root();
+        let status = log.status();
         format!("{root}/{} (offsets {} to {})", log.directory_name(), status.log_start_offset, status.log_end_offset)
     };
     let mut found: SortedMap<TopicPartition, Arc<Partition>> = SortedMap::new();
-    let (mut redundant, mut conflict) = (Vec::new(), None);
+    let mut redundant = Vec::new();
+    let mut conflict = None;
     for log in logs {
         let Some(other) = found.insert(log.id(), log.clone()) else { continue };
         reachable!("a log was found in two directories");
@@ -505,7 +515,8 @@ async fn deduplicate_logs(
         } else if supersedes(&log, &other) {
             redundant.push(other);
         } else {
-            let (first, second) = (describe(&other), describe(&log));
+            let first = describe(&other);
+            let second = describe(&log);
             tracing::error!(first, second, "partition has two different logs");
             conflict.get_or_insert(LogDirLoadError::DuplicateLog { first, second });
         }
@@ -528,7 +539,8 @@ async fn deduplicate_logs(
 /// epoch at an offset are equal up to that offset (KIP-101). A log under another name is an operator's copy, and never
 /// counts.
 fn supersedes(log: &Partition, other: &Partition) -> bool {
-    let (outer, inner) = (log.extent(), other.extent());
+    let outer = log.extent();
+    let inner = other.extent();
     let is_empty = other.status().log_start_offset == inner.end;
     let continues = inner.last_epoch.is_some() && log.epoch_for(inner.end.plus(-1)) == inner.last_epoch;
     let has_deleted_all = log.status().log_start_offset >= inner.end && log.latest_epoch() >= inner.last_epoch;

@@ -191,7 +191,8 @@ impl ReplicaManager {
 
     /// Reports the log directory of a replica, or none during a swap, if the metadata differs. Returns whether it does.
     pub(super) fn correct_assignment(&self, image: &Image, partition: &Partition) -> bool {
-        let (tp, local) = (partition.id(), self.context.local);
+        let tp = partition.id();
+        let local = self.context.local;
         let Some(state) = image.partition(tp).filter(|state| state.replicas.contains(&local)) else { return false };
         let is_swapping = self.moves.lock().swapping.contains_key(&tp) && image.is_online(state, local);
         let directory = if is_swapping { DirectoryId::ZERO } else { self.directories[partition.directory()].id };
@@ -218,14 +219,17 @@ impl ReplicaManager {
     /// Runs a move until the future log replaces the current log, the move is cancelled, or the replica or a directory
     /// fails.
     async fn run_move(self: Arc<Self>, partition: Arc<Partition>, to: usize, progress: Arc<MoveProgress>) {
-        let (this, moved, shared) = (self.clone(), partition.clone(), progress.clone());
+        let this = self.clone();
+        let moved = partition.clone();
+        let shared = progress.clone();
         let attempts = async move { this.copy_until_done(&moved, to, &shared).await };
         if self.directories[to].disk.isolate(Duration::MAX, attempts).await.is_none() {
             tracing::warn!(partition = %partition.id(), "replica move aborted: the target log directory hangs");
             DirectoryAction::MoveAborted.emit(partition.id());
             partition.unfreeze();
         }
-        let (mut moves, tp) = (self.moves.lock(), partition.id());
+        let mut moves = self.moves.lock();
+        let tp = partition.id();
         if moves.in_progress.get(&tp).is_some_and(|ongoing| Arc::ptr_eq(&ongoing.progress, &progress)) {
             moves.in_progress.remove(&tp);
         }
@@ -273,7 +277,9 @@ impl ReplicaManager {
         progress.check(partition)?;
         let _pause = partition.pause_compaction();
         let origin = &partition.move_source().ok_or(MoveError::Offline)?;
-        let (disk, tp, is_in_place) = (self.directories[to].disk.clone(), partition.id(), partition.directory() == to);
+        let disk = self.directories[to].disk.clone();
+        let tp = partition.id();
+        let is_in_place = partition.directory() == to;
         let mut log = Log::create(&disk, name, tp.topic_id, tp.partition, origin.config.clone(), wall_now()).await?;
         if origin.has_gaps {
             log.allow_gaps()?;
@@ -355,7 +361,8 @@ impl ReplicaManager {
         view: &MoveSource,
         held: FreezeGuard,
     ) -> Result<(), MoveError> {
-        let (from, final_name) = (partition.directory(), partition.directory_name());
+        let from = partition.directory();
+        let final_name = partition.directory_name();
         let disk = self.directories[to].disk.clone();
         self.remove_checkpoints(to, partition.topic(), partition.id().partition).await?;
         let io = |error| LogError::Malformed { path: final_name.clone(), reason: format!("rename failed: {error}") };

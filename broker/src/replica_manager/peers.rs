@@ -28,7 +28,8 @@ pub(super) struct Peers {
 impl Peers {
     /// Asks all other replicas to describe their logs.
     pub async fn refresh(&mut self, manager: &ReplicaManager, tp: TopicPartition) {
-        let (image, local) = (&manager.context.image.get(), manager.context.local);
+        let image = &manager.context.image.get();
+        let local = manager.context.local;
         let Some(state) = image.partition(tp) else { return };
         let is_asked =
             |broker: &BrokerId| *broker != local && image.is_active(*broker) && image.is_online(state, *broker);

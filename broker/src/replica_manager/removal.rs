@@ -64,7 +64,8 @@ impl ReplicaManager {
         if checkpoints.unopened.is_empty() || directory.has_failed() || !self.replicas.lock().is_active {
             return;
         }
-        let (image, local) = (self.context.image.get(), self.context.local);
+        let image = self.context.image.get();
+        let local = self.context.local;
         let is_assigned = |topic: &str, partition: PartitionIndex| {
             let state = image.topic_by_name(topic).and_then(|topic| topic.partition(partition));
             state.is_some_and(|state| state.replicas.contains(&local))
@@ -93,7 +94,8 @@ impl ReplicaManager {
 
     /// Renames a log's directory to a `-stray` name, under which the broker never uses it again.
     pub(super) fn quarantine(&self, number: usize, name: &str) {
-        let (disk, stray) = (self.directories[number].disk.clone(), directory::stray_name(name));
+        let disk = self.directories[number].disk.clone();
+        let stray = directory::stray_name(name);
         // `NotFound` means that an operator has removed the directory.
         if let Err(error) = disk.rename(name, &stray)
             && error.kind() != ErrorKind::NotFound
@@ -127,7 +129,8 @@ impl ReplicaManager {
 
     /// Reserves the directory name of a log until its pending writes have finished, so that no new log takes it.
     pub(super) fn reserve_name_while_busy(self: &Arc<Self>, partition: &Partition) {
-        let (name, partitions) = (partition.directory_name(), self.clone());
+        let name = partition.directory_name();
+        let partitions = self.clone();
         if let Some(ended) = partition.pending_io()
             && self.replicas.lock().creating.insert(name.clone())
         {

@@ -31,7 +31,8 @@ impl ReplicaManager {
     }
 
     async fn repair(self: Arc<Self>, partition: Arc<Partition>) {
-        let (tp, mut peers) = (partition.id(), Peers::default());
+        let tp = partition.id();
+        let mut peers = Peers::default();
         loop {
             match partition.unless_stalled(|| (partition.needs_repair(), partition.status())) {
                 Some((false, _)) => return,

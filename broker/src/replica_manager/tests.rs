@@ -624,13 +624,15 @@ fn directory_stays_online_when_full_disk_prevents_checkpoint() {
 
 #[test]
 fn abandoned_log_creation_does_not_cancel_later_one() {
-    let (mut replicas, tp) = (ReplicaMap::default(), tp(1));
+    let mut replicas = ReplicaMap::default();
+    let tp = tp(1);
     let mut begin = || {
         let creating = replicas.begin_creation();
         replicas.hosted.insert(tp, creating);
         replicas.creations
     };
-    let (earlier, later) = (begin(), begin());
+    let earlier = begin();
+    let later = begin();
     replicas.abandon_creation(tp, earlier);
     assert!(replicas.is_creating(tp, later) && replicas.without_log.is_empty());
     replicas.abandon_creation(tp, later);

@@ -44,7 +44,8 @@ impl ReplicaManager {
         if reconfigured.all_topics {
             self.configure_limits(image);
         }
-        let (configs, have_brokers_changed) = (reconfigured.clone(), !changes.brokers.is_empty());
+        let configs = reconfigured.clone();
+        let have_brokers_changed = !changes.brokers.is_empty();
         self.update_each(changes.partitions.iter().copied(), move |this, image, tp| {
             this.reconcile(image, tp, &configs);
             // A second pass over many replicas would find none of them in the CPU's cache.
@@ -142,7 +143,8 @@ impl ReplicaManager {
     ) {
         let update = Arc::new(update);
         let job = |tp| -> BlockingJob {
-            let (this, update) = (self.clone(), update.clone());
+            let this = self.clone();
+            let update = update.clone();
             Box::new(move || this.update_or_defer(tp, |image| update(&this, image, tp)))
         };
         task::run_in_order(partitions.into_iter().map(job).collect());

@@ -132,7 +132,8 @@ impl Fetcher {
         config: Arc<FetcherConfig>,
         followed: Arc<FetcherPartitions>,
     ) -> Self {
-        let (session, broker_epoch) = (FetchSessionHandler::default(), BrokerEpoch::UNKNOWN);
+        let session = FetchSessionHandler::default();
+        let broker_epoch = BrokerEpoch::UNKNOWN;
         Self {
             leader,
             context,
@@ -177,7 +178,8 @@ impl Fetcher {
                 Err(error) => {
                     tracing::debug!(leader = self.leader.0, %error, "replica fetch failed");
                     if self.failures == FAILURES_BEFORE_WARNING {
-                        let (leader, listener) = (self.leader.0, &self.config.brokers.listener);
+                        let leader = self.leader.0;
+                        let listener = &self.config.brokers.listener;
                         tracing::warn!(leader, listener, %error, "follower cannot fetch from its leader");
                     }
                     self.connection = None;
@@ -286,7 +288,8 @@ impl Fetcher {
             return;
         }
         let mut flushes = Vec::new();
-        let (mut out_of_range, mut inside) = (Vec::new(), Vec::new());
+        let mut out_of_range = Vec::new();
+        let mut inside = Vec::new();
         for topic in &response.responses {
             for data in &topic.partitions {
                 let tp = TopicPartition {

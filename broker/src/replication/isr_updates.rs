@@ -61,7 +61,8 @@ impl AlterPartitionManager {
         proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     ) -> Self {
         let context = partitions.context().clone();
-        let (pending, undelivered) = (SortedMap::new(), Vec::new());
+        let pending = SortedMap::new();
+        let undelivered = Vec::new();
         Self {
             context,
             partitions,
@@ -284,7 +285,8 @@ mod tests {
             .with_partitions(vec![with_committed_min_isr(committed.clone(), 2), committed.with_partition_index(2)]);
         let response = AlterPartitionResponse::default().with_topics(vec![topic]);
         let isr = [BrokerId(1), BrokerId(2)].into();
-        let (leader_epoch, partition_epoch) = (LeaderEpoch(4), PartitionEpoch(10));
+        let leader_epoch = LeaderEpoch(4);
+        let partition_epoch = PartitionEpoch(10);
         let committed = Some(CommittedIsr { leader_epoch, partition_epoch, isr, min_isr: 2 });
         assert_eq!(results(&response).get(&tp), IsrResponse { error: ErrorCode::None, committed });
         assert_eq!(results(&response).get(&partition(1, 2)).committed, None, "the broker no longer leads it");

@@ -190,7 +190,8 @@ mod tests {
 
     #[test]
     fn position_is_unsent_until_next_request() {
-        let (mut session, (tp, position)) = (FetchSessionHandler::default(), wanted([(0, 5)]).pop_first().unwrap());
+        let mut session = FetchSessionHandler::default();
+        let (tp, position) = wanted([(0, 5)]).pop_first().unwrap();
         assert!(session.update(tp, Some(position)) && session.update(tp, Some(position)));
         session.request();
         assert!(!session.update(tp, Some(position)));

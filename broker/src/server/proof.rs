@@ -21,7 +21,8 @@ pub(super) async fn receive(
     handshake: &mut Handshake,
     info: &Arc<ConnectionInfo>,
 ) -> Result<(), HandshakeError> {
-    let (services, mut challenge) = (&broker.services, BrokerChallenge::default());
+    let services = &broker.services;
+    let mut challenge = BrokerChallenge::default();
     let protocol = handshake.listener().protocol;
     let context = |head: &RequestHead| {
         RequestContext::new(info.clone(), head, None, time::now() + HANDSHAKE_TIMEOUT, services.metadata.security())

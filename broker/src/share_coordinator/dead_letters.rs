@@ -84,7 +84,9 @@ impl PendingLetters<'_> {
             DeadLetterCause::Rejected => "Offset rejected by client.",
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         };
-        let (mut batch, mut count, first) = (BatchBuilder::new(Compression::None), 0, self.range.first_offset);
+        let mut batch = BatchBuilder::new(Compression::None);
+        let mut count = 0;
+        let first = self.range.first_offset;
         while count < self.count_max && first.plus(count) < self.read_end && batch.size_estimate() < BATCH_BYTES {
             let offset = first.plus(count);
             let headers = [
@@ -140,7 +142,8 @@ impl DeadLetterWriter {
     /// Returns when each offset of `range` has a committed dead letter or can never have one, so that it may be archived.
     /// It never gives up: the share partition drops this future when it ends.
     pub async fn write(&self, key: &SharePartitionKey, range: StateBatch, cause: DeadLetterCause) {
-        let (originals, read_end) = (SortedMap::new(), range.first_offset);
+        let originals = SortedMap::new();
+        let read_end = range.first_offset;
         let mut letters = PendingLetters { key, range, cause, originals, read_end, count_max: i64::MAX };
         let mut backoff = BACKOFF_MIN;
         while letters.remaining() > 0 {
@@ -160,7 +163,9 @@ impl DeadLetterWriter {
 
     /// Tries one batch under the current configuration, and returns how many letters are now written or dropped.
     async fn attempt(&self, letters: &mut PendingLetters<'_>) -> Result<i64, ErrorCode> {
-        let (image, key, first) = (self.metadata.image(), letters.key, letters.range.first_offset);
+        let image = self.metadata.image();
+        let key = letters.key;
+        let first = letters.range.first_offset;
         let dropped = |count: i64, reason: &str| {
             tracing::error!(share_partition = %key, offset = %first, count, reason, "dead letters dropped");
             self.metrics.dropped.add(count.unsigned_abs());
@@ -245,8 +250,8 @@ impl DeadLetterWriter {
             let call = self.leaders.call(&image, (leader, Some(tp.partition)), ProduceCall { tp, batch });
             return while_leader(&self.metadata, tp, leader, call).await?;
         }
-        let (replica, mut batch) =
-            (self.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower)?, BytesMut::from(batch));
+        let replica = self.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let mut batch = BytesMut::from(batch);
         let appended = replica.append_when_ready(|| replica.append_as_leader(&mut batch, &[header], Acks::All)).await;
         let Some(commit) = appended.map_err(|error| error.error_code())?.delayed else { return Ok(()) };
         commit.wait_until(time::now() + PRODUCE_TIMEOUT).await.map_err(|error| error.error_code())
@@ -261,7 +266,8 @@ fn copy_originals(
     wanted: Range<Offset>,
     record_bytes_max: usize,
 ) -> (Originals, Offset) {
-    let (mut originals, mut copied_bytes) = (Originals::new(), 0);
+    let mut originals = Originals::new();
+    let mut copied_bytes = 0;
     for (header, batch) in batches(bytes).map_while(Result::ok).filter(|(header, _)| !header.is_control()) {
         // A batch that is intact and cannot be decoded may be the very reason for the dead letter.
         let Ok(batch) = DecompressedBatch::decompress(batch, SOURCE_BYTES_MAX) else { continue };

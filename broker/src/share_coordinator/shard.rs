@@ -63,8 +63,8 @@ impl CoordinatorShard for HostedShares {
         });
         let image = partitions.context().image.get();
         let tombstones = shares.remove_topics(&|id| image.topic(id).is_none());
-        let (snapshot_at, prune_at) =
-            (clock.now.plus(config.cold_interval_ms), clock.now.plus(config.prune_interval_ms));
+        let snapshot_at = clock.now.plus(config.cold_interval_ms);
+        let prune_at = clock.now.plus(config.prune_interval_ms);
         (Self { shares, snapshot_at, prune_at }, tombstones)
     }
 
@@ -73,7 +73,9 @@ impl CoordinatorShard for HostedShares {
     }
 
     fn on_batch_appended(context: &ShardContext<Self>, offsets: Range<Offset>, records: &[ShareStateRecord]) {
-        let (partition, leader_epoch, base_offset) = (context.tp, context.leader_epoch, offsets.start);
+        let partition = context.tp;
+        let leader_epoch = context.leader_epoch;
+        let base_offset = offsets.start;
         observe::emit(|| ShareEvent::Written { partition, leader_epoch, base_offset, records: records.into() });
         context.config.written.add(records.len() as u64);
     }

@@ -45,7 +45,8 @@ impl SharePartitionManager {
     /// Writes the metrics. It visits every share partition.
     pub(crate) fn write_metrics(&self, out: &mut MetricWriter<'_>) -> fmt::Result {
         let (sessions, session_partitions) = self.sessions.lock().cache.counts();
-        let (mut in_flight, mut blocked) = (0_usize, 0);
+        let mut in_flight = 0_usize;
+        let mut blocked = 0;
         for partition in self.all() {
             if let Some(state) = &partition.lock().state {
                 in_flight = in_flight.saturating_add(state.end_offset().0.abs_diff(state.start_offset().0) as usize);

@@ -154,7 +154,8 @@ impl SharePartition {
 
     /// Takes the lock, and brings the configuration up to date.
     pub(super) fn lock(&self) -> LockGuard<'_, Delivery> {
-        let (mut delivery, image) = (self.delivery.lock(), self.metadata.image());
+        let mut delivery = self.delivery.lock();
+        let image = self.metadata.image();
         if std::mem::replace(&mut delivery.config_offset, image.offset()) != image.offset() {
             delivery.config = ShareGroupConfig::of(&image, &self.properties, &self.key.group_id);
             let config = delivery.delivery_config();
@@ -194,7 +195,8 @@ impl SharePartition {
         cause: &dyn Fn() -> ChangeCause,
     ) {
         self.emit(&|| {
-            let (batches, now) = (batches.to_vec(), monotonic_now());
+            let batches = batches.to_vec();
+            let now = monotonic_now();
             DeliveryAction::Changed(DeliveryChange { cause: cause(), batches, now, config: state.config })
         });
     }

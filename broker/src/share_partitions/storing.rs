@@ -126,7 +126,8 @@ impl SharePartition {
                 vec![OffsetSpec::Latest, OffsetSpec::AtTimestamp(WallMillis(since.max(0)))]
             }
         };
-        let (mut offset, origin) = (None, LookupOrigin::Client(IsolationLevel::ReadUncommitted));
+        let mut offset = None;
+        let origin = LookupOrigin::Client(IsolationLevel::ReadUncommitted);
         for spec in specs {
             let listed = self.replica.list_offset(None, spec, origin).await;
             offset = listed.map_err(|error| error.error_code())?.map(|listed| listed.offset).or(offset);
@@ -148,7 +149,8 @@ impl SharePartition {
     /// Repeats a write until the coordinator commits or refuses it. A copy that lands late changes nothing.
     async fn write(&self, persister: &SharePersister, epoch: StateEpoch, write: &StateWrite) -> Result<(), ErrorCode> {
         loop {
-            let (batches, deadline) = (write.batches.clone(), time::now() + REQUEST_TIMEOUT);
+            let batches = write.batches.clone();
+            let deadline = time::now() + REQUEST_TIMEOUT;
             match persister.write(&self.key, epoch, self.leader_epoch, write.start_offset, batches, deadline).await {
                 Err(ErrorCode::CoordinatorNotAvailable) => time::sleep(BACKOFF).await,
                 result => return result,

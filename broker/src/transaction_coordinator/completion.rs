@@ -55,7 +55,10 @@ impl Completion {
         source: DecisionSource,
     ) -> Self {
         let completion = Self(watch::channel(()).0);
-        let (cancelled, address, id, decided) = (completion.ended(), address.clone(), id.clone(), decided.clone());
+        let cancelled = completion.ended();
+        let address = address.clone();
+        let id = id.clone();
+        let decided = decided.clone();
         task::spawn_critical("transaction-completion", async move {
             runtime::select! {
                 () = cancelled => {}

@@ -135,7 +135,9 @@ impl MarkerSender {
         }
         let version =
             mutated!("marker-of-wrong-version", decision.version, metadata.image().features.transaction_version());
-        let (producer, result, decided_at) = (decision.producer, decision.result, Some(decided_at));
+        let producer = decision.producer;
+        let result = decision.result;
+        let decided_at = Some(decided_at);
         let marker = TransactionMarker { producer, result, coordinator_epoch, version, decided_at };
         let topics = decision.partitions.iter();
         let all = topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (topic.clone(), *partition)));
@@ -199,7 +201,8 @@ impl MarkerTransport {
         is_retry: bool,
     ) -> Vec<Result<(), ErrorCode>> {
         if leader == self.local {
-            let (deadline, mut commits) = (time::now() + COMMIT_WAIT_MAX, Vec::new());
+            let deadline = time::now() + COMMIT_WAIT_MAX;
+            let mut commits = Vec::new();
             for Addressee { name: (topic, partition), topic_id, leader_epoch } in partitions {
                 commits.push(self.writer.write(topic, *partition, Some((*topic_id, *leader_epoch)), marker, deadline));
             }
@@ -272,7 +275,9 @@ fn must_retry(
     addressee: &Addressee,
     outcome: Result<(), ErrorCode>,
 ) -> Result<bool, CoordinatorFenced> {
-    let (topic, partition, producer) = (&*addressee.name.0, addressee.name.1.0, marker.producer);
+    let topic = &*addressee.name.0;
+    let partition = addressee.name.1.0;
+    let producer = marker.producer;
     match outcome {
         Ok(()) => Ok(false),
         Err(ErrorCode::TransactionCoordinatorFenced) => Err(CoordinatorFenced),

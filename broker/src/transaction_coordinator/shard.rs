@@ -133,7 +133,8 @@ impl CoordinatorShard for HostedTransactions {
         let records = self.transactions.expire(clock);
         for TransactionRecord { id, metadata } in &records {
             if let Some(aborted) = metadata {
-                let (transactional_id, timeout_ms) = (&**id, aborted.timeout_ms);
+                let transactional_id = &**id;
+                let timeout_ms = aborted.timeout_ms;
                 tracing::info!(transactional_id, timeout_ms, "transaction coordinator aborts a transaction: timed out");
             }
         }

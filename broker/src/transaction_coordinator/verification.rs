@@ -151,7 +151,9 @@ impl TransactionVerifier {
         deadline: Instant,
     ) -> Vec<Result<VerificationGuard, VerificationError>> {
         let mut guards = Vec::with_capacity(replicas.len());
-        let (mut positions, mut asked, mut epoch_min) = (Vec::new(), Vec::new(), None);
+        let mut positions = Vec::new();
+        let mut asked = Vec::new();
+        let mut epoch_min = None;
         for replica in replicas {
             let guard = replica.unless_stalled(|| replica.start_verification(transaction.producer));
             let guard = guard.unwrap_or(Err(AppendRejection::Stalled));
@@ -228,7 +230,8 @@ impl TransactionVerifier {
             result = self.channel.call(image, destination, to_wire(transaction, replicas)) => result,
             _ = self.metadata.wait_until(deadline, has_moved) => None,
         };
-        let (result, mut codes) = (result.ok_or(ErrorCode::NetworkException)?, SortedMap::new());
+        let result = result.ok_or(ErrorCode::NetworkException)?;
+        let mut codes = SortedMap::new();
         for topic in &result.topic_results {
             for one in &topic.results_by_partition {
                 codes

@@ -60,8 +60,10 @@ impl BatchReader {
 
     /// Checks the CRC of the batch at `position` without loading all of it into memory.
     fn check_crc(&self, position: u64, header: &BatchHeader) -> io::Result<Result<(), BatchError>> {
-        let (mut at, end) = (position, position + header.size() as u64);
-        let (mut crc, mut chunk) = (IncrementalCrc::default(), vec![0; header.size().min(UNCHECKED_BYTES_MAX / 4)]);
+        let mut at = position;
+        let end = position + header.size() as u64;
+        let mut crc = IncrementalCrc::default();
+        let mut chunk = vec![0; header.size().min(UNCHECKED_BYTES_MAX / 4)];
         while at < end {
             let length = (end - at).min(chunk.len() as u64) as usize;
             self.file.read_exact_at(&mut chunk[..length], at)?;

@@ -79,7 +79,9 @@ impl Checkpoint {
         let count = lines.next().unwrap_or_default();
         for line in lines {
             let mut words = line.split(' ');
-            let (topic, partition, offset) = (words.next(), words.next(), words.next());
+            let topic = words.next();
+            let partition = words.next();
+            let offset = words.next();
             let numbers = partition.and_then(|word| word.parse().ok()).zip(offset.and_then(|word| word.parse().ok()));
             let (Some(topic), Some((partition, offset)), None) = (topic, numbers, words.next()) else {
                 return Err(format!("malformed line {line:?}, expected a topic, a partition and an offset"));

@@ -331,7 +331,8 @@ impl LogCompaction {
                 // A record that consumers cannot read must not replace one that they can.
                 let unpacked =
                     DecompressedBatch::decompress_and_validate(bytes, DECOMPRESSED_BYTES_MAX).inspect_err(|error| {
-                        let (segment, offset) = (&*source.stem, header.base_offset);
+                        let segment = &*source.stem;
+                        let offset = header.base_offset;
                         tracing::warn!(segment, %offset, %error, "log compaction keeps an undecodable batch");
                     });
                 for record in unpacked.iter().flat_map(DecompressedBatch::records).flatten() {
@@ -380,19 +381,22 @@ impl LogCompaction {
         group: &[SourceSegment],
         plan: &mut CompactionPlan,
     ) -> Result<Option<CleanedSegment>, CleanError> {
-        let (first, last) = (&group[0], &group[group.len() - 1]);
+        let first = &group[0];
+        let last = &group[group.len() - 1];
         let place = (&*self.directory, first.base_offset, CLEANED_SUFFIX);
         let segment = Segment::create_with_suffix(&self.disk, place, last.created)?;
         let mut output =
             SegmentWriter { segment, pending: Vec::new(), config: &self.config, limit: self.cleaner.io_buffer_bytes };
-        let (mut observed, mut changed) = (Vec::new(), group.len() > 1);
+        let mut observed = Vec::new();
+        let mut changed = group.len() > 1;
         let mut state = CompactionState::default();
         // The last batch is retained, empty if necessary. After a crash its end offset shows which segments this one
         // replaces, and that no records are missing before the next segment. A gap there means that the records never
         // became durable.
         let last_non_empty = group.iter().rposition(|source| source.size > 0);
         for (at, source) in group.iter().enumerate() {
-            let (mut batches, aborted) = (self.batches(source)?, source.aborted_transactions()?);
+            let mut batches = self.batches(source)?;
+            let aborted = source.aborted_transactions()?;
             while let Some(Batch { header, bytes, is_last }) = batches.next()? {
                 self.log.check()?;
                 let marker = if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None };
@@ -528,7 +532,8 @@ struct Batch<'a> {
 impl CheckedBatches<'_> {
     fn next(&mut self) -> Result<Option<Batch<'_>>, LogError> {
         let Self { source, position, offset, .. } = self;
-        let (at, stem) = (*position, &source.stem);
+        let at = *position;
+        let stem = &source.stem;
         if at >= source.size {
             return Ok(None);
         }

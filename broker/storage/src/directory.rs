@@ -278,7 +278,8 @@ fn parse_renamed<'a>(name: &'a str, suffix: &str) -> Option<(&'a str, PartitionI
 /// Returns a new name for a quarantined log, or part of one. Its 32 hex digits are a version 7 UUID, which records the
 /// current time.
 pub fn stray_name(directory: &str) -> String {
-    let (random, now) = (runtime::rand::uuid(), runtime::time::wall_now());
+    let random = runtime::rand::uuid();
+    let now = runtime::time::wall_now();
     let mut unique = [0; 10];
     unique.copy_from_slice(&random.as_bytes()[6..]);
     let dated = uuid::Builder::from_unix_timestamp_millis(now.unsigned_abs(), &unique).into_uuid();

@@ -142,7 +142,8 @@ impl<E: IndexEntry> Index<E> {
 
 /// Like [`slice::partition_point`], for the entries `0..count` of a file.
 pub(crate) fn partition_point(count: usize, mut predicate: impl FnMut(usize) -> io::Result<bool>) -> io::Result<usize> {
-    let (mut low, mut high) = (0, count);
+    let mut low = 0;
+    let mut high = count;
     while low < high {
         let middle = low.midpoint(high);
         if predicate(middle)? {

@@ -251,7 +251,10 @@ mod tests {
     proptest! {
         #[test]
         fn epoch_cache_matches_log_after_appends_and_truncations(steps in proptest::collection::vec((0..4i32, 1..5i64, 0..8u8), 1..40), requested in 0..60i32) {
-            let (mut epochs, mut history, mut epoch, mut end) = (LeaderEpochs::default(), SortedMap::new(), 0, 0i64);
+            let mut epochs = LeaderEpochs::default();
+            let mut history = SortedMap::new();
+            let mut epoch = 0;
+            let mut end = 0i64;
             for (epoch_step, count, truncate) in steps {
                 if truncate == 0 {
                     end -= end.min(count);

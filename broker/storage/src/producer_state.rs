@@ -161,7 +161,8 @@ impl ProducerEntry {
         if header.producer_epoch != self.producer_epoch {
             return None;
         }
-        let (first, last) = (header.base_sequence, header.last_sequence());
+        let first = header.base_sequence;
+        let last = header.last_sequence();
         let same = |batch: &&BatchMetadata| batch.first_sequence() == first && batch.last_sequence == last;
         self.batches.as_slice().iter().find(same).copied()
     }
@@ -282,12 +283,15 @@ impl PendingState {
         marker: EndTransactionMarker,
         version: TransactionVersion,
     ) -> Result<(), ProducerError> {
-        let (producer_id, producer_epoch, current) = (header.producer_id, header.producer_epoch, self.producer_epoch);
+        let producer_id = header.producer_id;
+        let producer_epoch = header.producer_epoch;
+        let current = self.producer_epoch;
         let is_late = version.bumps_epoch() && self.in_transaction && producer_epoch == current && current.0 < i16::MAX;
         if producer_epoch < current || runtime::mutated!("late-marker-of-same-epoch", is_late, false) {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
         }
-        let (coordinator_epoch, current) = (marker.coordinator_epoch, self.coordinator_epoch);
+        let coordinator_epoch = marker.coordinator_epoch;
+        let current = self.coordinator_epoch;
         if coordinator_epoch < current {
             return Err(ProducerError::CoordinatorFenced { producer_id, coordinator_epoch, current });
         }
@@ -399,8 +403,9 @@ impl ProducerState {
         header: &BatchHeader,
         pending: PendingState,
     ) -> Result<(), ProducerError> {
-        let (producer_id, producer_epoch, current) =
-            (header.producer_id, header.producer_epoch, pending.producer_epoch);
+        let producer_id = header.producer_id;
+        let producer_epoch = header.producer_epoch;
+        let current = pending.producer_epoch;
         if producer_epoch < current {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
         }
@@ -472,7 +477,8 @@ impl ProducerState {
         entry.update_epoch(header.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_timestamp = header.max_timestamp;
-        let (first_offset, last_offset) = (entry.transaction_first_offset.take()?, header.last_offset());
+        let first_offset = entry.transaction_first_offset.take()?;
+        let last_offset = header.last_offset();
         self.ongoing.remove(&first_offset);
         self.unreplicated.insert(first_offset, last_offset);
         let last_stable_offset = self.ongoing.keys().next().copied().unwrap_or(header.next_offset());

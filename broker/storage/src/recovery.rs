@@ -82,7 +82,8 @@ impl Log {
         now: WallMillis,
     ) -> Result<Self, LogError> {
         let partition = TopicPartition { topic_id, partition };
-        let (task_disk, name) = (disk.clone(), directory.to_owned());
+        let task_disk = disk.clone();
+        let name = directory.to_owned();
         let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&task_disk, &name, now)).await;
         let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
             return Err(LogError::AlreadyExists { directory: directory.to_owned() });
@@ -138,7 +139,8 @@ pub(crate) async fn open(
     now: WallMillis,
 ) -> Result<Log, LogError> {
     let partition = read_partition_metadata(disk, directory)?;
-    let (task_disk, name) = (disk.clone(), directory.to_owned());
+    let task_disk = disk.clone();
+    let name = directory.to_owned();
     let loading =
         move || load(|| LogLoader::new((&task_disk, &name), partition, &config, (recovery, log_start_offset), now));
     // Loading is I/O-heavy, so it runs on a blocking thread. A panic there must not take the log directory offline.
@@ -199,7 +201,8 @@ fn load(loader: impl Fn() -> LogLoader) -> Result<LoadedLog, LogError> {
 
 /// Moves the bytes from a torn write on to a `-stray` directory, and returns their number.
 async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogError> {
-    let (disk, directory) = (&log.disk, &*log.directory);
+    let disk = &log.disk;
+    let directory = &*log.directory;
     let failed = |error| LogError::io("truncate", directory, error);
     let mut tails = Vec::new();
     for (base, position) in &torn {
@@ -391,7 +394,8 @@ impl LogLoader {
 
     /// Moves the segments into a log that has no producer state yet.
     fn take_log(&mut self, stored: &LeaderEpochs) -> Log {
-        let (start, active) = (self.segments[0].base_offset, &self.segments[self.segments.len() - 1]);
+        let start = self.segments[0].base_offset;
+        let active = &self.segments[self.segments.len() - 1];
         let end = active.end_offset;
         self.epochs.truncate_from_start(start);
         self.epochs.truncate_from_end(end);

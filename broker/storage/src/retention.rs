@@ -110,7 +110,8 @@ mod tests {
         fn retention_deletes_only_oldest_eligible_committed_segments(
             segments in log(), ms in -1..5000i64, bytes in -1..8000i64, high_watermark in 0..200i64, now in 0..10_000i64,
         ) {
-            let (count, now) = (deletable_count(&segments, &config(ms, bytes), Offset(high_watermark), WallMillis(now)), WallMillis(now));
+            let count = deletable_count(&segments, &config(ms, bytes), Offset(high_watermark), WallMillis(now));
+            let now = WallMillis(now);
             let (deleted, kept) = segments.split_at(count);
             let size = |segments: &[RetentionCandidate]| segments.iter().map(|segment| segment.size).sum::<u64>();
             for (at, segment) in deleted.iter().enumerate() {

@@ -64,7 +64,8 @@ impl SegmentScanner {
     /// Returns the next batch or damaged range. Damage at the end of the file extends to the next segment, and has no
     /// offsets if there is none.
     pub fn next(&mut self) -> io::Result<Option<Found>> {
-        let (from, expected) = (self.position, self.facts.expected);
+        let from = self.position;
+        let expected = self.facts.expected;
         if from >= self.size {
             return Ok(None);
         }

@@ -205,7 +205,8 @@ impl Segment {
 
     /// Indexes a batch that was written at the end of the file, and advances the size and the end offset past it.
     pub fn index_batch(&mut self, header: &BatchHeader, interval_bytes: u64) {
-        let (position, size) = (self.size, header.size() as u64);
+        let position = self.size;
+        let size = header.size() as u64;
         let last_offset = header.last_offset();
         if self.first_timestamp.is_none() {
             self.first_timestamp = Some(header.max_timestamp);

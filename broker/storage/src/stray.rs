@@ -59,8 +59,8 @@ impl StrayCopy {
     /// On an I/O error, or if the disk would be nearly full.
     pub async fn write(&self) -> Result<String, LogError> {
         // The next start removes a directory with this name, and so an interrupted copy.
-        let (disk, incomplete) =
-            (self.disk.clone(), directory::deleted_name(&self.log_directory, runtime::rand::uuid()));
+        let disk = self.disk.clone();
+        let incomplete = directory::deleted_name(&self.log_directory, runtime::rand::uuid());
         let written = if self.size() == 0 { Ok(String::new()) } else { self.write_in(&incomplete).await };
         if written.is_err() {
             let _ = self.disk.blocking(DiskWork::Maintenance, move || directory::remove(&disk, &incomplete)).await;
@@ -72,7 +72,8 @@ impl StrayCopy {
         let failed = |error| LogError::io("write", incomplete, error);
         check_space(&self.disk, self.size()).and_then(|()| self.disk.create_directory(incomplete)).map_err(failed)?;
         for tail in self.tails.iter().filter(|tail| !tail.bytes.is_empty()).cloned() {
-            let (disk, path) = (self.disk.clone(), format!("{}.log", stem(incomplete, tail.base_offset)));
+            let disk = self.disk.clone();
+            let path = format!("{}.log", stem(incomplete, tail.base_offset));
             let copied = self.disk.blocking(DiskWork::Maintenance, move || tail.copy_to(&disk, &path)).await;
             copied.flatten().map_err(failed)?.sync().await.map_err(failed)?;
         }
@@ -87,7 +88,8 @@ impl StrayCopy {
 impl SegmentTail {
     /// Appends the bytes to the file at `path`, as far as the segment still has them. Blocks.
     fn copy_to(mut self, disk: &Disk, path: &str) -> io::Result<File> {
-        let (copy, mut buffer) = (disk.open(path, OpenMode::Create)?, vec![0; CHUNK_BYTES]);
+        let copy = disk.open(path, OpenMode::Create)?;
+        let mut buffer = vec![0; CHUNK_BYTES];
         loop {
             let wanted = (self.bytes.end - self.bytes.start).min(CHUNK_BYTES as u64) as usize;
             let length = self.file.read_at(&mut buffer[..wanted], self.bytes.start)?;

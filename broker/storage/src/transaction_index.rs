@@ -110,7 +110,8 @@ impl TransactionIndex {
     pub fn open(disk: &Disk, segment: &Segment) -> Result<(Self, bool), LogError> {
         let [path, checksum] = [TXN_INDEX, TXN_CHECKSUM].map(|name| segment.path(name));
         let bytes = read_if_present(disk, &path)?.unwrap_or_default();
-        let (stored, expected) = (read_if_present(disk, &checksum)?, checksums(&bytes, segment.identity()));
+        let stored = read_if_present(disk, &checksum)?;
+        let expected = checksums(&bytes, segment.identity());
         // Damage at the end may include lost segments, which this index does not cover.
         let has_end = segment.damage.iter().all(|damage| damage.positions.end < segment.size);
         let known = if has_end { 0..8 } else { 4..12 };

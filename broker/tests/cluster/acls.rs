@@ -51,7 +51,8 @@ fn removed_acl_applies_to_next_request_also_within_fetch_session() {
         let (_cluster, admin) = start(1, &[]).await;
         let id = create_topic(&admin, "orders", 1, 1, &[]).await;
         eventually("the leader", async || list_offset(&admin, "orders", -1, 5).await.0 == 0).await;
-        let (alice, bob) = (connect_as("alice", 1).await, connect_as("bob", 1).await);
+        let alice = connect_as("alice", 1).await;
+        let bob = connect_as("bob", 1).await;
         let write = async |user| ErrorCode::from_wire(produce(user, "orders", 0, batch(&["a"]), -1).await.error_code);
         assert_eq!(write(&alice).await, DENIED);
         let acls = [Write, Read, Read].map(|operation| acl(operation, ResourceType::Topic, "orders"));
@@ -133,7 +134,8 @@ fn waiting_fetch_gets_no_record_that_was_written_after_its_acl_was_removed() {
         let id = create_topic(&admin, "orders", 1, 1, &[]).await;
         eventually("the leader", async || list_offset(&admin, "orders", -1, 5).await.0 == 0).await;
         create(&admin, vec![acl(Read, ResourceType::Topic, "orders")]).await;
-        let (alice, timeout) = (connect_as("alice", 1).await, std::time::Duration::from_secs(30));
+        let alice = connect_as("alice", 1).await;
+        let timeout = std::time::Duration::from_secs(30);
         let waiting = alice.submit(13, &fetch_request("orders", id, 0, 1, 20_000), timeout).unwrap();
         runtime::time::sleep(timeout / 30).await;
         admin.call(&DeleteAclsRequest::default().with_filters(vec![filter(ANY)])).await.unwrap();

@@ -101,7 +101,8 @@ fn listener_closes_connection_on_any_other_request_before_authentication() {
         let frames = frames.map(|frame| [&(frame.len() as i32).to_be_bytes()[..], &frame].concat());
         for frame in frames.chain([65_537_i32.to_be_bytes().to_vec()]) {
             for address in [Cluster::address(1), Cluster::controller_address(1)] {
-                let (mut raw, started) = (RawConnection::connect(&address).await, time::now());
+                let mut raw = RawConnection::connect(&address).await;
+                let started = time::now();
                 raw.send(&frame).await;
                 assert_eq!(raw.next().await, None, "{address} {frame:?}");
                 assert!(started.elapsed() < Duration::from_secs(1), "{address} {frame:?}");
@@ -133,10 +134,11 @@ fn failed_login_looks_the_same_for_known_and_unknown_user() {
 fn scram_session_survives_new_password_but_not_deletion() {
     run(3, || async {
         let (mut cluster, admin) = start(1, &[("metadata.log.max.record.bytes.between.snapshots", "100")]).await;
-        let (user, address) = ("a,b=c", Cluster::address(1));
+        let user = "a,b=c";
+        let address = Cluster::address(1);
         assert_eq!(alter(&admin, vec![upsertion(user, "one")], &[]).await, []);
-        let (busy, idle) =
-            (login(&address, SCRAM, user, "one").await.unwrap(), login(&address, SCRAM, user, "one").await.unwrap());
+        let busy = login(&address, SCRAM, user, "one").await.unwrap();
+        let idle = login(&address, SCRAM, user, "one").await.unwrap();
         alter(&admin, vec![upsertion(user, "two")], &[]).await;
         assert!(is_served(&busy).await && login(&address, SCRAM, user, "one").await.is_err());
         alter(&admin, Vec::new(), &[user]).await;
@@ -189,7 +191,8 @@ fn client_id_of_node_does_not_let_user_probe_broker() {
     run(11, || async {
         let _cluster = start(1, &[]).await;
         for (user, is_answered) in [("admin", true), ("bob", false)] {
-            let (client_id, security) = ("controller-1-probe".to_owned(), security("PLAIN", user, user));
+            let client_id = "controller-1-probe".to_owned();
+            let security = security("PLAIN", user, user);
             let options = ConnectionOptions { client_id, security, ..Default::default() };
             let connection = Connection::connect(&Cluster::address(1), options).await.unwrap();
             let cluster_id = CLUSTER.to_owned();
@@ -301,7 +304,8 @@ fn stalled_handshakes_are_replaced_and_do_not_lock_client_out() {
     run(8, || async {
         let _cluster = start(1, &[]).await;
         let mut oldest = RawConnection::connect(&Cluster::address(1)).await;
-        let (mut stalled, started) = (Vec::new(), time::now());
+        let mut stalled = Vec::new();
+        let started = time::now();
         for _ in 0..1_030 {
             stalled.push(Stream::connect(&Cluster::address(1)).await.unwrap());
         }

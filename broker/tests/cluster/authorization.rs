@@ -211,7 +211,8 @@ async fn send_group_requests(client: &mut Requester) {
 }
 
 async fn send_transaction_requests(client: &mut Requester) {
-    let (denied, payments) = (&[TRANSACTION_DENIED], || TransactionalId(text("payments")));
+    let denied = &[TRANSACTION_DENIED];
+    let payments = || TransactionalId(text("payments"));
     let topic = add_partitions_to_txn_request::AddPartitionsToTxnTopic::default().with_name(orders());
     let topics = vec![topic.with_partitions(vec![0])];
     let request = AddPartitionsToTxnRequest::default().with_v3_and_below_transactional_id(payments());
@@ -342,8 +343,10 @@ async fn send_controller_requests(node: &mut Requester) {
     node.send(0, AssignReplicasToDirsRequest::default(), denied).await;
     Box::pin(send_admin_requests(node)).await;
 
-    let (cluster_id, broker_id) = (|| CLUSTER.to_owned(), BrokerId(1));
-    let (kind, body) = (RaftMessageType::Vote, Bytes::new());
+    let cluster_id = || CLUSTER.to_owned();
+    let broker_id = BrokerId(1);
+    let kind = RaftMessageType::Vote;
+    let body = Bytes::new();
     node.send(0, RaftRequest { cluster_id: cluster_id(), kind, target: broker_id, body }, denied).await;
     let fetch = MetadataFetchRequest {
         cluster_id: cluster_id(),
@@ -354,7 +357,8 @@ async fn send_controller_requests(node: &mut Requester) {
         max_bytes: 1 << 20,
     };
     node.send(0, fetch, denied).await;
-    let (broker_epoch, replicas) = (BrokerEpoch(1), Vec::new());
+    let broker_epoch = BrokerEpoch(1);
+    let replicas = Vec::new();
     let report = ReplicaLogInfoRequest { cluster_id: cluster_id(), broker_id, broker_epoch, replicas };
     node.send(0, report, denied).await;
 }
@@ -473,7 +477,8 @@ fn controller_denies_update_features_without_waiting_for_unreachable_peer() {
         let mut cluster = groups::cluster(3).await;
         let connection = connect(&Cluster::controller_address(1)).await;
         cluster.power_off(2);
-        let (mut request, start) = (envelope(1, &UpdateFeaturesRequest::default()), time::now());
+        let mut request = envelope(1, &UpdateFeaturesRequest::default());
+        let start = time::now();
         require_acls(&mut request);
         let response = connection.call(&request).await.unwrap().response_data.unwrap();
         assert_eq!(error_codes(&decode_response::<UpdateFeaturesRequest>(1, response).unwrap()), [CLUSTER_DENIED]);

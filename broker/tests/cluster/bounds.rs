@@ -96,7 +96,8 @@ impl Subject {
         let cluster = Cluster::start_with(1, &[CONFIGS, ONLY_NODES].concat());
         cluster.await_brokers().await;
         coordinator(1, "offsets", None).await;
-        let (secret, records) = (Cluster::secret().await, batch(&["a"]));
+        let secret = Cluster::secret().await;
+        let records = batch(&["a"]);
         let (topic_id, producer, violations) = Default::default();
         let mut subject = Self { cluster, secret, has_rights: true, records, topic_id, producer, log, violations };
         subject.restore().await;
@@ -205,7 +206,8 @@ impl Subject {
             self.recreate_for(api).await;
         }
         let usage = self.measure(plane, request).await;
-        let (frame_bytes, working_bytes) = (request.cost.frame_bytes, request.cost.working_bytes);
+        let frame_bytes = request.cost.frame_bytes;
+        let working_bytes = request.cost.working_bytes;
         // The broker and the controller each charge a forwarded request.
         let charges = if is_forwarded(api) { 2 } else { 1 };
         let mut transient_max = charges * (frame_bytes + working_bytes) + MEMORY_ALLOWANCE_BYTES;
@@ -234,7 +236,8 @@ impl Subject {
             ("logs", usage.logged, logged_max),
         ] {
             if bytes > bytes_max {
-                let (request, rights) = (&request.description, if self.has_rights { "with" } else { "without" });
+                let request = &request.description;
+                let rights = if self.has_rights { "with" } else { "without" };
                 self.violations.push(format!("{plane:?}, {rights} rights: {request} {what} {bytes} > {bytes_max}"));
             }
         }

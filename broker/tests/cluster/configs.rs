@@ -153,7 +153,8 @@ fn coordinator_applies_group_heartbeat_interval_on_load_and_on_change() {
         let configs = [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
         let cluster = Cluster::start_with(1, &configs);
         cluster.await_brokers().await;
-        let (connection, key) = (Cluster::connect(1).await, "consumer.heartbeat.interval.ms");
+        let connection = Cluster::connect(1).await;
+        let key = "consumer.heartbeat.interval.ms";
         // `__consumer_offsets` does not exist yet, so the coordinator reads the config when it loads.
         assert_eq!(set(&connection, GROUP, "g", key, Some("7000")).await, ErrorCode::None);
         let (_, coordinator) = crate::groups::coordinator(1, "g", None).await;

@@ -428,7 +428,8 @@ fn new_leader_detects_retry_when_it_never_had_deleted_batch() {
             create_topic(&connection, "orders", 1, 2, &[("min.insync.replicas", "1")]).await;
             let connection = connect_to_leader(&connection, "orders").await;
             let state = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].clone();
-            let (old, new) = (state().await.replica_nodes[0].0, state().await.replica_nodes[1].0);
+            let old = state().await.replica_nodes[0].0;
+            let new = state().await.replica_nodes[1].0;
             cluster.stop(new).await;
             let batch_from =
                 |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
@@ -479,7 +480,8 @@ fn follower_gets_producer_state_when_it_restarts_log_after_unclean_election() {
         create_topic(&connection, "orders", 1, 2, &configs).await;
         let connection = connect_to_leader(&connection, "orders").await;
         let replicas = metadata(&connection, &["orders"]).await.topics[0].partitions[0].replica_nodes.clone();
-        let (first, second) = (replicas[0].0, replicas[1].0);
+        let first = replicas[0].0;
+        let second = replicas[1].0;
         let batch_from = |producer_id| batch_of(&["a", "b"], ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
         cluster.stop(second).await;
         for producer_id in [6, 7] {

@@ -168,7 +168,8 @@ fn offsets_by_topic_id_do_not_cross_recreation_of_topic() {
 
         let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name("bills")]).with_timeout_ms(5_000);
         connection.call_at(5, &delete).await.unwrap();
-        let (new, unknown) = (create_topic(&connection, "bills", 1, 1, &[]).await.0, ErrorCode::UnknownTopicId.code());
+        let new = create_topic(&connection, "bills", 1, 1, &[]).await.0;
+        let unknown = ErrorCode::UnknownTopicId.code();
         assert_eq!(commit(old).await, (old, unknown));
         assert_eq!([fetch(Some(old)).await, fetch(Some(new)).await], [(old, unknown, -1), (new, 0, -1)]);
     });
@@ -213,7 +214,8 @@ fn members_generation_and_offsets_survive_coordinator_failover() {
             false => (leader, follower, one, two),
         };
         assert_eq!((leader.generation_id, follower.generation_id, leader.members.len()), (1, 1, 2));
-        let (name, waiting) = (follower.member_id.to_string(), follower.clone());
+        let name = follower.member_id.to_string();
+        let waiting = follower.clone();
         let synced = task::spawn("sync-group", async move { sync(&two, "g", &waiting, &[]).await });
         let own = sync(&one, "g", &leader, &[&leader.member_id, &name]).await;
         assert_eq!(own.assignment, Bytes::from(format!("for {}", leader.member_id)));

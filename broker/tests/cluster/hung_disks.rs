@@ -31,7 +31,8 @@ async fn hung_node() -> (Cluster, Connection, [i32; 2]) {
 fn requests_for_both_directories_serve_healthy_one_until_hung_one_fails() {
     run(1, || async {
         let (mut cluster, connection, [hung, healthy]) = hung_node().await;
-        let (started, expected) = (time::now(), [ErrorCode::KafkaStorageError.code(), 0]);
+        let started = time::now();
+        let expected = [ErrorCode::KafkaStorageError.code(), 0];
         let mut request = produce_request("orders", hung, batch(&["b"]), -1);
         let second = request.topic_data[0].partition_data[0].clone().with_index(healthy);
         request.topic_data[0].partition_data.push(second);

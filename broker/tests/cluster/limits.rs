@@ -125,7 +125,8 @@ fn connection_is_not_idle_while_request_or_response_moves_slowly() {
 
         let mut fetch = fetch_request("orders", TopicId::ZERO, 0, 1, 0).with_session_epoch(-1).with_max_bytes(i32::MAX);
         fetch.topics[0].partitions[0].partition_max_bytes = i32::MAX;
-        let (mut consumer, mut received) = (Stream::connect(&Cluster::address(1)).await.unwrap(), BytesMut::new());
+        let mut consumer = Stream::connect(&Cluster::address(1)).await.unwrap();
+        let mut received = BytesMut::new();
         consumer.send(&encode_request(1, None, 12, &fetch).unwrap(), &[]).await.unwrap();
         while received.len() < 3_600_000 {
             let count = consumer.read(&mut received).await.unwrap();
@@ -141,7 +142,8 @@ fn client_id_of_node_gets_no_login_attempt_beyond_limit_of_its_address() {
     run(4, || async {
         let (_cluster, _admin) = authentication::start(1, &[("max.connections.per.ip", "4")]).await;
         let request = encode_request(1, Some("broker-7-fetcher-0"), 0, &ApiVersionsRequest::default()).unwrap();
-        let (mut streams, mut closed) = (Vec::new(), Vec::new());
+        let mut streams = Vec::new();
+        let mut closed = Vec::new();
         for _ in 0..4 {
             let mut stream = Stream::connect(&Cluster::address(1)).await.unwrap();
             stream.send(&request, &[]).await.unwrap();
@@ -156,7 +158,8 @@ fn client_id_of_node_gets_no_login_attempt_beyond_limit_of_its_address() {
 fn controller_limits_connections_of_principals_without_cluster_action() {
     run(5, || async {
         let (_cluster, _admin) = authentication::start(1, &[("max.connections.per.ip", "4")]).await;
-        let (address, mut connections) = (Cluster::controller_address(1), Vec::new());
+        let address = Cluster::controller_address(1);
+        let mut connections = Vec::new();
         for (user, expected) in [("admin", 6), ("alice", 4)] {
             let mut served = 0;
             for _ in 0..6 {

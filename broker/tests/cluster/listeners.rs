@@ -75,7 +75,8 @@ fn leader_serves_follower_fetch_only_after_proof_of_cluster_secret() {
 fn leader_refuses_unproven_broker_and_replicates_before_and_after_upgrade() {
     for has_one_listener in [false, true] {
         run(3, move || async move {
-            let (limit, lifted) = ([("gregor.metadata.version.max", "30")], [("gregor.metadata.version.max", "31")]);
+            let limit = [("gregor.metadata.version.max", "30")];
+            let lifted = [("gregor.metadata.version.max", "31")];
             let mut cluster = match has_one_listener {
                 true => Cluster::start_with_one_listener(3, &limit).await,
                 false => Cluster::start_with(3, &limit),
@@ -88,7 +89,8 @@ fn leader_refuses_unproven_broker_and_replicates_before_and_after_upgrade() {
                 time::sleep(Duration::from_secs(3)).await;
             }
             let admin = Cluster::connect(1).await;
-            let (to_leader, at) = (connect_to_leader(&admin, "orders").await, leader(&admin, "orders", 0).await);
+            let to_leader = connect_to_leader(&admin, "orders").await;
+            let at = leader(&admin, "orders", 0).await;
             let address = if has_one_listener { Cluster::address(at) } else { Cluster::inter_broker_address(at) };
             let fetch = follower_fetch(TopicId::ZERO, at);
             assert!(pose_as_follower(&address).await.call_at(12, &fetch).await.is_err());
@@ -110,7 +112,8 @@ fn broker_connects_when_clients_at_its_address_exceed_limits() {
         run(5, move || async move {
             let cluster = Cluster::start_with(3, &[limit]);
             cluster.await_brokers().await;
-            let (secret, mut clients) = (Cluster::secret().await, Vec::new());
+            let secret = Cluster::secret().await;
+            let mut clients = Vec::new();
             let request = encode_request(1, None, 0, &ApiVersionsRequest::default()).unwrap();
             for _ in 0..60 {
                 let mut client = Stream::connect(&Cluster::inter_broker_address(2)).await.unwrap();

@@ -46,7 +46,8 @@ fn consumer(group: GroupOptions) -> Consumer {
 
 /// Starts a member that records what it consumes. Aborting its task simulates a crash: it does not leave the group.
 fn reading(name: &'static str, reads: &Reads, group: GroupOptions) -> (JoinHandle<()>, Arc<Consumer>) {
-    let (consumer, reads) = (Arc::new(consumer(group)), reads.clone());
+    let consumer = Arc::new(consumer(group));
+    let reads = reads.clone();
     let member = consumer.clone();
     let reading = task::spawn("reader", async move {
         loop {

@@ -55,7 +55,8 @@ type Readiness = Arc<Mutex<SortedMap<i32, Option<&'static str>>>>;
 /// Checks the readiness of a dedicated node periodically, on its own clock.
 fn check_readiness(id: i32, running: &node::RunningNode, readiness: Option<Readiness>) {
     let Some(readiness) = readiness else { return };
-    let (controller, broker) = (running.controller(), running.broker());
+    let controller = running.controller();
+    let broker = running.broker();
     runtime::task::spawn("readiness-check", async move {
         loop {
             let reason = match &controller {
@@ -166,7 +167,8 @@ impl QuorumCluster {
         let properties = with_configs(with_configs(Properties::new(), &own), &self.configs);
         let node = simulated_node(properties, self.voters.iter(), &[&disk]);
         let controllers = self.controllers.clone();
-        let (failures, readiness) = (self.failures.clone(), self.readiness.clone());
+        let failures = self.failures.clone();
+        let readiness = self.readiness.clone();
         let format = FormatOptions {
             initial_controllers: self.initial_controllers.clone(),
             ..FormatOptions::unless_formatted()
@@ -215,7 +217,8 @@ impl QuorumCluster {
     }
 
     fn limit_link(&mut self, from: i32, to: i32, bytes_per_s: u64) {
-        let (from, to) = (self.node(from).0, self.node(to).0);
+        let from = self.node(from).0;
+        let to = self.node(to).0;
         net::set_link(from, to, net::LinkConfig { bandwidth: Some(bytes_per_s), ..net::link(from, to) });
     }
 }
@@ -363,7 +366,8 @@ fn broker_gets_metadata_when_round_trip_is_long_but_within_session_timeout() {
         let mut cluster = QuorumCluster::start(&[101], &[("broker.session.timeout.ms", "9000")]).await;
         cluster.restart(&[2]);
         let far = Cluster::connect(2).await;
-        let (from, to) = (cluster.node(101).0, cluster.node(2).0);
+        let from = cluster.node(101).0;
+        let to = cluster.node(2).0;
         let delay = net::LinkDelay::Constant(Duration::from_millis(1_500));
         net::set_link(from, to, net::LinkConfig { delay, ..net::link(from, to) });
         time::sleep(Duration::from_secs(3)).await;
@@ -508,7 +512,8 @@ fn restarted_broker_is_ready_only_after_it_rejoins_isr() {
         cluster.await_readiness(&[1, 2], None).await;
         create_topic(&Cluster::connect(1).await, "orders", 1, 2, &[]).await;
         cluster.kill(&[2]);
-        let (leader, follower) = (cluster.node(1).0, cluster.node(2).0);
+        let leader = cluster.node(1).0;
+        let follower = cluster.node(2).0;
         net::block(follower, leader);
         time::sleep(Duration::from_secs(5)).await;
         cluster.restart(&[2]);

@@ -49,7 +49,8 @@ fn producer_that_ignores_throttle_time_is_held_to_its_quota_and_loses_nothing() 
     run(1, || async {
         let (_cluster, admin, _) = start_with_topic().await;
         set(&admin, &[("user", Some("alice"))], "producer_byte_rate", Some(10_000.0)).await;
-        let (alice, started) = (connect_as("alice", 1).await, time::now());
+        let alice = connect_as("alice", 1).await;
+        let started = time::now();
         let throttle_times = futures_util::future::join_all((0..12).map(|_| write(&alice))).await;
         assert!((9_500..10_500).contains(&started.elapsed().as_millis()), "{:?}", started.elapsed());
         assert!(throttle_times[2..].iter().all(|millis| (900..1_100).contains(millis)), "{throttle_times:?}");
@@ -64,7 +65,8 @@ fn producer_that_ignores_throttle_time_is_held_to_its_quota_and_loses_nothing() 
 fn most_specific_quota_applies_and_default_is_not_shared() {
     run(2, || async {
         let (_cluster, admin, _) = start_with_topic().await;
-        let (client, alice) = (("client-id", Some("gregor")), ("user", Some("alice")));
+        let client = ("client-id", Some("gregor"));
+        let alice = ("user", Some("alice"));
         let by_precedence: [Entity<'_>; 4] =
             [&[alice, client], &[alice], &[("user", None), ("client-id", None)], &[client]];
         for (seconds, entity) in (2..).zip(by_precedence) {
@@ -125,7 +127,8 @@ fn request_timeout_starts_after_throttle_time() {
         set(&admin, &[("user", Some("alice"))], "producer_byte_rate", Some(1_000.0)).await;
         let alice = connect_as("alice", 1).await;
         let throttle_time_ms = write(&alice).await;
-        let (request, timeout) = (MetadataRequest::default(), Duration::from_secs(1));
+        let request = MetadataRequest::default();
+        let timeout = Duration::from_secs(1);
         assert!(alice.call_with_timeout(&request, timeout).await.is_err(), "the broker has muted the connection");
         alice.throttle(throttle_time_ms);
         alice.call_with_timeout(&request, timeout).await.unwrap();
@@ -137,7 +140,8 @@ fn waiting_fetches_share_one_quota() {
     run(7, || async {
         let (_cluster, admin, id) = start_with_topic().await;
         set(&admin, &[("user", None)], "consumer_byte_rate", Some(1_000.0)).await;
-        let (request, mut waiting) = (fetch_request("orders", id, 0, 1, 20_000), Vec::new());
+        let request = fetch_request("orders", id, 0, 1, 20_000);
+        let mut waiting = Vec::new();
         for _ in 0..5 {
             waiting.push(connect_as("alice", 1).await.submit(13, &request, Duration::from_secs(30)).unwrap().wait());
         }
@@ -209,7 +213,9 @@ fn broker_closes_connections_beyond_rate_of_address() {
 fn controller_rejects_invalid_quotas() {
     run(6, || async {
         let _cluster = Cluster::start(1);
-        let (admin, user, ip) = (Cluster::connect(1).await, ("user", Some("a")), ("ip", Some("10.0.0.9")));
+        let admin = Cluster::connect(1).await;
+        let user = ("user", Some("a"));
+        let ip = ("ip", Some("10.0.0.9"));
         let invalid: [(Entity<'_>, &str, f64); 8] = [
             (&[], "producer_byte_rate", 1.0),
             (&[user, user], "producer_byte_rate", 1.0),

@@ -89,7 +89,8 @@ fn other_broker_than_coordinator_validates_request_and_lists_no_offsets() {
         let cluster = Cluster::start(3);
         cluster.await_brokers().await;
         let (id, _) = coordinator(1, "readers", None).await;
-        let (other, group) = (Cluster::connect(id % 3 + 1).await, GroupId(text("readers")));
+        let other = Cluster::connect(id % 3 + 1).await;
+        let group = GroupId(text("readers"));
 
         let topic = OffsetFetchRequestTopic::default().with_name(topic_name("orders")).with_partition_indexes(vec![0]);
         let request = OffsetFetchRequest::default().with_group_id(group.clone()).with_topics(Some(vec![topic]));

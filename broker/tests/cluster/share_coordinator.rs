@@ -17,7 +17,8 @@ use shares::{
 async fn call<R: StateRequest>(asked: i32, tp: TopicPartition, operation: StateOperation) -> StateResult {
     let key = SharePartitionKey { group_id: "a:b".into(), tp };
     let find = FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![text(&key.to_string())]);
-    let (request, mut result) = (R::of(&key.group_id, &[(tp, operation)]), Err(ErrorCode::NotCoordinator.into()));
+    let request = R::of(&key.group_id, &[(tp, operation)]);
+    let mut result = Err(ErrorCode::NotCoordinator.into());
     eventually("a share coordinator", async || {
         let found = Cluster::connect(asked).await.call(&find).await.unwrap().coordinators[0].node_id.0;
         if found >= 0 {
@@ -55,7 +56,8 @@ fn state_and_leader_epoch_survive_pruning_and_failover() {
         call::<WriteShareGroupStateRequest>(1, tp, write(3)).await.unwrap();
 
         let coordinator = leader(&connection, SHARE_STATE_TOPIC, 0).await;
-        let (connection, other) = (Cluster::connect(coordinator).await, coordinator % 3 + 1);
+        let connection = Cluster::connect(coordinator).await;
+        let other = coordinator % 3 + 1;
         eventually("a pruned log", async || list_offset(&connection, SHARE_STATE_TOPIC, -2, 7).await.1 >= 3).await;
         cluster.stop(coordinator).await;
 

@@ -130,7 +130,8 @@ async fn fail_over(cluster: &mut Cluster, admin: &Connection) -> Connection {
 fn record_has_one_holder_until_its_lock_or_its_connection_ends() {
     run(1, || async {
         let (_cluster, admin, id) = start(1).await;
-        let (mut a, mut b) = (Member::new(&admin, "a", id).await, Member::new(&admin, "b", id).await);
+        let mut a = Member::new(&admin, "a", id).await;
+        let mut b = Member::new(&admin, "b", id).await;
         assert_eq!(a.fetch(2).await, [(1, 2, 1)]);
         let records = b.fetch_partition(1).await.records.unwrap();
         assert_eq!(batches(&records).count(), 1, "only the batch of offset 3 is sent");

@@ -209,8 +209,8 @@ impl TestClient {
         request.topics[0].partitions[0].partition = partition;
         let fetched = self.call(Some(partition), 12, &request, |all| all.responses[0].partitions[0].error_code).await;
         let data = fetched.unwrap().responses.remove(0).partitions.remove(0);
-        let (mut aborted, mut bytes) =
-            (data.aborted_transactions.unwrap_or_default(), data.records.unwrap_or_default());
+        let mut aborted = data.aborted_transactions.unwrap_or_default();
+        let mut bytes = data.records.unwrap_or_default();
         let mut values = Vec::new();
         while !bytes.is_empty() {
             let header = BatchHeader::parse(&bytes).unwrap();
@@ -359,7 +359,8 @@ fn late_produce_of_earlier_epoch_adds_no_partition() {
     run(5, || async {
         let _cluster = start(3, &[]).await;
         let mut client = TestClient::init("payments", V2, 60_000).await;
-        let (id, epoch) = (client.id, client.epoch);
+        let id = client.id;
+        let epoch = client.epoch;
         client.send(&[0], "aborted").await;
         client.end(Abort).await.unwrap();
         client.await_values(&[0], &[]).await;
@@ -457,7 +458,8 @@ fn leaderless_partition_gets_marker_from_next_coordinator_and_delays_no_other_tr
         let mut other = TestClient::init("refunds", version, 120_000).await;
         client.send(&PARTITIONS, "payment").await;
         let coordinator = client.coordinator().await.unwrap();
-        let (mut local, mut remote) = (Vec::new(), Vec::new());
+        let mut local = Vec::new();
+        let mut remote = Vec::new();
         for partition in PARTITIONS {
             let leader = client.leader(partition).await.unwrap().id;
             if leader == coordinator { local.push(partition) } else { remote.push((partition, leader)) }

@@ -166,7 +166,8 @@ impl TransactionMetadata {
         sometimes!(self.state == TransactionState::CompleteCommit, "transaction starts in state CompleteCommit");
         sometimes!(self.state == TransactionState::CompleteAbort, "transaction starts in state CompleteAbort");
         sometimes!(self.state == TransactionState::Ongoing, "open transaction gets more partitions");
-        let (state, start) = (TransactionState::Ongoing, Some(self.start_or(now)));
+        let state = TransactionState::Ongoing;
+        let start = Some(self.start_or(now));
         Self { state, partitions, start, last_producer: None, last_update: now, version, ..*self }
     }
 

@@ -142,15 +142,20 @@ fn decode_value(value: &[u8]) -> Result<TransactionMetadata, RecordError> {
         unknown => return Err(RecordError::UnknownValue(unknown)),
     };
     let producer = ProducerIdAndEpoch { id: ProducerId(reader.i64()?), epoch: ProducerEpoch(reader.i16()?) };
-    let (timeout_ms, code) = (reader.i32()?, reader.i8()?);
+    let timeout_ms = reader.i32()?;
+    let code = reader.i8()?;
     let state = TransactionState::ALL.into_iter().find(|state| *state as i8 == code).ok_or(RecordError::Malformed)?;
     let topics = reader.nullable_list(|reader| {
         let topic = (reader.string()?.into(), reader.list(|reader| reader.i32().map(PartitionIndex))?);
         reader.skip_tagged()?;
         Ok(topic)
     })?;
-    let (last_update, start) = (WallMillis(reader.i64()?), reader.i64()?);
-    let (mut previous_id, mut next_id, mut level, mut last_epoch) = (-1, -1, 0, -1);
+    let last_update = WallMillis(reader.i64()?);
+    let start = reader.i64()?;
+    let mut previous_id = -1;
+    let mut next_id = -1;
+    let mut level = 0;
+    let mut last_epoch = -1;
     reader.tagged(|tag, field| {
         match tag {
             PREVIOUS_PRODUCER_ID_TAG => previous_id = field.i64()?,

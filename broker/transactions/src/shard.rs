@@ -186,7 +186,8 @@ impl TransactionShard {
 
     /// Returns the records that abort timed-out transactions and delete expired ids: as many as fit into one batch.
     pub fn expire(&self, clock: CoordinatorTime) -> Vec<TransactionRecord> {
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         for (_, id) in self.deadlines.iter().take_while(|(deadline, _)| *deadline <= clock.now) {
             let metadata = &self.ids[id].metadata;
             let record = if metadata.state == TransactionState::Ongoing {

@@ -89,7 +89,8 @@ impl Admin {
         groups: &SortedSet<String>,
         deadline: Instant,
     ) -> CoordinatorLookup {
-        let (mut found, mut failed) = (SortedMap::new(), Vec::new());
+        let mut found = SortedMap::new();
+        let mut failed = Vec::new();
         let mut remaining = groups.clone();
         while let Some(first) = remaining.first().cloned() {
             let request = |version| coordinator_type.request(version, remaining.iter().map(String::as_str));

@@ -141,7 +141,8 @@ impl Admin {
         request: &R,
         read: fn(R::Response) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let (deadline, mut failures) = (time::now() + self.timeout, 0);
+        let deadline = time::now() + self.timeout;
+        let mut failures = 0;
         loop {
             let result = read(self.call(request, deadline).await?);
             let is_misdirected = matches!(

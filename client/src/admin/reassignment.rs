@@ -173,7 +173,8 @@ impl Admin {
                 let without = |excluded: &[WireBrokerId]| -> Vec<BrokerId> {
                     partition.replicas.iter().filter(|id| !excluded.contains(id)).map(|id| BrokerId(id.0)).collect()
                 };
-                let (sources, target) = (without(&partition.adding_replicas), without(&partition.removing_replicas));
+                let sources = without(&partition.adding_replicas);
+                let target = without(&partition.removing_replicas);
                 let tp = PartitionName::new(topic.name.as_str(), PartitionIndex(partition.partition_index));
                 running.insert(tp, Reassignment { sources, target });
             }

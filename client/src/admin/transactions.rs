@@ -119,7 +119,8 @@ impl Admin {
             let response = self.call_once(destination, &|_| request.clone(), deadline).await?;
             ClientError::check(response.error_code, None)?;
             for one in response.transaction_states {
-                let (producer_id, state) = (one.producer_id.into(), one.transaction_state.to_string());
+                let producer_id = one.producer_id.into();
+                let state = one.transaction_state.to_string();
                 listed.insert(one.transactional_id.to_string(), TransactionListing { coordinator, producer_id, state });
             }
         }
@@ -132,7 +133,8 @@ impl Admin {
     /// # Errors
     /// When any broker does not respond, or does not describe the topic.
     pub async fn coordinator_epochs(&self) -> Result<Option<SortedMap<PartitionIndex, CoordinatorEpoch>>, ClientError> {
-        let (request, deadline) = (metadata_request([TRANSACTION_STATE_TOPIC].into_iter()), time::now() + self.timeout);
+        let request = metadata_request([TRANSACTION_STATE_TOPIC].into_iter());
+        let deadline = time::now() + self.timeout;
         let mut views = SortedSet::new();
         for broker in self.describe_cluster().await?.brokers {
             let destination = Destination::Coordinator(broker.broker_id);

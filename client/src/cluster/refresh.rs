@@ -51,7 +51,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn refresh_loop(shared: Arc<Shared>) {
     let options = &shared.options;
     let mut finished = time::now();
-    let (mut consecutive, mut failures, mut rotation) = (0u32, 0u32, 0usize);
+    let mut consecutive = 0u32;
+    let mut failures = 0u32;
+    let mut rotation = 0usize;
     loop {
         // The timeout is not an error: it triggers the periodic refresh.
         let _ = time::timeout(options.metadata_age_max, shared.refresh_requested.notified()).await;
@@ -127,11 +129,14 @@ async fn fetch_hedged(
     let mut remaining = candidates(shared, rotation);
     let (sender, mut receiver) = mpsc::channel(remaining.len().max(1));
     let mut last = "the bootstrap list is empty".to_owned();
-    let (mut in_flight, mut rejection) = (0usize, None);
+    let mut in_flight = 0usize;
+    let mut rejection = None;
     loop {
         if let Some(candidate) = remaining.pop_front() {
             in_flight += 1;
-            let (shared, request, sender) = (shared.clone(), request.clone(), sender.clone());
+            let shared = shared.clone();
+            let request = request.clone();
+            let sender = sender.clone();
             task::spawn("metadata-request", async move {
                 let result = match (fetch_from(&shared, &candidate, &request).await, candidate) {
                     (Err(error), Candidate::Bootstrap(_)) => {

@@ -398,7 +398,8 @@ mod tests {
 
     #[test]
     fn view_keeps_topic_id_when_one_broker_is_stale() {
-        let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
+        let old = orders(1, 1, 9);
+        let new = orders(2, 2, 0);
         let responses = [&new, &old, &new, &old, &new, &old, &new, &old].map(Clone::clone);
         for count in 1..=responses.len() {
             assert_eq!(leader_after(&responses[..count]), Some((2, 0)), "{count} responses");
@@ -407,7 +408,8 @@ mod tests {
 
     #[test]
     fn view_changes_topic_id_when_one_broker_of_three_stays_stale() {
-        let (old, new) = (orders(1, 1, 9), orders(2, 2, 0));
+        let old = orders(1, 1, 9);
+        let new = orders(2, 2, 0);
         let responses = [&old, &new, &new, &old, &new, &new, &old].map(Clone::clone);
         assert_eq!(leader_after(&responses), Some((2, 0)));
     }
@@ -415,7 +417,8 @@ mod tests {
     #[test]
     fn rejected_topic_id_loses_tie_but_not_majority() {
         let id_after = |cycle: &[u128]| {
-            let (mut view, cached) = (ClusterView::default(), TopicId(Uuid::from_u128(1)));
+            let mut view = ClusterView::default();
+            let cached = TopicId(Uuid::from_u128(1));
             view.apply(&orders(1, 1, 0));
             for id in cycle.iter().cycle().take(12) {
                 view.reject_topic_id(&partition().topic, cached);
@@ -428,7 +431,8 @@ mod tests {
 
     #[test]
     fn view_keeps_topic_id_in_tie_after_single_rejection() {
-        let (mut view, cached) = (ClusterView::default(), TopicId(Uuid::from_u128(1)));
+        let mut view = ClusterView::default();
+        let cached = TopicId(Uuid::from_u128(1));
         view.apply(&orders(1, 1, 0));
         view.reject_topic_id(&partition().topic, cached);
         for id in [2, 1].into_iter().cycle().take(20) {

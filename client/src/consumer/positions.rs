@@ -184,7 +184,8 @@ impl SubscriptionState {
         }
         for (tp, before, current) in stale {
             let tracked = self.partitions.get_mut(&tp).expect("the partition is assigned");
-            let (state, former) = (tracked.state, tracked.former.remove(&current));
+            let state = tracked.state;
+            let former = tracked.former.remove(&current);
             let kept = tracked.rejected.map_or(state, State::at);
             if matches!(kept, State::Fetching(_) | State::Validating { .. }) {
                 tracked.former.insert(before, (kept, tracked.validated_in));
@@ -335,7 +336,8 @@ impl SubscriptionState {
         &mut self,
         now: MonotonicMillis,
     ) -> (Vec<(PartitionName, FetchToken)>, Option<MonotonicMillis>) {
-        let (mut requested, mut wake_at) = (Vec::new(), None);
+        let mut requested = Vec::new();
+        let mut wake_at = None;
         let awaiting = self.partitions.iter_mut();
         for (tp, tracked) in awaiting.filter(|(_, tracked)| tracked.state == State::Initializing && !tracked.is_busy) {
             if now < tracked.retry_at {

@@ -160,7 +160,8 @@ fn handle_heartbeat(
         members.assignor = Some(assignor.to_string());
     }
     let member = members.members.get_mut(id).expect("the member was just admitted");
-    let (assigned_before, was_subscribed) = (member.assigned.clone(), member.is_subscribed);
+    let assigned_before = member.assigned.clone();
+    let was_subscribed = member.is_subscribed;
     if let Some(topics) = &request.subscribed_topic_names {
         member.is_subscribed = topics.iter().any(|topic| topic.as_str() == TOPIC);
     }

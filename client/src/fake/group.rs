@@ -351,7 +351,8 @@ fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, rejection: Opt
 
 fn committed_offset(cluster: &FakeCluster, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
     // One lock for both, or a commit in between would hide the offset.
-    let (state, key) = (cluster.shared.state.lock(), (topic.to_owned(), index));
+    let state = cluster.shared.state.lock();
+    let key = (topic.to_owned(), index);
     let known = state.group.committed.get(&key).cloned();
     let is_pending = state.transactions.pending_offsets.contains_key(&key);
     let (offset, leader_epoch, metadata) = known.unwrap_or((-1, -1, String::new()));

@@ -200,7 +200,8 @@ fn produce(
         let mut partitions = Vec::new();
         let is_known = topic.name.as_str() == TOPIC || TopicId(topic.topic_id) == state.topic_id;
         for data in &topic.partition_data {
-            let (index, records) = (PartitionIndex(data.index), data.records.as_ref().expect("a batch"));
+            let index = PartitionIndex(data.index);
+            let records = data.records.as_ref().expect("a batch");
             let header = BatchHeader::parse(records).expect("the producer encodes valid batches");
             assert_eq!(header.is_transactional(), request.transactional_id.is_some());
             let admitted = match header.is_transactional() {

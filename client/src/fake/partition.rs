@@ -98,7 +98,8 @@ impl FakePartition {
     }
 
     fn check_sequence(&self, header: &BatchHeader) -> Result<Option<Offset>, ErrorCode> {
-        let (first, last) = (header.base_sequence.0, header.last_sequence().0);
+        let first = header.base_sequence.0;
+        let last = header.last_sequence().0;
         let Some((epoch, known)) = self.producers.get(&header.producer_id) else {
             // KAFKA-15591: a partition that never held a record accepts only sequence zero.
             let is_gap = self.end == Offset(0) && first != 0;

@@ -62,7 +62,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
 fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     // Each connection, and whether its Produce requests address topics by id.
     let mut connections: SortedMap<BrokerId, Option<(Connection, bool)>> = SortedMap::new();
-    let (mut has_leaderless, rejection) = (false, shared.cluster.configuration_error());
+    let mut has_leaderless = false;
+    let rejection = shared.cluster.configuration_error();
     let mut unthrottled_at = Vec::new();
     let (plan, version_max) = {
         let mut state = shared.state.lock();
@@ -179,7 +180,8 @@ fn submit(
         if !has_ids {
             batch.addressed = TopicId::ZERO;
         }
-        let (partition, addressed) = (batch.partition().clone(), batch.addressed);
+        let partition = batch.partition().clone();
+        let addressed = batch.addressed;
         let topic = topics.entry((partition.topic.clone(), addressed)).or_insert_with(|| {
             // The batch's sequence numbers belong to the topic id in the plan, even if the metadata has changed since.
             let known = || shared.cluster.cached_topic(&partition.topic).map_or(TopicId::ZERO, |topic| topic.topic_id);

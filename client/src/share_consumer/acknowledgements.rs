@@ -125,7 +125,8 @@ impl Acknowledgements {
             (AcknowledgementOutcome::Refused(_), Some(earlier)) => AcknowledgementOutcome::Unknown(earlier.clone()),
             (outcome, _) => outcome,
         };
-        let (partition, offsets) = (self.name.clone(), self.offsets.clone());
+        let partition = self.name.clone();
+        let offsets = self.offsets.clone();
         AcknowledgementResult { partition, topic_id: self.tp.topic_id, offsets, outcome }
     }
 }

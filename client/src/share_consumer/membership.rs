@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn member_leaves_until_next_poll_after_max_poll_interval() {
-        let (mut member, late) = (joined(), NOW.plus(300_000));
+        let mut member = joined();
+        let late = NOW.plus(300_000);
         assert_eq!(next(&mut member, late), (-1, false));
         member.on_response(&ShareGroupHeartbeatResponse::default(), late);
         assert_eq!((member.has_left(), member.due_at(late)), (true, None));

@@ -194,9 +194,11 @@ impl ShareResponse {
         let position = FetchPosition { offset, leader_epoch: None };
         let mut fetched = CompletedFetch::new(data.records.clone().unwrap_or_default(), position, Vec::new(), config);
         let mut upcoming = fetched.next_consumer_record(name, tp.topic_id);
-        let (mut skipped, mut next) = (Vec::new(), offset);
+        let mut skipped = Vec::new();
+        let mut next = offset;
         for (first, range) in acquired {
-            let (last, delivery_count) = (Offset(range.last_offset), range.delivery_count);
+            let last = Offset(range.last_offset);
+            let delivery_count = range.delivery_count;
             let mut records = Vec::new();
             next = next.max(first);
             while let Some(record) = upcoming.as_mut().ok().and_then(|it| it.take_if(|record| record.offset <= last)) {
@@ -226,7 +228,8 @@ impl ShareResponse {
             self.skipped.push(Acknowledgements::new(tp, name.clone(), skipped));
         }
         if let Err(cause) = upcoming {
-            let (partition, offset) = (name.clone(), fetched.position().offset);
+            let partition = name.clone();
+            let offset = fetched.position().offset;
             self.error = Some(ShareConsumerError::CorruptBatch { partition, offset, cause });
             self.has_fetch_error = true;
         }

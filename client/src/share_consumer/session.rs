@@ -102,7 +102,8 @@ impl ShareSession {
             let missing = |of: &Partitions, from: &Partitions| -> Vec<TopicPartition> {
                 of.keys().filter(|tp| !from.contains_key(*tp)).copied().collect()
             };
-            let (added, forgotten) = (missing(&wanted, &self.partitions), missing(&self.partitions, &wanted));
+            let added = missing(&wanted, &self.partitions);
+            let forgotten = missing(&self.partitions, &wanted);
             self.partitions.clone_from(&wanted);
             request.fetch = Some(SessionChange { partitions: wanted, added, forgotten });
         } else if can_combine && !is_needed && self.next_epoch != OPENING_EPOCH {

@@ -72,7 +72,8 @@ async fn heartbeat(
     shared: &Shared,
     coordinator: Option<BrokerId>,
 ) -> Result<(BrokerId, ShareGroupHeartbeatResponse), ClientError> {
-    let (cluster, timeout) = (&shared.cluster, shared.options.consumer.request_timeout);
+    let cluster = &shared.cluster;
+    let timeout = shared.options.consumer.request_timeout;
     let broker = match coordinator {
         Some(broker) => broker,
         None => cluster.find_coordinator(CoordinatorType::Group, &shared.options.group_id, timeout).await?,
@@ -148,7 +149,8 @@ async fn send(
     connection: &Connection,
     request: &ShareRequest,
 ) -> Result<ShareResponse, ClientError> {
-    let (options, timeout) = (&shared.options, shared.options.consumer.request_timeout);
+    let options = &shared.options;
+    let timeout = shared.options.consumer.request_timeout;
     let require = |api: &'static str, version: i16, needs_latest: bool| {
         let min = LIMITS_AND_RENEWALS_MIN_VERSION;
         match needs_latest && version < min {

@@ -66,8 +66,12 @@ pub(super) fn delete(
     request: &DeleteAclsRequest,
 ) -> Result<DeleteAclsResponse, ApiError> {
     check_request(draft, request.filters.len(), super::slices::size(request, 3))?;
-    let (before, mut deleted, mut results) = (draft.image().security.clone(), SortedSet::new(), Vec::new());
-    let (mut comparisons, mut matches, mut repeated_bytes) = (0, 0, 0);
+    let before = draft.image().security.clone();
+    let mut deleted = SortedSet::new();
+    let mut results = Vec::new();
+    let mut comparisons = 0;
+    let mut matches = 0;
+    let mut repeated_bytes = 0;
     for filter in &request.filters {
         let codes = [filter.resource_type_filter, filter.pattern_type_filter, filter.operation, filter.permission_type];
         let texts = [&filter.resource_name_filter, &filter.principal_filter, &filter.host_filter].map(Option::as_deref);

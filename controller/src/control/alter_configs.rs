@@ -228,7 +228,8 @@ fn alter_one(
 /// Checks that `cordoned.log.dirs` can take effect (`ConfigurationControlManager.isCordonedLogDirsDisabled`).
 #[instrumentation::mutate]
 fn check_cordon(image: &Image, broker: Option<BrokerId>, after: &SortedMap<String, String>) -> Result<(), ApiError> {
-    let (key, level) = (cordon::KEY, cordon::METADATA_VERSION_MIN);
+    let key = cordon::KEY;
+    let level = cordon::METADATA_VERSION_MIN;
     if !after.contains_key(key) {
         return Ok(());
     }
@@ -363,7 +364,8 @@ fn check_value_size(value: String) -> Result<String, ApiError> {
 #[instrumentation::mutate]
 pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
     let name = MIN_INSYNC_REPLICAS.to_owned();
-    let (image, all) = (draft.image(), ConfigResource::Broker(None));
+    let image = draft.image();
+    let all = ConfigResource::Broker(None);
     let mut records = Vec::new();
     if runtime::mutated!("uneven-min-isr", image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none(), false) {
         let own = broker_value(&ConfigLayers::for_broker(image, draft.properties(), None), MIN_INSYNC_REPLICAS);

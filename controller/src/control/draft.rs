@@ -78,7 +78,8 @@ impl<'a> MetadataDraft<'a> {
     /// # Panics
     /// If the finalized `metadata.version` lacks the record, so that some node could not apply it (KIP-778).
     pub fn push(&mut self, record: Record) {
-        let (needed, finalized) = (record.metadata_version(), self.image().features.metadata_version());
+        let needed = record.metadata_version();
+        let finalized = self.image().features.metadata_version();
         let is_allowed = needed <= finalized || matches!(record, Record::FeatureLevel { .. });
         assert!(is_allowed, "{} needs metadata.version {needed}, not {finalized}", record.name());
         self.unclean_elections.extend(unclean_election(self.delta.image(), &record));

@@ -98,7 +98,8 @@ fn update_one(
     update: &FeatureUpdateKey,
     controllers: &ControllerVersions,
 ) -> Result<(), ApiError> {
-    let (name, level) = (update.feature.as_str(), update.max_version_level);
+    let name = update.feature.as_str();
+    let level = update.max_version_level;
     let reject = |why: &str| {
         let why = format!("Invalid update version {level} for feature {name}. {why}");
         Err((ErrorCode::InvalidUpdateVersion, why))
@@ -315,7 +316,8 @@ mod tests {
 
     #[test]
     fn bootstrap_records_term_and_secret_once() {
-        let (mut fixture, secret) = (Fixture::new(&[]), ClusterSecret([7; 32]));
+        let mut fixture = Fixture::new(&[]);
+        let secret = ClusterSecret([7; 32]);
         fixture.control.begin_term(TermId(7));
         fixture.control.secret = Some(secret);
         for records in [vec![Record::LeaderChange { term_id: TermId(7) }, Record::ClusterSecret { secret }], vec![]] {

@@ -151,7 +151,8 @@ impl Fixture {
 
     /// Fences a broker as if its session had expired.
     pub fn fence(&mut self, id: i32) {
-        let (broker_id, broker_epoch) = (BrokerId(id), BrokerEpoch(self.epoch(id)));
+        let broker_id = BrokerId(id);
+        let broker_epoch = BrokerEpoch(self.epoch(id));
         self.decide(FenceBroker { broker_id, broker_epoch });
     }
 

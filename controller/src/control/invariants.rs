@@ -32,7 +32,8 @@ fn epochs_never_decrease(before: &Image, after: &Image) {
         let kept = new.leader == old.leader && !left;
         // A lost replica bumps the leader epoch, which invalidates the leader's view of that replica.
         let lost = new.directories.contains(&DirectoryId::LOST);
-        let (stays, rises) = (new.leader_epoch == old.leader_epoch, new.leader_epoch == old.leader_epoch.next());
+        let stays = new.leader_epoch == old.leader_epoch;
+        let rises = new.leader_epoch == old.leader_epoch.next();
         assert!((kept && stays) || ((!kept || lost) && rises), "leader epoch of {tp}: {old:?} -> {new:?}");
     }
     for (id, new) in after.brokers() {

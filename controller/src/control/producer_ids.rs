@@ -36,7 +36,8 @@ pub(super) fn allocate(
     draft: &mut MetadataDraft<'_>,
     request: &AllocateProducerIdsRequest,
 ) -> AllocateProducerIdsResponse {
-    let (broker_id, broker_epoch) = (BrokerId::from(request.broker_id), BrokerEpoch(request.broker_epoch));
+    let broker_id = BrokerId::from(request.broker_id);
+    let broker_epoch = BrokerEpoch(request.broker_epoch);
     let reject = |code: ErrorCode| AllocateProducerIdsResponse::default().with_error_code(code as i16);
     if let Err(code) = check_epoch(draft.image(), broker_id, broker_epoch) {
         return reject(code);

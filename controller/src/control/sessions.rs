@@ -159,7 +159,8 @@ impl BrokerSessions {
 
     /// Renews a broker's session. Ignores a heartbeat whose broker epoch differs from the one in the image.
     pub fn heartbeat(&mut self, image: &Image, request: &BrokerHeartbeatRequest, now: MonotonicMillis) {
-        let (broker_id, broker_epoch) = (BrokerId::from(request.broker_id), BrokerEpoch(request.broker_epoch));
+        let broker_id = BrokerId::from(request.broker_id);
+        let broker_epoch = BrokerEpoch(request.broker_epoch);
         if image.broker(broker_id).is_none_or(|broker| broker.epoch != broker_epoch) {
             return;
         }
@@ -239,7 +240,8 @@ impl BrokerSessions {
     pub fn tick(&mut self, now: MonotonicMillis) -> Vec<SessionEffect> {
         let mut effects = Vec::new();
         for (broker_id, session) in &mut self.by_broker {
-            let (broker_id, broker_epoch) = (*broker_id, session.broker_epoch);
+            let broker_id = *broker_id;
+            let broker_epoch = session.broker_epoch;
             if session.fence_at(self.timeout_ms, self.check_interval_ms).is_some_and(|at| now >= at) {
                 effects.push(session.presume_dead(broker_id, false, now));
             } else if let Suspicion::Waiting { refusals, retry_at } = session.suspicion

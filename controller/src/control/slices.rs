@@ -20,7 +20,9 @@ pub(super) fn size(element: &impl Encodable, version: i16) -> usize {
 /// Groups elements into slices by size. Elements with the same name go into the same slice.
 #[instrumentation::mutate]
 pub(super) fn slice<T>(elements: impl Iterator<Item = T>, describe: impl Fn(&T) -> (String, usize)) -> Vec<Vec<T>> {
-    let (mut slices, mut slice_of, mut bytes) = (vec![Vec::new()], SortedMap::new(), 0);
+    let mut slices = vec![Vec::new()];
+    let mut slice_of = SortedMap::new();
+    let mut bytes = 0;
     for element in elements {
         let (name, size) = describe(&element);
         let at = *slice_of.entry(name).or_insert_with(|| {

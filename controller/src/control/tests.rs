@@ -300,7 +300,8 @@ fn leader_rebalance_elects_preferred_replica_after_it_rejoins_isr() {
 #[test]
 fn producer_ids_are_allocated_in_disjoint_blocks() {
     let mut fixture = Fixture::with_brokers(&[], 2);
-    let (first, second) = (fixture.epoch(1), fixture.epoch(2));
+    let first = fixture.epoch(1);
+    let second = fixture.epoch(2);
     let start = super::producer_ids::first_producer_id(&fixture.image).0;
     let mut allocate = |id: i32, epoch: i64| {
         let request = AllocateProducerIdsRequest::default().with_broker_id(id.into_wire()).with_broker_epoch(epoch);
@@ -417,7 +418,8 @@ impl Fixture {
 
     fn try_create_topic(&mut self, replication_factor: i16, partitions: i32, min_isr: i32, unclean: bool) {
         let name = format!("topic-{}", self.image.offset());
-        let (min_isr, unclean) = (min_isr.to_string(), unclean.to_string());
+        let min_isr = min_isr.to_string();
+        let unclean = unclean.to_string();
         let configs = [("min.insync.replicas", &*min_isr), ("unclean.leader.election.enable", &*unclean)];
         let topic = protocol::messages::create_topics_request::CreatableTopic::default()
             .with_name(protocol::messages::topic_name(&name))

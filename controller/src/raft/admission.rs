@@ -407,7 +407,8 @@ mod tests {
 
     #[test]
     fn empty_voter_needs_majority_of_newest_voters() {
-        let (own, four) = (|| formatted(key(1), THREE), &[1, 2, 3, 4]);
+        let own = || formatted(key(1), THREE);
+        let four = &[1, 2, 3, 4];
         let known = [member(2, THREE, 4), member(3, four, 9)];
         assert_eq!(admit_among(own(), &known), AdmissionDecision::WaitFor(set(&[4])));
         let impostor = VoterStatus { view: formatted(replaced(4), &[]).view, ..member(4, four, 9) };

@@ -86,8 +86,10 @@ impl Raft {
 
     /// Polls the other voters until the catch-up target is known. Returns `None` for a new cluster.
     async fn discover(&self) -> Result<Option<RaftProgress>, BackgroundError> {
-        let (mut others, mut warned_at) = (SortedMap::new(), time::now());
-        let (mut is_stored, mut was_refused) = (false, false);
+        let mut others = SortedMap::new();
+        let mut warned_at = time::now();
+        let mut is_stored = false;
+        let mut was_refused = false;
         let started_at = time::now();
         loop {
             let (all_responded, refusal) = self.poll_others(&mut others).await;

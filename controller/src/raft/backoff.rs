@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn backoff_follows_slow_votes_and_ends_with_fast_election() {
-        let (mut backoff, ms) = (ElectionBackoff::default(), Duration::from_millis);
+        let mut backoff = ElectionBackoff::default();
+        let ms = Duration::from_millis;
         backoff.on_vote_stored(ms(10), ms(3), false, || 0);
         assert_eq!((backoff.extra_wait(), backoff.allows_election(ms(10))), (ms(0), true));
         backoff.on_vote_timeout(ms(250));

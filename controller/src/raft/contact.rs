@@ -55,7 +55,8 @@ impl Raft {
     async fn reaches_majority(&self, known: usize) -> bool {
         let mut voters = self.members();
         voters.nodes.retain(|_, member| member.is_voter);
-        let (majority, own) = (voters.voters().majority(), usize::from(voters.has_voter(self.quorum.key())));
+        let majority = voters.voters().majority();
+        let own = usize::from(voters.has_voter(self.quorum.key()));
         known + own >= majority || self.peers.statuses(&voters).await.len() + own >= majority
     }
 

@@ -33,7 +33,8 @@ impl Raft {
         let end = |index: Option<u64>| index.map_or(0, |index| i64::try_from(index).unwrap_or(i64::MAX - 1) + 1);
         let leadership = Some(self.leadership().current()).filter(|leadership| leadership.is_leader)?;
         let metrics = self.raft.metrics().borrow().clone();
-        let (replication, heartbeat) = (metrics.replication.unwrap_or_default(), metrics.heartbeat.unwrap_or_default());
+        let replication = metrics.replication.unwrap_or_default();
+        let heartbeat = metrics.heartbeat.unwrap_or_default();
         let state = |id: BrokerId, member| {
             if id == self.quorum.node_id {
                 return MemberState {

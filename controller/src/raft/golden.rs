@@ -123,7 +123,8 @@ fn requests_keep_their_bytes() {
 #[test]
 fn responses_keep_their_bytes() {
     let last = Some(log_id(2, 6));
-    let (append, transfer) = (line::<StreamAppendResult<RaftTypes>>, line::<TransferLeaderResponse<RaftTypes>>);
+    let append = line::<StreamAppendResult<RaftTypes>>;
+    let transfer = line::<TransferLeaderResponse<RaftTypes>>;
     let vote_changed = TransferLeaderError::VoteChanged { expected: leader(), actual: candidate() };
     let not_flushed = TransferLeaderError::LogNotFlushed { expected: last, actual: Some(log_id(1, 5)) };
     let lines = [

@@ -104,8 +104,8 @@ impl LogStore {
         let directory = SegmentDirectory::create(disk, path).await?;
         let segments::RecoveredLog { contents, active, sealed } = directory.open(identity).await?;
         let state = State { contents, active, sealed, waiters: Vec::new(), syncing: false, failed: None };
-        let (state, backoff) =
-            (Lock::new(LockRank::RaftLog, state), Lock::new(LockRank::RaftLog, ElectionBackoff::default()));
+        let state = Lock::new(LockRank::RaftLog, state);
+        let backoff = Lock::new(LockRank::RaftLog, ElectionBackoff::default());
         Ok(Self(Arc::new(Shared { directory, segment_bytes, state, backoff })))
     }
 

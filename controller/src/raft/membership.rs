@@ -38,14 +38,17 @@ impl Raft {
     /// A controller that has the node id of an earlier voter finds that id among the voters while it replays the log, and
     /// must not campaign for it. A leader without followers has no use for the heartbeat timer.
     pub(super) async fn follow_members(&self) -> Result<(), BackgroundError> {
-        let (mut server, mut participation) = (self.raft.server_metrics(), self.voter.participation.subscribe());
+        let mut server = self.raft.server_metrics();
+        let mut participation = self.voter.participation.subscribe();
         let mut applied = None;
         loop {
             let is_elected = server.borrow_and_update().state.is_leader();
             let is_voting = *participation.borrow_and_update() == Participation::Voting;
-            let (members, key) = (self.members(), self.quorum.key());
+            let members = self.members();
+            let key = self.quorum.key();
             let is_member = members.get(key).is_some() || self.voter.committed_members().get(key).is_some();
-            let (elects, ticks) = (is_voting && is_member, !is_elected || members.nodes.len() > 1);
+            let elects = is_voting && is_member;
+            let ticks = !is_elected || members.nodes.len() > 1;
             // Each call wakes Raft, and a follower gets here after every heartbeat.
             if applied.replace((elects, ticks)) != Some((elects, ticks)) {
                 self.raft.runtime_config().elect(elects);
@@ -66,7 +69,8 @@ impl Raft {
 
     /// Does the periodic work of a dynamic quorum. A static one has none until `kraft.version` is upgraded.
     pub(super) async fn maintain_membership(&self) -> Result<(), BackgroundError> {
-        let (mut end, mut participation) = (self.applied().watch_end(), self.voter.participation.subscribe());
+        let mut end = self.applied().watch_end();
+        let mut participation = self.voter.participation.subscribe();
         while !self.voter.is_dynamic() && !self.applied().image().features.has_dynamic_quorum() {
             runtime::select! {
                 _ = end.changed() => {}
@@ -95,7 +99,8 @@ impl Raft {
     }
 
     async fn maintain_as_leader(&self, checks: &mut MembershipChecks) -> Result<(), String> {
-        let (members, key) = (self.members(), self.quorum.key());
+        let members = self.members();
+        let key = self.quorum.key();
         if !members.is_dynamic() {
             // A failed change is repeated at the next check, here and below.
             let _ = self.convert_to_dynamic().await;
@@ -132,7 +137,9 @@ impl Raft {
 
     /// Sends the leader a `Join`, if there is anything to ask for. The error is the leader's reason to refuse.
     async fn join_leader(&self, checks: &MembershipChecks) -> Result<(), String> {
-        let (members, key, address) = (self.members(), self.quorum.key(), self.voter.address());
+        let members = self.members();
+        let key = self.quorum.key();
+        let address = self.voter.address();
         let wants_vote = self.quorum.dynamic.auto_join && !checks.has_voted;
         let is_satisfied = |members: &Members| {
             members.get(key).is_some_and(|own| own.address == address && (own.is_voter || !wants_vote))

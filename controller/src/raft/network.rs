@@ -128,7 +128,8 @@ impl Link {
     /// # Errors
     /// It responds at neither.
     pub async fn connect(&self) -> Result<(Connection, VoterStatus), CallError> {
-        let (members, key) = (self.voter.members(), self.expected_key());
+        let members = self.voter.members();
+        let key = self.expected_key();
         let listed = key.and_then(|key| members.get(key)).map_or(&self.target.address, |member| &member.address);
         let connected = self.connect_at(listed).await;
         match key.and_then(|key| self.voter.advertised_by(key)).filter(|it| connected.is_err() && it != listed) {

@@ -78,7 +78,9 @@ mod tests {
     #[test]
     fn reassembly_rejects_late_part_of_abandoned_message() {
         let parts = |id, body: &'static str| split((BrokerId(1), id), RaftMessageType::Snapshot, body.into(), 2);
-        let (mut old, mut new, mut reassembly) = (parts(1, "abcd"), parts(2, "xyz"), Reassembly::default());
+        let mut old = parts(1, "abcd");
+        let mut new = parts(2, "xyz");
+        let mut reassembly = Reassembly::default();
         assert_eq!(reassembly.add(old.next().unwrap()), Ok(None));
         assert_eq!(reassembly.add(new.next().unwrap()), Ok(None));
         assert_eq!(reassembly.add(old.next().unwrap()), Err(ErrorCode::InvalidRequest));

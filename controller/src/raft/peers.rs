@@ -60,7 +60,8 @@ impl Peers {
     /// Queries the bootstrap servers, and the members that this controller or the newest of `known` and of
     /// its callers lists.
     pub async fn survey(&self, known: &SortedMap<BrokerId, VoterStatus>) -> Survey {
-        let (own, members) = (self.voter.status(), self.voter.members());
+        let own = self.voter.status();
+        let members = self.voter.members();
         let caller = self.voter.caller().map(|caller| (caller.node_id, caller));
         let known = &caller.into_iter().chain(known.clone()).collect();
         let listed =

@@ -180,7 +180,8 @@ impl Raft {
             if !self.leadership().current().is_leader {
                 return Err(VoterChangeError::NotLeader);
             }
-            let (members, committed) = (self.members(), self.voter.committed_members());
+            let members = self.members();
+            let committed = self.voter.committed_members();
             if members.is_dynamic() && members == committed {
                 return Ok(members);
             }

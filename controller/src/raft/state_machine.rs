@@ -118,7 +118,8 @@ impl StateMachine {
         recent_bytes_max: usize,
         metadata_versions: FeatureRange,
     ) -> io::Result<Self> {
-        let (disk, file) = (disk.clone(), format!("{directory}/snapshot"));
+        let disk = disk.clone();
+        let file = format!("{directory}/snapshot");
         let mut snapshots = SnapshotFile { disk, file, covered: AsyncMutex::new(None), first_membership: None };
         if let Some(Snapshot { meta, .. }) = snapshots.read()? {
             snapshots.covered = AsyncMutex::new(meta.last_log_id);

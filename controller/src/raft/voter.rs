@@ -245,7 +245,8 @@ impl LocalVoter {
     /// Returns the `host:port` at which this controller wants to be reached. Neither a guess nor a loopback address
     /// replaces a known one.
     pub fn address(&self) -> String {
-        let (members, dynamic) = (self.members(), &self.quorum.dynamic);
+        let members = self.members();
+        let dynamic = &self.quorum.dynamic;
         match (dynamic.advertised_address.clone(), members.get(self.quorum.key())) {
             (Some(advertised), Some(own)) if is_loopback(&advertised) && !is_loopback(&own.address) => {
                 if members.is_dynamic() {

@@ -263,7 +263,8 @@ mod tests {
 
     #[test]
     fn request_sees_records_of_earlier_requests_in_batch() {
-        let (mut control, mut queue) = (control(), RequestQueue::default());
+        let mut control = control();
+        let mut queue = RequestQueue::default();
         let registered = enqueue(&mut queue, registration());
         // The broker epoch is the offset of the registration record.
         let heartbeat = BrokerHeartbeatRequest::default()
@@ -303,7 +304,8 @@ mod tests {
 
     #[test]
     fn batch_counts_election_of_crashed_replica_as_unclean() {
-        let (mut control, mut image) = (control(), Image::default());
+        let mut control = control();
+        let mut image = Image::default();
         let heartbeat = |image: &Image| {
             let epoch = image.brokers().next().unwrap().1.epoch.0;
             let request = BrokerHeartbeatRequest::default().with_broker_id(1.into());
@@ -314,7 +316,8 @@ mod tests {
         commit(&mut control, &mut image, unfence, NOW);
         assert_eq!(commit(&mut control, &mut image, creation(1), NOW), 0);
         control.activate(&image, NOW);
-        let (restarted, later) = (registration().with_incarnation_id(Uuid::from_u128(2)), NOW.plus(60_000));
+        let restarted = registration().with_incarnation_id(Uuid::from_u128(2));
+        let later = NOW.plus(60_000);
         assert_eq!(commit(&mut control, &mut image, restarted, later), 0);
         let unfence = heartbeat(&image);
         assert_eq!(commit(&mut control, &mut image, unfence, later), 1);
@@ -339,7 +342,8 @@ mod tests {
 
     #[test]
     fn only_client_request_writes_nothing_when_it_exceeds_record_limit() {
-        let (mut control, mut queue) = (control(), RequestQueue::default());
+        let mut control = control();
+        let mut queue = RequestQueue::default();
         for (count, code, written) in [(10_000, ErrorCode::None, 10_000), (10_001, ErrorCode::PolicyViolation, 0)] {
             let response = enqueue(&mut queue, WriteRecords(count));
             let batch = DecisionBatch::decide(&mut control, Image::default(), &mut queue, NOW);
@@ -353,7 +357,8 @@ mod tests {
 
     #[test]
     fn batch_skips_request_when_caller_stopped_waiting() {
-        let (mut control, mut queue) = (control(), RequestQueue::default());
+        let mut control = control();
+        let mut queue = RequestQueue::default();
         drop(enqueue(&mut queue, registration()));
         assert!(DecisionBatch::decide(&mut control, Image::default(), &mut queue, NOW).records.is_empty());
     }

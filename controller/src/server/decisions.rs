@@ -307,7 +307,8 @@ impl ActiveController {
             batch.respond_all(&Ok(()));
             return None;
         }
-        let (raft, records) = (self.raft.clone(), batch.records.clone());
+        let raft = self.raft.clone();
+        let records = batch.records.clone();
         let outcome = Box::pin(async move {
             if runtime::buggify!("late-decision-commit") {
                 time::sleep(Duration::from_millis(rand::range(1..300))).await;
@@ -423,7 +424,9 @@ impl ActiveController {
         let Some(broker) = image.broker(broker_id).filter(|broker| broker.epoch == broker_epoch).cloned() else {
             return;
         };
-        let (prober, handle, shutdown) = (self.prober.clone(), self.handle.clone(), self.shutdown.clone());
+        let prober = self.prober.clone();
+        let handle = self.handle.clone();
+        let shutdown = self.shutdown.clone();
         task::spawn("controller-probe", async move {
             let result = runtime::select! {
                 () = shutdown.requested() => return,

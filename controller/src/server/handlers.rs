@@ -146,7 +146,8 @@ impl ControllerApis {
             authorized = authorized.and_then(|()| self.check_cluster_id(cluster_id));
         }
         if let Some(heartbeat) = operation.as_heartbeat().filter(|_| authorized.is_ok()) {
-            let (broker_id, senders) = (heartbeat.broker_id.into(), &context.connection.heartbeat_senders);
+            let broker_id = heartbeat.broker_id.into();
+            let senders = &context.connection.heartbeat_senders;
             let is_new = !senders.lock().contains(&broker_id);
             // A sender must not grow the set with brokers that do not exist.
             if is_new && self.raft.applied().image().broker(broker_id).is_some() {

@@ -114,7 +114,8 @@ impl SimulatedQuorum {
             recent_bytes: 500,
             ..config.quorum
         };
-        let (disk, running) = (Disk::simulated(self.disks[&id].clone()), self.running.clone());
+        let disk = Disk::simulated(self.disks[&id].clone());
+        let running = self.running.clone();
         let may_fail = self.may_fail;
         simulation::start(self.nodes[&id], async move {
             let controller = Arc::new(Controller::start(config, disk).await.unwrap());
@@ -367,7 +368,8 @@ fn leader_stops_claiming_leadership_and_resigns_when_cut_off_during_commit() {
         }));
         let quorum = SimulatedQuorum::new();
         quorum.nodes.keys().for_each(|id| quorum.boot(*id));
-        let (client, is_done) = (simulation::add_node("broker", [10, 0, 1, 1].into()), Arc::new(Mutex::new(false)));
+        let client = simulation::add_node("broker", [10, 0, 1, 1].into());
+        let is_done = Arc::new(Mutex::new(false));
         let done = is_done.clone();
         simulation::start(client, async move {
             let mut broker = FakeBroker::new(101, &quorum.voters, "10.0.1.1", 9092);

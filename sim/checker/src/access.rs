@@ -63,7 +63,8 @@ impl AccessRules {
             return names.chain(["?".to_owned()]).any(|name| self.allows(user, host, (operation, kind, Some(&name))));
         };
         let of_resource = self.acls.iter().filter(|acl| acl.resource_type == kind && has_resource(acl, name));
-        let (principal, host) = (format!("User:{user}"), host.to_string());
+        let principal = format!("User:{user}");
+        let host = host.to_string();
         let own = of_resource.clone().filter(|acl| {
             [principal.as_str(), "User:*"].contains(&acl.principal.as_str())
                 && [host.as_str(), "*"].contains(&acl.host.as_str())

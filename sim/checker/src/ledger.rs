@@ -502,7 +502,9 @@ impl Ledger {
 
     fn partition_changed(&mut self, tp: TopicPartition) {
         let Some(state) = self.image.partition(tp) else { return };
-        let (leader, isr, replicas) = (state.leader, state.isr.clone(), state.replicas.len());
+        let leader = state.leader;
+        let isr = state.isr.clone();
+        let replicas = state.replicas.len();
         let lowest = self.lowest_replica_count.entry(tp).or_insert(replicas);
         *lowest = (*lowest).min(replicas);
         // The effective minimum ISR is capped by the replication factor, even before the leader reports it.

@@ -87,7 +87,8 @@ impl ClusterRunArgs {
         }
         let kafka = self.kafka.as_deref().map(KafkaInstallation::find).transpose()?;
         notes.iter().for_each(|note| eprintln!("note: {note}"));
-        let (history, mut results) = (HistoryRecorder::start(), Vec::new());
+        let history = HistoryRecorder::start();
+        let mut results = Vec::new();
         for Variant { name, scenario } in variants {
             let program = kafka.as_ref().map_or("gregor".into(), |kafka| format!("Apache Kafka {}", kafka.version));
             let variant = name.as_ref().map(|name| format!(" for {name}")).unwrap_or_default();
@@ -133,7 +134,8 @@ impl ClusterRunArgs {
     ) -> Result<RunOutcome, CliError> {
         let signals = task::TerminationSignals::install()?;
         let ports = self.base_port.map_or(PortChoice::Free, PortChoice::Base);
-        let (mut spec, security) = (scenario.cluster.clone(), SecurityFlags::default());
+        let mut spec = scenario.cluster.clone();
+        let security = SecurityFlags::default();
         if kafka.is_some() {
             // Kafka's own defaults apply, and not what gregor takes them to be.
             spec.defaults = Defaults::Gregor;
@@ -148,7 +150,8 @@ impl ClusterRunArgs {
                 return with_service::play(&scenario, &nodes, self.output).await;
             }
             let played = phases::play(&scenario, &nodes, self.client_program.as_deref(), self.output).await;
-            let (played, history) = (played.map_err(CliError::new)?, history.take());
+            let played = played.map_err(CliError::new)?;
+            let history = history.take();
             events = judgement::describe(&history, played.began_at);
             Ok(judgement::judge(&scenario, &history, played))
         };

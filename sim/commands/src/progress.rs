@@ -21,7 +21,8 @@ impl Progress {
         let style = ProgressStyle::with_template("{prefix} {wide_msg}").expect("the template is valid");
         let line = ProgressBar::hidden().with_style(style);
         let (running, stopped) = std::sync::mpsc::channel();
-        let (shown, label) = (line.clone(), label.to_owned());
+        let shown = line.clone();
+        let label = label.to_owned();
         // The work may block its own thread, as a replay does.
         let draw = move || {
             let mut interval = Self::DELAY;

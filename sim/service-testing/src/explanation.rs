@@ -135,8 +135,11 @@ impl Evidence<'_> {
             }
             Breach::AbortedRead => (aborted, "aborted record was processed", "aborted records were processed"),
             Breach::Reordered => {
-                let (first, count) = (&reordered[0], counted_as(reordered.len(), "output is", "outputs are"));
-                let (id, place, behind) = (&first.id, place(&first.topic), &first.behind);
+                let first = &reordered[0];
+                let count = counted_as(reordered.len(), "output is", "outputs are");
+                let id = &first.id;
+                let place = place(&first.topic);
+                let behind = &first.behind;
                 let records = format!("In {place}, {id} comes after {behind}, although it is earlier in the input.");
                 return (format!("{count} out of order"), records, Some(id));
             }
@@ -156,10 +159,13 @@ impl Evidence<'_> {
             (&other.topic, other.expected, other.actual) == (&first.topic, first.expected, first.actual)
         };
         let alike: Vec<&String> = mismatches.iter().filter(alike).map(|mismatch| &mismatch.id).collect();
-        let (verb, outputs) = (plural(alike.len(), "has", "have"), counted_as(first.actual, "output", "outputs"));
+        let verb = plural(alike.len(), "has", "have");
+        let outputs = counted_as(first.actual, "output", "outputs");
         let others = mismatches.iter().map(|mismatch| &mismatch.id).filter(|id| !alike.contains(id));
         let others = Some(listed(others)).filter(|ids| !ids.is_empty()).map(|ids| format!(" Also affected: {ids}."));
-        let (ids, place, others) = (listed(alike), place(&first.topic), others.unwrap_or_default());
+        let ids = listed(alike);
+        let place = place(&first.topic);
+        let others = others.unwrap_or_default();
         let records = match (first.actual, first.expected) {
             (0, _) => format!("{ids} {verb} no output in {place}.{others}"),
             (_, expected) => format!("{ids} {verb} {outputs} in {place} instead of {expected}.{others}"),
@@ -172,7 +178,8 @@ impl Evidence<'_> {
     }
 
     fn describe_stall(&self) -> (String, String, Option<&str>) {
-        let (journal, waited) = (self.journal, (self.now - self.journal.progressed_at).as_secs());
+        let journal = self.journal;
+        let waited = (self.now - self.journal.progressed_at).as_secs();
         let unprocessed = self.comparison.unprocessed.iter().map(|mismatch| &mismatch.id);
         let undelivered = journal.ids.iter().filter(|id| journal.chances(id) == 0 && !journal.has_passed(id));
         let waiting: SortedSet<&String> = unprocessed.chain(undelivered).collect();
@@ -192,7 +199,8 @@ impl Evidence<'_> {
         };
         let input = self.journal.written.get(id)?;
         let fault = self.journal.entries.iter().find(|it| matches!(it.what, EntryKind::Fault(_)) && it.at >= input.at);
-        let (from_seconds, at_seconds) = (self.seconds(input.at), self.seconds(fault.map_or(input.at, |it| it.at)));
+        let from_seconds = self.seconds(input.at);
+        let at_seconds = self.seconds(fault.map_or(input.at, |it| it.at));
         Some(Finding {
             outcome,
             summary,

@@ -150,7 +150,9 @@ impl EventSource {
 
     /// Passes the events into the simulation until it ends. Before this starts, virtual time runs at full speed.
     pub async fn pump(mut self, inside: mpsc::UnboundedSender<HostEvent>) {
-        let (began_at, mut tick, mut last_event) = (time::now(), 0, 0);
+        let began_at = time::now();
+        let mut tick = 0;
+        let mut last_event = 0;
         loop {
             time::sleep_until(began_at + TICK * tick).await;
             for event in self.at(tick) {
@@ -175,10 +177,13 @@ impl Pacer {
     /// Starts the thread, and returns it with the source of the host's events.
     #[allow(clippy::disallowed_methods, reason = "the pacer is outside the simulation")]
     pub fn start(mut outside: mpsc::UnboundedReceiver<HostEvent>) -> io::Result<(Self, EventSource)> {
-        let ((stop, ticks), (to_simulation, events)) = (blocking::channel::<Option<u32>>(), blocking::channel());
+        let (stop, ticks) = blocking::channel::<Option<u32>>();
+        let (to_simulation, events) = blocking::channel();
         let (finished, result) = oneshot::channel();
         task::spawn_detached_thread("pacer", move || {
-            let (mut recorded, mut lag, mut began_at) = (VecDeque::new(), Duration::ZERO, None);
+            let mut recorded = VecDeque::new();
+            let mut lag = Duration::ZERO;
+            let mut began_at = None;
             for tick in ticks.into_iter().map_while(|tick| tick) {
                 let due = *began_at.get_or_insert_with(time::now) + lag + TICK * tick;
                 lag += due.elapsed().saturating_sub(CATCH_UP_MAX);

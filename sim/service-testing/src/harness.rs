@@ -174,7 +174,8 @@ impl ServiceHarness for Harness {
                     self.run(hosts, move |shared| instance::run(shared, instance));
                 }
             } else {
-                let (load, records): (_, Vec<InputRecord>) = (load.clone(), inputs.next().unwrap_or_default());
+                let load = load.clone();
+                let records: Vec<InputRecord> = inputs.next().unwrap_or_default();
                 self.run(hosts, move |shared| feeder::run(shared, load.clone(), records.clone()));
             }
         }

@@ -91,7 +91,8 @@ impl Host {
     /// There is no free port, or the temporary directory cannot be written.
     pub async fn open(scenario: &Scenario) -> io::Result<(Self, HostLink)> {
         let service = scenario.service().expect("the scenario has a service");
-        let ((commands, commanded), (reported, events)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (commands, commanded) = mpsc::unbounded_channel();
+        let (reported, events) = mpsc::unbounded_channel();
         let sockets = Arc::new(Sockets {
             events: reported.clone(),
             connections: Lock::new(LockRank::ServiceHost, SortedMap::new()),
@@ -102,7 +103,8 @@ impl Host {
             tls: service.tls.then(ServiceTls::new).transpose()?,
             logins: Logins::new(service),
         });
-        let (mut ports, mut tasks) = (vec![Vec::new(); service.clients as usize + 1], Vec::new());
+        let mut ports = vec![Vec::new(); service.clients as usize + 1];
+        let mut tasks = Vec::new();
         for (instance, ports) in ports.iter_mut().enumerate() {
             for broker in 1..=scenario.cluster.brokers {
                 let listener = Listener::bind(&format!("{LOOPBACK}:0")).await?;
@@ -203,7 +205,8 @@ impl Sockets {
                 Err(obstacle) => return self.report(HostEvent::Obstacle(obstacle)),
             }
         }
-        let (connection, (queue, mut responses)) = (self.last_id.fetch_add(1, Relaxed), mpsc::unbounded_channel());
+        let connection = self.last_id.fetch_add(1, Relaxed);
+        let (queue, mut responses) = mpsc::unbounded_channel();
         self.request_bytes.fetch_add(REQUEST_OVERHEAD, Relaxed);
         self.connections.lock().insert(connection, queue);
         self.report(HostEvent::Opened { connection, instance, broker });
@@ -224,7 +227,9 @@ impl Sockets {
 
     /// Reports the requests of a connection, and responds to those of its login. Returns when it must close.
     async fn read_requests(&self, connection: u64, mut socket: ReadHalf, of_service: bool) -> Option<()> {
-        let (reader, mut buffer, mut login) = (FrameReader::new(FRAME_BYTES_MAX), BytesMut::new(), Login::default());
+        let reader = FrameReader::new(FRAME_BYTES_MAX);
+        let mut buffer = BytesMut::new();
+        let mut login = Login::default();
         loop {
             if !self.admit(0) {
                 return None;

@@ -50,7 +50,8 @@ fn sources(scenario: &Scenario) -> impl Iterator<Item = (Workload, u32)> {
 /// Returns the records of each workload that describes input, in the order in which they are sent.
 pub fn generate(scenario: &Scenario) -> Vec<Vec<InputRecord>> {
     let of_source = |(load, first): (Workload, u32)| {
-        let (partitions, count) = (partitions(scenario, &load), load.input_records() as u32);
+        let partitions = partitions(scenario, &load);
+        let count = load.input_records() as u32;
         let keys = keys(load.keys.unwrap_or(0).min(count), partitions);
         (0..count).map(|index| record(&load, (index, first + index), &keys, partitions)).collect()
     };
@@ -87,7 +88,8 @@ fn keys(count: u32, partitions: i32) -> Vec<String> {
 }
 
 fn record(load: &Workload, (index, number): (u32, u32), keys: &[String], partitions: i32) -> InputRecord {
-    let (id, numeric) = (id(number), format!("{NUMERIC_PREFIX}{number:0DIGITS$}"));
+    let id = id(number);
+    let numeric = format!("{NUMERIC_PREFIX}{number:0DIGITS$}");
     let in_turn = |all: &[String]| all.get(index as usize % all.len().max(1)).cloned();
     let template = load.value.clone().or_else(|| in_turn(&load.values)).unwrap_or_else(|| "{id}".into());
     let mut value = template.replace("{id}", &id).replace("{number}", &numeric);
@@ -107,7 +109,8 @@ fn record(load: &Workload, (index, number): (u32, u32), keys: &[String], partiti
 /// Other text decodes to noise. That contains no id in practice: nine given bytes come by chance once in 2^70 places.
 pub fn scan(bytes: &[u8], found: &mut SortedSet<String>) {
     scan_text(bytes, found);
-    let (mut sextets, mut rest) = (Vec::new(), bytes);
+    let mut sextets = Vec::new();
+    let mut rest = bytes;
     while !rest.is_empty() || !sextets.is_empty() {
         let skipped = match (rest, rest.first().and_then(|symbol| sextet(*symbol))) {
             // MIME breaks the lines, and JSON escapes the breaks.
@@ -235,8 +238,8 @@ mod tests {
             ..Workload::new(WorkloadKind::Produce, "in")
         });
         let got: Vec<_> = records.iter().map(|record| (record.key.as_deref().unwrap(), &*record.value)).collect();
-        let (first, second) =
-            (r#"{"order":{"id":1977000001},"user":"ann"}"#, r#"{"order":{"id":"gr-000002"},"user":7}"#);
+        let first = r#"{"order":{"id":1977000001},"user":"ann"}"#;
+        let second = r#"{"order":{"id":"gr-000002"},"user":7}"#;
         assert_eq!(got, [("ann", first), ("7", second)]);
     }
 }

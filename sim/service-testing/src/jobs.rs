@@ -38,10 +38,12 @@ pub fn expect_outputs_of(scenario: &mut Scenario, measured: &mut RunOutcome) {
     if window.0 > scenario.expect.settles_within.map_or(oracle::SETTLES_WITHIN, |stated| stated.0) {
         scenario.expect.settles_within = Some(window);
     }
-    let (outputs, stated) = (oracle::expected_outputs(scenario, &summary.counts), scenario.service_mut());
+    let outputs = oracle::expected_outputs(scenario, &summary.counts);
+    let stated = scenario.service_mut();
     let stated = stated.expect("the scenario has a service").expected.get_or_insert(outputs).clone();
     if let Some((topic, id, expected, actual)) = oracle::first_difference(scenario, &stated, &summary.counts) {
-        let (outputs, place) = (counted(actual, "output"), crate::place(&topic));
+        let outputs = counted(actual, "output");
+        let place = crate::place(&topic);
         let what =
             format!("without any fault, {id} has {outputs} in {place}, and 'expected' says {expected}: correct one");
         measured.failure = Some(unusable(what));
@@ -80,7 +82,8 @@ pub fn run_here(
     folder: Option<&Path>,
     records: bool,
 ) -> Result<RunOutcome, BatchError> {
-    let (scenario, mut warnings) = (&mut variant.scenario, Vec::new());
+    let scenario = &mut variant.scenario;
+    let mut warnings = Vec::new();
     let live = |scenario: &Scenario| {
         let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
         block_on_real(crate::keep_output(scenario, &mut outcome, &recording.output, folder));

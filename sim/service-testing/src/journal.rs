@@ -346,7 +346,8 @@ impl Journal {
         let earlier = status.fetched.insert(tp.clone(), true);
         status.has_fetched = true;
         let partition = self.partitions.get_mut(tp).expect("checked above");
-        let (position, committed) = (partition.position.replace((process.instance, offset)), partition.committed());
+        let position = partition.position.replace((process.instance, offset));
+        let committed = partition.committed();
         let rewinds = offset < committed && position.is_some_and(|(_, position)| position >= committed);
         // A process that has not asked for its group's offsets reads for another purpose.
         let resumes = earlier.is_none() && partition.groups.values().all(|(_, user)| *user == process);

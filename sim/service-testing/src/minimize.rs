@@ -119,7 +119,8 @@ impl<'a> Minimization<'a> {
 
     /// Returns how many runs of a scenario fail, and how many there were: [`RATE_RUNS`], unless the time is up.
     async fn rate(&self, scenario: &Scenario) -> Result<(usize, usize), MinimizationError> {
-        let (mut failed, mut runs) = (0, 0);
+        let mut failed = 0;
+        let mut runs = 0;
         while runs == 0 || (runs < RATE_RUNS && time::now() < self.deadline) {
             runs += 1;
             (self.on_progress)(format!("measuring how often it fails: run {runs} of {RATE_RUNS}"));

@@ -252,7 +252,8 @@ mod tests {
 
     #[test]
     fn refused_version_ends_run_only_if_essential_and_before_faults_and_else_explains_stall() {
-        let (mut obstacles, mut journal) = (Obstacles::default(), Journal::default());
+        let mut obstacles = Obstacles::default();
+        let mut journal = Journal::default();
         let refused = |key: ApiKey, version| Obstacle::Refused { api: key.0, version };
         assert_eq!(obstacles.meet(refused(api::METADATA, 99), &journal), None);
         assert!(obstacles.meet(refused(api::PRODUCE, 2), &journal).unwrap().contains("Produce version 2"));

@@ -139,11 +139,12 @@ pub fn first_difference(
     counts: &CountsByTopic,
 ) -> Option<(String, String, u32, u32)> {
     expected.iter().find_map(|(topic, expected)| {
-        let (counts, listed) =
-            (counts.get(topic)?, if let OutputCounts::ById(all) = expected { Some(all) } else { None });
+        let counts = counts.get(topic)?;
+        let listed = if let OutputCounts::ById(all) = expected { Some(all) } else { None };
         let others = counts.keys().chain(listed.into_iter().flat_map(SortedMap::keys)).cloned();
         (1..=scenario.input_count() as u32).map(input::id).chain(others).find_map(|id| {
-            let (expected, actual) = (expected.of(&id), counts.get(&id).copied().unwrap_or(0));
+            let expected = expected.of(&id);
+            let actual = counts.get(&id).copied().unwrap_or(0);
             (expected != actual).then(|| (topic.clone(), id, expected, actual))
         })
     })
@@ -261,7 +262,8 @@ impl Comparison {
     /// Returns the inputs without any output that the service has not shown to be finished with. A filter has
     /// committed such an input, or has written the output of a later one.
     pub fn doubtful_inputs<'a>(&self, journal: &'a Journal) -> Vec<&'a String> {
-        let (mut doubtful, mut with_output) = (Vec::new(), SortedSet::new());
+        let mut doubtful = Vec::new();
+        let mut with_output = SortedSet::new();
         for (id, input) in journal.written.iter().rev().filter(|_| !self.counts.is_empty()) {
             if self.counts.values().any(|counts| counts.contains_key(id)) {
                 with_output.insert(input.tp());
@@ -312,7 +314,8 @@ impl Comparison {
     pub fn fates(&self, journal: &Journal, observation: &Observation) -> Tally {
         let ids = |all: &[Mismatch]| all.iter().map(|mismatch| mismatch.id.clone()).collect::<SortedSet<_>>();
         let [lost, unprocessed, diverted] = [&self.lost, &self.unprocessed, &self.diverted].map(|all| ids(all));
-        let (mut tally, has_ids) = (Tally::default(), !self.counts.is_empty());
+        let mut tally = Tally::default();
+        let has_ids = !self.counts.is_empty();
         let made_up = self.counts.values().flat_map(SortedMap::keys).chain(&lost).filter(|id| input::is_made_up(id));
         let made_up: SortedSet<&String> = made_up.collect();
         for id in if made_up.is_empty() { journal.ids.iter().collect() } else { made_up } {
@@ -370,7 +373,8 @@ impl Comparison {
     /// it is final only once the service has stalled.
     pub fn quiet_needed(&self, scenario: &Scenario, journal: &Journal, observation: &Observation) -> Option<Duration> {
         let service = scenario.service().expect("the scenario has a service");
-        let (stated, is_measuring) = (scenario.expect.settles_within.map(|limit| limit.0), service.expected.is_none());
+        let stated = scenario.expect.settles_within.map(|limit| limit.0);
+        let is_measuring = service.expected.is_none();
         let window = stated.unwrap_or(SETTLES_WITHIN);
         let has_tool_failed = observation.tool_failure.is_some();
         let is_incomplete = observation.is_partial
@@ -425,7 +429,9 @@ pub fn spreads_keys(journal: &Journal, outputs: &[Output]) -> bool {
 /// Returns the first outputs that are behind that of a later input with the same key. Kafka keeps no order between
 /// partitions, so each is checked by itself. Inputs without keys are ordered by their partition.
 fn inversions(journal: &Journal, outputs: &[Output]) -> Vec<Inversion> {
-    let (mut seen, mut latest, mut found) = (SortedSet::new(), SortedMap::<_, &String>::new(), Vec::new());
+    let mut seen = SortedSet::new();
+    let mut latest = SortedMap::<_, &String>::new();
+    let mut found = Vec::new();
     for Output { topic, partition, ids } in outputs {
         for id in ids.iter().filter(|id| journal.ids.contains(*id) && seen.insert((topic, *id))) {
             let source = journal.written.get(id).map(|input| (input.tp(), &input.record.key));

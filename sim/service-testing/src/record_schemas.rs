@@ -53,7 +53,8 @@ pub fn default_value(load: &Workload) -> Result<Option<String>, String> {
     };
     let mut example =
         parse(file)?.example().map_err(|error| format!("its schema gives no input ({error}): {ADVICE}"))?;
-    let (mut pending, mut has_id) = (vec![&mut example], false);
+    let mut pending = vec![&mut example];
+    let mut has_id = false;
     while let Some(value) = pending.pop() {
         match value {
             Value::String(text) if text == "example" => (*text, has_id) = ("{id}".into(), true),
@@ -157,7 +158,8 @@ mod tests {
 
     /// Returns the schemas of a run whose input is numbers, as a replay learns them.
     fn of_numbers() -> (RunSchemas, Scenario) {
-        let (mut schemas, scenario) = (RunSchemas::default(), scenario(r#""long""#, Some("{number}")));
+        let mut schemas = RunSchemas::default();
+        let scenario = scenario(r#""long""#, Some("{number}"));
         let added =
             SchemaEvent::Added { id: 3, format: Format::Avro, text: r#""long""#.into(), references: Vec::new() };
         for event in [added, SchemaEvent::OfInput(vec![3])] {
@@ -176,9 +178,12 @@ mod tests {
 
     #[test]
     fn undecodable_output_is_judged_only_if_it_may_be_other_binary_data() {
-        let (used, unused) = (of_numbers().0, RunSchemas::default());
+        let used = of_numbers().0;
+        let unused = RunSchemas::default();
         let is_judged = |run: &RunSchemas, key: &[u8], value: &[u8]| !run.read(Some(key), Some(value), &[]).is_damaged;
-        let (id, unknown, cut) = (b"gr-000001", b"\0\0\0\0\x09binary", b"\0\0\0\0\x03\x80");
+        let id = b"gr-000001";
+        let unknown = b"\0\0\0\0\x09binary";
+        let cut = b"\0\0\0\0\x03\x80";
         assert!(!is_judged(&used, id, cut) && !is_judged(&used, cut, id) && !is_judged(&used, id, unknown));
         assert!(is_judged(&used, unknown, id) && is_judged(&unused, id, unknown) && is_judged(&unused, b"k", unknown));
         assert!(is_judged(&used, &60_000_000_i64.to_be_bytes(), id));

@@ -70,13 +70,16 @@ pub fn with_short_waits(scenario: &Scenario) -> Scenario {
 pub async fn run_live(scenario: &Scenario, seed: u64) -> io::Result<(RunOutcome, Recording)> {
     let (host, link) = Host::open(scenario).await?;
     let (pacer, source) = Pacer::start(link.events)?;
-    let (start_date_ms, ports, scenario) = (time::wall_now(), link.ports.clone(), with_short_waits(scenario));
+    let start_date_ms = time::wall_now();
+    let ports = link.ports.clone();
+    let scenario = with_short_waits(scenario);
     let harness = Harness::simulated(&scenario, (link.ports, link.commands), source);
     let options =
         RunOptions { external: Some(Arc::new(harness)), start_date_ms: Some(start_date_ms), ..RunOptions::default() };
     let ran = task::blocking(move || run::run(&scenario, seed, options)).await;
     let output = host.close().await;
-    let (mut outcome, (events, lag)) = (ran?, pacer.stop().await);
+    let mut outcome = ran?;
+    let (events, lag) = pacer.stop().await;
     attach_output(&mut outcome, &output);
     outcome.service.get_or_insert_default().lag_seconds = lag.as_secs_f64();
     Ok((outcome, Recording { start_date_ms, ports, events, output }))

@@ -96,7 +96,8 @@ impl Trigger {
     }
 
     fn step(self, fault: &str, duration_ms: Option<u64>) -> TimelineStep {
-        let (when, duration) = (Some(self.condition()), duration_ms.map(TimeSpan::millis));
+        let when = Some(self.condition());
+        let duration = duration_ms.map(TimeSpan::millis);
         TimelineStep { when, fault: Some(fault.into()), duration, optional: true, ..TimelineStep::default() }
     }
 
@@ -186,7 +187,8 @@ impl Planner<'_> {
 
     /// Returns a plan whose `kind` ends with the API of its trigger.
     fn plan(&self, stage: Stage, kind: String, at: Trigger, steps: impl IntoIterator<Item = TimelineStep>) -> Plan {
-        let (name, scenario) = (format!("{kind} {}", at.nth()), self.with_timeline(Vec::from_iter(steps)));
+        let name = format!("{kind} {}", at.nth());
+        let scenario = self.with_timeline(Vec::from_iter(steps));
         Plan { stage, kind: Some(kind), name, may_not_fire: false, scenario }
     }
 
@@ -224,7 +226,8 @@ impl Planner<'_> {
         }
         if let Some(at) = self.trigger(Trigger::Before, "Produce", round) {
             // It arrives once the next process has begun to write, too late for any look at the output.
-            let (delay, until) = (TimeSpan::millis(TIMELINE_MS).to_string(), "requests(Produce) changes".to_owned());
+            let delay = TimeSpan::millis(TIMELINE_MS).to_string();
+            let until = "requests(Produce) changes".to_owned();
             let late =
                 TimelineStep { delay: Some(delay), until: Some(until), ..at.on_messages("late-requests", "Produce") };
             all.push(self.plan(Stage::Process, "kill, and deliver late its Produce".into(), at, [late, at.kill()]));
@@ -296,7 +299,8 @@ impl Planner<'_> {
                 if steps[0].delay.is_some() {
                     (steps[0].duration, steps[0].until) = (None, Some(format!("responses({api}) changes")));
                 }
-                let (name, steps) = (format!("{name} after a kill"), steps.into_iter().chain([at.kill()]));
+                let name = format!("{name} after a kill");
+                let steps = steps.into_iter().chain([at.kill()]);
                 all.push(Plan {
                     name: name.clone(),
                     may_not_fire: true,
@@ -386,7 +390,8 @@ impl Planner<'_> {
             let kind = format!("pause an instance {}", at.describe());
             all.push(self.plan(Stage::Rebalances, kind, at, [at.step("client-pause", Some(REBALANCE_MS))]));
         }
-        let (survivor, other) = (format!("service {}", round % 2 + 1), format!("service {}", (round + 1) % 2 + 1));
+        let survivor = format!("service {}", round % 2 + 1);
+        let other = format!("service {}", (round + 1) % 2 + 1);
         // The hold keeps the survivor in the middle of a batch until it learns of the rebalance.
         let hold = self.uses("Produce").then(|| on(&survivor, fetch.hold("Produce", REBALANCE_MS)));
         for (verb, fault, downtime) in
@@ -406,7 +411,8 @@ impl Planner<'_> {
             (0..draws.between("steps", 0, 2, 4)).filter_map(|nth| self.draw_step(&draws, nth)).collect();
         let names: Vec<&str> = steps.iter().filter_map(|step| step.fault.as_deref()).collect();
         let has_kill = names.contains(&"client-kill");
-        let (name, scenario) = (format!("seed {seed}: {}", names.join(", ")), self.with_timeline(steps.clone()));
+        let name = format!("seed {seed}: {}", names.join(", "));
+        let scenario = self.with_timeline(steps.clone());
         let mut plan = Plan { stage: Stage::Combinations, kind: None, name, may_not_fire: false, scenario };
         (plan.scenario.seeds, plan.scenario.generated) = (vec![seed], Some(Generated { budget: Budget::Within }));
         let rate_per_s = (self.base.input_count() as u32).div_ceil(3);
@@ -495,7 +501,8 @@ mod tests {
     #[test]
     fn every_plan_is_a_valid_scenario_with_its_own_name() {
         let all = API_TABLE.iter().filter(|api| api.is_on(protocol::api::Plane::Client)).map(|api| (api.name, 6));
-        let (bases, profile) = ([base(2), base(1)], profile(&Vec::from_iter(all)));
+        let bases = [base(2), base(1)];
+        let profile = profile(&Vec::from_iter(all));
         let [both, alone] = bases.each_ref().map(|base| planner(base, &profile));
         let plans =
             Vec::from_iter(both.enumerate(&alone).into_iter().chain((1..=100).map(|seed| both.combination(seed))));
@@ -512,7 +519,8 @@ mod tests {
     #[test]
     fn share_consumer_gets_faults_at_its_fetches_acknowledgements_and_locks() {
         let used = profile(&["ShareFetch", "ShareAcknowledge", "ShareGroupHeartbeat", "Produce"].map(|api| (api, 6)));
-        let (base, profile) = (base(1), ServiceProfile { lock_ms: Some(4_000), ..used });
+        let base = base(1);
+        let profile = ServiceProfile { lock_ms: Some(4_000), ..used };
         let planner = planner(&base, &profile);
         let plans = planner.enumerate(&planner);
         for name in [
@@ -531,7 +539,8 @@ mod tests {
 
     #[test]
     fn records_are_refused_at_each_write_for_each_output_and_in_an_outage() {
-        let (mut base, profile) = (base(1), profile(&[("Produce", 6)]));
+        let mut base = base(1);
+        let profile = profile(&[("Produce", 6)]);
         base.workloads[1].output.push("audit".into());
         let mut plans = planner(&base, &profile).requests(0);
         plans.retain(|plan| plan.scenario.timeline[0].error_code() == Some(ErrorCode::InvalidRecord));
@@ -548,7 +557,8 @@ mod tests {
 
     #[test]
     fn each_api_that_the_service_uses_gets_each_fault_and_no_other_api_does() {
-        let (base, profile) = (base(1), profile(&[("Fetch", 1), ("OffsetFetch", 1)]));
+        let base = base(1);
+        let profile = profile(&[("Fetch", 1), ("OffsetFetch", 1)]);
         let plans = planner(&base, &profile).requests(0);
         let expected = [
             "TOPIC_AUTHORIZATION_FAILED for Fetch 1",

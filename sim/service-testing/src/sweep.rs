@@ -113,8 +113,8 @@ pub async fn run(
         numbered: Cell::new(0),
         report: RefCell::new(ServiceSearchReport::new(name, &scenario)),
     };
-    let (limit, mut interrupted) =
-        (limits.time.unwrap_or(Duration::MAX), pin!(task::TerminationSignals::install()?.received()));
+    let limit = limits.time.unwrap_or(Duration::MAX);
+    let mut interrupted = pin!(task::TerminationSignals::install()?.received());
     let mut until_limit = async |work: Pin<Box<dyn Future<Output = _> + '_>>| {
         runtime::select! {
             () = &mut interrupted => Ok(SearchEnding::Interrupted),
@@ -150,7 +150,8 @@ impl Search<'_> {
         };
         let SearchOptions { aborts_input, outage, .. } = *self.options;
         let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, aborts_input, outage });
-        let (enumerated, seeds) = (planner.enumerate(&alone), limits.seeds.or(limits.time.is_none().then_some(SEEDS)));
+        let enumerated = planner.enumerate(&alone);
+        let seeds = limits.seeds.or(limits.time.is_none().then_some(SEEDS));
         self.report.borrow_mut().plan(&planner, &enumerated, limits.seeds);
         self.notify(SearchEvent::Planned);
         let combinations = (limits.from..).take(seeds.map_or(usize::MAX, |seeds| seeds as usize));
@@ -175,7 +176,8 @@ impl Search<'_> {
             .then(|| folder::unused_path(self.options.out, &format!("{}-{number}", self.runner.name), |_| false));
         let title = format!("{}: {}", scenario.title, plan.map_or("no fault", |plan| &plan.name));
         plan.iter().for_each(|plan| self.notify(SearchEvent::Doing(&format!("run {number}: {}", plan.name))));
-        let (scenario, started_at) = (Scenario { title, ..scenario.clone() }, time::now());
+        let scenario = Scenario { title, ..scenario.clone() };
+        let started_at = time::now();
         let done = self.runner.run(&scenario, folder.as_deref(), self.options.keeps_runs || self.options.twice).await?;
         self.report.borrow_mut().unfinished.remove(&number);
         let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
@@ -199,7 +201,9 @@ impl Search<'_> {
         let mut first = self.run_without_faults(&without_faults(&scenario)).await?;
         blame_baseline(&mut first.done.outcome);
         expect_outputs_of(&mut scenario, &mut first.done.outcome);
-        let (measured, has_failed, took) = (first.done.outcome.service.clone(), first.done.has_failed(), first.took);
+        let measured = first.done.outcome.service.clone();
+        let has_failed = first.done.has_failed();
+        let took = first.took;
         self.conclude(first).await;
         let Some(summary) = measured.filter(|_| !has_failed) else { return Ok(None) };
         scenario.timeline.clear();
@@ -239,7 +243,9 @@ impl Search<'_> {
         mut plans: VecDeque<Plan>,
         mut combinations: impl Iterator<Item = Plan>,
     ) -> Result<SearchEnding, BatchError> {
-        let (mut running, mut load, mut retried) = (FuturesUnordered::new(), HostLoad::new(), Vec::new());
+        let mut running = FuturesUnordered::new();
+        let mut load = HostLoad::new();
+        let mut retried = Vec::new();
         loop {
             let is_late = self.last_start.is_some_and(|last| time::now() > last);
             while self.jobs.get().map_or_else(|| load.has_room(running.len()), |jobs| running.len() < jobs) {

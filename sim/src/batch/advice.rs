@@ -52,7 +52,8 @@ pub fn missed_goals(run: &RunOutcome) -> impl Iterator<Item = Goal> {
 impl AdviceCase {
     /// Returns the case of a run that has failed only because it missed expectations.
     pub fn of_failed_run(scenario: &Scenario, seed: u64, run: &RunOutcome) -> Option<Self> {
-        let (goals, before): (Vec<Goal>, _) = (missed_goals(run).collect(), run.outcomes);
+        let goals: Vec<Goal> = missed_goals(run).collect();
+        let before = run.outcomes;
         (is_complete(run) && scenario.service().is_none() && !goals.is_empty()).then(|| Self {
             scenario: Scenario { seeds: vec![seed], ..scenario.clone() },
             changes: advice::candidates(scenario, &goals, &before, true),
@@ -117,7 +118,8 @@ async fn run_changes(
             |it: &ConfigChange| if it.0.is_empty() { Some(scenario.clone()) } else { it.applied_to(scenario) };
         groups.extend(changes.iter().map(|it| Vec::from_iter(changed(it).iter().flat_map(runner::for_each_seed))));
     }
-    let (total, mut all) = (groups.iter().map(Vec::len).sum(), Vec::new());
+    let total = groups.iter().map(Vec::len).sum();
+    let mut all = Vec::new();
     let show = |progress: &JobProgress| on_progress(progress.done, total);
     ScenarioRunner { parallel, mutant: None }.run_groups(&groups, &show, &mut |runs| all.push(runs)).await?;
     let mut all = all.into_iter();

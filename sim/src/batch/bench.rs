@@ -28,7 +28,8 @@ pub struct BenchTotals {
 pub fn measure(name: &str, scenarios: &[Scenario]) -> Result<BenchTotals, BatchError> {
     let mut totals = BenchTotals::default();
     for scenario in scenarios {
-        let (mut checked, mut unchecked) = (f64::INFINITY, f64::INFINITY);
+        let mut checked = f64::INFINITY;
+        let mut unchecked = f64::INFINITY;
         let mut outcome = RunOutcome::default();
         for _ in 0..ROUNDS {
             let seconds;

@@ -64,7 +64,8 @@ pub async fn run(
 ) -> Result<Vec<CheckedFailure>, BatchError> {
     failures.iter_mut().flat_map(|failure| &mut failure.scenario).for_each(|scenario| scenario.seeds = seeds.into());
     let runs_of = |failure: &StandardFailure| failure.scenario.iter().flat_map(runner::for_each_seed).collect();
-    let (groups, mut rows): (Vec<_>, _) = (failures.iter().map(runs_of).collect(), Vec::new());
+    let groups: Vec<_> = failures.iter().map(runs_of).collect();
+    let mut rows = Vec::new();
     let mut add = |outcomes: Vec<RunOutcome>| {
         let runs = seeds.iter().copied().zip(outcomes).collect();
         let mut row = CheckedFailure { failure: failures[rows.len()].clone(), runs };
@@ -130,7 +131,9 @@ impl CheckedFailure {
 
     /// Returns the changes that may reduce the cost. There are none unless the failure [`Self::is_complete`].
     pub fn advice_case(&self) -> AdviceCase {
-        let (scenario, goals, before) = (self.failure.scenario.clone().unwrap_or_default(), self.goals(), self.worst());
+        let scenario = self.failure.scenario.clone().unwrap_or_default();
+        let goals = self.goals();
+        let before = self.worst();
         let mut changes = Vec::new();
         if self.is_complete() && !goals.is_empty() {
             changes = candidates(&scenario, &goals, &before, !self.lasts_until_fault_ends(OutcomeName::WriteOutage));

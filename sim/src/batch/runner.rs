@@ -49,7 +49,9 @@ impl ScenarioRunner {
             let source = folder.path().join(name).to_string_lossy().into_owned();
             jobs.push(SimJob { source, seed: scenario.seeds_or_default()[0], mutant: self.mutant.clone() });
         }
-        let (mut waiting, mut next, mut done) = (groups.iter().peekable(), &jobs[..], SortedMap::new());
+        let mut waiting = groups.iter().peekable();
+        let mut next = &jobs[..];
+        let mut done = SortedMap::new();
         let mut deliver = |result: Option<JobResult>| {
             done.extend(result.map(|result| (result.job, result.outcome)));
             while let Some(group) = waiting.next_if(|it| next[..it.len()].iter().all(|job| done.contains_key(job))) {

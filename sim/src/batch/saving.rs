@@ -25,7 +25,8 @@ pub fn allowing_a_fix(mut scenario: Scenario) -> Scenario {
 /// Makes a scenario name its properties files from a new file at `path`. Their paths start at the working directory of
 /// the run, which is taken to be the current one or else one above `source`. Returns also the files that are not found.
 pub fn naming_files(scenario: Scenario, source: &Path, path: &Path) -> (Scenario, Vec<String>) {
-    let (source, mut missing) = (loading::resolved(source), Vec::new());
+    let source = loading::resolved(source);
+    let mut missing = Vec::new();
     let named = scenario.naming_files(&mut |file| {
         let roots = [Path::new("")].into_iter().chain(source.ancestors());
         let Some(found) = roots.map(|root| root.join(file)).find(|found| found.is_file()) else {

@@ -74,7 +74,8 @@ pub struct Scoreboard {
 impl Scoreboard {
     /// Starts a benchmark of a search.
     pub fn new(mutants: Vec<String>, explorer: Explorer, cpu_time: Duration) -> Self {
-        let (at_once, cpu_seconds_max) = (mutants.len(), cpu_time.as_secs_f64());
+        let at_once = mutants.len();
+        let cpu_seconds_max = cpu_time.as_secs_f64();
         let mutants = mutants.into_iter().map(|name| (name, MutantScore::default())).collect();
         let (bugs, inquiries, repetitions) = Default::default();
         Self {
@@ -137,7 +138,8 @@ impl Scoreboard {
         let has_died = driver::process_failure(outcome).is_some();
         self.deaths += u64::from(has_died);
         self.cpu_seconds += if has_died { RUN_CPU_MAX.as_secs_f64() } else { outcome.cpu_seconds };
-        let (failure, control) = (catching_failure(outcome), SimJob { mutant: None, ..job.clone() });
+        let failure = catching_failure(outcome);
+        let control = SimJob { mutant: None, ..job.clone() };
         for name in outcome.diverged.keys().filter(|_| outcome.failure.is_none()) {
             self.mutants.entry(name.clone()).or_default().survived_runs += 1;
         }

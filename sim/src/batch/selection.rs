@@ -92,7 +92,8 @@ impl ScenarioSelection {
 
     /// Returns the files or built-in scenarios that a name stands for. A directory hides a group of the same name.
     fn expand(&mut self, name: &str) -> Result<Vec<String>, BatchError> {
-        let (path, group) = (Path::new(name), builtin(&format!("{name}/")));
+        let path = Path::new(name);
+        let group = builtin(&format!("{name}/"));
         if path.is_dir() {
             let mut all = Vec::new();
             find_toml_files(path, &mut all)?;

@@ -162,13 +162,15 @@ pub struct Causes {
 impl Causes {
     /// Records an event. The ledger must have applied it already.
     pub fn observe(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger) {
-        let (at, broker) = (observed.at, observed.broker);
+        let at = observed.at;
+        let broker = observed.broker;
         match observed.event {
             AnyEvent::Simulator(event) => self.fault_event(at, event, ledger),
             AnyEvent::Replica(ReplicaEvent::Acknowledged { partition, base_offset, last_offset, .. }) => {
                 let replica = ledger.replica(broker, *partition);
                 let crc = replica.and_then(|replica| replica.log.containing(*base_offset)).map(|batch| batch.crc);
-                let (in_sync, offsets) = (replica.map_or(0, |replica| replica.isr.len()), *base_offset..=*last_offset);
+                let in_sync = replica.map_or(0, |replica| replica.isr.len());
+                let offsets = *base_offset..=*last_offset;
                 let all = &mut self.partitions.entry(*partition).or_default().acknowledgements;
                 all.push(Acknowledgement { at, broker, in_sync, offsets, crc });
             }
@@ -270,7 +272,8 @@ impl Causes {
     /// Returns how the brokers may have removed a record on purpose. They cannot have if a fault had destroyed it.
     pub fn removal(&self, ledger: &Ledger, record: &MeasuredRecord) -> TopicRemoval {
         let named = ledger.resolve_topic_id(&record.partition);
-        let (tp, start) = (named.by_id(), ledger.deleted_below(named.by_id()));
+        let tp = named.by_id();
+        let start = ledger.deleted_below(named.by_id());
         let Some(offset) = record.known_offset() else {
             return TopicRemoval { deletes: start > Offset::ZERO, compacts: ledger.is_any_removed(&named) };
         };

@@ -45,7 +45,8 @@ impl Subscriber for LogCapture {
         let mut line = Line::default();
         event.record(&mut line);
         let metadata = event.metadata();
-        let (level, target) = (metadata.level().as_str().to_ascii_lowercase(), metadata.target().to_owned());
+        let level = metadata.level().as_str().to_ascii_lowercase();
+        let target = metadata.target().to_owned();
         let what = RecordedEvent::Log { level, target, message: line.finish() };
         self.0.lock().log(now_ns(), here.node, what);
     }

@@ -137,7 +137,8 @@ impl MessageTracker {
         let deliveries = self.deliveries.entry(flow_id).or_default();
         self.parser.sent(flow_id, pieces, |MessageHeader { key, version, is_request: request, bytes, end }| {
             deliveries.in_flight.push_back((end, entries.len()));
-            let (to, api) = (flow_id.to, api_name(key));
+            let to = flow_id.to;
+            let api = api_name(key);
             let what = RecordedEvent::Message { to, api, version, request, bytes, arrives: None };
             entries.push(RecordingEntry { at, node: flow_id.from, what });
         });
@@ -193,7 +194,8 @@ mod tests {
     fn tracker_finds_messages_for_any_chunk_size() {
         let all = [request(0, 1, 100), request(1, 2, 0), request(18, 3, 5)].concat();
         for size in 1..all.len() {
-            let (mut messages, mut entries) = (MessageTracker::default(), Vec::new());
+            let mut messages = MessageTracker::default();
+            let mut entries = Vec::new();
             messages.connected(OUTBOUND);
             for (at, piece) in all.chunks(size).enumerate() {
                 messages.sent(at as u64, OUTBOUND, &[Bytes::copy_from_slice(piece)], &mut entries);
@@ -206,7 +208,8 @@ mod tests {
 
     #[test]
     fn response_takes_api_of_its_request_and_arrives_with_last_byte() {
-        let (mut messages, mut entries) = (MessageTracker::default(), Vec::new());
+        let mut messages = MessageTracker::default();
+        let mut entries = Vec::new();
         messages.connected(OUTBOUND);
         let requests = [Bytes::from(request(1, 9, 30)), Bytes::from(request(0, 10, 1))];
         messages.sent(5, OUTBOUND, &requests, &mut entries);

@@ -93,7 +93,9 @@ mod tests {
     fn delivery_is_no_progress_when_its_count_repeats() {
         let mut trace = ShareGroupTrace::default();
         for (at, delivery_count) in [(1, 1), (2, 2), (8, 2)] {
-            let (from, offset, broker) = (named_partition(), Offset(0), BrokerId(1));
+            let from = named_partition();
+            let offset = Offset(0);
+            let broker = BrokerId(1);
             let delivery = ShareDelivery { from, offset, tag: None, delivery_count, broker, is_read_committed: false };
             trace.observe(at, &"m".into(), &ShareAction::Delivered(delivery));
         }

@@ -174,7 +174,8 @@ impl TrafficMeter {
 
 impl Period {
     fn count(&mut self, seconds: f64, flow_id: FlowId, header: &MessageHeader, active: Option<i32>) {
-        let (FlowId { connection, from, to }, measured) = (flow_id, &mut self.measured);
+        let FlowId { connection, from, to } = flow_id;
+        let measured = &mut self.measured;
         if from.max(to) < FIRST_CONTROLLER {
             self.connections.insert(connection);
             return measured.between_brokers.add(header);

@@ -147,7 +147,8 @@ mod tests {
         let fault =
             RecordedEvent::Fault { id: 1, fault: "partition".into(), description: "cut 1 from 2".into(), nodes };
         let killed = RecordedEvent::Process { state: ProcessState::Killed };
-        let (partition, isr) = ("orders-0".into(), vec![1, 2]);
+        let partition = "orders-0".into();
+        let isr = vec![1, 2];
         let committed = RecordedEvent::Committed { partition, leader: Some(1), leader_epoch: 0, isr };
         let violation = RecordedEvent::Violation {
             invariant: "acked_records_are_durable".into(),

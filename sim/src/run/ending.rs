@@ -71,7 +71,8 @@ impl Runner {
         self.heal().await?;
         self.check_liveness(&mut running).await?;
         // The consumers stop last, when no open transaction holds them back any more.
-        let (limit, why) = (CLIENT_STOP_TIMEOUT_NS + self.allowance_ns(), "the clients did not stop in time");
+        let limit = CLIENT_STOP_TIMEOUT_NS + self.allowance_ns();
+        let why = "the clients did not stop in time";
         let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
         self.within(limit + pipelines_ns, why, running.stop_writers()).await?;
         self.await_transactions().await?;
@@ -150,7 +151,8 @@ impl Runner {
     /// Waits until the cluster has recovered, and returns how long that took.
     pub(super) async fn await_recovery(&mut self, operator_delay: u64) -> Result<Duration, AbortReason> {
         let settles_within = self.scenario.settles_within().as_nanos() as u64;
-        let (began_at, mut operator_acted) = (now_ns(), false);
+        let began_at = now_ns();
+        let mut operator_acted = false;
         let mut elects_at = (operator_delay > 0).then_some(began_at + operator_delay);
         let mut checks_throttles_at = Some(began_at + settles_within / 3);
         while let Some(why) = self.unhealthy_reason() {
@@ -170,7 +172,8 @@ impl Runner {
             }
             self.tick_or_fail(deadline, || why).await?;
         }
-        let (took, deadline) = (Duration::from_nanos(now_ns() - began_at), now_ns() + OFFLINE_AFTER_NS);
+        let took = Duration::from_nanos(now_ns() - began_at);
+        let deadline = now_ns() + OFFLINE_AFTER_NS;
         while now_ns() < deadline && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none()) {
             self.tick_or_fail(u64::MAX, String::new).await?;
         }
@@ -180,7 +183,8 @@ impl Runner {
     /// Describes an under-replicated topic that gets more than half of what a follower in another rack can fetch. Such a
     /// follower catches up late or never in any cluster, so a missed deadline shows no bug.
     fn overload(&self, topic: &TopicSpec) -> Option<String> {
-        let (cluster, ledger) = (&self.scenario.cluster, self.cluster.ledger());
+        let cluster = &self.scenario.cluster;
+        let ledger = self.cluster.ledger();
         let mut partitions = ledger.image.topics().filter(|it| *it.name == *topic.name).flat_map(partitions_of);
         partitions.find(|(_, _, state)| state.leader.is_some() && state.isr.len() < state.replicas.len())?;
         let writes = |load: &&Workload| load.kind.produces() && load.topic == topic.name;
@@ -206,7 +210,8 @@ impl Runner {
     /// processed a new record from each, every transactional client has committed a new record, and every running node
     /// responds to a new client.
     async fn await_progress(&mut self, running: &mut RunningClients, suffix: &str) -> Result<(), AbortReason> {
-        let (began_at, written) = (now_ns(), self.begin_progress_check());
+        let began_at = now_ns();
+        let written = self.begin_progress_check();
         let stalled = |runner: &Self, invalid: &[InvalidWriter<'_>]| {
             runner.stalled_client(running, &written, invalid).or_else(|| runner.stalled_transaction(running, invalid))
         };
@@ -295,7 +300,8 @@ impl Runner {
     ) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
-        let (ledger, survivors): (_, &ClientLiveness) = (&shared.checker.ledger, &shared.liveness);
+        let ledger = &shared.checker.ledger;
+        let survivors: &ClientLiveness = &shared.liveness;
         let partitions = |topic: &str| {
             let topic = ledger.image.topic_by_name(topic).into_iter();
             topic.flat_map(partitions_of).map(|(tp, name, _)| (tp, name)).collect::<Vec<_>>()
@@ -371,7 +377,8 @@ impl Runner {
     ) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
-        let (mut writers, transactors) = (self.able(running.writers()), self.able(running.transactors()));
+        let mut writers = self.able(running.writers());
+        let transactors = self.able(running.transactors());
         let are_plain = invalid.iter().all(|it| writers.iter().any(|(writer, _)| *writer == it.writer));
         if !are_plain || !self.expects_transactions_to_end() {
             return None;
@@ -400,7 +407,8 @@ impl Runner {
         let names: Vec<PartitionName> = offline.iter().map(|partition| partition.name.clone()).collect();
         let have_ended = self.expects_transactions_to_end();
         let mut reading = workloads::drain(&mut self.cluster, &self.scenario, names, have_ended);
-        let (mut read, mut since) = (0, now_ns());
+        let mut read = 0;
+        let mut since = now_ns();
         loop {
             runtime::select! {
                 // If the drain's task has panicked, that fails the run.
@@ -426,8 +434,8 @@ impl Runner {
         if !self.scenario.has_transactions() {
             return Ok(());
         }
-        let (arrived_at, deadline) =
-            (now_ns() + MAX_REQUEST_DELAY_NS, now_ns() + CLIENT_STOP_TIMEOUT_NS + self.allowance_ns());
+        let arrived_at = now_ns() + MAX_REQUEST_DELAY_NS;
+        let deadline = now_ns() + CLIENT_STOP_TIMEOUT_NS + self.allowance_ns();
         while now_ns() < arrived_at || self.cluster.ledger().has_transactions_in_progress() {
             if now_ns() >= deadline && !self.expects_transactions_to_end() {
                 break;

@@ -92,7 +92,8 @@ impl Runner {
 
     /// Waits until the service has got far enough, or an invariant is violated. The service has its own deadlines.
     async fn await_service(&mut self, service: &dyn ServiceHarness, is_enough: impl Fn(ServiceProgress) -> bool) {
-        let (violated, changed) = (self.cluster.violated(), service.changed());
+        let violated = self.cluster.violated();
+        let changed = service.changed();
         while !is_enough(service.progress()) && !self.has_violation() {
             runtime::select! {
                 () = violated.notified() => {}
@@ -112,7 +113,8 @@ mod tests {
             let text = "title = 't'\nduration = '9s'\ntopic = [{ name = 'in' }, { name = 'out' }]\n[[workload]]\n\
                         kind = 'produce'\ntopic = 'in'\nrecords = 4\n[[workload]]\nkind = 'service'\ntopic = 'in'\n\
                         command = ['x']\noutput = ['out']\n[expect]\n";
-            let (scenario, mut outcome) = (Scenario::parse(&format!("{text}{expect}")).unwrap(), RunOutcome::default());
+            let scenario = Scenario::parse(&format!("{text}{expect}")).unwrap();
+            let mut outcome = RunOutcome::default();
             let outcomes = Outcomes { lost: Some(0), duplicated: Some(0), reprocessed: Some(2), ..Outcomes::default() };
             ServiceResult { outcomes, ..ServiceResult::default() }.complete(&scenario, &mut outcome);
             outcome.failure.map(|failure| failure.what)

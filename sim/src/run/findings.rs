@@ -217,7 +217,8 @@ impl Explainer<'_> {
     }
 
     fn why_unread(&self, unread: &Affected<'_>, measured: &Measurements) -> String {
-        let (reader, record) = (&unread.reader, unread.records[0]);
+        let reader = &unread.reader;
+        let record = unread.records[0];
         let is_before = |first: Offset| record.known_offset().is_none_or(|offset| first <= offset);
         if self.ledger.open_transactions().any(|(tp, open)| tp == unread.tp && is_before(open.first_offset())) {
             format!("A transaction that never ends holds back every read_committed consumer. {}", self.why_broken())
@@ -292,7 +293,8 @@ impl Explainer<'_> {
             finding.cause = format!("They were sent {period} with acks=0, which no broker confirms.");
             return finding;
         };
-        let ((_, first), (record, last)) = (acknowledged[0], acknowledged[acknowledged.len() - 1]);
+        let (_, first) = acknowledged[0];
+        let (record, last) = acknowledged[acknowledged.len() - 1];
         let (_, middle) = acknowledged[acknowledged.len() / 2];
         let removal = record.offset.and_then(|offset| partition.removal_after(last, offset));
         let election = partition.leaderships.iter().find(|change| change.is_unclean && change.at >= first.at);
@@ -336,7 +338,8 @@ impl Explainer<'_> {
             (_, removal) => removal.map(|removal| (removal.at, Some(removal.broker))),
         };
         let (at, node) = decisive.unwrap_or((last.at, Some(broker)));
-        let (from_seconds, at_seconds) = (self.seconds(first.at), self.seconds(at));
+        let from_seconds = self.seconds(first.at);
+        let at_seconds = self.seconds(at);
         Finding { cause, node: node.map(|id| id.0), from_seconds, at_seconds, ..finding }
     }
 
@@ -387,8 +390,8 @@ impl Explainer<'_> {
 
     fn outage(&self, outcome: OutcomeName, outage: &Outage) -> Option<Finding> {
         let Outage { partition, from, to } = outage;
-        let (length, tp) =
-            (Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE_NS)?, self.ledger.resolve_name(partition)?);
+        let length = Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE_NS)?;
+        let tp = self.ledger.resolve_name(partition)?;
         let is_write = outcome == OutcomeName::WriteOutage;
         let waited = if is_write { "A producer got no acknowledgement from" } else { "A consumer got no record from" };
         let length = outcome.format(length / 1_000_000);
@@ -428,7 +431,8 @@ impl Explainer<'_> {
         trigger: Option<&FaultSpan>,
         held_back: Option<String>,
     ) -> Option<String> {
-        let (last, min_isr) = (changes.last()?, self.ledger.effective_min_isr(tp));
+        let last = changes.last()?;
+        let min_isr = self.ledger.effective_min_isr(tp);
         let ends = changes.iter().skip(1).map(|next| next.at).chain([to]);
         let spans: Vec<(&Leadership, u64)> = changes.iter().zip(ends).collect();
         // Only a state that lasted until shortly before the end of the outage explains its length.
@@ -447,7 +451,8 @@ impl Explainer<'_> {
         let needs_isr =
             !is_write || writers.any(|load| load.options(self.scenario.cluster.defaults).producer().acks == Acks::All);
         if let Some((state, _)) = until_end(&|state| needs_isr && state.leader.is_some() && state.in_sync < min_isr) {
-            let (at, count) = (self.time(state.at), state.in_sync);
+            let at = self.time(state.at);
+            let count = state.in_sync;
             return Some(format!("From {at} the ISR had size {count}, but min.insync.replicas requires {min_isr}."));
         }
         let outlasted = trigger

@@ -256,7 +256,8 @@ fn alter_controller_record(history: &mut History) {
 fn read_uncommitted_record(history: &mut History) {
     let is_read = |entry: &HistoryEntry| matches!(entry.event, OwnedEvent::Client(ClientEvent::Polled { .. }));
     let is_sent = |entry: &HistoryEntry| matches!(entry.event, OwnedEvent::Client(ClientEvent::SendInvoked { .. }));
-    let (read, sent) = (history.iter().position(is_read), history.iter().position(is_sent));
+    let read = history.iter().position(is_read);
+    let sent = history.iter().position(is_sent);
     let read = history.remove(read.expect("the consumer polls a record"));
     history.insert(sent.expect("the producer sends a record") + 1, read);
 }

@@ -41,7 +41,9 @@ impl Runner {
         let (election, detection) = self.cluster.ledger().health.detection_times();
         // Clients with one transactional id may fence each other for ever.
         let has_rivals = self.scenario.workloads.iter().any(|load| load.transactions.shares_id);
-        let (mut healed_at, mut all_unfenced_at, mut written) = (now_ns(), 0, None);
+        let mut healed_at = now_ns();
+        let mut all_unfenced_at = 0;
+        let mut written = None;
         while !self.has_violation() {
             self.cluster.reap_exited();
             let lasting = self.lasting_faults(kept);

@@ -43,7 +43,8 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
         let history = Arc::clone(&history);
         move || {
             simulation::subscribe(Box::new(move |envelope, event| {
-                let (any, mut history): (&dyn Any, _) = (event, history.lock());
+                let any: &dyn Any = event;
+                let mut history = history.lock();
                 history.clients.extend(any.downcast_ref::<ClientEvent>().map(|event| (envelope.at, event.clone())));
                 history.shares.extend(any.downcast_ref::<ShareClientEvent>().cloned());
                 let action = any.downcast_ref::<TransactionEvent>().map(|event| &event.action);
@@ -196,7 +197,8 @@ impl History {
         let log = self.polls(|reader| reader == ClientEvent::DRAIN);
         let group = self.polls(|reader| (ClientEvent::FIRST_MEMBER..ClientEvent::COMMITTED_DRAIN).contains(&reader));
         let tags = |polls: &[Poll]| polls.iter().map(|poll| poll.tag).collect::<SortedSet<_>>();
-        let (in_log, processed) = (tags(&log), tags(&group));
+        let in_log = tags(&log);
+        let processed = tags(&group);
         let processed_at: SortedMap<RecordTag, u64> = group.iter().rev().map(|poll| (poll.tag, poll.at)).collect();
         let passed = group.iter().map(|poll| poll.offset.plus(1)).max().unwrap_or_default();
         // Retention deletes the oldest records, which have the lowest numbers.

@@ -49,10 +49,12 @@ impl Runner {
         let shared = shared.borrow();
         let slowest = self.scenario.share_workloads().map(|load| load.processing_time.nanos()).max()?;
         self.scenario.share_workloads().filter(|load| self.must_serve(load)).find_map(|load| {
-            let (group, topic) = (load.group(), &load.topic);
+            let group = load.group();
+            let topic = &load.topic;
             let (lag, idle_ns) = *shared.causes.share_groups.get(group.as_str())?.endings.get(topic)?;
             let is_stuck = lag != Some(0) && idle_ns > IDLE_NS_MAX + self.allowance_ns() / 2 + slowest;
-            let (lag, idle_s) = (lag.map_or("an unknown lag".into(), |lag| format!("lag {lag}")), idle_ns as f64 / 1e9);
+            let lag = lag.map_or("an unknown lag".into(), |lag| format!("lag {lag}"));
+            let idle_s = idle_ns as f64 / 1e9;
             is_stuck.then(|| format!("share group {group} has {lag} in {topic}, after {idle_s:.0} s without progress"))
         })
     }
@@ -60,7 +62,8 @@ impl Runner {
     /// Returns whether the cluster has all that a share group needs. As in Kafka, it may wait for an operator if one of
     /// its partitions is offline, if its state is lost or is ahead of the log, or behind a transaction that hangs.
     fn must_serve(&self, load: &Workload) -> bool {
-        let (ledger, group) = (self.cluster.ledger(), load.group());
+        let ledger = self.cluster.ledger();
+        let group = load.group();
         let stores = [load.topic.as_str(), OFFSETS_TOPIC, SHARE_STATE_TOPIC];
         let dead_letters = self.scenario.group_config_values(&group, scenario::DEAD_LETTER_TOPIC);
         let is_needed = |topic: &str| stores.contains(&topic) || dead_letters.iter().any(|it| it == topic);

@@ -41,7 +41,9 @@ pub(super) struct SentOperation {
 impl Runner {
     /// Executes the timeline until it ends or an invariant is violated.
     pub(super) async fn run_timeline(&mut self) {
-        let (violated, ended, changed) = (self.cluster.violated(), self.cluster.exited(), self.cluster.changed());
+        let violated = self.cluster.violated();
+        let ended = self.cluster.exited();
+        let changed = self.cluster.changed();
         let service = self.harness.clone();
         let of_service = service.as_ref().map(|service| service.changed()).unwrap_or_default();
         self.schedule = Schedule::new(self.scenario.steps(), self.began_at, self.scenario.duration);
@@ -62,7 +64,8 @@ impl Runner {
             if self.schedule.is_over(now, service.as_ref().map(|service| service.progress())) {
                 return self.schedule.finish(now, "the timeline");
             }
-            let (next, waits_for_change) = (self.schedule.next_wakeup(now), self.schedule.waits_for_change(now));
+            let next = self.schedule.next_wakeup(now);
+            let waits_for_change = self.schedule.waits_for_change(now);
             // A step must not affect the run before its time, or a branch would not repeat its parent.
             let apis = self.schedule.polled(now).filter_map(|condition| condition.measure.api());
             self.cluster.shared().borrow_mut().awaited_apis = apis.collect();
@@ -98,7 +101,8 @@ impl Runner {
                 self.operations.push(SentOperation { step: number, at: now_ns(), result });
             }
             StepAction::Restart(selector) => {
-                let (down, mut nodes) = (self.cluster.down(), self.cluster.resolve(selector)?);
+                let down = self.cluster.down();
+                let mut nodes = self.cluster.resolve(selector)?;
                 nodes.retain(|id| down.contains(id) && !self.cluster.is_lost(*id));
                 nodes.first().ok_or("none of its nodes is down")?;
                 nodes.iter().for_each(|id| self.cluster.start(*id));
@@ -108,7 +112,8 @@ impl Runner {
     }
 
     fn inject(&mut self, number: usize, step: &Step, fault: &StepFault) -> Result<(), String> {
-        let (is_scripted, is_of_client) = (self.scenario.generated.is_none(), fault.spec.target == TargetKind::Client);
+        let is_scripted = self.scenario.generated.is_none();
+        let is_of_client = fault.spec.target == TargetKind::Client;
         let sender = step.when.as_ref().and_then(|when| self.cluster.messages(&when.measure).client);
         let mut nodes = match sender.filter(|_| is_of_client && step.written.node.is_none()) {
             Some(client) => vec![client.0],
@@ -121,8 +126,11 @@ impl Runner {
             _ => vec![None],
         };
         let kind = faults::find(fault.spec.name).expect("the simulator has every fault");
-        let (amount, clients, api) = (fault.amount.unwrap_or_default(), step.written.clients, step.written.api_key());
-        let (flush_delay_ms, mut result) = (step.written.flush_delay_ms(), Ok(()));
+        let amount = fault.amount.unwrap_or_default();
+        let clients = step.written.clients;
+        let api = step.written.api_key();
+        let flush_delay_ms = step.written.flush_delay_ms();
+        let mut result = Ok(());
         while !nodes.is_empty() {
             let node = nodes.remove(0);
             // Two sets may overlap, as in `node = 1, other = "all"`.
@@ -152,7 +160,8 @@ impl Runner {
                 self.scenario.timeline[number].node.as_ref().filter(|it| it.contains(' ') && !what.contains(*it));
             service.note_fault(&role.map_or(what.clone(), |role| format!("{what} ({role})")));
         }
-        let (id, impairs) = (self.cluster.next_fault_id(), fault.impairs.clone());
+        let id = self.cluster.next_fault_id();
+        let impairs = fault.impairs.clone();
         observe::emit(|| ClusterEvent::FaultBegan { id, kind, what, impairs });
         self.schedule.activate(number, BegunFault { id, kind, fault }, now_ns(), &|it| self.cluster.measure(it));
     }

@@ -19,7 +19,8 @@ impl RunOutcome {
         began_at: u64,
         evidence: &RunEvidence<'_>,
     ) -> Self {
-        let (ledger, seconds) = (&checker.ledger, |at: u64| at.saturating_sub(began_at) as f64 / 1e9);
+        let ledger = &checker.ledger;
+        let seconds = |at: u64| at.saturating_sub(began_at) as f64 / 1e9;
         let is_complete = checker.violation.is_none() && evidence.setup_error.is_none() && scenario.service().is_none();
         let missed = if is_complete { scenario.missed_expectations(&measured.outcomes) } else { Vec::new() };
         let end_seconds = seconds(ledger.now);
@@ -27,12 +28,14 @@ impl RunOutcome {
             .map(|it| (it.invariant, format!("{} (invariant {})", it.message, it.description), seconds(it.at)))
             .or_else(|| Some(("accounting", ledger.check_accounting(measured).err()?, end_seconds)));
         let evidence = RunEvidence { violation, missed: &missed, end_seconds, ..*evidence };
-        let (failure, omitted_steps) = (evidence.verdict(scenario), evidence.optional_steps());
+        let failure = evidence.verdict(scenario);
+        let omitted_steps = evidence.optional_steps();
         let failure = failure.or_else(|| {
             let why = scenario.unsent_poison(|topic, number| meter.has_sent(topic, number))?;
             RunEvidence { setup_error: Some(&why), ..evidence }.verdict(scenario)
         });
-        let (outcomes, fates) = (measured.outcomes, measured.fates.clone());
+        let outcomes = measured.outcomes;
+        let fates = measured.fates.clone();
         Self { failure, outcomes, fates, missed, omitted_steps, ..Self::default() }
     }
 }
@@ -86,7 +89,8 @@ impl Runner {
     }
 
     fn judge(&self, shared: &RunObservers, omitted: &[OmittedStep]) -> RunOutcome {
-        let (ledger, scenario) = (&shared.checker.ledger, &self.scenario);
+        let ledger = &shared.checker.ledger;
+        let scenario = &self.scenario;
         let (own_changes, leader_changes) = self.leader_changes.unwrap_or_else(|| self.count_leader_changes());
         let measured = self.measure(shared, own_changes);
         let evidence = RunEvidence {

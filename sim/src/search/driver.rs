@@ -126,7 +126,8 @@ pub struct JobPlan {
 impl JobPlan {
     /// Creates a plan that runs every job once, with at most `parallel` concurrent processes.
     pub fn new(jobs: impl IntoIterator<Item = SimJob> + 'static, parallel: usize) -> Self {
-        let (jobs, folders) = (Box::new(jobs.into_iter()), SortedMap::new());
+        let jobs = Box::new(jobs.into_iter());
+        let folders = SortedMap::new();
         Self {
             jobs,
             parallel: parallel.max(1),
@@ -218,7 +219,8 @@ pub async fn for_each_result(
     let scratch = ReportDir::new()?;
     let mut progress = JobProgress::default();
     let mut started = Vec::<SimJob>::new();
-    let (mut waiting, mut running) = (VecDeque::<(usize, bool)>::new(), Vec::<RunningJob>::new());
+    let mut waiting = VecDeque::<(usize, bool)>::new();
+    let mut running = Vec::<RunningJob>::new();
     let mut unpaired: SortedMap<usize, (bool, RunOutcome)> = SortedMap::new();
     let mut stop = false;
     let runs_twice = |job: usize| plan.twice_every.is_some_and(|every| is_sampled(job, every));
@@ -358,7 +360,9 @@ impl RunningJob {
         disk.remove_file(&name).ok();
         read.unwrap_or_else(|| {
             // The cause may be the host, so this is no violation.
-            let (kind, name, what) = (FailureKind::Scenario, PROCESS_FAILURE.into(), self.describe_end());
+            let kind = FailureKind::Scenario;
+            let name = PROCESS_FAILURE.into();
+            let what = self.describe_end();
             let failure = RunFailure { kind, name, what, ..RunFailure::default() };
             RunOutcome { failure: Some(failure), ..RunOutcome::default() }
         })
@@ -412,7 +416,8 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
         command.env_clear().env("TZ", "Asia/Kathmandu").env("HOME", "/nowhere").env("PADDING", "x".repeat(4_000));
     }
     let child = command.env("RUST_BACKTRACE", "0").args(["--", &job.source]).spawn()?;
-    let (second, started_at) = (options.second, time::now());
+    let second = options.second;
+    let started_at = time::now();
     Ok(RunningJob { job: index, second, child, report, errors, started_at, has_timed_out: false })
 }
 

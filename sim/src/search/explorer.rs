@@ -111,7 +111,9 @@ mod tests {
 
     /// Runs a search in which only seed 3 reaches a rare state. Of `parallel` runs, the latest finishes first.
     fn search(parallel: usize) -> Vec<SimJob> {
-        let (mut explorer, mut all, mut running) = (Explorer::new(1..400, 10), Vec::new(), Vec::new());
+        let mut explorer = Explorer::new(1..400, 10);
+        let mut all = Vec::new();
+        let mut running = Vec::new();
         loop {
             let started: Vec<_> = std::iter::from_fn(|| explorer.next_job()).take(parallel - running.len()).collect();
             running.extend(started.clone());

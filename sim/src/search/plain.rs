@@ -102,7 +102,8 @@ impl PlainFile {
             self.properties("cluster", common),
         );
         let min_isr = format!("min.insync.replicas = {min_isr}");
-        let (partitions, properties) = (draws.between("partitions", 0, 1, 3), self.properties("topic", &[&min_isr]));
+        let partitions = draws.between("partitions", 0, 1, 3);
+        let properties = self.properties("topic", &[&min_isr]);
         text += &format!("[[topic]]\nname = 'orders'\npartitions = {partitions}\nreplicas = {replicas}\n");
         text += &format!("properties = {{ {properties} }}\n");
         if kinds.contains(&"pipeline") {
@@ -151,7 +152,9 @@ impl PlainFile {
     /// Returns the steps, and the length of the timeline in seconds.
     fn timeline(&self, kinds: &[&str], replicas: i32) -> (String, u64) {
         let Self { draws, is_careful } = self;
-        let (mut steps, mut at_s, mut end_s) = (String::new(), 3, 0);
+        let mut steps = String::new();
+        let mut at_s = 3;
+        let mut end_s = 0;
         for nth in 0..draws.between("steps", 0, 1, if *is_careful { 2 } else { 4 }) {
             let mut lasts_s = draws.log_between("lasts", nth, 1, 40);
             let fault = match draws.draw("kind", nth) % 10 {

@@ -70,7 +70,8 @@ pub fn scenario(seed: u64) -> Scenario {
     let mut scenario = base(draws);
     features::add(draws, &mut scenario);
     configs::add(draws, &mut scenario);
-    let (count, end_ms) = (draws.between("steps", 0, 4, 14), millis(scenario.duration) - QUIET_MS);
+    let count = draws.between("steps", 0, 4, 14);
+    let end_ms = millis(scenario.duration) - QUIET_MS;
     timeline::extend(draws, &actions::choose(draws, &scenario), count, (0, end_ms), &mut scenario);
     scenario
 }

@@ -32,7 +32,8 @@ const USER_CHANGE_EVERY: u64 = 6;
 
 pub(super) async fn run(cluster: Cluster, topic: &str, hosts: &[IpAddr], stopping: Shutdown) {
     let admin = Admin::new(cluster, ADMIN_TIMEOUT);
-    let (mut acls, mut has_user) = (Vec::<AclBinding>::new(), false);
+    let mut acls = Vec::<AclBinding>::new();
+    let mut has_user = false;
     // Requests may fail under faults. The ledger reads their effects from the metadata log.
     loop {
         if !has_user || rand::range(0..USER_CHANGE_EVERY) == 0 {

@@ -38,7 +38,8 @@ const COMMITS_MAX: u64 = 8;
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
     let topic = &spec.workload.topic;
     let group = GroupId(StrBytes::from_string(format!("committers-of-{topic}")));
-    let (mut coordinator, mut commits_left) = (None, 0);
+    let mut coordinator = None;
+    let mut commits_left = 0;
     for operation in 0.. {
         if !keep_pace(spec).await {
             return;

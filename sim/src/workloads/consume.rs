@@ -11,7 +11,8 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
     let consumer = Consumer::new(cluster.clone(), spec.consumer_options(reader, None));
-    let (mut assigned, processor) = (Vec::<PartitionName>::new(), RecordProcessor::new(spec, reader));
+    let mut assigned = Vec::<PartitionName>::new();
+    let processor = RecordProcessor::new(spec, reader);
     loop {
         let all = partitions_of(&cluster, &spec.workload.topic, spec.topic.partitions);
         if all.len() > assigned.len() {

@@ -74,7 +74,8 @@ async fn inspect_log(cluster: &Cluster, name: &PartitionName) -> Option<()> {
     cluster.refresh().await.ok()?;
     let leader = cluster.leader(name)?;
     let connection = cluster.connection(leader.broker, ConnectionPurpose::General, TIMEOUT).await.ok()?;
-    let (index, epoch) = (name.partition.0, leader.leader_epoch.0);
+    let index = name.partition.0;
+    let epoch = leader.leader_epoch.0;
     // The end, the start, the record with the highest timestamp, or the first record of the last seconds.
     let timestamp = [-1, -1, -2, -3, time::wall_now() - rand::range(0..5_000) as i64][rand::range(0..5) as usize];
     let partition = ListOffsetsPartition::default().with_partition_index(index).with_current_leader_epoch(epoch);

@@ -121,8 +121,8 @@ pub(super) fn new_progress(scenario: &Scenario, workload: &Workload, cluster: Cl
         uncommitted,
         sharing: SortedSet::new(),
     };
-    let (read, forming) =
-        (Lock::new(LockRank::GroupProgress, SortedMap::new()), Lock::new(LockRank::GroupProgress, forming));
+    let read = Lock::new(LockRank::GroupProgress, SortedMap::new());
+    let forming = Lock::new(LockRank::GroupProgress, forming);
     Arc::new(GroupProgress { read, forming, topic, cluster })
 }
 
@@ -173,7 +173,8 @@ pub(super) type SharedInstanceId = Arc<OnceLock<Option<InstanceId>>>;
 
 /// Runs one member after another until the run stops. `number` is the unique number of the process.
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
-    let (group, pending) = (spec.workload.group(), &spec.pending);
+    let group = spec.workload.group();
+    let pending = &spec.pending;
     let mut incarnation = 0;
     // With churn, one in four clients is a static member.
     let name = || InstanceId::try_from(format!("instance-{number}").as_str()).expect("the instance id is valid");
@@ -257,7 +258,8 @@ impl MemberProcess {
         if delivers == DeliverySemantics::AtMostOnce {
             events.emit(|| MemberAction::CommitsFirst);
         }
-        let (progress, processor) = (spec.progress.clone(), RecordProcessor::new(spec, events.member.reader));
+        let progress = spec.progress.clone();
+        let processor = RecordProcessor::new(spec, events.member.reader);
         Self { cluster: cluster.clone(), consumer, events, processor, commits, delivers, progress, is_static }
     }
 
@@ -283,7 +285,8 @@ impl MemberProcess {
         let has_churn = self.events.has_churn;
         let lifetime = if rand::range(0..SHORT_LIVED_EVERY) == 0 { SHORT_LIFETIME_MS } else { LIFETIME_MS };
         let until = time::now() + Duration::from_millis(rand::range(lifetime));
-        let (mut rebalance_at, mut all) = (None, Vec::new());
+        let mut rebalance_at = None;
+        let mut all = Vec::new();
         loop {
             if stopping.is_requested() {
                 let ends_at = self.processor.gives_up_at();
@@ -416,7 +419,8 @@ impl MemberProcess {
             generation: now.map_or(-1, |now| now.generation.0),
             offsets: reported(&offsets),
         });
-        let (events, consumer) = (self.events.clone(), self.consumer.clone());
+        let events = self.events.clone();
+        let consumer = self.consumer.clone();
         let acknowledged = move || {
             let generation = generation_of(&consumer);
             events.emit(|| MemberAction::CommitAcknowledged { attempt, generation });

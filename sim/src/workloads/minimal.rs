@@ -35,13 +35,15 @@ const TIMEOUT_MS: i32 = 1_500;
 const END_TXN: i16 = 4;
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
-    let (for_classic, of_classic) = (cluster.clone(), spec.clone());
+    let for_classic = cluster.clone();
+    let of_classic = spec.clone();
     // A JoinGroup waits for the other members.
     let classic = task::spawn("minimal-member", async move { members::run_classic(&for_classic, &of_classic).await });
-    let (mut reader, mut member) = (Reader::default(), members::ConsumerMember::new(spec, number));
+    let mut reader = Reader::default();
+    let mut member = members::ConsumerMember::new(spec, number);
     let mut producer = Identities::default();
-    let (mut groups, mut transactions) =
-        (Coordinator::new(spec, "consumers", false), Coordinator::new(spec, "producer", true));
+    let mut groups = Coordinator::new(spec, "consumers", false);
+    let mut transactions = Coordinator::new(spec, "producer", true);
     while keep_pace(spec).await {
         reader.fetch(&cluster, spec).await;
         if let Some(connection) = groups.connect(&cluster, ConnectionPurpose::General).await {
@@ -150,7 +152,8 @@ impl Reader {
 
 /// Sends one request of a producer whose transactions have no records, and returns its error code.
 async fn transact(coordinator: &Connection, key: &StrBytes, producers: &mut Identities<(i64, i16)>) -> Option<i16> {
-    let (name, sent) = (TransactionalId(key.clone()), producers.draw());
+    let name = TransactionalId(key.clone());
+    let sent = producers.draw();
     let (id, epoch) = sent.map_or((WireProducerId(-1), -1), |(id, epoch)| (WireProducerId(id), epoch));
     let code = if sent.is_none() || one_in(6) {
         let request =

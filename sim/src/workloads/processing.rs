@@ -22,7 +22,8 @@ pub(super) struct RecordProcessor {
 
 impl RecordProcessor {
     pub(super) fn new(spec: &ClientSpec, reader: u32) -> Self {
-        let (processing_time, stopping) = (spec.workload.processing_time.0, spec.signals.stopping.clone());
+        let processing_time = spec.workload.processing_time.0;
+        let stopping = spec.signals.stopping.clone();
         Self {
             reader,
             processing_time,

@@ -16,11 +16,15 @@ use std::time::Duration;
 /// Runs the producer. `writer` is the writer id in the tags of its records.
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, writer: u32) {
     let ClientSpec { workload, pending, .. } = spec;
-    let (partitions, stopping, options) = (spec.topic.partitions, &spec.signals.stopping, spec.options.producer());
-    let (is_acks_all, safe) = (options.acks == Acks::All, options.idempotent);
+    let partitions = spec.topic.partitions;
+    let stopping = &spec.signals.stopping;
+    let options = spec.options.producer();
+    let is_acks_all = options.acks == Acks::All;
+    let safe = options.idempotent;
     let producer = Producer::new(cluster.clone(), options);
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
-    let (silence, mut sends_since) = (workload.silence.0, time::now());
+    let silence = workload.silence.0;
+    let mut sends_since = time::now();
     for operation in 0..workload.records.unwrap_or(u64::MAX) {
         if !silence.is_zero() && time::now() >= sends_since + silence / 2 {
             time::timeout(silence, spec.signals.healed.requested()).await.ok();
@@ -70,7 +74,8 @@ async fn await_outcome(
     pending.complete(tag);
     match outcome {
         Ok(metadata) => {
-            let (to, offset) = (NamedPartition { topic_id: metadata.topic_id, ..to }, metadata.offset);
+            let to = NamedPartition { topic_id: metadata.topic_id, ..to };
+            let offset = metadata.offset;
             observe::emit(|| ClientEvent::SendAcknowledged { to, tag, offset, safe });
         }
         Err(error) => emit_failure(&to, tag, &error),

@@ -26,7 +26,8 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, stopping: Shutdow
             () = stopping.requested() => break,
             () = time::sleep(Duration::from_millis(rand::range(PAUSE_MS))) => {}
         }
-        let (entity, key) = (pick(&ENTITIES), pick(&KINDS).key());
+        let entity = pick(&ENTITIES);
+        let key = pick(&KINDS).key();
         let rate =
             (rand::range(0..3) > 0).then(|| u64::from(workload.rate_per_s.max(1)) * rand::range(BYTES_PER_RECORD));
         let clients = if entity.len() > 1 { "each client id of " } else { "" };

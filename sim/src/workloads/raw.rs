@@ -194,7 +194,8 @@ async fn exchange(address: &str, logs_in: bool, at: &NamedPartition, request: Ra
         RawRequest::FirstSequence => {
             let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(-1);
             let response = call(&mut stream, CLIENT_ID, INIT_PRODUCER_ID, &request).await?;
-            let (id, epoch) = (ProducerId(response.producer_id.0), ProducerEpoch(response.producer_epoch));
+            let id = ProducerId(response.producer_id.0);
+            let epoch = ProducerEpoch(response.producer_epoch);
             if response.error_code != 0 {
                 return None;
             }
@@ -275,7 +276,8 @@ async fn send(stream: &mut Stream, bytes: &[u8]) -> Option<()> {
 }
 
 async fn receive(stream: &mut Stream) -> Option<Bytes> {
-    let (frames, mut buffer) = (FrameReader::new(RESPONSE_BYTES_MAX), BytesMut::new());
+    let frames = FrameReader::new(RESPONSE_BYTES_MAX);
+    let mut buffer = BytesMut::new();
     loop {
         if let Some(frame) = frames.next(&mut buffer).ok()? {
             return Some(frame);

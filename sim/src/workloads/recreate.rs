@@ -22,7 +22,9 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(40);
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec) {
-    let (workload, topic, stopping) = (&spec.workload, &spec.topic, &spec.signals.stopping);
+    let workload = &spec.workload;
+    let topic = &spec.topic;
+    let stopping = &spec.signals.stopping;
     let admin = Admin::new(cluster.clone(), ADMIN_TIMEOUT);
     let create = async || setup::create(&admin, topic).await.expect("the cluster has accepted this topic before");
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));

@@ -12,7 +12,9 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
-    let (workload, partitions, stopping) = (&spec.workload, spec.topic.partitions, &spec.signals.stopping);
+    let workload = &spec.workload;
+    let partitions = spec.topic.partitions;
+    let stopping = &spec.signals.stopping;
     for pass in 1.. {
         // An operator may have added partitions.
         let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);

@@ -98,7 +98,8 @@ pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), 
 
 /// Sets the configs of a share group. A steady one also gets start offset 0, as if it had been running for a while.
 async fn create_share_group(admin: &Admin, scenario: &Scenario, workload: &Workload) -> Result<(), String> {
-    let (group, topic) = (workload.group(), scenario.topic(&workload.topic).expect("the scenario was validated"));
+    let group = workload.group();
+    let topic = scenario.topic(&workload.topic).expect("the scenario was validated");
     let configs = Vec::from_iter(workload.group_properties.iter().map(|(key, value)| (key.clone(), value.clone())));
     let start = |index| (PartitionName::new(&topic.name, PartitionIndex(index)), Offset::ZERO);
     let offsets: SortedMap<_, _> = (0..topic.partitions).map(start).collect();

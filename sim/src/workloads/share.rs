@@ -111,7 +111,8 @@ impl<'a> ShareMember<'a> {
     }
 
     async fn read(&self, number: u32) -> Exit {
-        let (spec, leaves_at) = (self.spec, time::now() + drawn(LIFETIME_MS));
+        let spec = self.spec;
+        let leaves_at = time::now() + drawn(LIFETIME_MS);
         loop {
             let records = self.poll().await;
             if !spec.signals.begun.is_requested() && !self.consumer.assignment().is_empty() {
@@ -162,7 +163,8 @@ impl<'a> ShareMember<'a> {
     /// Processes and acknowledges the records of one poll, unless the member must end first.
     async fn process(&self, records: &[ShareRecord]) -> Option<Exit> {
         let workload = &self.spec.workload;
-        let (mut done_at, mut renewed_at) = (time::now(), time::now());
+        let mut done_at = time::now();
+        let mut renewed_at = time::now();
         for (index, record) in records.iter().enumerate() {
             done_at = self.processor.next_done_at(done_at);
             if workload.is_slow() && !self.work_until(done_at, &records[index..], &mut renewed_at).await {
@@ -247,7 +249,9 @@ struct MeasuredLag {
 
 /// Asks the cluster with a separate client, because the members must discover added partitions without help.
 async fn measure_lag(spec: &ClientSpec) -> Option<MeasuredLag> {
-    let (cluster, group, topic) = (spec.progress.new_client(), spec.workload.group(), &spec.workload.topic);
+    let cluster = spec.progress.new_client();
+    let group = spec.workload.group();
+    let topic = &spec.workload.topic;
     cluster.topic(topic, API_TIMEOUT).await.ok()?;
     let partitions = partitions_of(&cluster, topic, 0);
     let consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());
@@ -260,6 +264,7 @@ async fn measure_lag(spec: &ClientSpec) -> Option<MeasuredLag> {
         Some(0) => Some((tp.clone(), ends[tp])),
         _ => Some((tp.clone(), offsets.get(tp)?.start_offset?)),
     };
-    let (lag, finished_below) = (partitions.iter().map(lag_of).sum(), partitions.iter().filter_map(finished).collect());
+    let lag = partitions.iter().map(lag_of).sum();
+    let finished_below = partitions.iter().filter_map(finished).collect();
     Some(MeasuredLag { lag, finished_below })
 }

@@ -51,7 +51,8 @@ impl TransactionalClient {
 
 /// Runs one process of a client. `writer` is the writer id in the tags of its records.
 pub(super) async fn run(cluster: Cluster, client: &ClientSpec, writer: u32) {
-    let (mut this, workload) = (client.transactional.clone(), &client.workload);
+    let mut this = client.transactional.clone();
+    let workload = &client.workload;
     let Signals { healed, stopping, .. } = client.signals.clone();
     let spec = &workload.transactions;
     let options = TransactionOptions {

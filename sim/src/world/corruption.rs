@@ -79,7 +79,8 @@ impl SimCluster {
     /// in-sync replica.
     pub fn flip_bit(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
         self.corrupt(id, pick, SegmentKind::Closed, "a bit flips", |_, bytes, at| {
-            let (position, bit) = (at / 8 % bytes.len() as u64, (at % 8) as u8);
+            let position = at / 8 % bytes.len() as u64;
+            let bit = (at % 8) as u8;
             Some((position, FileCorruption::FlipBit { position, bit }))
         })
     }
@@ -116,10 +117,12 @@ impl SimCluster {
     pub fn misdirect_write(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
         self.corrupt(id, pick, SegmentKind::Closed, "a sector is overwritten", |_, bytes, at| {
             let sectors = (bytes.len() as u64).div_ceil(SECTOR);
-            let (from, step) = (at % sectors, at / sectors % sectors.saturating_sub(1).max(1));
+            let from = at % sectors;
+            let step = at / sectors % sectors.saturating_sub(1).max(1);
             let (from, to) = (from * SECTOR, (from + 1 + step) % sectors * SECTOR);
             let count = SECTOR.min((bytes.len() as u64).saturating_sub(from.max(to))) as usize;
-            let (from_at, to_at) = (from as usize, to as usize);
+            let from_at = from as usize;
+            let to_at = to as usize;
             let pairs = bytes[from_at..from_at + count].iter().zip(&bytes[to_at..to_at + count]);
             let first = pairs.into_iter().position(|(new, old)| new != old)? as u64;
             let mut corrupted = bytes.to_vec();
@@ -207,7 +210,8 @@ fn flip_last_epoch(segment: &[u8], recovery_point: Offset, pick: u64) -> Option<
     let bits = if is_synced { EPOCH_BITS } else { HIGH_EPOCH_BITS };
     let unset: Vec<u64> = bits.filter(|bit| epoch & 1 << bit == 0).collect();
     let bit = unset[pick.checked_rem(unset.len() as u64)? as usize];
-    let (position, bit) = (epoch_at + 3 - bit / 8, (bit % 8) as u8);
+    let position = epoch_at + 3 - bit / 8;
+    let bit = (bit % 8) as u8;
     Some((position, FileCorruption::FlipBit { position, bit }))
 }
 
@@ -243,7 +247,8 @@ pub(super) fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], positi
 /// batch.
 fn moved_within_gap(segment: &[u8], base: Offset, position: u64, bit: u8) -> Option<(u64, Offset)> {
     let mut headers = batches(segment).map_while(Result::ok).map(|(header, _)| header);
-    let (mut start, mut lowest) = (0, base);
+    let mut start = 0;
+    let mut lowest = base;
     let mut header = headers.next()?;
     while position >= start + header.size() as u64 {
         (start, lowest) = (start + header.size() as u64, header.next_offset());
@@ -259,7 +264,8 @@ fn moved_within_gap(segment: &[u8], base: Offset, position: u64, bit: u8) -> Opt
 
 /// Returns the length of the segment's valid prefix: complete batches with correct CRCs and increasing offsets.
 fn valid_bytes(segment: &[u8]) -> usize {
-    let (mut bytes, mut end) = (0, Offset::ZERO);
+    let mut bytes = 0;
+    let mut end = Offset::ZERO;
     for (header, batch) in batches(segment).map_while(Result::ok) {
         let is_next = header.base_offset >= end && header.last_offset_delta >= 0;
         if !is_next || check_crc(&header, batch).is_err() {
@@ -291,7 +297,8 @@ pub(super) fn corrupted_offsets(segment: &[u8], corrupted: &[u8], position: u64)
 /// Returns the base offsets of the batches that a corrupted copy of a segment has changed, or hides behind a changed length
 /// or magic. Only an index, which may be lost, then leads to them (`broker/storage/src/scanner.rs`).
 fn changed_offsets(segment: &[u8], corrupted: &[u8]) -> impl Iterator<Item = Offset> {
-    let (mut at, mut is_hidden) = (0, false);
+    let mut at = 0;
+    let mut is_hidden = false;
     let of_batch = move |(header, _): (BatchHeader, _)| {
         let range = at..at + header.size();
         at = range.end;
@@ -336,14 +343,16 @@ mod tests {
 
     #[test]
     fn corruption_is_undetected_only_when_it_forms_valid_batch() {
-        let (one, other) = (batch(0, 1), batch(1, 2));
+        let one = batch(0, 1);
+        let other = batch(1, 2);
         let segment = [one.clone(), other.clone()].concat();
         // The first batch's CRC and body follow the second batch's offset.
         let header = HEADER_BYTES as usize;
         let misdirected = [&one[..], &other[..header], &one[header..]].concat();
         assert!(misdirected != segment && !is_detected(&segment, &misdirected));
         // Recovery truncates at the invalid batch, and keeps the misdirected one before it.
-        let (longer, invalid) = ([&segment[..], &one].concat(), [&misdirected[..], &one[1..]].concat());
+        let longer = [&segment[..], &one].concat();
+        let invalid = [&misdirected[..], &one[1..]].concat();
         assert!(!is_detected(&longer, &invalid));
         let flipped = |at: usize| {
             let mut flipped = segment.clone();
@@ -389,7 +398,8 @@ mod tests {
 
     #[test]
     fn batch_starts_returns_one_position_per_batch() {
-        let (one, other) = (batch(0, 1), batch(1, 2));
+        let one = batch(0, 1);
+        let other = batch(1, 2);
         assert_eq!(batch_starts(&[one.clone(), other].concat()), [0, one.len() as u64]);
         assert_eq!(batch_starts(b"nothing"), [0]);
     }

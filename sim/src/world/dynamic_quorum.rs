@@ -94,7 +94,8 @@ impl SimCluster {
     /// # Errors
     /// The quorum cannot spare the voter.
     pub fn remove_voter(&mut self, id: i32) -> Result<(), &'static str> {
-        let (voters, removed) = (self.voters(), self.dynamic_quorum.removed());
+        let voters = self.voters();
+        let removed = self.dynamic_quorum.removed();
         if !voters.contains(&id) || removed.contains(&BrokerId(id)) || removed.len() + 1 == voters.len() {
             return Err("the node is no voter, or is the only one");
         }

@@ -52,7 +52,8 @@ impl Choices {
 
     /// Chooses a bit of a file. In text, that is mostly one that changes the offset at the end of an entry.
     fn bit_of(&mut self, bytes: &[u8]) -> (u64, u8) {
-        let (mut digits, mut end) = (Vec::new(), 0);
+        let mut digits = Vec::new();
+        let mut end = 0;
         for line in bytes.split(|byte| *byte == b'\n') {
             end += line.len() + 1;
             let last_word = line.iter().rev().position(|byte| *byte == b' ').filter(|_| !line.starts_with(b"#"));
@@ -69,7 +70,8 @@ impl Choices {
     fn bit_of_header(&mut self, start: u64) -> (u64, u8) {
         let fields = [1, UNCHECKED_FIELDS, FIELD_STARTS.len() as u64 - 1][self.below(3) as usize];
         let field = self.below(fields) as usize;
-        let (from, to) = (FIELD_STARTS[field], FIELD_STARTS[field + 1]);
+        let from = FIELD_STARTS[field];
+        let to = FIELD_STARTS[field + 1];
         // A small change is the more plausible one.
         let byte = if self.one_in(2) { to - 1 } else { from + self.below(to - from) };
         (start + byte, self.below(8) as u8)
@@ -114,7 +116,8 @@ fn keeps_epochs_in_order(segment: &[u8], (position, bit): (u64, u8), highest: Le
     };
     let mut flipped = segment.to_vec();
     flipped[position as usize] ^= 1 << bit;
-    let (before, after) = (epochs_of(segment), epochs_of(&flipped));
+    let before = epochs_of(segment);
+    let after = epochs_of(&flipped);
     before.len() == after.len() && before != after && after.is_sorted()
 }
 
@@ -127,7 +130,8 @@ impl SimCluster {
     /// Flips one bit in each of some files of a stopped node, as far as the fault budget allows. `pick` selects them.
     /// Returns whether any file has changed.
     pub fn corrupt_files(&mut self, id: i32, pick: u64) -> bool {
-        let (choices, mut has_changed) = (&mut Choices(pick), false);
+        let choices = &mut Choices(pick);
+        let mut has_changed = false;
         let host = &self.hosts[&id];
         let metadata_disk =
             Some(&host.metadata_disk).filter(|_| host.is_controller && !self.stand_ins.contains_key(&id));

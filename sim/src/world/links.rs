@@ -36,7 +36,9 @@ impl SimCluster {
     fn change_link(&mut self, from: i32, to: i32, change: impl FnOnce(&mut Self)) {
         let before = self.link_state(from, to);
         change(self);
-        let (after, a, b) = (self.link_state(from, to), self.node(from), self.node(to));
+        let after = self.link_state(from, to);
+        let a = self.node(from);
+        let b = self.node(to);
         if before == after {
             return;
         }

@@ -27,7 +27,8 @@ pub(super) struct CorruptFile {
 impl CorruptFile {
     /// Describes a bit that has just flipped.
     pub fn new(disk: &SimDisk, path: &str, (position, bit): (u64, u8)) -> Self {
-        let (flip, contents) = (FileCorruption::FlipBit { position, bit }, disk.written(path).unwrap_or_default());
+        let flip = FileCorruption::FlipBit { position, bit };
+        let contents = disk.written(path).unwrap_or_default();
         Self { disk: disk.clone(), path: path.to_owned(), flip, contents }
     }
 
@@ -40,7 +41,8 @@ impl SimCluster {
     /// Removes the cause for which a process has refused to start, and starts it again. Returns `false` if it has
     /// exited for another reason, or if its disks give it no cause.
     pub(super) fn remedy_refusal(&mut self, id: i32) -> bool {
-        let (mut logs, mut files) = (Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut files = Vec::new();
         match self.hosts[&id].exit_error.get() {
             None | Some(NodeError::BrokerFailed(_) | NodeError::ControllerFailed { .. }) => {}
             Some(NodeError::BrokerStart(BrokerError::Load(LogDirLoadError::DuplicateLog { .. }))) => {

@@ -98,7 +98,8 @@ impl Admin<'_> {
             response.get_slice(1)?; // is_internal
             for _ in 0..response.get_length()? {
                 wire::check_error_code(&mut response)?;
-                let (index, leader) = (response.try_get_i32()?, response.try_get_i32()?);
+                let index = response.try_get_i32()?;
+                let leader = response.try_get_i32()?;
                 response.skip_array(4)?; // replica_nodes
                 partitions.push(PartitionMetadata { index, leader, in_sync_replicas: response.skip_array(4)? });
             }
@@ -147,7 +148,8 @@ impl Admin<'_> {
 
     /// Waits until every partition of a topic has acknowledged a record with `acks=all`.
     pub fn write_to_each_partition(self, topic: &str) -> Result<()> {
-        let (record, mut written) = (batch::encode(1, 100), BTreeSet::new());
+        let record = batch::encode(1, 100);
+        let mut written = BTreeSet::new();
         self.cluster.wait_for(&format!("a write to each partition of {topic}"), || {
             let mut error = 0;
             for (leader, mut partitions) in self.leaders(topic)? {

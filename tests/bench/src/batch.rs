@@ -44,7 +44,8 @@ pub fn encode(records: usize, value_bytes: usize) -> Vec<u8> {
         put_varint(&mut batch, record.len() as i64);
         batch.extend(record);
     }
-    let (length, crc) = ((batch.len() - LENGTH.end) as i32, checksum(&batch));
+    let length = (batch.len() - LENGTH.end) as i32;
+    let crc = checksum(&batch);
     batch[LENGTH].copy_from_slice(&length.to_be_bytes());
     batch[CRC].copy_from_slice(&crc);
     batch
@@ -127,7 +128,8 @@ mod tests {
 
     #[test]
     fn next_offset_ignores_partial_batch() {
-        let (first, mut second) = (encode(3, 100), encode(2, 100));
+        let first = encode(3, 100);
+        let mut second = encode(2, 100);
         second[BASE_OFFSET].copy_from_slice(&3_i64.to_be_bytes());
         let both = [first, second].concat();
         assert_eq!(next_offset(&both), Some(5));

@@ -80,7 +80,8 @@ impl Canvas {
 
     /// Draws a bar beside text that has the same position.
     fn bar(&mut self, (x, y): (f64, f64), width: f64, series: usize) {
-        let (top, fill) = (y - 10.0, colour(series));
+        let top = y - 10.0;
+        let fill = colour(series);
         self.elements.push(format!(r#"<rect x="{x:.1}" y="{top:.1}" width="{width:.1}" height="12" fill="{fill}"/>"#));
     }
 
@@ -93,7 +94,8 @@ impl Canvas {
     fn bars(&mut self, (x, y): (f64, f64), bars: &[(usize, f64)], names: &[String]) -> f64 {
         let largest = scale_of(bars.iter().map(|(_, value)| *value));
         for (row, (series, value)) in bars.iter().enumerate() {
-            let (y, width) = (y + LINE_HEIGHT * (row + 1) as f64, BAR_WIDTH_MAX * value / largest);
+            let y = y + LINE_HEIGHT * (row + 1) as f64;
+            let width = BAR_WIDTH_MAX * value / largest;
             self.text((x + LABEL_WIDTH - 6.0, y), "end", &names[*series]);
             self.bar((x + LABEL_WIDTH, y), width, *series);
             self.text((x + LABEL_WIDTH + width + 6.0, y), "", &rounded(*value));
@@ -107,7 +109,8 @@ impl Canvas {
         let largest = scale_of(curves.iter().flat_map(|curve| &curve.points).map(|(_, value)| *value));
         let step = axis_step(largest);
         let steps = (largest / step).ceil();
-        let (left, bottom) = (x + LABEL_WIDTH, y + LINE_HEIGHT + PLOT_HEIGHT);
+        let left = x + LABEL_WIDTH;
+        let bottom = y + LINE_HEIGHT + PLOT_HEIGHT;
         let across = |at: f64| left + PLOT_WIDTH * if last > first { (at - first) / (last - first) } else { 0.5 };
         let up = |value: f64| bottom - PLOT_HEIGHT * value.max(0.0) / (steps * step);
         let decimals = (-step.log10().floor()).max(0.0) as usize;
@@ -140,7 +143,8 @@ impl Chart {
         let mut canvas = Canvas::default();
         canvas.text((MARGIN, 32.0), "title", &self.title);
         canvas.text((MARGIN, 52.0), "note", &self.subtitle);
-        let (mut x, mut y) = (MARGIN, 76.0);
+        let mut x = MARGIN;
+        let mut y = 76.0;
         for (series, name) in self.series.iter().enumerate() {
             canvas.bar((x, y), 12.0, series);
             canvas.text((x + 17.0, y), "", name);
@@ -163,7 +167,8 @@ impl Chart {
                 y += row_height;
             }
         }
-        let (width, height) = (2.0 * MARGIN + PANEL_WIDTH * COLUMNS as f64, (y + MARGIN).ceil());
+        let width = 2.0 * MARGIN + PANEL_WIDTH * COLUMNS as f64;
+        let height = (y + MARGIN).ceil();
         format!(
             r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" role="img">
 <style>

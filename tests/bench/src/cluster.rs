@@ -224,7 +224,8 @@ impl Cluster {
                 Err(error) => error,
             };
             self.check_running()?;
-            let (name, waited) = (&self.target.name, started_at.elapsed());
+            let name = &self.target.name;
+            let waited = started_at.elapsed();
             if waited > WAIT_TIMEOUT {
                 return Err(error.context(format!("{name}: timed out waiting for {what}")));
             }

@@ -83,7 +83,8 @@ impl Log {
         let (unchanged, rest) = records.split_at(batch::LEADER_EPOCH.end);
         let mut start: [u8; batch::LEADER_EPOCH.end] = unchanged.try_into()?;
         let mut index = self.index();
-        let (base_offset, position) = (index.end_offset, index.size);
+        let base_offset = index.end_offset;
+        let position = index.size;
         start[batch::BASE_OFFSET].copy_from_slice(&base_offset.to_be_bytes());
         start[batch::LEADER_EPOCH].fill(0);
         let written = (&self.file).write_vectored(&[IoSlice::new(&start), IoSlice::new(rest)])?;
@@ -112,7 +113,9 @@ impl Broker<'_> {
     fn serve_connection(&self, stream: &TcpStream) -> Result<()> {
         stream.set_nodelay(true)?;
         socket::setsockopt(stream, sockopt::SndBuf, &SEND_BUFFER_BYTES)?;
-        let (mut reader, mut buffer, mut response) = (BufReader::new(stream), Vec::new(), Vec::new());
+        let mut reader = BufReader::new(stream);
+        let mut buffer = Vec::new();
+        let mut response = Vec::new();
         while let Ok(mut request) = wire::read_frame(&mut reader, &mut buffer) {
             let api = (request.try_get_i16()?, request.try_get_i16()?);
             response.clear();

@@ -186,7 +186,8 @@ impl PartitionsArgs {
 fn report(results: Vec<Costs>, targets: &[Target]) -> Result<Report<Vec<Costs>>> {
     let counts: BTreeSet<usize> = results.iter().map(|costs| costs.partitions).collect();
     let position = |partitions: usize| (partitions as f64).log10();
-    let (mut rows, mut panels) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut panels = Vec::new();
     for (title, figure) in FIGURES {
         let mut curves = Vec::new();
         for (series, target) in targets.iter().enumerate() {

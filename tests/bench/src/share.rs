@@ -51,7 +51,8 @@ struct Progress {
 impl<'a> ShareGroup<'a> {
     /// Creates the group, and waits until each member has its partitions.
     pub fn join(cluster: &'a Cluster, topic: &'a str) -> Result<Self> {
-        let (ends, mut connection) = (cluster.admin().wait_for_leaders(topic)?, cluster.connect(1)?);
+        let ends = cluster.admin().wait_for_leaders(topic)?;
+        let mut connection = cluster.connect(1)?;
         cluster.wait_for("the group coordinator", || messages::find_coordinator(&mut connection, topic))?;
         cluster.wait_for("the start offsets", || messages::start_at_zero(&mut connection, topic, ends.len()))?;
         let mut members: Vec<Member<'_>> = (0..MEMBERS).map(|number| Member::new(topic, number)).collect();
@@ -77,8 +78,12 @@ impl<'a> ShareGroup<'a> {
     }
 
     fn consume(&self, mut connection: Connection, member: &Member<'_>) -> Result<Completed> {
-        let (mut completed, mut held, mut current) = (Completed::default(), Ranges::new(), member.clone());
-        let (mut epoch, mut heartbeat_at, mut acquired_at) = (0, Instant::now(), Instant::now());
+        let mut completed = Completed::default();
+        let mut held = Ranges::new();
+        let mut current = member.clone();
+        let mut epoch = 0;
+        let mut heartbeat_at = Instant::now();
+        let mut acquired_at = Instant::now();
         loop {
             let request = member.fetch_request(epoch, &held);
             let sent_at = Instant::now();

@@ -72,7 +72,8 @@ impl OpenTransaction {
     /// Returns whether this is the transaction in progress at the coordinator. The decision may bump the epoch, but an
     /// `Ongoing` transaction of another epoch is a different one.
     fn belongs_to(&self, described: &TransactionDescription) -> bool {
-        let (ours, theirs) = (self.state.producer, described.producer);
+        let ours = self.state.producer;
+        let theirs = described.producer;
         let has_epoch =
             if described.state == "Ongoing" { theirs.epoch == ours.epoch } else { theirs.epoch >= ours.epoch };
         theirs.id == ours.id && has_epoch && described.partitions.contains(&self.partition)

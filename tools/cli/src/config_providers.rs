@@ -70,9 +70,12 @@ impl<'a> ConfigProviders<'a> {
     /// A placeholder has no value. The message names it, and the correction.
     pub fn expand(&self, name: &str, written: &str) -> Result<Option<(String, ProvidedValue)>, String> {
         let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
-        let (mut value, mut copied, mut replacements) = (String::new(), 0, Vec::new());
+        let mut value = String::new();
+        let mut copied = 0;
+        let mut replacements = Vec::new();
         for found in self.placeholder.captures_iter(written) {
-            let (placeholder, provider) = (found.get(0).expect("group 0 is the match"), &found[1]);
+            let placeholder = found.get(0).expect("group 0 is the match");
+            let provider = &found[1];
             let failed = |reason: String| format!("{name} has {}, but {reason}", placeholder.as_str());
             if !split_list(self.written.get(PROVIDERS).copied().unwrap_or_default()).any(|it| it == provider) {
                 // A password may look like a placeholder, and a plug-in may expand its own keys.

@@ -88,10 +88,12 @@ mod tests {
     #[test]
     fn record_in_flight_does_not_hold_back_later_reports() {
         let (queue, queued) = mpsc::channel(2);
-        let ((first, slow), (second, fast)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
+        let (first, slow) = oneshot::channel::<()>();
+        let (second, fast) = oneshot::channel::<()>();
         assert!(queue.try_send((1, slow)).is_ok() && queue.try_send((2, fast)).is_ok());
         drop((queue, second));
-        let (mut first, mut lines) = (Some(first), Vec::new());
+        let mut first = Some(first);
+        let mut lines = Vec::new();
         // The first record ends only when another has been reported.
         let report = |line: i32, _: Result<(), oneshot::error::RecvError>| {
             lines.push(line);

@@ -17,7 +17,8 @@ const EXIT_DEGRADED: u8 = 3;
 
 /// Takes a survey. Each step waits for at most `timeout`, and asks all servers at once.
 pub async fn survey(target: &ClusterTarget, scope: &SurveyScope, timeout: Duration) -> ClusterHealth {
-    let (local, plan) = (target.local_nodes().await, ProbePlan::new(&target.options, timeout));
+    let local = target.local_nodes().await;
+    let plan = ProbePlan::new(&target.options, timeout);
     let addresses = target.addresses(local.as_ref());
     let mut health = Box::pin(ClusterHealth::of_nodes(&plan, addresses, target.origin, local)).await;
     if let (Some(cluster), Some(nodes)) = (&target.local, &health.local) {

@@ -282,7 +282,8 @@ fn check_invalid_args(options: &ToolOptions, action: &str, rules: &[(&'static st
     for (option, actions) in rules {
         if options.has(option) && !actions.contains(&action) {
             let bare = |name: &str| name.trim_start_matches('-').to_owned();
-            let (option, action) = (bare(option), bare(action));
+            let option = bare(option);
+            let action = bare(action);
             return Err(CliError::new(format!("Option \"[{option}]\" can't be used with option \"[{action}]\"")));
         }
     }

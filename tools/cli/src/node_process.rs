@@ -97,7 +97,8 @@ async fn run(
     });
     drop(starting);
 
-    let (ready, broker) = (running.ready(), running.broker());
+    let ready = running.ready();
+    let broker = running.broker();
     let mut stop = pin!(stop);
     let mut setup_result = Ok(());
     let serving = async {

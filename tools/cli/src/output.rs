@@ -139,7 +139,8 @@ pub fn print_changes(
     format: OutputFormat,
     outcomes: impl IntoIterator<Item = Result<ChangeReport, CliError>>,
 ) -> Result<(), CliError> {
-    let (mut objects, mut failures) = (Vec::new(), Vec::new());
+    let mut objects = Vec::new();
+    let mut failures = Vec::new();
     for outcome in outcomes {
         match outcome {
             Ok((_, object)) if format == OutputFormat::Json => objects.push(object),

@@ -49,7 +49,8 @@ impl ClusterTarget {
     /// # Errors
     /// The credentials cannot be read.
     pub fn local(cluster: &LocalCluster) -> Result<Self, CliError> {
-        let (options, local) = (cluster.client_options()?, Some(cluster.clone()));
+        let options = cluster.client_options()?;
+        let local = Some(cluster.clone());
         let client_file = cluster.security().client_file();
         Ok(Self { options, client_file, origin: AddressOrigin::Directory, local, wait: None })
     }
@@ -88,7 +89,9 @@ impl Session {
     /// Every address fails in a way that another attempt would repeat, or none responds within the timeout. With
     /// `--wait`, none responds within that time.
     pub async fn connect(mut target: ClusterTarget) -> Result<Self, CliError> {
-        let (started_at, mut notice, mut timeout) = (time::now(), WaitNotice::default(), PROBE_TIMEOUT);
+        let started_at = time::now();
+        let mut notice = WaitNotice::default();
+        let mut timeout = PROBE_TIMEOUT;
         let limit = target.wait.unwrap_or(ADMIN_TIMEOUT);
         let (first, mut other_brokers, mut local) = loop {
             let local = target.local_nodes().await;
@@ -113,7 +116,8 @@ impl Session {
             |address: &str| local.as_ref().and_then(|it| it.state_at(address)) == Some(NodeState::Isolated);
         target.options.bootstrap.sort_by_key(|address| (is_isolated(address), *address != first));
         other_brokers.retain(|address| !target.options.bootstrap.contains(address));
-        let (cluster, timeout) = (Cluster::new(target.options.clone()), limit.max(ADMIN_TIMEOUT));
+        let cluster = Cluster::new(target.options.clone());
+        let timeout = limit.max(ADMIN_TIMEOUT);
         Ok(Self { admin: Admin::new(cluster.clone(), timeout), cluster, timeout, target, other_brokers, local })
     }
 
@@ -145,7 +149,8 @@ impl Session {
         grace: Duration,
         find_obstacle: impl AsyncFn() -> Result<Option<String>, CliError>,
     ) -> Result<(), CliError> {
-        let (started_at, mut notice) = (time::now(), WaitNotice::default());
+        let started_at = time::now();
+        let mut notice = WaitNotice::default();
         while let Some(obstacle) = Box::pin(find_obstacle()).await? {
             if started_at.elapsed() >= self.target.wait.unwrap_or_default().max(grace) {
                 return Err(CliError::new(obstacle));

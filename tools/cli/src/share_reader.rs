@@ -68,7 +68,8 @@ impl ShareReader {
 fn warn(results: &[AcknowledgementResult]) {
     for result in results {
         if let Some(error) = result.outcome.error() {
-            let (tp, count) = (&result.partition, result.offsets.len());
+            let tp = &result.partition;
+            let count = result.offsets.len();
             eprintln!(
                 "{tp}: acknowledgement failed, so {count} of the printed records may be delivered again: {error}"
             );

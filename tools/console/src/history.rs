@@ -114,7 +114,8 @@ impl PartitionHistory {
         if self.topic_id != topic_id {
             *self = Self { topic_id, ..Self::default() };
         }
-        let (described, before) = (&partition.description, self.watermarks.back().map(|(_, offset)| *offset));
+        let described = &partition.description;
+        let before = self.watermarks.back().map(|(_, offset)| *offset);
         // Another broker may have older metadata.
         if self.states.back().is_none_or(|(_, last)| last.leader_epoch <= described.leader_epoch) {
             let mut isr = described.isr.clone();
@@ -268,7 +269,8 @@ mod tests {
 
     #[test]
     fn injected_fault_outlasts_sample_that_began_before_it() {
-        let (mut history, healthy) = (ClusterHistory::default(), |at| cluster(at, &[&[2, 1, 3]]));
+        let mut history = ClusterHistory::default();
+        let healthy = |at| cluster(at, &[&[2, 1, 3]]);
         history.begin_injection("kill", 2, 10, &healthy(5));
         history.end_injection(2, 10, 12, false);
         history.record_cluster(&healthy(5), &healthy(9), 13);

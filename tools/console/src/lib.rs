@@ -120,7 +120,8 @@ pub async fn listen(port: u16) -> io::Result<Listener> {
 /// It sends the cluster nothing before its first visit.
 pub fn serve(listener: Listener, options: ConsoleOptions, stop: Shutdown) -> String {
     let policy = access::AccessPolicy::new(listener.local_address().port(), &options);
-    let (url, options) = (policy.url(), Arc::new(options));
+    let url = policy.url();
+    let options = Arc::new(options);
     let console = Console {
         monitor: monitor::Monitor::start(options.clone(), &stop),
         brokers: ProbePlan::new(&options.client, monitor::REQUEST_TIMEOUT),

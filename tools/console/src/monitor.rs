@@ -123,7 +123,8 @@ impl Monitor {
     }
 
     async fn wait_for_snapshots(&self, since: i64, shows_change: impl Fn(&ClusterSnapshot) -> bool) {
-        let (mut cluster, mut groups) = (self.cluster.subscribe(), self.groups.subscribe());
+        let mut cluster = self.cluster.subscribe();
+        let mut groups = self.groups.subscribe();
         let fresh = async {
             cluster.wait_for(|snapshot| snapshot.at >= since && shows_change(snapshot)).await.map(drop)?;
             groups.wait_for(|snapshot| snapshot.at >= since).await.map(drop)
@@ -157,7 +158,8 @@ impl Monitor {
 
     /// Returns the options of a client that first tries the brokers that are known to run.
     pub(crate) fn client_options(&self) -> ClusterOptions {
-        let (cluster, mut options) = (self.cluster(), self.options.client.clone());
+        let cluster = self.cluster();
+        let mut options = self.options.client.clone();
         let running = cluster.nodes.values().filter(|node| node.takes_part());
         let addresses = running.filter_map(|node| cluster.address_of(BrokerId(node.id)).ok());
         options.bootstrap = addresses.map(String::from).chain(options.bootstrap).collect();

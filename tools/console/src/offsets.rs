@@ -28,7 +28,8 @@ pub(crate) async fn list(
     time: WallMillis,
     isolation: IsolationLevel,
 ) -> ListedOffsets {
-    let (mut listed, mut by_leader) = (ListedOffsets::new(), SortedMap::<&str, Vec<&PartitionName>>::new());
+    let mut listed = ListedOffsets::new();
+    let mut by_leader = SortedMap::<&str, Vec<&PartitionName>>::new();
     for tp in partitions {
         match cluster.leader_address(tp) {
             Ok(address) => by_leader.entry(address).or_default().push(tp),

@@ -63,7 +63,8 @@ pub(crate) fn write(spec: ClusterSpec, cluster: &ClusterSnapshot, faults: &[Faul
 
 /// Returns the time that is left out before `at`, so that no period without a fault is longer than [`TAIL_MS`].
 fn idle_before(at: i64, sorted: &[&FaultPeriod]) -> i64 {
-    let (mut omitted, mut busy_until) = (0, None);
+    let mut omitted = 0;
+    let mut busy_until = None;
     for fault in sorted.iter().take_while(|fault| fault.from <= at) {
         omitted += busy_until.map_or(0, |until: i64| (fault.from - until.min(fault.from) - TAIL_MS as i64).max(0));
         busy_until = busy_until.max(Some(fault.to.unwrap_or(i64::MAX)));

@@ -131,12 +131,15 @@ pub(crate) struct Scan {
 impl Scan {
     /// Looks up where each partition starts and ends.
     pub(crate) async fn open(monitor: Arc<Monitor>, query: &SearchQuery) -> Self {
-        let (cluster, isolation) = (monitor.cluster(), IsolationLevel::ReadUncommitted);
+        let cluster = monitor.cluster();
+        let isolation = IsolationLevel::ReadUncommitted;
         let brokers = ProbePlan::new(&monitor.options().client, REQUEST_TIMEOUT);
         let ends = offsets::list(&brokers, &cluster, &query.partitions, LATEST, isolation).await;
         let time = if let ScanStart::Time(time) = query.start { time } else { EARLIEST };
         let starts = offsets::list(&brokers, &cluster, &query.partitions, time, isolation).await;
-        let (start, mut cursors, mut notices) = (query.start, Vec::new(), ScanNotices::default());
+        let start = query.start;
+        let mut cursors = Vec::new();
+        let mut notices = ScanNotices::default();
         for (tp, end) in ends {
             let known_end = cluster.partition(&tp).and_then(|partition| partition.end);
             let (first, end) = match (starts.get(&tp).cloned().unwrap_or(Ok(None)), end, known_end) {
@@ -159,7 +162,8 @@ impl Scan {
             cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
         }
         let total = cursors.iter().map(|cursor| cursor.remaining() as f64).sum();
-        let (filter, fetched) = (query.filter.clone(), VecDeque::new());
+        let filter = query.filter.clone();
+        let fetched = VecDeque::new();
         let registry = (!query.is_raw).then(|| monitor.options().registry.clone());
         Self {
             monitor,
@@ -209,7 +213,8 @@ impl Scan {
             Box::pin(self.fetch()).await;
         }
         let Some((index, mut bytes)) = self.fetched.pop_front() else { return Some((0, Vec::new())) };
-        let (tp, next) = (self.cursors[index].tp.clone(), self.cursors[index].next);
+        let tp = self.cursors[index].tp.clone();
+        let next = self.cursors[index].next;
         let (header, batch) = match batches(&bytes).next() {
             Some(Ok(batch)) if next < self.cursors[index].window.end => batch,
             Some(Err(error)) => {
@@ -222,7 +227,8 @@ impl Scan {
         };
         let wanted = next..self.cursors[index].window.end;
         let decoded = self.decode(&header, batch, &wanted).unwrap_or_else(|error| {
-            let (first, last) = (header.base_offset, header.last_offset());
+            let first = header.base_offset;
+            let last = header.last_offset();
             self.notices.add(&tp, format!("the batch with offsets {first} to {last} cannot be decoded: {error}"));
             Vec::new()
         });
@@ -232,7 +238,8 @@ impl Scan {
         self.fetched.push_front((index, bytes));
         let mut found = Vec::new();
         for record in decoded {
-            let (record, undecoded) = (consumer_record(&tp, &header, record), &mut self.notices.undecoded);
+            let record = consumer_record(&tp, &header, record);
+            let undecoded = &mut self.notices.undecoded;
             if self.filter.as_ref().is_none_or(|filter| self.decoder.decode(&record).matches(filter, undecoded)) {
                 found.push(record);
             }
@@ -301,7 +308,9 @@ impl Scan {
                 None => {}
             }
         }
-        let (bytes, mut requests, mut calls) = (ROUND_BYTES / by_leader.len().max(1), Vec::new(), Vec::new());
+        let bytes = ROUND_BYTES / by_leader.len().max(1);
+        let mut requests = Vec::new();
+        let mut calls = Vec::new();
         for led in by_leader.values_mut() {
             led.truncate(if self.start == ScanStart::Live { usize::MAX } else { PARTITIONS_PER_FETCH });
             requests.push(self.request(led, bytes));
@@ -368,7 +377,8 @@ impl Scan {
 
     /// Moves a cursor into the log, after records were deleted or truncated.
     fn clamp_to_log(&mut self, index: usize) {
-        let (cluster, cursor) = (self.monitor.cluster(), &mut self.cursors[index]);
+        let cluster = self.monitor.cluster();
+        let cursor = &mut self.cursors[index];
         if let Some((start, end)) = cluster.partition(&cursor.tp).and_then(|it| it.start.zip(it.end)) {
             (cursor.next, cursor.floor) = (cursor.next.min(end.0).max(start.0), cursor.floor.max(start.0));
         }
@@ -401,8 +411,11 @@ fn cannot_match(filter: &RecordFilter, header: &BatchHeader, batch: &[u8]) -> bo
 
 fn consumer_record(tp: &PartitionName, header: &BatchHeader, record: Record) -> ConsumerRecord {
     let Record { offset, timestamp, key, value, headers } = record;
-    let (topic, partition, leader_epoch) = (tp.topic.clone(), tp.partition, header.leader_epoch);
-    let (topic_id, timestamp_type) = (TopicId::ZERO, header.timestamp_type());
+    let topic = tp.topic.clone();
+    let partition = tp.partition;
+    let leader_epoch = header.leader_epoch;
+    let topic_id = TopicId::ZERO;
+    let timestamp_type = header.timestamp_type();
     ConsumerRecord { topic, topic_id, partition, offset, leader_epoch, timestamp, timestamp_type, key, value, headers }
 }
 
@@ -414,8 +427,8 @@ mod tests {
     #[test]
     fn backward_windows_cover_log_exactly_once() {
         let tp = PartitionName::new("orders", PartitionIndex(0));
-        let (mut cursor, mut windows) =
-            (Cursor { tp, window: 990..1000, next: 990, floor: 700, failing_since: None }, Vec::new());
+        let mut cursor = Cursor { tp, window: 990..1000, next: 990, floor: 700, failing_since: None };
+        let mut windows = Vec::new();
         assert_eq!(cursor.remaining(), 300);
         while !cursor.is_done() {
             cursor.turn();

@@ -176,7 +176,8 @@ struct Clients {
 impl Clients {
     async fn run(self, cluster: Cluster, verifier: Consumer, group_cluster: Cluster, stop: Shutdown) {
         let options = ProducerOptions { request_timeout: REQUEST_TIMEOUT, ..ProducerOptions::default() };
-        let (producer, mut writers) = (Producer::new(cluster, options), Vec::new());
+        let producer = Producer::new(cluster, options);
+        let mut writers = Vec::new();
         for partition in 0..PARTITIONS {
             writers.push(Box::pin(self.produce(&producer, partition)));
         }
@@ -196,7 +197,8 @@ impl Clients {
     async fn produce(&self, producer: &Producer, partition: i32) {
         let interval = Duration::from_secs(PARTITIONS.unsigned_abs().into()) / RATE;
         for number in 1..u64::MAX {
-            let (started_at, record) = (time::now(), self.order(partition, number));
+            let started_at = time::now();
+            let record = self.order(partition, number);
             self.ledger.lock().partitions[partition as usize].waiting_since = Some(started_at);
             let result = producer.send(TOPIC, Some(PartitionIndex(partition)), record).await;
             {

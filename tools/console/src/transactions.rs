@@ -33,7 +33,9 @@ pub(crate) struct PartitionReader<'a> {
 impl PartitionReader<'_> {
     /// Returns the outcomes of the records at these offsets, without those that it cannot establish.
     pub(crate) async fn outcomes(&self, offsets: SortedSet<i64>) -> SortedMap<i64, TransactionOutcome> {
-        let (mut lookup, mut bytes, mut open) = (OutcomeLookup::new(offsets), 0, None);
+        let mut lookup = OutcomeLookup::new(offsets);
+        let mut bytes = 0;
+        let mut open = None;
         while bytes < LOOKUP_BYTES_MAX
             && let Some(offset) = lookup.next_offset()
             && let Ok(Some(data)) = self.fetch(offset, open.is_none()).await

@@ -66,7 +66,8 @@ impl FailureImpact {
                 (_, false, _) => PartitionEffect::SmallerIsr,
             };
             let tp = PartitionName { topic: name.clone(), partition: described.partition };
-            let (is_internal, min_isr) = (topic.is_internal, topic.min_isr);
+            let is_internal = topic.is_internal;
+            let min_isr = topic.min_isr;
             impact.partitions.push(AffectedPartition { effect, is_internal, tp, loses_leader, isr, min_isr });
         }
         impact.partitions.sort_by_key(|partition| {

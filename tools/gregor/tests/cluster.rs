@@ -98,7 +98,8 @@ impl TestCluster {
         let temporary = TempDir::with_prefix(format!("gregor-{name}-")).expect("the directory is created");
         let folder = temporary.path().to_owned();
         let started = Self { folder, base_port: free_ports(nodes), _temporary: Some(temporary) };
-        let (nodes, port) = (nodes.to_string(), started.base_port.to_string());
+        let nodes = nodes.to_string();
+        let port = started.base_port.to_string();
         let out = started.cluster(&[&["start", "-n", &nodes, "--base-port", &port], extra].concat());
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
         started

@@ -144,7 +144,9 @@ pub fn emit_polled(record: &ConsumerRecord, reader: u32) {
     if let Some((group, tp, offset)) = dead_letter_origin(record).filter(|_| reader == ClientEvent::DRAIN) {
         emit_share(group, "", ShareAction::DeadLetterRead(tp, offset, stored_tag(record)));
     }
-    let (from, offset, tag) = (source_of(record), record.offset, tag_of(record));
+    let from = source_of(record);
+    let offset = record.offset;
+    let tag = tag_of(record);
     observe::emit(|| match tag {
         Some(tag) => ClientEvent::Polled { from, offset, tag, reader },
         None => ClientEvent::PolledForeign { from, offset, reader },

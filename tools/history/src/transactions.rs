@@ -108,7 +108,8 @@ impl TransactionStats {
 
 impl fmt::Display for TransactionStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self { transactions, committed, aborted, forgiven, .. }, unknown) = (self, self.unknown());
+        let Self { transactions, committed, aborted, forgiven, .. } = self;
+        let unknown = self.unknown();
         write!(
             f,
             "transactions {transactions}  committed {committed}  aborted {aborted}  unknown {unknown}  \
@@ -188,7 +189,8 @@ impl TransactionHistory {
             }
             TransactionAction::OffsetsOverwritten { group, offsets } => self.overwritten(client, group, offsets),
             TransactionAction::CommitInvoked => {
-                let (now, fenced_by) = (self.now, self.fenced_by(client));
+                let now = self.now;
+                let fenced_by = self.fenced_by(client);
                 if let Some(transaction) = self.current_mut(client) {
                     (transaction.outcome, transaction.commit_invoked_at) = (Outcome::Unknown, now);
                     transaction.fenced_by = fenced_by;
@@ -328,7 +330,8 @@ impl TransactionHistory {
         if std::mem::replace(&mut transaction.is_visible, true) {
             return;
         }
-        let (offsets, invoked_at) = (transaction.offsets.take(), transaction.commit_invoked_at);
+        let offsets = transaction.offsets.take();
+        let invoked_at = transaction.commit_invoked_at;
         let fenced_by = transaction.fenced_by.filter(|_| !transaction.is_empty);
         let input: i64 = transaction.input.iter().map(|(_, run)| run.end.0 - run.start.0).sum();
         self.stats.processed += input.unsigned_abs();

@@ -195,7 +195,8 @@ pub async fn forward<I: Interceptor>(
 ) {
     let (from_node, mut to_node) = broker.into_split();
     let mut responses = Frames::new(from_node, usize::MAX);
-    let (connection, (queue, mut pending)) = (ClientConnection(interceptor), mpsc::channel(IN_FLIGHT_MAX));
+    let connection = ClientConnection(interceptor);
+    let (queue, mut pending) = mpsc::channel(IN_FLIGHT_MAX);
     let sending = async {
         let mut sessions = ShareSessions::default();
         while let Some(frame) = requests.next().await {
@@ -232,9 +233,12 @@ impl<I: Interceptor> ClientConnection<'_, I> {
             queue.send(Pending::Opaque).await.ok()?;
             return node.put(&frame).await;
         };
-        let (head, note, only_reads) = (exchange.head.clone(), exchange.note.clone(), exchange.only_reads);
+        let head = exchange.head.clone();
+        let note = exchange.note.clone();
+        let only_reads = exchange.only_reads;
         let has_response = head.api_key != api::PRODUCE || request.get(&["acks"]).and_then(Value::number) != Some(0);
-        let (mut is_changed, mut error) = ([api::FETCH, api::SHARE_FETCH].contains(&head.api_key), None);
+        let mut is_changed = [api::FETCH, api::SHARE_FETCH].contains(&head.api_key);
+        let mut error = None;
         if is_changed && request.get(&["session_id"]).and_then(Value::number) == Some(0) {
             request.set(&["session_epoch"], Value::Number(SESSIONLESS));
         }
@@ -297,7 +301,8 @@ impl<I: Interceptor> ClientConnection<'_, I> {
 
     /// Removes the rejected part from a request and returns it, or returns the response if nothing is left.
     fn withhold(&self, rejection: &Rejection, head: &RequestHead, request: &mut Struct) -> Result<Vec<Value>, Struct> {
-        let (format, names) = (Format::of_response(head), self.0.topic_names().lock());
+        let format = Format::of_response(head);
+        let names = self.0.topic_names().lock();
         rejection.whole_response(head.api, format).map_or(Ok(()), Err)?;
         let (withheld, is_any_left) = rejection.withhold(request, &names);
         if head.api_key == api::SHARE_FETCH {
@@ -353,7 +358,9 @@ impl<I: Interceptor> ClientConnection<'_, I> {
         withheld: Option<(Rejection, Vec<Value>)>,
         node: &mut Frames,
     ) -> Option<Bytes> {
-        let (head, format, names) = (&exchange.head, Format::of_response(&exchange.head), self.0.topic_names());
+        let head = &exchange.head;
+        let format = Format::of_response(&exchange.head);
+        let names = self.0.topic_names();
         let decode = || format.decode_response(&frame);
         let has_names = [api::METADATA, api::DESCRIBE_TOPIC_PARTITIONS, api::CREATE_TOPICS].contains(&head.api_key);
         if let Some(metadata) = has_names.then(decode).flatten() {

@@ -94,7 +94,8 @@ impl Selection {
     fn visit(&self, parent: &mut Struct, names: &TopicNames, is_selected: bool, visitor: &mut ResultVisitor<'_>) {
         for (field, value) in &mut parent.fields {
             let Value::List(elements) = value else { continue };
-            let (is_topic, is_partition) = (TOPIC_LISTS.contains(&field.name), PARTITION_LISTS.contains(&field.name));
+            let is_topic = TOPIC_LISTS.contains(&field.name);
+            let is_partition = PARTITION_LISTS.contains(&field.name);
             for element in elements {
                 if (is_topic && !self.has_topic(element, names)) || (is_partition && !self.has_partition(element)) {
                     continue;
@@ -152,7 +153,8 @@ impl Rejection {
         if result.get(ERROR_CODE).is_none() {
             return false;
         }
-        let (mut failed, keys) = (format.blank(fields), [TOPIC_NAME, TOPIC_ID, PARTITION_INDEX, &RESULT_KEYS].concat());
+        let mut failed = format.blank(fields);
+        let keys = [TOPIC_NAME, TOPIC_ID, PARTITION_INDEX, &RESULT_KEYS].concat();
         for (field, value) in &result.fields {
             if keys.contains(&field.name) || (GROUPS.contains(&field.name) && value.text().is_some()) {
                 failed.set(&[field.name], value.clone());
@@ -180,7 +182,8 @@ impl Rejection {
             if !self.selection.has_topic(topic, names) {
                 return true;
             }
-            let (mut taken, mut is_left) = (topic.clone(), false);
+            let mut taken = topic.clone();
+            let mut is_left = false;
             if let (Value::Struct(topic), Value::Struct(taken)) = (topic, &mut taken)
                 && let Some(Value::List(partitions)) = topic.get_mut(PARTITION_LISTS)
             {

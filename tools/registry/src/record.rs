@@ -224,7 +224,8 @@ fn decode_version(subject: String, number: i32, value: &[u8]) -> Result<Record, 
     let definition: Arc<Definition> = Arc::new(stored(value, &fields)?);
     // Confluent stores the hash only along with metadata.
     let guid = md5.and_then(|md5| Uuid::from_slice(&STANDARD.decode(md5).ok()?).ok());
-    let (is_canonical, guid) = (guid.is_some(), guid.unwrap_or_else(|| definition.hash()));
+    let is_canonical = guid.is_some();
+    let guid = guid.unwrap_or_else(|| definition.hash());
     Ok(Record::Version(Version { subject, number, id, guid, definition, is_canonical, is_deleted: deleted }))
 }
 

@@ -145,8 +145,10 @@ impl RegistryState {
 
     /// Returns the schemas to which a definition refers, the nearest first: of two with one name, the first counts.
     pub(crate) fn resolve(&self, definition: &Definition) -> Result<Vec<Reference>, ApiError> {
-        let (mut pending, mut seen) = (VecDeque::from_iter(&definition.references), SortedSet::new());
-        let (mut resolved, mut bytes) = (Vec::new(), 0);
+        let mut pending = VecDeque::from_iter(&definition.references);
+        let mut seen = SortedSet::new();
+        let mut resolved = Vec::new();
+        let mut bytes = 0;
         while let Some(reference) = pending.pop_front() {
             if !seen.insert(reference) {
                 continue;
@@ -154,7 +156,9 @@ impl RegistryState {
             if seen.len() > REFERENCES_MAX {
                 return Err(ApiError::invalid_schema(format!("it refers to more than {REFERENCES_MAX} schemas")));
             }
-            let (subject, number, format) = (&reference.subject, reference.version, definition.format);
+            let subject = &reference.subject;
+            let number = reference.version;
+            let format = definition.format;
             let target =
                 self.version(subject, number).filter(|it| it.definition.format == format).ok_or_else(|| {
                     ApiError::invalid_schema(format!(

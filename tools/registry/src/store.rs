@@ -111,7 +111,8 @@ impl Store {
         let execution = Execution { request, arrived_at: time::now(), in_doubt: None };
         let permit = self.queue.clone().acquire_owned().await.expect("the queue is never closed");
         let running = task::spawn("schema-registry-request", async move {
-            let (_permit, mut session) = (permit, self.session.lock().await);
+            let _permit = permit;
+            let mut session = self.session.lock().await;
             match &self.backend {
                 Backend::Cluster(client) => self.retry(client, &mut session, execution).await,
                 Backend::Memory(on_schema) => self.execute_in_memory(on_schema, &execution.request).await,
@@ -145,7 +146,8 @@ impl Store {
         mut execution: Execution,
     ) -> Result<Reply, ApiError> {
         let deadline = execution.arrived_at + REQUEST_TIMEOUT;
-        let (mut failures, mut reason) = (0, "the cluster does not respond".to_owned());
+        let mut failures = 0;
+        let mut reason = "the cluster does not respond".to_owned();
         while time::now() < deadline {
             match time::timeout_at(deadline, Box::pin(self.attempt(client, session, &mut execution))).await {
                 Ok(Ok(reply)) => return Ok(reply),
@@ -171,7 +173,8 @@ impl Store {
         let session = match session {
             Some(session) => session,
             None => {
-                let (admin, empty) = (topic::admin(client), Arc::new(self.known().await.emptied()));
+                let admin = topic::admin(client);
+                let empty = Arc::new(self.known().await.emptied());
                 if !topic::exists(&admin).await? {
                     *self.known.lock().await = empty.clone();
                     let decision = decide(empty.clone(), &execution.request).await?;

@@ -219,7 +219,8 @@ impl Trial {
         let is_missed = |name: &OutcomeName| {
             goals.iter().any(|goal| goal.0 == *name && !is_reached(goal)) || expected.iter().any(|it| it.name == *name)
         };
-        let (missed, seeds) = (OutcomeName::ALL.into_iter().filter(is_missed).collect(), scenario.seeds.clone());
+        let missed = OutcomeName::ALL.into_iter().filter(is_missed).collect();
+        let seeds = scenario.seeds.clone();
         Self { change, gains, prices, missed, outcomes, seeds, is_repeated: false, passed: false, error: None }
     }
 

@@ -271,7 +271,8 @@ impl ClientOptions {
             "1" => Acks::Leader,
             _ => Acks::All,
         };
-        let (linger, retries_max) = (self.time("linger.ms"), self.number("retries"));
+        let linger = self.time("linger.ms");
+        let retries_max = self.number("retries");
         let mut request_timeout = self.time("request.timeout.ms");
         let mut delivery_timeout = self.time("delivery.timeout.ms");
         if !self.properties.contains_key("request.timeout.ms") {
@@ -401,7 +402,8 @@ impl ClientOptions {
         for (name, value) in self.properties.iter() {
             check_value(name, value).map_err(|message| InvalidValue::at(&[name], message))?;
         }
-        let (producer, is_set) = (self.producer(), |name| self.properties.contains_key(name));
+        let producer = self.producer();
+        let is_set = |name| self.properties.contains_key(name);
         if !producer.idempotent && is_transactional {
             return fail("acks", "transactions need acks=all, retries and idempotence: remove the other values");
         }

@@ -99,7 +99,8 @@ impl InvalidValue {
 pub(crate) fn line_in(text: &str, path: &[String]) -> Option<usize> {
     let root = DeTable::parse(text).ok()?;
     let root = Spanned::new(root.span(), DeValue::Table(root.into_inner()));
-    let (mut value, mut start) = (&root, None);
+    let mut value = &root;
+    let mut start = None;
     for key in path {
         let dotted = || key.split('.').try_fold(value, child);
         let Some(inner) = child(value, key).or_else(dotted) else { break };

@@ -92,8 +92,10 @@ impl Parameter {
             Self::Bandwidth => parse_with_unit(text, &[("KB/s", 1), ("MB/s", 1_000)]),
             Self::Slowdown | Self::Pick => text.parse().ok(),
         };
-        let (range, key) = (self.range(), self.key());
-        let (least, most) = (self.format(*range.start()), self.format(*range.end()));
+        let range = self.range();
+        let key = self.key();
+        let least = self.format(*range.start());
+        let most = self.format(*range.end());
         let is_valid = |amount: &i64| range.contains(amount) && (*amount != 0 || self == Self::Pick);
         amount.filter(is_valid).ok_or_else(|| format!("invalid {key} '{text}': write a value from {least} to {most}"))
     }

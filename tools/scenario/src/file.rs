@@ -64,7 +64,8 @@ impl PropertySources<'_> {
 impl Scenario {
     fn property_sources(&mut self) -> Vec<PropertySources<'_>> {
         let crate::ClusterSpec { config, copied_from: copied, properties, .. } = &mut self.cluster;
-        let (path, owner) = (vec!["cluster".into()], PropertyOwner::Server);
+        let path = vec!["cluster".into()];
+        let owner = PropertyOwner::Server;
         let mut all = vec![PropertySources { path, owner, config, copied, properties }];
         for (index, workload) in self.workloads.iter_mut().enumerate() {
             let crate::Workload { kind, config, copied_from: copied, properties, .. } = workload;
@@ -248,7 +249,8 @@ impl Loader<'_> {
         origins: &mut Origins,
         pair: (&str, &str),
     ) -> Result<(), ScenarioError> {
-        let (before, origin) = (scenario.settings(), Origin::Scenario(vec!["matrix".into(), pair.0.into()]));
+        let before = scenario.settings();
+        let origin = Origin::Scenario(vec!["matrix".into(), pair.0.into()]);
         scenario.apply(pair.0, pair.1).map_err(|message| self.error(&origin, message))?;
         let after = scenario.settings();
         let changed = before.keys().chain(after.keys()).filter(|path| before.get(*path) != after.get(*path));
@@ -265,7 +267,8 @@ impl Loader<'_> {
     fn sort_out(&mut self, scenario: &mut Scenario, origins: &Origins) -> Result<(), ScenarioError> {
         let whole = scenario.clone();
         for (path, origin) in origins {
-            let (mut unused, name) = (whole.unused_here(path), &path[path.len() - 1]);
+            let mut unused = whole.unused_here(path);
+            let name = &path[path.len() - 1];
             if let Some((owner, properties)) = scenario.properties_at(path) {
                 let checked = properties.get(name).map_or(Ok(()), |value| owner.check(name, value));
                 checked.map_err(|message| self.error(origin, message))?;

@@ -96,7 +96,8 @@ impl IgnoredProperties {
 /// Returns the values that the table of a valid scenario has for its cluster, topics and workloads.
 pub(crate) fn settings_in(mut scenario: toml::Table) -> SortedMap<SettingPath, toml::Value> {
     let roots = ["cluster", "topic", "workload"].map(|key| Some((vec![key.to_owned()], scenario.remove(key)?)));
-    let (mut pending, mut settings) = (Vec::from_iter(roots.into_iter().flatten()), SortedMap::new());
+    let mut pending = Vec::from_iter(roots.into_iter().flatten());
+    let mut settings = SortedMap::new();
     while let Some((path, value)) = pending.pop() {
         let has_properties = matches!(path[path.len() - 1].as_str(), "properties" | "group_properties")
             || (path.len() == 3 && path[1] == "node_properties");
@@ -176,7 +177,8 @@ impl Scenario {
 
     /// Removes the properties that a scenario file must not set. Returns their names, by the reason.
     pub fn remove_ignored_properties(&mut self) -> SortedMap<String, SortedSet<String>> {
-        let (whole, mut removed) = (self.clone(), SortedMap::<_, SortedSet<_>>::new());
+        let whole = self.clone();
+        let mut removed = SortedMap::<_, SortedSet<_>>::new();
         for path in whole.settings().into_keys() {
             let (Some((owner, properties)), Some(name)) = (self.properties_at(&path), path.last()) else { continue };
             let invalid = || owner.check(name, &properties[name]).err().map(|_| "a run rejects the value".into());

@@ -135,7 +135,8 @@ fn nodes(observed: &ObservedCluster, notes: &mut Vec<String>) -> ClusterSpec {
         }
         ids => (ids.len().min(CONTROLLERS_MAX), ids.iter().all(|id| observed.brokers.contains_key(id))),
     };
-    let (actual, mut seen) = (broker_racks(observed), SortedSet::new());
+    let actual = broker_racks(observed);
+    let mut seen = SortedSet::new();
     let mut cluster = ClusterSpec {
         brokers: brokers as i32,
         controllers: controllers as i32,
@@ -279,7 +280,8 @@ fn tolerates_crash(scenario: &Scenario) -> bool {
 /// Writes the file for the cluster and the topics of `scenario`. Its fault is a kill, which loses nothing with any
 /// configuration.
 fn render(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
-    let (cluster, first) = (&scenario.cluster, &scenario.topics[0].name);
+    let cluster = &scenario.cluster;
+    let first = &scenario.topics[0].name;
     let failover = failover_seconds(cluster) + 5;
     let down = (failover + 10).next_multiple_of(5);
     let (outage, reason) = match tolerates_crash(scenario) {
@@ -290,7 +292,8 @@ fn render(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
         Some(rack) => format!("# fault = \"power-loss\"\n# node = {}", quoted(&format!("rack {rack}"))),
         None => format!("# fault = \"power-loss\"\n# node = \"leader of {first}-0\""),
     };
-    let (second, duration) = (down + 10, down + 30);
+    let second = down + 10;
+    let duration = down + 30;
     let text = format!(
         "#:schema ./{SCHEMA_FILE}\n\
          # A scenario asks what a failure costs your clients, and `gregor sim run` answers in a simulated cluster.\n\

@@ -80,11 +80,13 @@ impl<F: PlayedFault> Schedule<F> {
     /// Starts a timeline of this length.
     pub fn new(steps: Vec<Step>, began_at: u64, length: TimeSpan) -> Self {
         let trigger = |step: &Step| {
-            let (condition, armed_at) = (step.when.clone(), began_at + step.written.at.map_or(0, TimeSpan::nanos));
+            let condition = step.when.clone();
+            let armed_at = began_at + step.written.at.map_or(0, TimeSpan::nanos);
             let next_at = condition.is_none().then_some(armed_at);
             Trigger { condition, armed_at, next_at, last_due_at: None, has_ended: false }
         };
-        let (triggers, ends_at) = (steps.iter().map(trigger).collect(), began_at + length.nanos());
+        let triggers = steps.iter().map(trigger).collect();
+        let ends_at = began_at + length.nanos();
         Self { steps, triggers, active: Vec::new(), omitted: Vec::new(), began_at, ends_at }
     }
 
@@ -110,7 +112,8 @@ impl<F: PlayedFault> Schedule<F> {
     /// Returns the step with this index if the player must execute it now. Ask for each in order, after executing the
     /// previous one, which may make its condition hold.
     pub fn take_due(&mut self, index: usize, now: u64, measure: Measurer<'_>) -> Option<Step> {
-        let (step, trigger) = (&self.steps[index], &mut self.triggers[index]);
+        let step = &self.steps[index];
+        let trigger = &mut self.triggers[index];
         if trigger.armed_at <= now && trigger.condition.take_if(|condition| holds(condition, measure)).is_some() {
             trigger.next_at = Some(now + step.written.after.map_or(0, TimeSpan::nanos));
         }
@@ -121,7 +124,8 @@ impl<F: PlayedFault> Schedule<F> {
 
     /// Notes a fault that a step has begun, and schedules its end.
     pub fn activate(&mut self, step: usize, fault: F, now: u64, measure: Measurer<'_>) {
-        let (duration, mut until) = (self.steps[step].duration.map(TimeSpan::nanos), self.steps[step].until.clone());
+        let duration = self.steps[step].duration.map(TimeSpan::nanos);
+        let mut until = self.steps[step].until.clone();
         // A change counts from the start of the fault, and not from the next poll.
         if until.as_mut().is_some_and(|condition| holds(condition, measure)) && !self.steps[step].is_generated {
             let condition = self.steps[step].written.until.clone().unwrap_or_default();
@@ -231,7 +235,8 @@ impl<F: PlayedFault> Schedule<F> {
     }
 
     fn record(&mut self, step: usize, at: u64, predicate: &str) {
-        let (Step { written, is_generated, .. }, at_seconds) = (&self.steps[step], self.seconds(at));
+        let Step { written, is_generated, .. } = &self.steps[step];
+        let at_seconds = self.seconds(at);
         let is_optional = written.optional || *is_generated;
         let description = format!("step {} ({written}) {predicate}", step + 1);
         let index = self.omitted.partition_point(|earlier| earlier.at_seconds <= at_seconds);
@@ -263,7 +268,9 @@ mod tests {
         let step = format!("timeline = [{{ fault = 'pause', node = 1, {keys} }}]");
         let scenario = Scenario::parse(&format!("title = 't'\nduration = '10s'\ntopic = [{{ name = 'a' }}]\n{step}"));
         let scenario = scenario.unwrap();
-        let (mut schedule, mut now, mut log) = (Schedule::new(scenario.steps(), 0, scenario.duration), 0, Vec::new());
+        let mut schedule = Schedule::new(scenario.steps(), 0, scenario.duration);
+        let mut now = 0;
+        let mut log = Vec::new();
         loop {
             let measure = move |_: &Measure| Some((now / SECOND) as i64);
             for ended in schedule.take_ended(now, &measure) {

@@ -138,7 +138,8 @@ impl NodeSelector {
     pub fn resolve(&self, cluster: &ClusterSpec, view: &ClusterView) -> Result<Vec<i32>, String> {
         let one = |id: Option<i32>, reason: String| id.map(|id| vec![id]).ok_or(reason);
         let state = |tp: &PartitionName| view.partition.as_ref().ok_or_else(|| format!("{tp} does not exist"));
-        let (nodes, voters) = (cluster.nodes(), cluster.initial_voters());
+        let nodes = cluster.nodes();
+        let voters = cluster.initial_voters();
         match self {
             Self::Ids(ids) => match ids.iter().find(|id| !nodes.contains(id)) {
                 Some(id) => Err(format!("node {id} does not exist: the nodes are {}", list(&nodes))),

@@ -89,7 +89,8 @@ impl ClusterShape {
             return Err("process.roles has no broker: give the server.properties of a broker".into());
         }
         let combined = has_role("controller").unwrap_or(get("zookeeper.connect").is_none());
-        let (voters, addresses) = (count("controller.quorum.voters"), count("controller.quorum.bootstrap.servers"));
+        let voters = count("controller.quorum.voters");
+        let addresses = count("controller.quorum.bootstrap.servers");
         let replicas = stated.replicas.or(number("default.replication.factor"));
         let usual = if combined { stated.controllers.or(voters).or(addresses).unwrap_or(3) } else { 3 };
         let needed = [replicas, number("offsets.topic.replication.factor"), stated.racks];
@@ -165,7 +166,8 @@ impl ClusterSpec {
 
 /// Returns the shape and the decisive settings of a loaded [`ClusterShape::base_text`], each line with its label.
 pub fn assumptions(base: &Scenario) -> [(&'static str, String); 3] {
-    let (cluster, topic) = (&base.cluster, &base.topics[0]);
+    let cluster = &base.cluster;
+    let topic = &base.topics[0];
     let defaults = if cluster.defaults == Defaults::Kafka { "Kafka's" } else { "gregor's" };
     let unclean = cluster.properties.get("unclean.leader.election.enable").map_or("false", String::as_str);
     let producer = base.workloads[0].options(cluster.defaults).producer();
@@ -206,7 +208,8 @@ type Plan = Result<(String, Vec<TimelineStep>), String>;
 /// Returns the standard failures for a loaded [`ClusterShape::base_text`].
 pub fn failures(base: &Scenario) -> Vec<StandardFailure> {
     let planner = Planner::new(base);
-    let (short, long) = (planner.short, planner.long);
+    let short = planner.short;
+    let long = planner.long;
     let of_leader =
         |kind, what: &str, length| Ok((format!("{what} {length} s"), vec![fault(STEADY, kind, LEADER, length)]));
     let plans: [(&str, Plan); 12] = [
@@ -330,7 +333,8 @@ impl<'a> Planner<'a> {
         let share = |ids: Vec<i32>| {
             format!("{} of {}", ids.iter().filter(|id| cluster.rack_of(**id) == Some(rack)).count(), ids.len())
         };
-        let (brokers, voters) = (share((1..=cluster.brokers).collect()), share(cluster.initial_voters()));
+        let brokers = share((1..=cluster.brokers).collect());
+        let voters = share(cluster.initial_voters());
         let title = format!("{brokers} brokers and {voters} controllers have no power for {} s", self.long);
         Ok((title, vec![fault(STEADY, "power-loss", &format!("rack {rack}"), self.long)]))
     }
@@ -364,8 +368,8 @@ impl<'a> Planner<'a> {
             (1..=in_sync)
                 .map(|number| after_lag(in_sync, fault(STEADY + self.lag, "kill", &replica(number), self.long))),
         );
-        let (lagging, killed) =
-            (self.replicas - in_sync, if in_sync == 1 { "the leader is" } else { "the others are" });
+        let lagging = self.replicas - in_sync;
+        let killed = if in_sync == 1 { "the leader is" } else { "the others are" };
         let lag = if lagging == 1 { "A follower lags" } else { "The followers lag" };
         Ok((format!("{lag} for {} s, then {killed} killed for {} s", self.lag, self.long), steps))
     }
@@ -394,7 +398,8 @@ impl<'a> Planner<'a> {
 pub fn lasts_until_fault_ends(scenario: &Scenario, from: f64, to: f64) -> bool {
     let mut faults = scenario.timeline.iter().filter_map(|step| step.at.zip(step.duration));
     faults.any(|(at, length)| {
-        let (at, length) = (at.0.as_secs_f64(), length.0.as_secs_f64());
+        let at = at.0.as_secs_f64();
+        let length = length.0.as_secs_f64();
         // A consumer's outage starts with its next record, some time after the fault.
         from <= at + length / 2.0 && to >= at + length
     })

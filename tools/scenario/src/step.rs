@@ -81,7 +81,8 @@ impl TimelineStep {
         let action = match (self.fault_spec(), &self.operation) {
             (Some(spec), _) => {
                 let default = if rolls { NodeSelector::All } else { NodeSelector::Ids(vec![1]) };
-                let (node, other) = (selector(&self.node).unwrap_or(default), selector(&self.other));
+                let node = selector(&self.node).unwrap_or(default);
+                let other = selector(&self.other);
                 StepAction::Fault(StepFault { spec, node, other, amount: self.amount() })
             }
             (None, Some(text)) => StepAction::Operation(AdminOperation::parse(text).expect(VALID)),

@@ -192,7 +192,8 @@ fn acks_1_turns_default_idempotence_off() {
 
 #[test]
 fn file_has_kafka_defaults_unless_it_says_otherwise_and_a_copy_says_which() {
-    let (kafka, gregor) = (scenario("", "", ""), scenario("cluster.defaults = 'gregor'", "", ""));
+    let kafka = scenario("", "", "");
+    let gregor = scenario("cluster.defaults = 'gregor'", "", "");
     assert_eq!(kafka.cluster.properties_of(1)["broker.session.timeout.ms"], "9000");
     assert_eq!(
         Vec::from_iter(gregor.cluster.properties_of(1).into_keys()),

@@ -57,7 +57,9 @@ impl Scenario {
 
     pub(crate) fn check_topic(&self, index: usize, topic: &TopicSpec) -> Result<(), InvalidValue> {
         let fail = |key, message: String| Err(InvalidValue::at(&[key], message));
-        let (name, replicas, brokers) = (&topic.name, self.replicas(topic), self.cluster.brokers);
+        let name = &topic.name;
+        let replicas = self.replicas(topic);
+        let brokers = self.cluster.brokers;
         if let Err(error) = protocol::topic_name::validate(name) {
             return fail("name", format!("'{name}' is not a topic name: {error}"));
         }

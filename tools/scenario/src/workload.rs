@@ -540,14 +540,16 @@ impl Scenario {
 
     /// Rejects a client that the brokers would never serve.
     fn check_against_servers(&self, workload: &Workload, options: &ClientOptions) -> Result<(), InvalidValue> {
-        let (cluster, joins) = (&self.cluster, workload.kind.joins_group());
+        let cluster = &self.cluster;
+        let joins = workload.kind.joins_group();
         let internal = [
             ("offsets.topic.replication.factor", joins || workload.is_transactional()),
             ("transaction.state.log.replication.factor", workload.is_transactional()),
             ("share.coordinator.state.topic.replication.factor", workload.kind == WorkloadKind::Share),
         ];
         for (key, _) in internal.into_iter().filter(|(_, is_needed)| *is_needed) {
-            let (replicas, brokers) = (cluster.longest(key), cluster.brokers);
+            let replicas = cluster.longest(key);
+            let brokers = cluster.brokers;
             if replicas > brokers as u64 {
                 let message = format!("{key} is {replicas}, but the cluster has {brokers} brokers: change one of them");
                 return Err(InvalidValue::at(&["kind"], message));

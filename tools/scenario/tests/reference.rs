@@ -41,7 +41,10 @@ fn incident(name: &str, text: &str) -> String {
             |harm: &OutcomeName| format!("`{}` is {}", harm.key(), scenario.expectation(*harm).describe(*harm));
         format!("`{}`: {}", name.as_deref().unwrap_or_default(), Vec::from_iter(harms.iter().map(bounds)).join(", "))
     };
-    let (title, harm, cure, sources) = (&scenario.title, item(harmful), item(cure), scenario.sources.join(">, <"));
+    let title = &scenario.title;
+    let harm = item(harmful);
+    let cure = item(cure);
+    let sources = scenario.sources.join(">, <");
     format!(
         "\n## {title}\n\n{}\n\n- Harm, with {harm}.\n- Cure, with {cure}.\n\
          - Scenario: [`{name}`](../scenarios/incidents/{name}.toml). Sources: <{sources}>.\n",

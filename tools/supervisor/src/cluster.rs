@@ -109,7 +109,8 @@ impl LocalCluster {
     /// # Errors
     /// The directory has no readable `cluster.json`.
     pub fn open(folder: &Path) -> Result<Self, SupervisorError> {
-        let (path, file) = (folder.display(), folder.join(STATE_FILE));
+        let path = folder.display();
+        let file = folder.join(STATE_FILE);
         if !Self::exists(folder) {
             let advice = "start one with `gregor cluster start -n 3`";
             return Err(SupervisorError::conflict(format!("there is no cluster in {path}: {advice}")));
@@ -434,7 +435,8 @@ impl LocalCluster {
 
     /// Returns the bootstrap servers on the external listener, with commas.
     pub(crate) fn external_bootstrap(&self) -> Option<String> {
-        let (external, ports) = (self.external.as_ref()?, self.nodes.iter().filter_map(|node| node.external_port));
+        let external = self.external.as_ref()?;
+        let ports = self.nodes.iter().filter_map(|node| node.external_port);
         Some(ports.map(|port| external.address(port)).collect::<Vec<_>>().join(","))
     }
 
@@ -463,7 +465,8 @@ impl LocalCluster {
         for node in self.controllers() {
             answers.push(ask(node));
         }
-        let (majority, mut votes) = (answers.len() / 2 + 1, SortedMap::<i32, Vec<i32>>::new());
+        let majority = answers.len() / 2 + 1;
+        let mut votes = SortedMap::<i32, Vec<i32>>::new();
         while let Some((voter, named)) = answers.next().await {
             let Some(named) = named else { continue };
             let voters = votes.entry(named).or_default();

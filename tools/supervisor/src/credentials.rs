@@ -242,7 +242,8 @@ impl LocalSecurity {
         }
         let current = std::env::current_dir().unwrap_or_default();
         let folder = self.folder.strip_prefix(current).unwrap_or(&self.folder).display();
-        let (mut franz_go, mut needs) = (Vec::new(), Vec::new());
+        let mut franz_go = Vec::new();
+        let mut needs = Vec::new();
         if self.flags.tls {
             franz_go.push("kgo.DialTLS()".to_owned());
             needs.push(format!("SSL_CERT_FILE={folder}/{CA_FILE}"));
@@ -308,7 +309,8 @@ impl LocalSecurity {
 
     /// Replaces a file atomically, because running nodes and clients may read it. Only its owner can.
     fn write(&self, name: &str, text: &str) -> Result<(), SupervisorError> {
-        let (temporary, path) = (self.folder.join(format!("{name}.tmp")), self.folder.join(name));
+        let temporary = self.folder.join(format!("{name}.tmp"));
+        let path = self.folder.join(name);
         let write = || {
             let mut file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
             file.write_all(text.as_bytes())?;

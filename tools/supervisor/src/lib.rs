@@ -65,7 +65,8 @@ where
     const GRACE: Duration = Duration::from_secs(2);
     const PAUSE_MIN: Duration = Duration::from_millis(2);
     const PAUSE_MAX: Duration = Duration::from_millis(100);
-    let (started, mut reason) = (time::now(), "the cluster does not respond".to_owned());
+    let started = time::now();
+    let mut reason = "the cluster does not respond".to_owned();
     while let Ok(checked) = time::timeout_at(started + timeout + GRACE, Box::pin(check())).await {
         match checked? {
             Ok(value) => return Ok(value),

@@ -64,7 +64,8 @@ impl ObservedCluster {
                 let leader = Some(partition.leader_id.0).filter(|id| *id >= 0);
                 let view =
                     PartitionView { leader, replicas: ids(&partition.replica_nodes), isr: ids(&partition.isr_nodes) };
-                let (topic_id, leader_epoch) = (TopicId(topic.topic_id), LeaderEpoch(partition.leader_epoch));
+                let topic_id = TopicId(topic.topic_id);
+                let leader_epoch = LeaderEpoch(partition.leader_epoch);
                 let tp = PartitionName::new(name.as_str(), PartitionIndex(partition.partition_index));
                 self.record_partition(reporter, tp, PartitionState { topic_id, leader_epoch, view });
             }
@@ -167,7 +168,9 @@ impl ClusterMonitor {
         let observed = Arc::new(Lock::new(LockRank::ObservedCluster, ObservedCluster::default()));
         let (polling, shutdown) = sync::shutdown();
         for node in cluster.brokers() {
-            let (node, observed, shutdown) = (node.clone(), observed.clone(), shutdown.clone());
+            let node = node.clone();
+            let observed = observed.clone();
+            let shutdown = shutdown.clone();
             let options = cluster.client_options()?.connection;
             task::spawn("cluster-monitor", async move {
                 while !shutdown.is_requested() {

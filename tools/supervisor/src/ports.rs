@@ -42,7 +42,8 @@ impl Reservation {
     /// Reserves a block whose ports are all free.
     pub(crate) fn any() -> Result<Self, SupervisorError> {
         let blocks = FREE_PORTS.step_by(BLOCK_PORTS.into());
-        let (count, start) = (blocks.len(), runtime::rand::range(0..blocks.len() as u64) as usize);
+        let count = blocks.len();
+        let start = runtime::rand::range(0..blocks.len() as u64) as usize;
         let mut reserved = blocks.cycle().skip(start).take(count).filter_map(Self::of);
         let found = reserved.find(|block| (block.first..block.first + BLOCK_PORTS).all(|port| check(port).is_ok()));
         found.ok_or_else(|| SupervisorError::failed(format!("there are no free ports in {FREE_PORTS:?}")))

@@ -119,7 +119,8 @@ impl Proxy {
     }
 
     fn spawn(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-        let (stop, work) = (self.stop.clone(), Box::pin(work));
+        let stop = self.stop.clone();
+        let work = Box::pin(work);
         task::spawn(name, async move {
             runtime::select! {
                 () = stop.requested() => {}

@@ -38,7 +38,8 @@ pub async fn listen(preferred: u16) -> Result<Listener, SupervisorError> {
 
 /// Serves the cluster's registry as its super user, whom no request fault strikes.
 pub(crate) async fn serve(cluster: &LocalCluster, stop: Shutdown) -> Result<RegistryUrls, SupervisorError> {
-    let (client, listener) = (cluster.client_options()?, listen(cluster.registry_port()).await?);
+    let client = cluster.client_options()?;
+    let listener = listen(cluster.registry_port()).await?;
     let password = registry::password_for(&client);
     let registry = Registry::new(client);
     let local = registry.serve(listener, password.as_deref(), stop.clone());

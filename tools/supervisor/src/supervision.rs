@@ -167,9 +167,11 @@ impl Supervisor {
 
     /// Returns the schema `Cluster` of `openapi.yaml`.
     pub fn describe(&self) -> Value {
-        let (cluster, states) = (self.cluster(), self.states());
+        let cluster = self.cluster();
+        let states = self.states();
         let nodes = cluster.nodes.iter().map(|node| {
-            let (id, pid) = (node.id, cluster.pid(node.id).map(|pid| pid.as_raw_nonzero().get()));
+            let id = node.id;
+            let pid = cluster.pid(node.id).map(|pid| pid.as_raw_nonzero().get());
             let state = states.get(&id).unwrap_or(&NodeState::Down);
             json!({"id": id, "roles": node.roles, "rack": node.rack, "address": node.address(), "pid": pid, "state": state})
         });
@@ -220,7 +222,8 @@ impl Supervisor {
     /// # Errors
     /// A process cannot be started, or the supervisor has shut down.
     pub async fn start_nodes(&self, ids: &[i32]) -> Result<Vec<i32>, SupervisorError> {
-        let (_starting, cluster) = (self.may_start().await?, self.cluster());
+        let _starting = self.may_start().await?;
+        let cluster = self.cluster();
         let were_down = try_join_all(ids.iter().map(|id| cluster.start(*id))).await?;
         Ok(ids.iter().zip(were_down).filter(|(_, was_down)| *was_down).map(|(id, _)| *id).collect())
     }
@@ -327,7 +330,8 @@ impl Supervisor {
     /// # Errors
     /// A file cannot be written.
     pub fn save_logs(&self) -> Result<PathBuf, SupervisorError> {
-        let (cluster, folder) = (self.cluster(), tempfile::TempDir::with_prefix("gregor-logs-")?);
+        let cluster = self.cluster();
+        let folder = tempfile::TempDir::with_prefix("gregor-logs-")?;
         for id in cluster.ids().into_iter().filter(|id| cluster.log_file(*id).exists()) {
             let copy = folder.path().join(format!("node-{id}.log"));
             fs::copy(cluster.log_file(id), &copy).map_err(files::at(&copy))?;

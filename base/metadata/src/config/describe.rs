@@ -102,7 +102,8 @@ pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) 
     let layers = ConfigLayers::for_broker(image, properties, broker);
     let mut described: Vec<DescribedConfig> = Vec::new();
     for key in keys::all(ConfigScope::Broker) {
-        let (mut candidates, mut synonyms) = (broker_candidates(&layers, key), broker_synonyms(&layers, key));
+        let mut candidates = broker_candidates(&layers, key);
+        let mut synonyms = broker_synonyms(&layers, key);
         if broker.is_none() {
             let is_cluster_default =
                 |candidate: &ConfigCandidate| candidate.source == ConfigSource::DynamicDefaultBroker;

@@ -33,8 +33,8 @@ pub fn validate(configs: &SortedMap<String, String>, properties: &Properties) ->
     }
     let effective = |name: &str| overridden(name).unwrap_or_else(|| properties.long(&format!("group.{name}")));
     for protocol in ["consumer", "share", "streams"] {
-        let (session, heartbeat) =
-            (format!("{protocol}.session.timeout.ms"), format!("{protocol}.heartbeat.interval.ms"));
+        let session = format!("{protocol}.session.timeout.ms");
+        let heartbeat = format!("{protocol}.heartbeat.interval.ms");
         let is_set = configs.contains_key(&session) || configs.contains_key(&heartbeat);
         if is_set && effective(&session) <= effective(&heartbeat) {
             return Err(ConfigError::Conflict(format!("{session} must be greater than {heartbeat}")));
@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn validation_rejects_timeout_outside_node_limits() {
-        let (name, defaults) = ("consumer.session.timeout.ms", Properties::new());
+        let name = "consumer.session.timeout.ms";
+        let defaults = Properties::new();
         assert_eq!(
             error(&defaults, name, "44999"),
             "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."

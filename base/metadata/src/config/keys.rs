@@ -252,7 +252,8 @@ fn candidates(scope: ConfigScope, name: &str, allowed: usize) -> impl Iterator<I
     }
     let public = all(scope).filter(|key| !key.internal).map(|key| key.name);
     public.filter(move |key| key.len().abs_diff(length) <= allowed).filter(move |key| {
-        let (mut unmatched, mut common) = (counts, 0);
+        let mut unmatched = counts;
+        let mut common = 0;
         for byte in key.bytes().map(usize::from) {
             common += usize::from(unmatched[byte] > 0);
             unmatched[byte] = unmatched[byte].saturating_sub(1);

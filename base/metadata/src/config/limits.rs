@@ -113,8 +113,10 @@ pub fn check_thread_counts(
     let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
     let violation = |&(name, value): &(&str, Option<&str>)| {
         let name = THREAD_COUNTS.iter().copied().find(|key| *key == name && properties.has_kafka_limits())?;
-        let (value, current) = (value?, broker_long(&layers, name));
-        let (low, high) = ((current / 2).max(1), (current * 2).max(1));
+        let value = value?;
+        let current = broker_long(&layers, name);
+        let low = (current / 2).max(1);
+        let high = (current * 2).max(1);
         let reason = format!("One change can at most halve or double the current {current}: write {low} to {high}");
         (!(low..=high).contains(&parse_long(value)?)).then(|| invalid(name, value, &reason))
     };
@@ -189,7 +191,8 @@ fn order_conflicts(properties: &Properties) -> Vec<String> {
     let of_shares =
         super::share::BOUNDED.into_iter().flat_map(|[_, default, min, max]| [(min, default), (default, max)]);
     for (lower, upper) in AT_MOST.iter().copied().chain(of_shares) {
-        let (low, high) = (properties.long(lower), properties.long(upper));
+        let low = properties.long(lower);
+        let high = properties.long(upper);
         if low > high {
             conflicts.push(format!(
                 "{lower} ({low}) must not be more than {upper} ({high}): lower the first or raise the second"
@@ -200,7 +203,8 @@ fn order_conflicts(properties: &Properties) -> Vec<String> {
         ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms"),
         ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"),
     ] {
-        let (low, high) = (properties.long(lower), properties.long(upper));
+        let low = properties.long(lower);
+        let high = properties.long(upper);
         if low >= high {
             conflicts.push(format!(
                 "{lower} ({low}) must be less than {upper} ({high}): lower the first or raise the second"
@@ -212,8 +216,8 @@ fn order_conflicts(properties: &Properties) -> Vec<String> {
 
 fn other_conflicts(properties: &Properties) -> Vec<String> {
     let mut conflicts = Vec::new();
-    let (buffer, threads) =
-        (properties.long("log.cleaner.dedupe.buffer.size"), properties.long("log.cleaner.threads").max(1));
+    let buffer = properties.long("log.cleaner.dedupe.buffer.size");
+    let threads = properties.long("log.cleaner.threads").max(1);
     if buffer / threads <= MIB {
         let minimum = (MIB + 1) * threads;
         conflicts.push(format!(
@@ -221,7 +225,8 @@ fn other_conflicts(properties: &Properties) -> Vec<String> {
              write at least {minimum}"
         ));
     }
-    let (queued, request) = (properties.long("queued.max.request.bytes"), properties.long("socket.request.max.bytes"));
+    let queued = properties.long("queued.max.request.bytes");
+    let request = properties.long("socket.request.max.bytes");
     if queued > 0 && queued < request {
         conflicts.push(format!(
             "queued.max.request.bytes ({queued}) must not be less than socket.request.max.bytes: write at least {request}, or -1"
@@ -231,8 +236,8 @@ fn other_conflicts(properties: &Properties) -> Vec<String> {
     {
         conflicts.push("max.connections.per.ip (0) would refuse every client: write at least 1".to_owned());
     }
-    let (idle, delay) =
-        (properties.long("connections.max.idle.ms"), properties.long("connection.failed.authentication.delay.ms"));
+    let idle = properties.long("connections.max.idle.ms");
+    let delay = properties.long("connection.failed.authentication.delay.ms");
     if idle >= 0 && idle <= delay {
         conflicts.push(format!(
             "connections.max.idle.ms ({idle}) must be more than connection.failed.authentication.delay.ms: \

@@ -112,7 +112,8 @@ impl Properties {
     /// # Errors
     /// The same as [`Properties::set`].
     pub fn set_from_variable(&mut self, name: &str, value: &str, variable: &str) -> Result<(), ConfigError> {
-        let (origin, variable) = (PropertyOrigin::Environment, Some(variable.to_owned()));
+        let origin = PropertyOrigin::Environment;
+        let variable = Some(variable.to_owned());
         self.insert(name, Property { value: value.trim().to_owned(), origin, variable, provided: None })
     }
 

@@ -305,7 +305,8 @@ pub fn validate(configs: &SortedMap<String, String>) -> Result<(), ConfigError> 
             .and_then(parse_long)
             .expect("the value was validated above or is a default")
     };
-    let (min_lag, max_lag) = (long("min.compaction.lag.ms"), long("max.compaction.lag.ms"));
+    let min_lag = long("min.compaction.lag.ms");
+    let max_lag = long("max.compaction.lag.ms");
     if min_lag > max_lag {
         return Err(ConfigError::Conflict(format!(
             "conflict topic config setting min.compaction.lag.ms ({min_lag}) > max.compaction.lag.ms ({max_lag})"

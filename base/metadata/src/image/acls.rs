@@ -52,7 +52,8 @@ impl AclImage {
 
     /// Returns the ACLs that `filter` selects, in sorted order, and the number of ACLs that were compared with it.
     pub fn select(&self, filter: &AclFilter) -> (Vec<&AclBinding>, usize) {
-        let (mut selected, mut compared) = (Vec::new(), 0);
+        let mut selected = Vec::new();
+        let mut compared = 0;
         let name = filter.resource_name.as_deref().filter(|_| !filter.matches_patterns);
         let bound = name.map_or(Bound::Unbounded, Bound::Included);
         for by_name in self.patterns.values() {
@@ -67,7 +68,8 @@ impl AclImage {
     /// Returns the patterns that apply to a resource: its name, the wildcard, and each prefix of its name.
     pub fn applying_to<'a>(&'a self, kind: ResourceType, name: &str) -> impl Iterator<Item = &'a PatternAcls> {
         let literal = [name, WILDCARD].map(|name| self.pattern(kind, PatternType::Literal, name));
-        let (prefixes, mut rest) = (self.patterns.get(&(kind, PatternType::Prefixed)), name);
+        let prefixes = self.patterns.get(&(kind, PatternType::Prefixed));
+        let mut rest = name;
         // The greatest key up to `rest` is either a prefix of it, or shares more with it than any prefix does.
         let prefixed = std::iter::from_fn(move || {
             while !rest.is_empty() {

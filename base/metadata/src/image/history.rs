@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn restored_history_contains_backup_and_diverges_from_lost_records() {
-        let (backup, lost) = (term(&Image::default(), 1, 5), term(&Image::default(), 1, 6));
+        let backup = term(&Image::default(), 1, 5);
+        let lost = term(&Image::default(), 1, 6);
         assert!(!backup.history().diverges_from(&lost.history()), "a lagging history has not diverged");
         for records in [0, 1, 50] {
             let restored = term(&backup, 2, records).history();

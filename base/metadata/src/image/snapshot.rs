@@ -139,7 +139,8 @@ impl Image {
 
 impl Body {
     fn into_image(self) -> Image {
-        let (terms, security) = (Arc::new(self.terms), Arc::new(SecurityImage::from_section(self.security)));
+        let terms = Arc::new(self.terms);
+        let security = Arc::new(SecurityImage::from_section(self.security));
         let mut image =
             Image { offset: self.offset, producer_ids: self.producer_ids, terms, security, ..Image::default() };
         for (broker_id, broker) in self.brokers {

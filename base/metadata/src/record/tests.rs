@@ -119,7 +119,8 @@ fn security() -> impl Strategy<Value = Record> {
         server_key: key,
         iterations,
     });
-    let (mechanism, kind) = (ScramMechanism::Sha256, QuotaKind::ConsumerByteRate);
+    let mechanism = ScramMechanism::Sha256;
+    let kind = QuotaKind::ConsumerByteRate;
     prop_oneof![
         any::<[u8; 32]>().prop_map(|bytes| Record::ClusterSecret { secret: ClusterSecret(bytes) }),
         acl().prop_map(|acl| Record::AccessControlEntry { acl }),
@@ -170,7 +171,8 @@ fn record() -> impl Strategy<Value = Record> {
         partition(),
         partition_change(),
         (topic_id(), 0..9i32, broker_id(), any::<u128>()).prop_map(|(topic_id, partition, broker_id, directory)| {
-            let (partition, directory) = (PartitionIndex(partition), DirectoryId(Uuid::from_u128(directory)));
+            let partition = PartitionIndex(partition);
+            let directory = DirectoryId(Uuid::from_u128(directory));
             Record::ReplicaDirectory { topic_id, partition, broker_id, directory }
         }),
         config(),
@@ -206,7 +208,8 @@ fn known_types() -> SortedMap<u16, &'static str> {
 
 #[test]
 fn record_strategy_generates_every_record_type() {
-    let (strategy, mut runner) = (record(), TestRunner::deterministic());
+    let strategy = record();
+    let mut runner = TestRunner::deterministic();
     let generate = |_| strategy.new_tree(&mut runner).expect("the strategy has no filter").current().name();
     let generated: SortedSet<&str> = (0..500).map(generate).collect();
     let known: SortedSet<&str> = known_types().into_values().collect();

@@ -98,7 +98,8 @@ fn cost(frame: &Bytes, target: &Target<'_>) -> Result<RequestCost, FrameError> {
 }
 
 fn shapes(api: &Api, version: i16) -> Vec<Shape> {
-    let (mut strings, mut arrays) = (vec![CLIENT_ID.to_vec()], Vec::new());
+    let mut strings = vec![CLIENT_ID.to_vec()];
+    let mut arrays = Vec::new();
     find_fields(api.request.fields, version, &[], &mut strings, &mut arrays);
     let mut shapes = vec![Shape::default()];
     shapes.extend(strings.iter().map(|string| Shape { long: Some(string.clone()), ..Shape::default() }));
@@ -212,7 +213,8 @@ impl RequestWriter<'_> {
     }
 
     fn fields(&mut self, fields: &[Field], distinct: Distinct, out: &mut Encoded) -> Option<()> {
-        let (version, mut tagged) = (self.version, Vec::new());
+        let version = self.version;
+        let mut tagged = Vec::new();
         for field in fields.iter().filter(|field| field.is_in(version)) {
             let is_nullable = version >= field.nullable_since;
             self.path.push(field.name);
@@ -296,7 +298,8 @@ impl RequestWriter<'_> {
             self.put_length(length, 4, out);
             return if length == Some(1) { self.value(element, false, Distinct::Nothing, out) } else { Some(()) };
         };
-        let (mut plain, mut varied) = (Encoded::default(), Encoded::default());
+        let mut plain = Encoded::default();
+        let mut varied = Encoded::default();
         self.value(element, false, Distinct::Nothing, &mut plain)?;
         self.value(element, false, distinct, &mut varied)?;
         self.elements = self.scale.elements.min(self.scale.array_bytes / varied.bytes.len()).max(1);

@@ -12,7 +12,8 @@ use protocol::{
 
 /// Returns a small request, one with a long cluster id, and one whose list or byte array is filled.
 pub(super) fn requests(api: &Api, target: &Target<'_>, scale: Scale) -> Vec<WorstRequest> {
-    let (long, filled) = ("x".repeat(STRING_BYTES_MAX), scale.elements.min(REPORTED_REPLICAS_MAX));
+    let long = "x".repeat(STRING_BYTES_MAX);
+    let filled = scale.elements.min(REPORTED_REPLICAS_MAX);
     let build = |(cluster_id, elements): (&str, usize)| {
         let frame = request(api, target, cluster_id.to_owned(), elements)?;
         let description = format!("{} with {} bytes of cluster id and {elements} elements", api.name, cluster_id.len());
@@ -24,14 +25,16 @@ pub(super) fn requests(api: &Api, target: &Target<'_>, scale: Scale) -> Vec<Wors
 
 /// Returns `None` for one of Kafka's APIs.
 fn request(api: &Api, target: &Target<'_>, cluster_id: String, elements: usize) -> Option<Bytes> {
-    let (broker_id, current_leader_epoch) = (BrokerId(UNKNOWN_NODE as i32), LeaderEpoch::UNKNOWN);
+    let broker_id = BrokerId(UNKNOWN_NODE as i32);
+    let current_leader_epoch = LeaderEpoch::UNKNOWN;
     let topic_id = TopicId(uuid::Uuid::from_bytes(target.topic_id));
     let tp = |index: usize| TopicPartition { topic_id, partition: PartitionIndex(index as i32) };
     let body = Bytes::from(vec![0; 32 * elements]);
     Some(match api.key {
         api::RAFT => frame(&RaftRequest { cluster_id, kind: RaftMessageType::Vote, target: broker_id, body }),
         api::METADATA_FETCH => {
-            let (from, max_bytes) = (MetadataOffset(0), 1 << 20);
+            let from = MetadataOffset(0);
+            let max_bytes = 1 << 20;
             frame(&MetadataFetchRequest { cluster_id, broker_id, from, term_id: None, max_wait_ms: 0, max_bytes })
         }
         api::BROKER_PROBE => frame(&BrokerProbeRequest { cluster_id, controller_id: broker_id }),

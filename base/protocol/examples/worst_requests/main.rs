@@ -32,7 +32,8 @@ fn batch(compression: Compression, value_bytes: usize) -> Vec<u8> {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (arguments, mut out) = (std::env::args().skip(1).collect::<Vec<_>>(), std::io::stdout().lock());
+    let arguments = std::env::args().skip(1).collect::<Vec<_>>();
+    let mut out = std::io::stdout().lock();
     let [name, plane, cluster_id, topic_id] = &arguments[..] else {
         for api in API_TABLE {
             for (name, _) in PLANES.iter().filter(|(_, plane)| api.is_on(*plane)) {

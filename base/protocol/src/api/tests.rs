@@ -71,7 +71,8 @@ fn controller_dispatch_covers_exactly_controller_apis() {
     macro_rules! keys {
         ($([$($name:ident: $request:ty,)*])*) => { [$($(<$request>::KEY,)*)*] };
     }
-    let (dispatched, forwarded) = (with_apis!(controller, keys), with_apis!(envelope, keys));
+    let dispatched = with_apis!(controller, keys);
+    let forwarded = with_apis!(envelope, keys);
     for api in API_TABLE.iter().filter(|api| !forwarded.contains(&api.key.0)) {
         assert_eq!(dispatched.contains(&api.key.0), api.is_on(Plane::Controller), "{}", api.name);
     }

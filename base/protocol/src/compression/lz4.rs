@@ -53,7 +53,8 @@ pub(super) fn decompress_frame(mut rest: &[u8], out: &mut Vec<u8>, budget: usize
 /// Decompresses one block. A block does not declare its decompressed size, so the output buffer grows until the block
 /// fits.
 fn decompress_block(block: &[u8], out: &mut Vec<u8>, bytes_max: usize) -> Result<(), CompressionError> {
-    let (start, mut capacity) = (out.len(), block.len());
+    let start = out.len();
+    let mut capacity = block.len();
     loop {
         capacity = (capacity * 16).min(bytes_max);
         out.resize(start + capacity, 0);

@@ -144,7 +144,8 @@ impl<'a> RecordReader<'a> {
             return Ok(());
         }
         for _ in 0..self.varint()? {
-            let (tag, length) = (self.varint()?, self.varint()?);
+            let tag = self.varint()?;
+            let length = self.varint()?;
             let bytes = self.take(length)?;
             field(tag, &mut RecordReader { rest: bytes, flexible: true })?;
         }

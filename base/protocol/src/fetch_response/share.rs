@@ -62,7 +62,8 @@ impl<S> ShareResponseData<S> {
         correlation_id: i32,
         len: impl Fn(&S) -> usize,
     ) -> Vec<ResponseChunk<S>> {
-        let (mut writer, is_fetch) = (Writer::new(FLEXIBLE_SINCE, correlation_id), api_key == SHARE_FETCH);
+        let mut writer = Writer::new(FLEXIBLE_SINCE, correlation_id);
+        let is_fetch = api_key == SHARE_FETCH;
         writer.out.put_i32(self.throttle_time_ms);
         writer.out.put_i16(self.error_code.code());
         writer.nullable_string(None);

@@ -137,7 +137,8 @@ fn guard_visits_error_codes_at_every_level_but_no_other_numbers() {
             ),
         ],
     };
-    let (bytes, mut codes) = ([0, 0, 0, 0, 0, 2, 0, 9, 0, 3, 0, 9, 255, 255], Vec::new());
+    let bytes = [0, 0, 0, 0, 0, 2, 0, 9, 0, 3, 0, 9, 255, 255];
+    let mut codes = Vec::new();
     assert_eq!(visit_error_codes(&RESPONSE, 0, &bytes, &mut |code| codes.push(code)), Ok(()));
     assert_eq!(codes, [0, 3, -1]);
 }

@@ -66,7 +66,8 @@ impl MetadataCheckpoint {
         }
         let offset = MetadataOffset(bytes.try_get_i64().ok()?);
         let mut id = || Some((bytes.try_get_u8().ok()? != 0).then_some(TermId(bytes.try_get_u64().ok()?)));
-        let (term_id, quorum_id) = (id()?, id()?);
+        let term_id = id()?;
+        let quorum_id = id()?;
         Some(Self {
             position: MetadataPosition { offset, term_id },
             quorum_id,

@@ -31,7 +31,8 @@ fn raft(body: Bytes) -> RaftRequest {
 
 /// Returns a report in which each replica has the largest encoding.
 fn report(replicas: usize) -> ReplicaLogInfoRequest {
-    let (epoch, end) = (LeaderEpoch(i32::MAX), Offset(i64::MAX));
+    let epoch = LeaderEpoch(i32::MAX);
+    let end = Offset(i64::MAX);
     let replica = ReplicaLogInfo {
         partition: TopicPartition { topic_id: TopicId::ZERO, partition: PartitionIndex(i32::MAX) },
         current_leader_epoch: epoch,
@@ -44,7 +45,8 @@ fn report(replicas: usize) -> ReplicaLogInfoRequest {
         is_corrupt: true,
         is_placeholder: false,
     };
-    let (cluster_id, replicas) = ("c".to_owned(), vec![replica; replicas]);
+    let cluster_id = "c".to_owned();
+    let replicas = vec![replica; replicas];
     ReplicaLogInfoRequest { cluster_id, broker_id: BrokerId(1), broker_epoch: BrokerEpoch(2), replicas }
 }
 
@@ -93,7 +95,9 @@ proptest! {
         cluster_id: String, offset: i64, error_code: i16,
         image in proptest::option::of(some_bytes()), records in proptest::collection::vec(some_bytes(), 0..20),
     ) {
-        let (broker_id, from, term_id) = (BrokerId(1), MetadataOffset(offset), Some(TermId(u64::MAX - 7)));
+        let broker_id = BrokerId(1);
+        let from = MetadataOffset(offset);
+        let term_id = Some(TermId(u64::MAX - 7));
         let snapshot = image.map(|image| (from, image));
         assert_round_trips(
             MetadataFetchRequest { cluster_id, broker_id, from, term_id, max_wait_ms: 2, max_bytes: 3 },

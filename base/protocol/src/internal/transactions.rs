@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn tagged_fields_round_trip_and_are_absent_by_default() {
-        let (id, version) = (TopicId(Uuid::from_u128(7)), TransactionVersion::V2);
+        let id = TopicId(Uuid::from_u128(7));
+        let version = TransactionVersion::V2;
         let marker = WritableTxnMarker::default();
         assert_eq!(marker_decision(&marker), None);
         assert_eq!(marker_decision(&with_decision(marker, version, Offset(9))), Some((version, Offset(9))));

@@ -62,7 +62,9 @@ impl<'a> DecompressedBatch<'a> {
     /// If no record is retained. Use [`empty_batch`] in that case.
     pub fn retain(&self, delete_horizon: Option<WallMillis>, kept: &[bool]) -> Result<BytesMut, BatchError> {
         let horizon = self.header.delete_horizon().or(delete_horizon);
-        let (mut base_timestamp, mut newest, mut record_count) = (horizon, WallMillis(-1), 0);
+        let mut base_timestamp = horizon;
+        let mut newest = WallMillis(-1);
+        let mut record_count = 0;
         let mut records = BytesMut::with_capacity(self.payload.len());
         for (record, _) in self.records().zip(kept).filter(|(_, kept)| **kept) {
             let record = record?;

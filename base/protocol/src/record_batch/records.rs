@@ -105,7 +105,9 @@ impl<'a> RecordViews<'a> {
     /// validate, and the largest timestamp delta before it.
     #[inline]
     pub(super) fn skip_simple(&mut self, keys_required: bool) -> (i32, i64) {
-        let (mut rest, mut index, mut latest) = (self.rest, self.next_index, 0);
+        let mut rest = self.rest;
+        let mut index = self.next_index;
+        let mut latest = 0;
         if index == self.offset_delta_min && !self.done {
             let end = self.record_count.min(self.last_offset_delta.saturating_add(1));
             let mut until = end.min(*TWO_BYTE_DELTAS.start() + 1);
@@ -207,7 +209,8 @@ fn count_repeats(record: &[u8], rest: &[u8], deltas: std::ops::Range<i32>) -> Op
     let shift = 8 * offset_at;
     let expected = word(record)? & mask & !(0xffff << shift);
     let length_bytes = value_length_at..value_at;
-    let (first, last) = (*record.get(length_bytes.start)?, *record.get(length_bytes.end - 1)?);
+    let first = *record.get(length_bytes.start)?;
+    let last = *record.get(length_bytes.end - 1)?;
     let is_repeat = |(next, delta): &(&[u8], i32)| {
         let zigzag = 2 * u64::from(delta.unsigned_abs());
         let offset = (zigzag & 0x7f) | 0x80 | (zigzag >> 7 << 8);
@@ -355,12 +358,14 @@ mod tests {
             builder.push(WallMillis(timestamp), key, Some(&vec![0; size]), &[]);
         }
         let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
-        let (header, valid) = (BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..]);
+        let header = BatchHeader::parse(&batch).unwrap();
+        let valid = &batch[HEADER_BYTES..];
         assert_eq!([false, true].map(|keys| RecordViews::new(&header, valid).skip_simple(keys)), [(4, 100), (1, 0)]);
         for (at, byte) in (0..valid.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
             let mut payload = valid.to_vec();
             payload[at] = byte;
-            let (mut fast, mut slow) = (RecordViews::new(&header, &payload), RecordViews::new(&header, &payload));
+            let mut fast = RecordViews::new(&header, &payload);
+            let mut slow = RecordViews::new(&header, &payload);
             assert!((0..fast.skip_simple(false).0).all(|_| slow.next().unwrap().is_ok()), "{byte} at {at}");
             assert!(fast.eq(slow), "{byte} at {at}");
         }
@@ -372,7 +377,8 @@ mod tests {
             let mut builder = BatchBuilder::new(Compression::None);
             (0..68).for_each(|_| builder.push(WallMillis(0), key, Some(&vec![0; size]), &[]));
             let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
-            let (header, valid) = (BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..]);
+            let header = BatchHeader::parse(&batch).unwrap();
+            let valid = &batch[HEADER_BYTES..];
             let mut views = RecordViews::new(&header, valid);
             views.nth(63);
             let (record, rest) = views.rest.split_at(views.rest.len() / 4);
@@ -380,7 +386,8 @@ mod tests {
             for (back, bit) in (1..=2 * record.len()).flat_map(|back| (0..8).map(move |bit| (back, bit))) {
                 let mut payload = valid.to_vec();
                 payload[valid.len() - back] ^= 1 << bit;
-                let (mut fast, mut slow) = (RecordViews::new(&header, &payload), RecordViews::new(&header, &payload));
+                let mut fast = RecordViews::new(&header, &payload);
+                let mut slow = RecordViews::new(&header, &payload);
                 let (skipped, latest) = fast.skip_simple(false);
                 assert_eq!((0..skipped).map(|_| slow.next().unwrap().unwrap().timestamp_delta).max(), Some(latest));
                 assert!(fast.eq(slow), "bit {bit}, {back} bytes before the end");

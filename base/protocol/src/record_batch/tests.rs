@@ -86,7 +86,8 @@ fn validation_returns_kafka_error_code_for_each_defect() {
 
 #[test]
 fn validation_limits_record_size_only_in_compressed_batch() {
-    let (gzip, none) = (Compression::Gzip, Compression::None);
+    let gzip = Compression::Gzip;
+    let none = Compression::None;
     for (codec, max_record_bytes, is_valid) in [(gzip, 16, true), (gzip, 15, false), (none, 15, true)] {
         let mut builder = BatchBuilder::new(codec);
         // The other fields of a record take six bytes.

@@ -94,7 +94,8 @@ pub fn validate_produced_within(
         return Err(BatchError::BadTimestamp { timestamp: header.max_timestamp });
     }
     let check = |payload: &[u8]| check_records(&header, payload, limits.keys_required);
-    let (stored, limit) = (&bytes[HEADER_BYTES..], (*budget).min(decompression_budget(limits.max_message_bytes)));
+    let stored = &bytes[HEADER_BYTES..];
+    let limit = (*budget).min(decompression_budget(limits.max_message_bytes));
     let (earliest, latest) = match header.compression().unwrap_or_default() {
         Compression::None => check(stored)?,
         codec => {
@@ -171,7 +172,8 @@ fn check_records(
     payload: &[u8],
     keys_required: bool,
 ) -> Result<(WallMillis, WallMillis), BatchError> {
-    let (base, mut records) = (header.base_timestamp.0, RecordViews::new(header, payload));
+    let base = header.base_timestamp.0;
+    let mut records = RecordViews::new(header, payload);
     // With a base timestamp in this range, a short delta can neither overflow nor yield -1.
     let (skipped, delta) = if (0..1 << 62).contains(&base) { records.skip_simple(keys_required) } else { (0, 0) };
     let (mut earliest, mut latest) = if skipped > 0 { (base, base + delta) } else { (i64::MAX, i64::MIN) };

@@ -25,7 +25,8 @@ pub struct Format {
 
 /// Returns the errors in the response to a request, each once.
 pub fn response_errors(head: &RequestHead, frame: &Bytes) -> Vec<ErrorCode> {
-    let (format, mut codes) = (Format::of_response(head), Vec::new());
+    let format = Format::of_response(head);
+    let mut codes = Vec::new();
     let body = format.response_body(frame).unwrap_or_default();
     // The client reports a malformed response.
     let _ = guard::visit_error_codes(format.schema, format.version, &body, &mut |code| {
@@ -282,7 +283,8 @@ mod tests {
         let versions = API_TABLE.iter().flat_map(|api| (api.min..=api.max).map(move |version| (api, version)));
         for (api, version) in versions {
             for format in [Format::request(api, version), Format::response(api, version)] {
-                let (schema, limits) = (format.schema, MessageLimits::RESPONSE);
+                let schema = format.schema;
+                let limits = MessageLimits::RESPONSE;
                 for message in [format.blank(schema.fields), format.build(schema.fields, &|_, _| None)] {
                     let body = format.encode(&[], &message).slice(LENGTH_BYTES..);
                     assert_eq!(guard::check(schema, version, &body, &limits), Ok(body.len()), "{} {version}", api.name);

@@ -243,7 +243,9 @@ impl Disk {
     /// Watches the disk, and returns when it has timed out. Calls `on_overdue` at each check that finds a new overdue
     /// call.
     pub async fn monitor(&self, timeout: Duration, mut on_overdue: impl FnMut()) {
-        let (mut watch, mut reported, mut probe) = (CallWatch::default(), None, None);
+        let mut watch = CallWatch::default();
+        let mut reported = None;
+        let mut probe = None;
         while !self.has_timed_out() {
             // A healthy simulated disk costs no timers.
             #[cfg(feature = "simulation")]
@@ -347,7 +349,8 @@ mod tests {
         let disk = Disk::real_unchecked(root.path());
         let health = either!(&disk.0, Backend, real => real.health.clone(), _ => unreachable!());
         block_on_real(async {
-            let ((release, released), caller) = (mpsc::channel::<()>(), health.clone());
+            let (release, released) = mpsc::channel::<()>();
+            let caller = health.clone();
             let blocked = task::spawn("blocked", async move { caller.call(|| Ok(released.recv())) });
             let answered = async {
                 disk.blocked(ANSWER_WITHIN).await;

@@ -126,7 +126,8 @@ impl<T> DiskLock<T> {
 
     /// Returns for how long the lock has been stalled. It is not once its disk has timed out.
     pub fn stalled_for(&self) -> Option<Duration> {
-        let (disk, held_for) = (self.disk.lock(), self.holds.held_for());
+        let disk = self.disk.lock();
+        let held_for = self.holds.held_for();
         let own = held_for.and_then(|age| age.checked_sub(STALLED_AFTER)).filter(|_| !disk.has_timed_out());
         own.max(disk.stalled_for())
     }
@@ -256,8 +257,11 @@ mod tests {
     fn slow_holder_affects_only_its_own_lock_and_writers_keep_their_order() {
         let disk = Disk::real_unchecked("unused");
         let new = || Arc::new(DiskLock::new(LockRank::Outermost, disk.clone(), Vec::new(), Vec::new));
-        let (slow, other) = (new(), new());
-        let ((release, released), (holds, is_held), held) = (mpsc::channel::<()>(), mpsc::channel(), slow.clone());
+        let slow = new();
+        let other = new();
+        let (release, released) = mpsc::channel::<()>();
+        let (holds, is_held) = mpsc::channel();
+        let held = slow.clone();
         let holder = thread::spawn(move || {
             let _held = held.lock();
             holds.send(()).unwrap();

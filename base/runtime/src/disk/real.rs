@@ -395,7 +395,8 @@ mod tests {
 
     #[test]
     fn sync_covers_earlier_requests_and_repeats_its_error() {
-        let (history, requested) = (Mutex::default(), descriptors::tick());
+        let history = Mutex::default();
+        let requested = descriptors::tick();
         let fails = || Err(io::ErrorKind::StorageFull.into());
         assert!(SyncHistory::sync(&history, requested, || Ok(())).is_ok());
         assert!(SyncHistory::sync(&history, requested, fails).is_ok());

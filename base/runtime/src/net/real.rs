@@ -186,7 +186,8 @@ impl RealReadHalf {
     /// A read that does not fill the buffer has drained the socket, so the next one waits for the kernel's notification.
     /// That saves a system call, and keeps a peer that responds at once from getting ahead of the other connections.
     fn try_read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<usize> {
-        let (room, mut short) = (bytes_max.min(buffer.capacity() - buffer.len()), None);
+        let room = bytes_max.min(buffer.capacity() - buffer.len());
+        let mut short = None;
         let read = self.0.try_io(Interest::READABLE, || match self.0.try_read_buf(&mut buffer.limit(room))? {
             count if 0 < count && count < room => {
                 short = Some(count);
@@ -274,7 +275,8 @@ impl RealWriteHalf {
         if !slice.file.is_real() {
             return self.copy_file(slice).await;
         }
-        let (mut position, end) = (slice.position, slice.position + slice.length);
+        let mut position = slice.position;
+        let end = slice.position + slice.length;
         while position < end {
             let count = (end - position).min(SENDFILE_BYTES) as usize;
             self.0.writable().await?;
@@ -312,7 +314,8 @@ impl RealWriteHalf {
 
     /// Sends a file range through a user-space buffer, where `sendfile` is not available or not allowed.
     async fn copy_file(&self, slice: &FileSlice) -> io::Result<()> {
-        let (mut position, end) = (slice.position, slice.position + slice.length);
+        let mut position = slice.position;
+        let end = slice.position + slice.length;
         let mut buffer = vec![0; (end - position).min(READ_BYTES as u64) as usize];
         while position < end {
             let count = (end - position).min(READ_BYTES as u64) as usize;

@@ -93,7 +93,8 @@ impl TlsReadHalf {
         }
         let bytes_max = wanted.map_or(READ_BYTES, |wanted| wanted.get().min(READ_BYTES_MAX));
         poll_fn(|context| {
-            let (mut stream, mut count) = (crate::lock(&self.0.stream), 0);
+            let mut stream = crate::lock(&self.0.stream);
+            let mut count = 0;
             while count < bytes_max {
                 let taken = match Pin::new(&mut *stream).poll_fill_buf(context) {
                     Poll::Ready(Ok([])) => break,
@@ -158,7 +159,8 @@ impl TlsWriteHalf {
     }
 
     async fn gather_file(&self, gathered: &mut Vec<u8>, slice: &FileSlice) -> io::Result<()> {
-        let (mut position, end) = (slice.position, slice.position + slice.length);
+        let mut position = slice.position;
+        let end = slice.position + slice.length;
         let mut loaded_end = position;
         while position < end {
             if position == loaded_end {

@@ -155,7 +155,8 @@ async fn watch_wake_order() -> u64 {
     let order = Arc::new(Mutex::new(Digest::new()));
     let waiting: Vec<_> = (0..16u64)
         .map(|number| {
-            let (mut receiver, order) = (sender.subscribe(), order.clone());
+            let mut receiver = sender.subscribe();
+            let order = order.clone();
             task::spawn("watcher", async move {
                 if receiver.changed().await.is_ok()
                     && let Ok(mut order) = order.lock()

@@ -213,7 +213,8 @@ impl Simulation {
         }
         task.scheduled = true;
         task.wakes += 1;
-        let (key, process) = (task.key, task.process);
+        let key = task.key;
+        let process = task.process;
         let latency = latency(prf(self.seed, &[WAKE, key, task.wakes])) * nodes::slowness(self, process.node);
         executor.push(self.now.get() + latency, key, ScheduledAction::Poll(id));
     }
@@ -237,7 +238,10 @@ impl Simulation {
         future: TaskFuture,
     ) -> TaskId {
         let mut executor = self.executor.borrow_mut();
-        let (wakes, draws, scheduled, cancelled) = (0, 0, false, false);
+        let wakes = 0;
+        let draws = 0;
+        let scheduled = false;
+        let cancelled = false;
         let id = executor.insert(Task { process, role, name, key, wakes, draws, scheduled, cancelled, body: None });
         let waker = Waker::from(Arc::new(TaskWaker { run: self.run_id, id }));
         executor.task(id).expect("inserted above").body = Some((future, waker));
@@ -292,7 +296,8 @@ impl Simulation {
         let task = executor.task(id).expect("the task exists: no other code ran since the lookup");
         task.scheduled = false;
         let (future, waker) = task.body.take().expect("a task is not polled reentrantly");
-        let (role, cancelled) = (task.role, task.cancelled);
+        let role = task.role;
+        let cancelled = task.cancelled;
         self.current.set(CurrentTask { task: task.key, draws: task.draws });
         drop(executor);
         self.progress.node.store(u64::from(process.node.0), Ordering::Relaxed);

@@ -270,7 +270,8 @@ impl Simulation {
             if !connection.is_open(1) {
                 return;
             }
-            let (address, process) = (connection.address(1), connection.process(1));
+            let address = connection.address(1);
+            let process = connection.process(1);
             match net.listeners.get_mut(&address).filter(|listener| listener.process == process) {
                 Some(listener) => {
                     listener.backlog.push_back(id);

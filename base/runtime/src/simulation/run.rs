@@ -264,7 +264,8 @@ fn in_context(
     tear_down(&sim, result.is_ok());
     set_sim(None);
     set_mutant(None);
-    let (trace, counts) = (sim.trace.borrow(), sim.counts.take());
+    let trace = sim.trace.borrow();
+    let counts = sim.counts.take();
     SimOutcome {
         seed,
         hash: trace.hash(),

@@ -44,7 +44,8 @@ impl Trace {
             self.checkpoints.push(self.digest.value());
         }
         if self.keep.contains(&ordinal) {
-            let (seconds, nanos) = (at / 1_000_000_000, at % 1_000_000_000);
+            let seconds = at / 1_000_000_000;
+            let nanos = at % 1_000_000_000;
             self.lines.push(format!("{ordinal} {seconds}.{nanos:09} {} {event:?}", name()));
         }
         ordinal

@@ -231,7 +231,8 @@ mod tests {
 
     #[test]
     fn lock_allows_increasing_rank_order() {
-        let (low, high) = (Lock::new(LockRank::Shard, 'a'), Lock::new(LockRank::Partition, 'b'));
+        let low = Lock::new(LockRank::Shard, 'a');
+        let high = Lock::new(LockRank::Partition, 'b');
         let first = low.lock();
         let second = high.lock();
         drop(first);
@@ -243,7 +244,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "acquiring Shard at")]
     fn lock_panics_when_rank_decreases() {
-        let (low, high) = (Lock::new(LockRank::Shard, ()), Lock::new(LockRank::Partition, ()));
+        let low = Lock::new(LockRank::Shard, ());
+        let high = Lock::new(LockRank::Partition, ());
         let _high = high.lock();
         let _low = low.lock();
     }
@@ -251,7 +253,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "while holding Producer from")]
     fn lock_panics_when_same_level_is_held() {
-        let (one, other) = (Lock::new(LockRank::Producer, ()), Lock::new(LockRank::Consumer, ()));
+        let one = Lock::new(LockRank::Producer, ());
+        let other = Lock::new(LockRank::Consumer, ());
         let _one = one.lock();
         let _other = other.lock();
     }

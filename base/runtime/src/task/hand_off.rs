@@ -234,7 +234,8 @@ fn start_runner(runtime: &Handle, queue: Arc<Mutex<JobQueue>>) -> mpsc::Receiver
         queue.runner
     };
     runtime.spawn_blocking(move || {
-        let (_running, _fatal) = (running, PanicGuard::new());
+        let _running = running;
+        let _fatal = PanicGuard::new();
         let next = || Some(lock(&queue)).filter(|queue| queue.runner == runner)?.jobs.pop_front();
         as_blocking_thread(|| std::iter::from_fn(next).for_each(|job| job()));
     });
@@ -255,7 +256,8 @@ mod tests {
         block_on_real(async {
             let mut blocked = Vec::new();
             for _ in 0..2 * parallelism() + 1 {
-                let ((release, released), (ran, has_run)) = (mpsc::channel::<()>(), oneshot::channel());
+                let (release, released) = mpsc::channel::<()>();
+                let (ran, has_run) = oneshot::channel();
                 let task = spawn("blocked", async move {
                     // Standbys are replaced on the way.
                     (0..2 * CALLS_MAX).for_each(|_| may_block(|| ()));
@@ -276,7 +278,8 @@ mod tests {
     #[test]
     fn run_in_order_leaves_blocked_job_behind() {
         block_on_real(async {
-            let ((release, released), (done, order)) = (mpsc::channel::<()>(), mpsc::channel());
+            let (release, released) = mpsc::channel::<()>();
+            let (done, order) = mpsc::channel();
             let report = |number| {
                 let done = done.clone();
                 move || done.send(number).unwrap()

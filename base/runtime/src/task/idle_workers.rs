@@ -16,7 +16,8 @@ const WAKE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Wakes an idle worker at each interval, until the result is dropped.
 pub(super) fn wake_periodically(runtime: &Handle) -> mpsc::Sender<()> {
-    let ((waking, stopped), workers) = (mpsc::channel(), runtime.clone());
+    let (waking, stopped) = mpsc::channel();
+    let workers = runtime.clone();
     runtime.spawn_blocking(move || {
         while stopped.recv_timeout(WAKE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             workers.spawn(async {});

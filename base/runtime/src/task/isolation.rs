@@ -51,7 +51,9 @@ impl Drop for Successor {
 
 impl MovableTask {
     fn start(self: Box<Self>) {
-        let (runtime, wrap, mut own) = (self.runtime.clone(), self.wrap.clone(), Some(self));
+        let runtime = self.runtime.clone();
+        let wrap = self.wrap.clone();
+        let mut own = Some(self);
         let polling = poll_fn(move |context| {
             while let Some(task) = &mut own {
                 let work = match task.poll(context) {

@@ -115,7 +115,8 @@ async fn take_turn(is_heavy: bool) {
 /// Runs the future of a task, and lets cheap work go first whenever it is costly and not `is_exempt`. A simulation has
 /// no turns, because it does not model CPU time.
 pub fn taking_turns<F: Future + Unpin>(mut work: F, is_exempt: Arc<AtomicBool>) -> impl Future<Output = F::Output> {
-    let (mut cost, mut turn) = (PollCost::default(), None);
+    let mut cost = PollCost::default();
+    let mut turn = None;
     poll_fn(move |context| {
         let is_measured = !is_exempt.load(Ordering::Relaxed);
         #[cfg(feature = "simulation")]
@@ -131,12 +132,14 @@ pub fn taking_turns<F: Future + Unpin>(mut work: F, is_exempt: Arc<AtomicBool>) 
             ready!(turn.as_mut().poll(context));
             LOAD.take();
         }
-        let (had_turn, started) = (turn.take().is_some(), Instant::now());
+        let had_turn = turn.take().is_some();
+        let started = Instant::now();
         IS_HEAVY.set(cost.is_heavy());
         IS_IN_EXPENSIVE_STEP.set(false);
         let poll: Poll<F::Output> = Pin::new(&mut work).poll(context);
         IS_HEAVY.set(false);
-        let (elapsed, is_expensive_step) = (started.elapsed(), IS_IN_EXPENSIVE_STEP.get());
+        let elapsed = started.elapsed();
+        let is_expensive_step = IS_IN_EXPENSIVE_STEP.get();
         cost = cost.add(elapsed, is_expensive_step);
         if elapsed > COSTLY {
             LOAD.set(LOAD.get().add(elapsed, is_costly || had_turn || is_expensive_step));
@@ -165,10 +168,12 @@ mod tests {
     #[test]
     fn turn_of_light_task_overtakes_queue_of_heavy_ones() {
         block_on_real(async {
-            let (done, count) = (Arc::new(AtomicUsize::new(0)), 100 * parallelism());
+            let done = Arc::new(AtomicUsize::new(0));
+            let count = 100 * parallelism();
             let (queued, mut all_queued) = crate::sync::mpsc::channel::<()>(1);
             for _ in 0..count {
-                let (done, queued) = (done.clone(), queued.clone());
+                let done = done.clone();
+                let queued = queued.clone();
                 spawn("heavy", async move {
                     drop(queued);
                     yield_to_cheap_work().await;
@@ -188,7 +193,8 @@ mod tests {
     #[test]
     fn cheap_task_overtakes_burst_of_costly_ones() {
         block_on_real(async {
-            let (done, count) = (Arc::new(AtomicUsize::new(0)), 100 * parallelism());
+            let done = Arc::new(AtomicUsize::new(0));
+            let count = 100 * parallelism();
             for _ in 0..count {
                 let done = done.clone();
                 let costly = Box::pin(async move {

@@ -34,7 +34,8 @@ fn stream_delivers_all_bytes_in_order() {
 fn stream_sometimes_splits_frames() {
     let (whole, parts) = run(1, || async {
         echo_server().await;
-        let (mut whole, mut parts) = (0, 0);
+        let mut whole = 0;
+        let mut parts = 0;
         let mut stream = connect().await.unwrap();
         for _ in 0..300 {
             stream.send(&[1; 100], &[]).await.unwrap();

@@ -30,7 +30,8 @@ impl Event for Noted {
 /// A scenario with network traffic, crashes, partitions and random numbers. Returns the arrival time and size of each
 /// response.
 async fn mixed_scenario(noise: bool) -> Vec<(u64, u64)> {
-    let (server, other) = (node("server", 1), node("other", 2));
+    let server = node("server", 1);
+    let other = node("other", 2);
     simulation::start(server, echo());
     simulation::set_clock(server, 1_000, 300);
     let (send, mut receive) = mpsc::unbounded_channel();

@@ -162,7 +162,8 @@ fn packet_loss_delays_and_total_loss_blocks_link() {
         let server = echo_server().await;
         let mut stream = connect().await.unwrap();
         net::set_link(HARNESS, server, LinkConfig { loss: 300, ..LinkConfig::default() });
-        let (mut quick, mut slow) = (0, 0);
+        let mut quick = 0;
+        let mut slow = 0;
         for _ in 0..200 {
             stream.send(b"x", &[]).await.unwrap();
             let (read, took) = timed(read_exactly(&mut stream, 1)).await;
@@ -207,7 +208,8 @@ fn process_crash_closes_idle_connections_and_resets_those_with_unread_bytes() {
         let server = node("server", 1);
         simulation::start(server, crate::accept_without_reading());
         time::sleep(ms(5)).await;
-        let (mut quiet, mut unread) = (connect().await.unwrap(), connect().await.unwrap());
+        let mut quiet = connect().await.unwrap();
+        let mut unread = connect().await.unwrap();
         unread.send(b"x", &[]).await.unwrap();
         time::sleep(ms(5)).await;
         simulation::crash(server, CrashKind::Process);
@@ -221,7 +223,8 @@ fn process_crash_closes_idle_connections_and_resets_those_with_unread_bytes() {
 fn node_sends_no_reset_until_boot_after_power_loss() {
     run(1, || async {
         let server = echo_server().await;
-        let (mut writing, mut waiting) = (connect().await.unwrap(), connect().await.unwrap());
+        let mut writing = connect().await.unwrap();
+        let mut waiting = connect().await.unwrap();
         simulation::crash(server, CrashKind::Power);
         assert!(read_within(&mut writing, ms(60_000)).await.is_err());
         writing.send(b"x", &[]).await.unwrap();
@@ -253,7 +256,8 @@ fn send_blocks_then_times_out_after_peer_loses_power() {
 fn in_flight_bytes_arrive_up_to_ten_seconds_late_after_crash() {
     let (late, all) = run(1, || async {
         let listener = Listener::bind("0.0.0.0:80").await.unwrap();
-        let (mut late, mut all) = (0, 0);
+        let mut late = 0;
+        let mut all = 0;
         for number in 0..100u8 {
             let client = simulation::add_node(&format!("client-{number}"), [10, 0, 1, number].into());
             simulation::start(client, async {

@@ -49,7 +49,8 @@ async fn start() -> sync::ShutdownTrigger {
 
 /// Sends `text`, and returns whether `expected` arrives before the connection closes.
 async fn exchange(stream: &mut Stream, text: &str, expected: &str) -> bool {
-    let (sent, mut received) = (stream.send(text.as_bytes(), &[]).await, BytesMut::new());
+    let sent = stream.send(text.as_bytes(), &[]).await;
+    let mut received = BytesMut::new();
     while sent.is_ok() && matches!(stream.read(&mut received).await, Ok(1..)) {
         if String::from_utf8_lossy(&received).contains(expected) {
             return true;
@@ -95,7 +96,8 @@ fn server_closes_connection_that_is_idle_before_or_within_request() {
 fn server_closes_connection_whose_response_is_not_read() {
     run(1, || async {
         let _server = start().await;
-        let (mut stream, started) = (connect().await.unwrap(), time::now());
+        let mut stream = connect().await.unwrap();
+        let started = time::now();
         stream.send(b"POST / HTTP/1.1\r\nContent-Length: 1000000000\r\n\r\n", &[]).await.unwrap();
         while stream.send(&[0; 4_096], &[]).await.is_ok() {}
         assert!((10..15).contains(&started.elapsed().as_secs()), "{:?}", started.elapsed());

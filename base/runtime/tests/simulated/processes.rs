@@ -39,7 +39,8 @@ fn crash_runs_no_destructors() {
     let dropped = Arc::new(AtomicU32::new(0));
     let counter = dropped.clone();
     run(1, move || async move {
-        let (server, disk) = (node("server", 1), simulation::disk::SimDisk::new(1));
+        let server = node("server", 1);
+        let disk = simulation::disk::SimDisk::new(1);
         for kind in [CrashKind::Process, CrashKind::Power] {
             let probe = drop_probe(&counter, &disk);
             simulation::start(server, async move {
@@ -60,8 +61,9 @@ fn crash_runs_no_destructors() {
 #[test]
 fn process_exits_with_destructors_when_program_returns() {
     run(1, || async {
-        let (server, disk, dropped) =
-            (node("server", 1), simulation::disk::SimDisk::new(1), Arc::new(AtomicU32::new(0)));
+        let server = node("server", 1);
+        let disk = simulation::disk::SimDisk::new(1);
+        let dropped = Arc::new(AtomicU32::new(0));
         let probe = drop_probe(&dropped, &disk);
         simulation::start(server, async move {
             let _listener = Listener::bind("0.0.0.0:80").await.unwrap();
@@ -88,7 +90,8 @@ fn process_exits_with_destructors_when_program_returns() {
 #[test]
 fn node_has_no_further_effects_after_crashing_mid_poll() {
     run(1, || async {
-        let (server, disk) = (node("server", 1), simulation::disk::SimDisk::new(1));
+        let server = node("server", 1);
+        let disk = simulation::disk::SimDisk::new(1);
         let own = Disk::simulated(disk.clone());
         simulation::start(server, async move {
             let file = own.open("log", OpenMode::Create).unwrap();
@@ -107,7 +110,8 @@ fn node_has_no_further_effects_after_crashing_mid_poll() {
 #[test]
 fn paused_node_polls_no_tasks_and_fires_timers_on_resume() {
     run(1, || async {
-        let (server, ticks) = (node("server", 1), Arc::new(AtomicU32::new(0)));
+        let server = node("server", 1);
+        let ticks = Arc::new(AtomicU32::new(0));
         let counter = ticks.clone();
         simulation::start(server, async move {
             loop {
@@ -144,7 +148,8 @@ fn paused_node_can_crash_and_restart() {
 #[test]
 fn stall_delays_only_tasks_of_stalled_node() {
     run(1, || async {
-        let (server, other) = (node("server", 1), node("other", 2));
+        let server = node("server", 1);
+        let other = node("other", 2);
         let (send, mut receive) = mpsc::unbounded_channel();
         for id in [server, other] {
             let send = send.clone();
@@ -185,7 +190,8 @@ fn slow_node_takes_longer_for_same_work() {
         .result
         .unwrap()
     };
-    let (usual, slow) = (duration(1), duration(50));
+    let usual = duration(1);
+    let slow = duration(50);
     assert!(slow > 40 * usual, "{usual} ns and {slow} ns");
 }
 
@@ -289,9 +295,12 @@ fn waiters_wake_in_same_order_with_same_seed() {
     let order = |_: u32| {
         run(9, || async {
             let order = Arc::new(Mutex::new(Vec::new()));
-            let (notify, (send, receive)) = (Arc::new(Notify::new()), watch::channel(0));
+            let notify = Arc::new(Notify::new());
+            let (send, receive) = watch::channel(0);
             for number in 0..24 {
-                let (order, notify, mut receive) = (order.clone(), notify.clone(), receive.clone());
+                let order = order.clone();
+                let notify = notify.clone();
+                let mut receive = receive.clone();
                 task::spawn("waiter", async move {
                     receive.changed().await.unwrap();
                     notify.notified().await;

@@ -78,8 +78,10 @@ fn select_disables_branch_when_pattern_does_not_match() {
 #[test]
 fn select_drops_other_futures_before_handler_runs() {
     run(1, || async {
-        let (shared, mut words) = (Arc::new(()), vec!["a"]);
-        let (held, borrowed) = (shared.clone(), &mut words);
+        let shared = Arc::new(());
+        let mut words = vec!["a"];
+        let held = shared.clone();
+        let borrowed = &mut words;
         let count = select! {
             () = async { drop(held.clone()); pending::<()>().await; borrowed.push("never") } => 0,
             () = time::sleep(ms(1)) => { words.push("b"); words.len() }
@@ -108,7 +110,8 @@ fn select_never_yields_for_cooperative_budget_in_simulation() {
 #[test]
 fn select_handler_can_break_and_return() {
     async fn until(limit: u32) -> Result<u32, std::io::Error> {
-        let (mut sleep, mut ticks) = (Box::pin(time::sleep(ms(10))), 0);
+        let mut sleep = Box::pin(time::sleep(ms(10)));
+        let mut ticks = 0;
         loop {
             select! {
                 () = sleep.as_mut() => return Ok(ticks),

@@ -45,7 +45,8 @@ fn sleep_does_not_end_early_when_clock_slows_down() {
 fn sleep_follows_local_clock_when_it_runs_fast() {
     run(1, || async {
         let (local, global) = in_node(0, 100_000, async {
-            let (begin, begin_global) = (time::now(), simulation::now_ns());
+            let begin = time::now();
+            let begin_global = simulation::now_ns();
             time::sleep(ms(110_000)).await;
             (time::now() - begin, simulation::now_ns() - begin_global)
         })
@@ -98,7 +99,8 @@ fn monotonic_clock_stays_continuous_when_wall_clock_jumps() {
 #[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 fn std_clocks_follow_virtual_time() {
     run(1, || async {
-        let (begin, wall) = (std::time::Instant::now(), std::time::SystemTime::now());
+        let begin = std::time::Instant::now();
+        let wall = std::time::SystemTime::now();
         time::sleep(Duration::from_secs(1_000)).await;
         assert_eq!(begin.elapsed().as_secs(), 1_000);
         assert_eq!(wall.elapsed().unwrap().as_secs(), 1_000);

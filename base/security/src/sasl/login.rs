@@ -138,7 +138,8 @@ impl TokenSource {
     /// A token is replaced after half its lifetime, so that a re-authentication near the end of a session gets a new
     /// one. While the provider is down, it is used until it expires.
     fn token(&self) -> Result<String, String> {
-        let (now, cached) = (time::wall_now(), self.cached.lock().clone());
+        let now = time::wall_now();
+        let cached = self.cached.lock().clone();
         match cached {
             Some((token, renews_at, _)) if now < renews_at => Ok(token),
             Some((token, _, end)) if now < end => {
@@ -174,7 +175,8 @@ mod tests {
     #[test]
     fn token_source_backs_off_while_provider_is_down() {
         let settings = SecuritySettings::new([("url", "file:///no/such/token")]);
-        let (source, now) = (DocumentSource::new(&settings, "url").unwrap(), time::wall_now());
+        let source = DocumentSource::new(&settings, "url").unwrap();
+        let now = time::wall_now();
         let cached = Lock::new(LockRank::Credentials, Some(("old".to_owned(), now - 1, now + 3_600_000)));
         let tokens = TokenSource { source, authorization: String::new(), scope: None, cached };
         assert_eq!(tokens.token().unwrap(), "old");

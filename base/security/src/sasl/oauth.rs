@@ -48,11 +48,9 @@ impl TokenValidator {
     /// A JWKS file must be valid. A provider that is down does not keep the node from starting.
     pub(super) fn load(settings: &SecuritySettings) -> Result<Self, SecurityConfigError> {
         let key = |name: &str| settings.mechanism_key(OAUTHBEARER, name);
-        let (url, issuer, audience) = (
-            key("sasl.oauthbearer.jwks.endpoint.url"),
-            key("sasl.oauthbearer.expected.issuer"),
-            key("sasl.oauthbearer.expected.audience"),
-        );
+        let url = key("sasl.oauthbearer.jwks.endpoint.url");
+        let issuer = key("sasl.oauthbearer.expected.issuer");
+        let audience = key("sasl.oauthbearer.expected.audience");
         let missing = |key: &str, claim: &str| {
             settings.error(key, format!("is missing: write the claim '{claim}' of the tokens"))
         };

@@ -28,7 +28,8 @@ impl PlainUsers {
         let [acting_as, user, password] = token.splitn(4, '\0').collect::<Vec<_>>()[..] else {
             return Err(SaslFailure::malformed());
         };
-        let (given, known) = (hash(password), self.0.get(user));
+        let given = hash(password);
+        let known = self.0.get(user);
         let is_same = is_equal(given.as_ref(), known.unwrap_or(&given).as_ref());
         let reason = match known {
             None => "unknown user",

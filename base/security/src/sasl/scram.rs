@@ -103,7 +103,8 @@ impl ScramChallenge {
         if !acting_as.is_empty() && attribute(acting_as, 0, "a") != Some(user) {
             return Err(SaslFailure::new(Some(user), "the authorization id differs from the user"));
         }
-        let (user, nonce) = (unescape(user), format!("{nonce}{server_nonce}"));
+        let user = unescape(user);
+        let nonce = format!("{nonce}{server_nonce}");
         let decoy = decoy(mechanism, &user, users);
         let ScramCredential { salt, iterations, .. } = users.credential(&user, mechanism).unwrap_or(&decoy);
         let server_first = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
@@ -123,7 +124,8 @@ impl ScramChallenge {
         if !attribute(client_final, 1, "r").is_some_and(|echoed| echoed.ends_with(&nonce)) {
             return Err(SaslFailure::new(Some(&user), "wrong nonce"));
         }
-        let (decoy, known) = (decoy(mechanism, &user, users), users.credential(&user, mechanism));
+        let decoy = decoy(mechanism, &user, users);
+        let known = users.credential(&user, mechanism);
         let ScramCredential { stored_key, server_key, .. } = known.unwrap_or(&decoy);
         let message = format!("{client_first},{server_first},{client_final}");
         let client_key = xor(&proof, &sign(mechanism, stored_key, message.as_bytes()));

@@ -24,7 +24,8 @@ impl ScramUsers for Users {
 }
 
 fn pencil() -> Users {
-    let (mechanism, salt) = (ScramMechanism::Sha256, BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap());
+    let mechanism = ScramMechanism::Sha256;
+    let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
     Users(Some(scram::credential(mechanism, &scram::salted_password(mechanism, "pencil", &salt, 4_096), &salt, 4_096)))
 }
 
@@ -136,7 +137,8 @@ fn oauth_accepts_only_current_signed_token_of_expected_issuer_and_audience() {
         ("sasl.oauthbearer.expected.issuer", "provider"),
         ("sasl.oauthbearer.expected.audience", "other,kafka"),
     ];
-    let (oauth, now) = (mechanism(OAUTHBEARER, &pairs).unwrap(), runtime::time::wall_now() / 1_000);
+    let oauth = mechanism(OAUTHBEARER, &pairs).unwrap();
+    let now = runtime::time::wall_now() / 1_000;
     let valid = json!({"sub": "alice", "iss": "provider", "aud": "kafka", "exp": now + 3_600});
     let sign = |claims: &Value, algorithm, key| jsonwebtoken::encode(&Header::new(algorithm), claims, key).unwrap();
     let send = |header: &str, token: &str| login(&oauth, &format!("{header}\x01auth=Bearer {token}\x01\x01"));

@@ -45,7 +45,8 @@ fn entries<'a>(file: &'a [u8], password: Option<&str>) -> Result<Vec<Entry<'a>>,
 
 fn entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
     let is_key = number::<4>(rest)? == KEY_ENTRY as usize;
-    let (_alias, _created_at) = (field::<2>(rest)?, rest.split_off(..8)?);
+    let _alias = field::<2>(rest)?;
+    let _created_at = rest.split_off(..8)?;
     let (key, count) = if is_key { (Some(field::<4>(rest)?), number::<4>(rest)?) } else { (None, 1) };
     let certificate = |_| field::<2>(rest).and_then(|_type| field::<4>(rest)).map(|der| der.to_vec().into());
     Some(Entry { key, chain: (0..count).map(certificate).collect::<Option<_>>()? })

@@ -36,7 +36,8 @@ fn stores_of_keytool_and_openssl_give_same_principal_as_in_java() {
         ("encrypted.pem", "truststore.jks"),
         ("encrypted-3des.pem", "keystore.jks"),
     ] {
-        let (key_store, trust_store) = (data(key_store), data(trust_store));
+        let key_store = data(key_store);
+        let trust_store = data(trust_store);
         let both = [
             (KEYSTORE, key_store.as_str()),
             ("ssl.keystore.password", "store-secret"),
@@ -76,9 +77,12 @@ fn wrong_password_is_reported_with_key_and_without_password() {
 
 #[test]
 fn peer_is_rejected_unless_issuer_and_host_name_match() {
-    let (authority, other) = (TestAuthority::new("CA"), TestAuthority::new("CA"));
-    let (own, foreign) = (authority.issue("node", &["kafka"]).unwrap(), other.issue("node", &["kafka"]).unwrap());
-    let (trusted, one_line) = (authority.certificate(), own.key.replace('\n', " "));
+    let authority = TestAuthority::new("CA");
+    let other = TestAuthority::new("CA");
+    let own = authority.issue("node", &["kafka"]).unwrap();
+    let foreign = other.issue("node", &["kafka"]).unwrap();
+    let trusted = authority.certificate();
+    let one_line = own.key.replace('\n', " ");
     let trust = ("ssl.truststore.certificates", trusted.as_str());
     let good = [trust, ("ssl.keystore.key", &one_line), ("ssl.keystore.certificate.chain", &own.certificate)];
     let bad = [trust, ("ssl.keystore.key", &foreign.key), ("ssl.keystore.certificate.chain", &foreign.certificate)];
@@ -104,7 +108,8 @@ fn peer_is_rejected_unless_issuer_and_host_name_match() {
 
 #[test]
 fn listener_offers_only_configured_versions_and_cipher_suites() {
-    let (key_store, trust_store) = (data("keystore.p12"), data("certificate.pem"));
+    let key_store = data("keystore.p12");
+    let trust_store = data("certificate.pem");
     let connect = |server: (&str, &str), client: (&str, &str)| {
         let server = [(KEYSTORE, key_store.as_str()), ("ssl.keystore.password", "store-secret"), server];
         handshake(&server, ClientAuth::None, &[(TRUSTSTORE, &trust_store), client], "localhost").is_ok()
@@ -131,7 +136,8 @@ fn reload_keeps_previous_value_when_new_stores_are_invalid() {
 
 #[test]
 fn owner_of_trusted_certificate_cannot_issue_others() {
-    let (key, forged_key) = (rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+    let key = rcgen::KeyPair::generate().unwrap();
+    let forged_key = rcgen::KeyPair::generate().unwrap();
     let alice = rcgen::CertificateParams::new(["kafka".to_owned()]).unwrap();
     let mut admin = alice.clone();
     admin.distinguished_name.push(rcgen::DnType::CommonName, "admin");
@@ -152,7 +158,8 @@ fn owner_of_trusted_certificate_cannot_issue_others() {
 
 #[test]
 fn store_of_listener_overrides_general_store_of_other_form() {
-    let (general, file) = (("ssl.truststore.certificates", "not read"), data("certificate.pem"));
+    let general = ("ssl.truststore.certificates", "not read");
+    let file = data("certificate.pem");
     let own = settings(&[general, ("listener.name.a.ssl.truststore.location", &file)]);
     assert_eq!(stores::trusted(&own.for_listener("A")).unwrap().unwrap().len(), 1);
     assert!(stores::trusted(&settings(&[general, (TRUSTSTORE, &file)])).unwrap_err().reason.contains("both set"));
@@ -160,7 +167,8 @@ fn store_of_listener_overrides_general_store_of_other_form() {
 
 #[test]
 fn dynamic_change_is_rejected_when_it_would_lock_peers_out() {
-    let (authority, other) = (TestAuthority::new("CA"), TestAuthority::new("CA"));
+    let authority = TestAuthority::new("CA");
+    let other = TestAuthority::new("CA");
     let stores_with = |issuer: &TestAuthority, name, hosts: &[&str], allows_other_names: bool| {
         let issued = issuer.issue(name, hosts).unwrap();
         let trusted = ("ssl.truststore.certificates", issuer.certificate());
@@ -189,7 +197,8 @@ fn dynamic_change_is_rejected_when_it_would_lock_peers_out() {
 
 #[test]
 fn listener_admits_own_login_only_when_it_trusts_own_certificate() {
-    let (authority, other) = (TestAuthority::new("CA"), TestAuthority::new("other"));
+    let authority = TestAuthority::new("CA");
+    let other = TestAuthority::new("other");
     for (issuer, is_admitted) in [(&authority, true), (&other, false)] {
         let own = issuer.issue("node", &["*.local", "kafka"]).unwrap();
         let stores = settings(&[
@@ -233,7 +242,8 @@ fn node_stores(signer: &Issuer, trusted: &Issuer, edit: fn(&mut rcgen::Certifica
 #[test]
 fn node_keeps_its_stores_when_renewed_ones_would_lock_nodes_out() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-    let (ca, other) = (issuer(), issuer());
+    let ca = issuer();
+    let other = issuer();
     let first = node_stores(&ca, &ca, |_| ());
     for (what, renewed, is_refused) in [
         ("a plain renewal", node_stores(&ca, &ca, |_| ()), false),
@@ -247,7 +257,8 @@ fn node_keeps_its_stores_when_renewed_ones_would_lock_nodes_out() {
         ("a trust store without the issuer", node_stores(&ca, &other, |_| ()), true),
     ] {
         let load = |peers| ListenerSecurity::load(&first, "A", SecurityProtocol::Ssl, peers).unwrap();
-        let (listener, for_clients) = (load(ListenerPeers::Nodes), load(ListenerPeers::Clients));
+        let listener = load(ListenerPeers::Nodes);
+        let for_clients = load(ListenerPeers::Clients);
         let login = ClientSecurity::load(&first, SecurityProtocol::Ssl, "").unwrap().unwrap();
         let refusals = |stores| {
             listener.refresh(stores);
@@ -294,7 +305,8 @@ fn node_keeps_its_stores_when_renewal_changes_its_principal() {
 
 #[test]
 fn login_takes_renewed_certificate_when_it_never_trusted_its_own() {
-    let (of_brokers, of_controllers) = (issuer(), issuer());
+    let of_brokers = issuer();
+    let of_controllers = issuer();
     let stores = || node_stores(&of_brokers, &of_controllers, |_| ());
     let login = ClientSecurity::load(&stores(), SecurityProtocol::Ssl, "").unwrap().unwrap();
     let before = login.tls_config().unwrap();
@@ -370,12 +382,14 @@ fn listener_and_login_never_replace_valid_certificate_by_expired_one() {
         ([2000, 3000, 3000], [2001, 3000, 3000], true, false),
         ([2000, 3000, 3000], [3000, 3000, 3000], true, true),
     ] {
-        let (first, second) = (stores(old), stores(new));
+        let first = stores(old);
+        let second = stores(new);
         let listener = ListenerSecurity::load(&first, "A", SecurityProtocol::Ssl, ListenerPeers::Nodes).unwrap();
         let login = ClientSecurity::load(&first, SecurityProtocol::Ssl, "").unwrap().unwrap();
         let refusal = listener.validate(&second, None).err().map(|error| error.reason.contains("has expired"));
         assert_eq!(refusal, (!is_accepted).then_some(true), "{old:?} to {new:?}");
-        let (expiry, config) = (listener.certificate_expiry(), login.tls_config().unwrap());
+        let expiry = listener.certificate_expiry();
+        let config = login.tls_config().unwrap();
         listener.refresh(&second);
         login.refresh(&second);
         let changed = [listener.certificate_expiry() != expiry, !Arc::ptr_eq(&login.tls_config().unwrap(), &config)];

@@ -152,7 +152,8 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         check_version(certificate)?;
-        let (parsed, TrustStore { roots, algorithms, .. }) = (ParsedCertificate::try_from(certificate)?, &self.store);
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let TrustStore { roots, algorithms, .. } = &self.store;
         if !self.store.contains(certificate, now) {
             check_end_entity(certificate)?;
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms.all)?;

@@ -62,7 +62,8 @@ fn acl_applies_only_to_its_principal_host_operation_and_pattern() {
 fn deny_wins_over_allow_regardless_of_pattern() {
     let patterns = ["orders", "o..", "order..", "*"];
     for (allowed, denied) in patterns.into_iter().flat_map(|one| patterns.map(|other| (one, other))) {
-        let (allow, deny) = (format!("ALLOW alice * READ TOPIC {allowed}"), format!("DENY * * READ TOPIC {denied}"));
+        let allow = format!("ALLOW alice * READ TOPIC {allowed}");
+        let deny = format!("DENY * * READ TOPIC {denied}");
         assert!(!allows(&[CLASS], &[&allow, &deny], Read, ORDERS), "{allow}, {deny}");
     }
 }

@@ -43,7 +43,9 @@ struct Acceptor {
 
 /// Accepts connections for ever.
 pub(super) async fn run(shared: Arc<Shared>, listener: ServerListener) {
-    let (options, name, role) = (shared.options.clone(), listener.security.name.clone(), listener.role);
+    let options = shared.options.clone();
+    let name = listener.security.name.clone();
+    let role = listener.role;
     if listener.security.protocol == SecurityProtocol::Plaintext
         && role != ListenerRole::Controller
         && options.authorizer.needs_acls(&Principal::anonymous())
@@ -97,7 +99,9 @@ impl Acceptor {
         is_short: bool,
         peer: SocketAddr,
     ) -> Result<(Admission, Option<PendingTicket>), &'static str> {
-        let (listener, role, registry) = (self.listener.security.clone(), self.listener.role, &self.shared.registry);
+        let listener = self.listener.security.clone();
+        let role = self.listener.role;
+        let registry = &self.shared.registry;
         if !std::mem::replace(&mut self.is_refusing, is_short) && is_short {
             let listener = &*listener.name;
             tracing::warn!(listener, "listener refuses connections: too many open files; raise ulimit -Hn");
@@ -130,7 +134,8 @@ impl Acceptor {
 
 /// Admits a connection, and serves it until it closes.
 async fn serve(stream: Stream, mut admission: Admission, ticket: Option<PendingTicket>, is_node: Arc<AtomicBool>) {
-    let (shared, stop) = (admission.shared.clone(), admission.entry.stop_signal());
+    let shared = admission.shared.clone();
+    let stop = admission.entry.stop_signal();
     let admitted = runtime::select! {
         () = stop.notified() => Err(shared.stop_reason()),
         admitted = Box::pin(admission.run(stream, ticket)) => admitted,

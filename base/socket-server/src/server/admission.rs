@@ -130,8 +130,10 @@ impl Admission {
         }
         let api_versions = |version, request: &_| handler.api_versions(plane, version, request);
         handshake.authenticate(plane, || handler.security(), api_versions).await?;
-        let (name, principal) = (self.listener.name.clone(), handshake.principal.clone());
-        let (authorizer, metrics) = (options.authorizer.clone(), options.metrics.clone());
+        let name = self.listener.name.clone();
+        let principal = handshake.principal.clone();
+        let authorizer = options.authorizer.clone();
+        let metrics = options.metrics.clone();
         let info = Arc::new(ConnectionInfo::new(name, plane, self.peer, principal, authorizer, metrics));
         // The ACLs of a controller that has just started may be outdated.
         if plane == Plane::Controller && info.authorizer.restricts(&info.principal) && !handler.until_serving().await {
@@ -143,7 +145,8 @@ impl Admission {
                 let is_own = self.role == ListenerRole::Shared;
                 let is_allowed = is_own || info.has_cluster_action(&handler.security());
                 if !runtime::mutated!("one-listener-for-brokers", is_allowed, is_own) {
-                    let (listener, principal) = (&*info.listener, info.principal.name());
+                    let listener = &*info.listener;
+                    let principal = info.principal.name();
                     tracing::info!(listener, peer = %self.peer, principal, "node refused: principal lacks ClusterAction");
                     return Err(HandshakeError::Refused("the principal lacks ClusterAction"));
                 }

@@ -237,7 +237,8 @@ impl RequestBudget {
     /// Frees more than `demand` needs, so that the room lasts. A large request never displaces a smaller one that the
     /// node keeps waiting.
     fn evict_stalled(&self, demand: Demand, waiter: u64) {
-        let (limit, now) = (self.class(demand.is_large()).limit, time::now());
+        let limit = self.class(demand.is_large()).limit;
+        let now = time::now();
         let target = limit.saturating_sub(demand.extra_bytes.min(self.working_bytes_max()));
         let rank = |id, Holding { usage, waiting_for, stalls_at, .. }| {
             let may_go = waiting_for == WaitingFor::Peer || !demand.is_large() || usage.active > MEDIUM_BYTES;
@@ -253,7 +254,8 @@ impl RequestBudget {
 
     /// Takes from the kind of usage that there is more of. Stalled connections go first, and then the largest.
     fn evict_largest(&self) {
-        let (is_mostly_active, now) = (2 * self.active() >= self.used(), time::now());
+        let is_mostly_active = 2 * self.active() >= self.used();
+        let now = time::now();
         let rank = |_, Holding { usage, stalls_at, .. }| {
             let (since, bytes) =
                 if is_mostly_active { (stalls_at.min(now), usage.active) } else { (now, usage.delayed) };
@@ -314,8 +316,8 @@ impl BudgetShare {
     #[inline]
     pub(super) fn set(&mut self, usage: MemoryUsage, waiting_for: WaitingFor) -> Result<(), Evicted> {
         let charged = |bytes| if bytes < CHARGED_BYTES_MIN { 0 } else { bytes };
-        let (usage, none) =
-            (MemoryUsage { active: charged(usage.active), delayed: charged(usage.delayed) }, MemoryUsage::default());
+        let usage = MemoryUsage { active: charged(usage.active), delayed: charged(usage.delayed) };
+        let none = MemoryUsage::default();
         if usage == none && self.charged == none { Ok(()) } else { self.charge(usage, waiting_for) }
     }
 
@@ -372,7 +374,8 @@ impl BudgetShare {
     pub(super) async fn wait_for_room(&mut self, demand: Demand) {
         // The request has outgrown its size class.
         self.end_overdraft_if(|overdraft, _| !overdraft.has_started);
-        let (budget, is_large) = (&*self.budget, demand.is_large());
+        let budget = &*self.budget;
+        let is_large = demand.is_large();
         let _first = budget.class(is_large).queue.acquire().await;
         runtime::select! {
             () = budget.make_room(demand, self.id) => {}

@@ -155,7 +155,9 @@ impl ServerConnection {
     /// Continues where the admission of a connection has stopped.
     pub(super) fn new(admitted: AdmittedConnection, shared: Arc<Shared>, is_node: Arc<AtomicBool>) -> Self {
         let AdmittedConnection { handshake, info } = admitted;
-        let (limits, active, mut share) = (shared.options.limits, time::now(), handshake.share);
+        let limits = shared.options.limits;
+        let active = time::now();
+        let mut share = handshake.share;
         let (reader, writer) = handshake.stream.into_split();
         if info.plane == Plane::InterBroker {
             share.move_to(&shared.node_budget);
@@ -203,7 +205,8 @@ impl ServerConnection {
     async fn step(&mut self, mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), CloseReason> {
         self.start_requests().await;
         self.send_responses(stopped.as_mut()).await?;
-        let (is_open, demand) = (self.accepts_requests(), self.demand());
+        let is_open = self.accepts_requests();
+        let demand = self.demand();
         let has_request =
             self.held_back.is_some() || matches!(self.frames.bytes_needed(&self.received), Ok(0) | Err(_));
         let usage = self.responses.usage(self.unstarted_bytes() + self.running_bytes());
@@ -290,7 +293,8 @@ impl ServerConnection {
         if alarm < self.timer.deadline() {
             self.timer.reset(alarm);
         }
-        let (has_pending, wanted_bytes) = (!self.responses.is_empty(), self.wanted_bytes());
+        let has_pending = !self.responses.is_empty();
+        let wanted_bytes = self.wanted_bytes();
         let is_in_large_request =
             self.received.len() > SMALL_BYTES || (wanted_bytes.is_some() && !self.received.is_empty());
         // A waiting ShareFetch must notice that its client has gone, or it uses up a delivery of the next records.

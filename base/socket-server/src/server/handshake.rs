@@ -154,7 +154,9 @@ impl Handshake {
                     self.exchange_bare_tokens(&mut session, &image).await?;
                 }
             } else {
-                let (listener, peer, api) = (&*self.listener.name, self.peer, head.api.name);
+                let listener = &*self.listener.name;
+                let peer = self.peer;
+                let api = head.api.name;
                 self.listener.failures.fetch_add(1, Ordering::Relaxed);
                 tracing::info!(listener, %peer, api, "authentication failed: the client does not use SASL");
                 return Err(HandshakeError::Refused("request before authentication"));

@@ -46,7 +46,8 @@ impl PendingConnections {
 
     /// Returns a place for a new connection, if there is one.
     pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<PendingTicket> {
-        let (mut state, now) = (self.state.lock(), time::now());
+        let mut state = self.state.lock();
+        let now = time::now();
         if state.count >= self.capacity {
             let oldest = state.by_ip.iter().filter_map(|(ip, all)| Some((all.len(), *ip, all.first_key_value()?)));
             let victim = oldest.max_by_key(|(count, _, (id, _))| (*count, std::cmp::Reverse(**id)));
@@ -58,7 +59,8 @@ impl PendingConnections {
                 state.remove(victim_ip, id);
             }
         }
-        let (id, evicted) = (state.next, Arc::new(Notify::new()));
+        let id = state.next;
+        let evicted = Arc::new(Notify::new());
         (state.next, state.count) = (id + 1, state.count + 1);
         state.by_ip.entry(ip).or_default().insert(id, (now, evicted.clone()));
         Some(PendingTicket { owner: self.clone(), ip, id, evicted })
@@ -96,7 +98,8 @@ mod tests {
 
     #[test]
     fn full_set_refuses_its_heaviest_address_at_once_and_makes_room_for_another() {
-        let (flood, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let flood = IpAddr::from([10, 0, 0, 1]);
+        let other = IpAddr::from([10, 0, 0, 2]);
         let pending = PendingConnections::new(3, Duration::from_secs(3_600));
         let tickets = [other, flood, flood].map(|ip| pending.admit(ip));
         assert!(pending.admit(flood).is_none());

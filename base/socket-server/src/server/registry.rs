@@ -57,7 +57,8 @@ impl ConnectionRegistry {
     /// Registers a connection, which does not count towards any limit yet.
     pub(super) fn register(self: &Arc<Self>, listener: &Arc<str>) -> ConnectionEntry {
         let mut open = self.open.lock();
-        let (id, stop) = (open.next, Arc::new(Notify::new()));
+        let id = open.next;
+        let stop = Arc::new(Notify::new());
         open.next += 1;
         open.stop_signals.insert(id, stop.clone());
         ConnectionEntry { registry: self.clone(), id, listener: listener.clone(), stop, ip: None, has_slot: false }
@@ -118,7 +119,8 @@ impl ConnectionEntry {
     /// # Errors
     /// The address has reached a limit, which the error names.
     pub(super) fn count_address(&mut self, ip: IpAddr) -> Result<(), &'static str> {
-        let (handler, ip) = (&self.registry.options.handler, ip.to_canonical());
+        let handler = &self.registry.options.handler;
+        let ip = ip.to_canonical();
         let rate = handler.quotas().for_address(&handler.security(), ip);
         if rate.is_some_and(|quota| quota.try_charge(1.0).is_err()) {
             return Err("connection_creation_rate reached");

@@ -202,7 +202,8 @@ mod tests {
     fn responses_leave_in_request_order_regardless_of_completion_order() {
         for pipelining in [Pipelining::Allowed, Pipelining::Concurrent] {
             let mut queue = ResponseQueue::new(8);
-            let (first, second) = (push(&mut queue, pipelining), push(&mut queue, pipelining));
+            let first = push(&mut queue, pipelining);
+            let second = push(&mut queue, pipelining);
             queue.push_ready(None, response(3));
             second.send(2).unwrap();
             assert!(drain(&mut queue).is_empty());

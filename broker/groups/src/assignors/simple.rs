@@ -44,11 +44,13 @@ fn partitions_of(topics: &[TopicId], all: &TopicPartitions) -> Vec<Partition> {
 #[instrumentation::mutate]
 fn spread(partitions: &[Partition], members: &mut [(&MemberId, Vec<Partition>)]) {
     let sharing = members.len().div_ceil(partitions.len().max(1));
-    let (total, count) = (sharing * partitions.len(), members.len());
+    let total = sharing * partitions.len();
+    let count = members.len();
     let quota = |rank: usize| total / count + usize::from(rank < total % count);
     // The larger quotas go to the members that would otherwise give up a partition.
     members.sort_by_key(|(_, held)| Reverse(held.len()));
-    let (mut holders, mut kept) = (vec![0; partitions.len()], Vec::new());
+    let mut holders = vec![0; partitions.len()];
+    let mut kept = Vec::new();
     for (rank, (_, held)) in members.iter().enumerate() {
         let existing = held.iter().filter_map(|partition| partitions.binary_search(partition).ok());
         let own: SortedSet<usize> = existing.filter(|at| holders[*at] < sharing).take(quota(rank)).collect();

@@ -206,7 +206,8 @@ proptest! {
                 let subscribers = group.members.values().filter(|member| member.topics.contains(topic)).count();
                 let least = group.partition_counts[topic] / subscribers;
                 prop_assert!(partitions.len() == least || partitions.len() == least + 1);
-                let (first, last) = (partitions.first().expect("a range is not empty"), partitions.last().expect("a range is not empty"));
+                let first = partitions.first().expect("a range is not empty");
+                let last = partitions.last().expect("a range is not empty");
                 prop_assert_eq!((last.0 - first.0) as usize + 1, partitions.len());
             }
         }

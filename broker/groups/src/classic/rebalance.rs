@@ -243,7 +243,8 @@ impl ClassicGroup {
         self.join_phase = Some(JoinPhase::Until(at.now.plus(JOIN_EXTENSION_MIN_MS)));
         // The sessions of pending members may expire in the same call, and complete the join phase again.
         if out.records.is_empty() {
-            let (generation, state_since) = (self.generation.next(), Some(at.wall));
+            let generation = self.generation.next();
+            let state_since = Some(at.wall);
             let value = ClassicGroupValue { generation, protocol: None, state_since, ..self.to_value() };
             out.records.push(Record::ClassicGroup { group: self.group.clone(), value: Some(value) });
         }

@@ -214,7 +214,8 @@ impl ConsumerGroup {
         let session = millis(classic.session_timeout_ms);
         self.timers.stop_sync(member);
         self.timers.start(member, now, session, None);
-        let (protocol_type, protocol) = (request.protocol_type.clone(), request.protocol.clone());
+        let protocol_type = request.protocol_type.clone();
+        let protocol = request.protocol.clone();
         Ok(SyncResponse { error: ErrorCode::None, protocol_type, protocol, assignment })
     }
 
@@ -233,7 +234,8 @@ impl ConsumerGroup {
         now: MonotonicMillis,
     ) -> Result<(), ErrorCode> {
         let (value, classic) = self.check_classic(member, instance, generation)?;
-        let (session, rebalance) = (millis(classic.session_timeout_ms), millis(value.rebalance_timeout_ms));
+        let session = millis(classic.session_timeout_ms);
+        let rebalance = millis(value.rebalance_timeout_ms);
         let must_rejoin = self.must_rejoin(member);
         self.timers.start(member, now, session, None);
         if must_rejoin {
@@ -270,7 +272,8 @@ impl ConsumerGroup {
     /// Validates a LeaveGroup, and returns the result for each identity and the members to remove. An admin client may
     /// remove members of either protocol (`GroupMetadataManager.classicGroupLeaveToConsumerGroup`).
     pub(crate) fn classic_leave(&self, leaving: Vec<MemberIdentity>) -> (Vec<LeaveResult>, SortedSet<MemberId>) {
-        let (mut results, mut removed) = (Vec::with_capacity(leaving.len()), SortedSet::new());
+        let mut results = Vec::with_capacity(leaving.len());
+        let mut removed = SortedSet::new();
         for identity in leaving {
             let error = match self.resolve_identity(&identity) {
                 Ok(member) => {

@@ -63,7 +63,8 @@ fn check_epoch(
     request: &HeartbeatRequest,
 ) -> Result<(), HeartbeatError> {
     let current = state.current(member);
-    let (got, expected) = (request.member_epoch, current.member_epoch);
+    let got = request.member_epoch;
+    let expected = current.member_epoch;
     let missed_response = || {
         got < expected
             && got == current.previous_member_epoch
@@ -114,7 +115,8 @@ fn admit_static(
     if owner == *member {
         return check_epoch(draft, member, request);
     }
-    let (member, instance) = (member.clone(), instance.clone());
+    let member = member.clone();
+    let instance = instance.clone();
     Err(if joins {
         HeartbeatError::UnreleasedInstanceId { member, instance, owner }
     } else {

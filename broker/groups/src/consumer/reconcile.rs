@@ -62,7 +62,8 @@ fn split(
     partitions: &TopicPartitions,
     predicate: impl Fn(&TopicId, &protocol::ids::PartitionIndex) -> bool,
 ) -> (TopicPartitions, TopicPartitions) {
-    let (mut yes, mut no) = (TopicPartitions::new(), TopicPartitions::new());
+    let mut yes = TopicPartitions::new();
+    let mut no = TopicPartitions::new();
     for (topic, partitions) in partitions {
         for partition in partitions {
             let side = if predicate(topic, partition) { &mut yes } else { &mut no };

@@ -41,7 +41,9 @@ pub(crate) fn upgrade_records(
     members: &[ConvertedMember],
     topics: &dyn Topics,
 ) -> Result<Vec<Record>, &'static str> {
-    let (mut values, mut targets, mut currents) = (Vec::new(), Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut targets = Vec::new();
+    let mut currents = Vec::new();
     let mut taken = SortedSet::new();
     let mut parsed = Vec::new();
     for converted in members {
@@ -62,7 +64,8 @@ pub(crate) fn upgrade_records(
                 assigned.entry(topic).or_default().extend(free);
             }
         }
-        let (group, member) = (group.clone(), converted.member.clone());
+        let group = group.clone();
+        let member = converted.member.clone();
         values.push(Record::Member { group: group.clone(), member: member.clone(), value: Some(value) });
         targets.push(Record::TargetAssignment {
             group: group.clone(),

@@ -220,7 +220,8 @@ fn read_classic(bytes: &[u8]) -> Decoded<ClassicGroupValue> {
     let members = reader.list(|reader| {
         let member = reader.string()?.into();
         let instance = if version >= 3 { reader.nullable_string()?.map(Into::into) } else { None };
-        let (client_id, client_host) = (reader.string()?.to_owned(), reader.string()?.to_owned());
+        let client_id = reader.string()?.to_owned();
+        let client_host = reader.string()?.to_owned();
         let rebalance = if version >= 1 { Some(reader.i32()?) } else { None };
         let session_timeout_ms = reader.i32()?;
         let read = ClassicMemberValue {
@@ -253,7 +254,8 @@ fn consumer_value(group: &ConsumerGroupValue) -> Bytes {
 fn read_consumer(bytes: &[u8]) -> Decoded<ConsumerGroupValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let epoch = GroupEpoch(reader.i32()?);
-    let (mut metadata_hash, mut empty_since) = (0, None);
+    let mut metadata_hash = 0;
+    let mut empty_since = None;
     reader.tagged(|tag, field| {
         match tag {
             0 => metadata_hash = field.i64()?,
@@ -427,7 +429,8 @@ fn regex_value(resolved: &RegularExpressionValue) -> Bytes {
 fn read_regex(bytes: &[u8]) -> Decoded<RegularExpressionValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let topics = reader.list(|reader| reader.string().map(Into::into))?;
-    let (version, resolved_at) = (reader.i64()?, WallMillis(reader.i64()?));
+    let version = reader.i64()?;
+    let resolved_at = WallMillis(reader.i64()?);
     reader.skip_tagged()?;
     Ok(RegularExpressionValue { topics: topics.into_iter().collect(), version, resolved_at })
 }

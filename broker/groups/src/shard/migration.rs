@@ -172,7 +172,8 @@ impl GroupShard {
         let existing = self.groups.get(id).and_then(Group::consumer)?;
         let replaced = existing.state().static_member(request.instance.as_ref()?)?.clone();
         let others = SortedSet::from([replaced.clone()]);
-        let (previous, all) = (&existing.state().members()[&replaced], existing.state().members().len());
+        let previous = &existing.state().members()[&replaced];
+        let all = existing.state().members().len();
         let is_last = previous.classic.is_none() && (all == 1 || existing.is_classic_without(&others));
         if !is_last || !self.may_downgrade(all) {
             return None;

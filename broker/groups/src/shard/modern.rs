@@ -47,7 +47,8 @@ impl GroupShard {
         clock: CoordinatorTime,
     ) -> (Result<consumer::HeartbeatResponse, HeartbeatError>, Effects<DelayedResponse>) {
         let mut effects = Effects::default();
-        let (new, mut upgrade) = (ConsumerGroup::new(group.clone()), None);
+        let new = ConsumerGroup::new(group.clone());
+        let mut upgrade = None;
         let existing = match self.groups.get(group) {
             Some(Group::Consumer(existing)) => existing,
             Some(Group::Classic(_)) if request.member_epoch != MemberEpoch::JOIN => {

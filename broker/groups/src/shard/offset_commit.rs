@@ -123,7 +123,8 @@ impl GroupShard {
                     expires_at.is_none().then_some(commit.topic_id)
                 ),
             };
-            let (topic, partition) = (commit.topic, commit.partition);
+            let topic = commit.topic;
+            let partition = commit.partition;
             effects.records.push(Record::Offset { group: group.clone(), topic, partition, value: Some(value) });
         }
         self.schedule(group);

@@ -59,7 +59,8 @@ impl ReplayedState {
         let groups: SortedSet<&GroupId> = self.groups().chain(other.groups()).collect();
         let differs = |group: &&GroupId| self.view(group) != other.view(group);
         let Some(group) = groups.into_iter().find(differs) else {
-            let (own, other) = (self.last_state_epoch.0, other.last_state_epoch.0);
+            let own = self.last_state_epoch.0;
+            let other = other.last_state_epoch.0;
             return (own != other)
                 .then(|| format!("the last state epoch is {own} in this replay and {other} in the other"));
         };
@@ -115,8 +116,12 @@ mod tests {
     }
 
     fn offset(at: i64) -> Record {
-        let (group, topic, partition) = ("a".into(), "orders".into(), PartitionIndex(0));
-        let (leader_epoch, metadata, expires_at) = (None, String::new(), None);
+        let group = "a".into();
+        let topic = "orders".into();
+        let partition = PartitionIndex(0);
+        let leader_epoch = None;
+        let metadata = String::new();
+        let expires_at = None;
         let value = CommittedOffset {
             offset: Offset(at),
             leader_epoch,

@@ -98,7 +98,8 @@ impl ShareDraft<'_> {
         wall: WallMillis,
     ) -> Result<HeartbeatResponse, ShareGroupError> {
         self.admit(request, config.size_max)?;
-        let (member, member_epoch) = (request.member.clone(), request.member_epoch);
+        let member = request.member.clone();
+        let member_epoch = request.member_epoch;
         if member_epoch == MemberEpoch::LEAVE {
             self.fence(std::slice::from_ref(&member), topics);
             return Ok(HeartbeatResponse {
@@ -154,7 +155,8 @@ impl ShareDraft<'_> {
     /// Bumps the group epoch if an input of the assignor has changed, and initializes new partitions.
     fn refresh(&mut self, has_resubscribed: bool, topics: &dyn Topics) {
         let subscribed = self.state.subscribed(topics);
-        let (epoch, hash) = (self.state.group_epoch(), metadata_hash(&subscribed));
+        let epoch = self.state.group_epoch();
+        let hash = metadata_hash(&subscribed);
         if has_resubscribed
             || self.state.epoch != Some((epoch, hash))
             || epoch == self.state.target_epoch() && self.state.has_unassigned(&subscribed)

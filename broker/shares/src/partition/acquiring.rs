@@ -83,7 +83,8 @@ impl LogBatch {
     /// among them, and is empty with `read_uncommitted`.
     pub fn of_headers(headers: &[BatchHeader], mut aborted: Vec<(ProducerId, Offset)>) -> Vec<Self> {
         aborted.sort_unstable_by_key(|(_, first_offset)| *first_offset);
-        let (mut aborted, mut aborting) = (aborted.into_iter().peekable(), SortedSet::new());
+        let mut aborted = aborted.into_iter().peekable();
+        let mut aborting = SortedSet::new();
         let describe = |header: &BatchHeader| {
             while let Some((producer_id, _)) = aborted.next_if(|(_, first)| *first <= header.last_offset()) {
                 aborting.insert(producer_id);
@@ -106,7 +107,9 @@ impl LogBatch {
 impl SharePartitionState {
     /// Returns the offsets to read from the log for `records_max` records, or `None` if the limit on locks allows none.
     pub fn offsets_to_fetch(&self, records_max: i64) -> Option<Range<Offset>> {
-        let (mut wanted, mut left, limit) = (None, records_max, self.acquisition_limit());
+        let mut wanted = None;
+        let mut left = records_max;
+        let limit = self.acquisition_limit();
         for AvailableRange { offsets, .. } in self.available() {
             sometimes!(offsets.start >= limit, "a share partition reached its limit on record locks");
             let end = offsets.end.min(limit).min(after(offsets.start, left));
@@ -137,7 +140,8 @@ impl SharePartitionState {
         now: MonotonicMillis,
     ) -> Acquisition {
         let Selection { acquired, undeliverable, .. } = self.select(fetch_offset, batches, limits);
-        let (ranges, lock) = (acquired.iter().map(offsets).collect::<Vec<_>>(), self.new_lock(member_id, now));
+        let ranges = acquired.iter().map(offsets).collect::<Vec<_>>();
+        let lock = self.new_lock(member_id, now);
         self.window.change(&ranges, &mut |at, status| {
             if status.delivery_count == 0 {
                 status.first_delivery_size = ranges[at].end.0 - ranges[at].start.0;
@@ -169,7 +173,8 @@ impl SharePartitionState {
 
     fn select(&self, fetch_offset: Offset, batches: &[LogBatch], limits: AcquireLimits) -> Selection {
         let mut selection = Selection { limits, isolated: None, acquired: Vec::new(), undeliverable: Vec::new() };
-        let (mut available, mut position) = (self.available().peekable(), fetch_offset);
+        let mut available = self.available().peekable();
+        let mut position = fetch_offset;
         for batch in batches {
             let may_acquire = selection.limits.records_max > 0;
             while position < batch.offsets.end {
@@ -222,7 +227,8 @@ impl SharePartitionState {
             offsets.start,
             if offsets.start == self.start_offset() { batch.offsets.start } else { offsets.start }
         );
-        let (last_offset, delivery_count) = (end.plus(-1), range.delivery_count.saturating_add(1));
+        let last_offset = end.plus(-1);
+        let delivery_count = range.delivery_count.saturating_add(1);
         let may_split = limits.mode == AcquireMode::BatchOptimized && first_offset == batch.offsets.start;
         let is_continued = |last: &StateBatch| {
             (last.last_offset.plus(1), last.delivery_count) == (first_offset, delivery_count)

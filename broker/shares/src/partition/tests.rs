@@ -253,7 +253,8 @@ impl Model {
     }
 
     fn acknowledge(&mut self, member: usize, first: usize, types: &[i8]) {
-        let (mut acknowledgements, end) = (Acknowledgements::default(), first + types.len());
+        let mut acknowledgements = Acknowledgements::default();
+        let end = first + types.len();
         acknowledgements.push(Offset(first as i64), Offset(end as i64 - 1), types, true).unwrap();
         let result = self.state.acknowledge(&MEMBERS[member].into(), &acknowledgements, MonotonicMillis(self.now));
         let offsets = first.max(self.start)..end;
@@ -292,7 +293,8 @@ impl Model {
             self.write();
         }
         let batch = |at: usize| {
-            let (offset, ModelRecord { state, count, .. }) = (Offset(at as i64), self.stored[at]);
+            let offset = Offset(at as i64);
+            let ModelRecord { state, count, .. } = self.stored[at];
             StateBatch { first_offset: offset, last_offset: offset, state, delivery_count: count }
         };
         let batches: Vec<_> = (self.start..LOG_END).filter(|at| self.stored[*at] != UNDELIVERED).map(batch).collect();
@@ -322,7 +324,8 @@ impl Model {
 proptest! {
     #[test]
     fn state_matches_a_model_of_single_offsets(operations in proptest::collection::vec(operation(), 0..200)) {
-        let (state, records) = (SharePartitionState::load(CONFIG, Offset(0), &[]), [UNDELIVERED; LOG_END + 16]);
+        let state = SharePartitionState::load(CONFIG, Offset(0), &[]);
+        let records = [UNDELIVERED; LOG_END + 16];
         let mut model = Model { state, records, stored: records, start: 0, write: None, now: 0 };
         operations.into_iter().for_each(|operation| model.apply(operation));
     }

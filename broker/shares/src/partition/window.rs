@@ -126,7 +126,8 @@ impl Window {
     ) -> Vec<StateBatch> {
         let Some(last) = ranges.last() else { return Vec::new() };
         self.extend(last.end, RecordStatus::NEW);
-        let (mut changed, mut at) = (Vec::new(), 0);
+        let mut changed = Vec::new();
+        let mut at = 0;
         let rebuilt = Vec::with_capacity(self.spans.len() + 2);
         for span in std::mem::replace(&mut self.spans, rebuilt) {
             while let Some(range) = ranges.get(at).filter(|range| range.start < span.offsets.end) {

@@ -96,7 +96,8 @@ impl<S: TransactionalShard> Shard<S> {
             self.append_deferred(active, true)?;
         }
         while !records.is_empty() {
-            let (mut batch, mut count) = (BatchBuilder::new(Compression::None).transactional(), 0);
+            let mut batch = BatchBuilder::new(Compression::None).transactional();
+            let mut count = 0;
             while count < records.len() && batch.size_estimate() < BATCH_BYTES {
                 let (key, value) = S::encode(&records[count]);
                 batch.push(wall_now(), Some(&key), value.as_deref(), &[]);

@@ -62,7 +62,8 @@ pub(super) fn resolve(
         // Versions before 7 have no sessions: the epoch defaults to -1, which means sessionless.
         None => request.session_epoch >= 0 && is_readable(&services.metadata.image(), context, request),
     };
-    let (session_id, epoch) = (request.session_id, request.session_epoch);
+    let session_id = request.session_id;
+    let epoch = request.session_epoch;
     let request = SessionRequest { sender, session_id, epoch, by_id, is_cacheable };
     let session = services.fetch_sessions.lock().new_context(request, &mut entries, &forgotten, monotonic_now())?;
     if matches!(session, FetchContext::Incremental { .. }) {

@@ -43,7 +43,8 @@ pub(super) fn build(
     request: &MetadataRequest,
     auto_create: bool,
 ) -> MetadataResult {
-    let (version, mut missing) = (context.api_version, Vec::new());
+    let version = context.api_version;
+    let mut missing = Vec::new();
     let mut response = MetadataResponse::default()
         .with_cluster_id(Some(text(cluster_id)))
         .with_controller_id(view.controller_id().into())
@@ -152,7 +153,8 @@ fn partition(
             _ => wire_ids(ids),
         }
     };
-    let (replicas, isr) = (reachable(&state.replicas), reachable(&state.isr));
+    let replicas = reachable(&state.replicas);
+    let isr = reachable(&state.isr);
     let leader = view.leader(state);
     let error = match leader {
         // Older clients do not support LISTENER_NOT_FOUND.

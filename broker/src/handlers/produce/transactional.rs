@@ -118,7 +118,8 @@ impl TransactionalAppends {
     }
 
     async fn try_append(&mut self, mut batch: ValidBatch, mut guard: Option<VerificationGuard>) -> Outcome {
-        let (version, header) = (self.operation.version(), batch.header);
+        let version = self.operation.version();
+        let header = batch.header;
         let isolated_from = self.has_several_directories.then(|| batch.replica.clone());
         let append = async move {
             let ValidBatch { replica, bytes, header, acks, .. } = &mut batch;

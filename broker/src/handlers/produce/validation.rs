@@ -120,9 +120,11 @@ impl<'a> BatchValidator<'a> {
             let slot = time::timeout_at(self.deadline, slots.acquire_owned()).await;
             let slot = slot.map_err(|_| Rejection::Code(ErrorCode::RequestTimedOut))?;
             let slot = slot.expect("the semaphore is never closed");
-            let (config, budget) = (config.clone(), bytes_max.min(self.allowance_bytes));
+            let config = config.clone();
+            let budget = bytes_max.min(self.allowance_bytes);
             let validation = task::blocking(move || {
-                let (_slot, mut unused) = (slot, budget);
+                let _slot = slot;
+                let mut unused = budget;
                 let result = validate(&mut records, &config, version, &mut unused);
                 (records, result, budget - unused)
             });
@@ -186,7 +188,8 @@ mod tests {
     fn only_batches_of_the_same_size_class_wait_for_busy_threads_and_they_time_out() {
         run(|| async {
             for (level, sent) in [(6, Compression::None), (7, Compression::None), (7, Compression::Zstd)] {
-                let (slots, larger) = (ValidationSlots::default(), vec![0; SMALL_BYTES_MAX]);
+                let slots = ValidationSlots::default();
+                let larger = vec![0; SMALL_BYTES_MAX];
                 let validate = |value| validate_value(&slots, sent, CompressionType::Gzip, level, value);
                 assert!(validate(&larger).await.is_ok());
                 for (_, busy) in slots.common.0[1..].iter().chain(&slots.high_level.0[1..]) {

@@ -20,7 +20,8 @@ impl PartitionState {
             ReplicaRole::Follower | ReplicaRole::BecomingLeader(_) => return Err(DeleteRecordsError::NotLeader),
             ReplicaRole::Offline => return Err(DeleteRecordsError::Offline),
         }
-        let (offset, high_watermark) = (before.unwrap_or(self.high_watermark), self.high_watermark);
+        let offset = before.unwrap_or(self.high_watermark);
+        let high_watermark = self.high_watermark;
         if offset < Offset::ZERO || offset > high_watermark {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, high_watermark });
         }

@@ -157,7 +157,8 @@ impl Fixture {
 
     /// The controller rejects a member, and bumps the partition epoch.
     fn ineligible(self) -> Self {
-        let (epochs, isr) = ((self.state.leader_epoch().0, self.state.partition_epoch().0 + 1), self.state.isr());
+        let epochs = (self.state.leader_epoch().0, self.state.partition_epoch().0 + 1);
+        let isr = self.state.isr();
         self.responded(response(ErrorCode::IneligibleReplica, epochs, isr, 1))
     }
 
@@ -204,8 +205,9 @@ fn response(
     isr: impl IntoIterator<Item = BrokerId>,
     min_isr: usize,
 ) -> IsrResponse {
-    let (leader_epoch, partition_epoch, isr) =
-        (LeaderEpoch(epochs.0), PartitionEpoch(epochs.1), isr.into_iter().collect());
+    let leader_epoch = LeaderEpoch(epochs.0);
+    let partition_epoch = PartitionEpoch(epochs.1);
+    let isr = isr.into_iter().collect();
     IsrResponse { error, committed: Some(CommittedIsr { leader_epoch, partition_epoch, isr, min_isr }) }
 }
 
@@ -733,8 +735,8 @@ impl Model {
 
     fn check(&mut self) -> Result<(), TestCaseError> {
         let state = &self.fixture.state;
-        let (high_watermark, progress) =
-            (state.high_watermark(), state.follower_progress().expect("broker 1 is always the leader"));
+        let high_watermark = state.high_watermark();
+        let progress = state.follower_progress().expect("broker 1 is always the leader");
         prop_assert!(high_watermark >= self.highest, "high watermark regressed to {high_watermark}");
         prop_assert!(high_watermark <= state.log_end_offset());
         let has_min_isr = progress.isr().len() >= state.effective_min_isr();

@@ -214,7 +214,8 @@ impl TestCluster {
         if let Some(running) = running {
             running.await;
         }
-        let (sim_disk, incarnation) = (node.sim_disk.clone(), node.incarnation + 1);
+        let sim_disk = node.sim_disk.clone();
+        let incarnation = node.incarnation + 1;
         drop(node);
         self.nodes.insert(id, Node::start(id, sim_disk, incarnation).await);
         let incarnation_uuid = uuid::Uuid::from_u128(u128::from(incarnation) << 32 | id.0 as u128);
@@ -233,7 +234,8 @@ impl TestCluster {
     fn fence(&mut self, broker_id: BrokerId) -> Result<(), Violation> {
         let state = self.state();
         let broker = self.image.broker(broker_id).expect("the broker is registered");
-        let (broker_epoch, fenced) = (broker.epoch, broker.fenced);
+        let broker_epoch = broker.epoch;
+        let fenced = broker.fenced;
         if fenced {
             self.commit(&Record::UnfenceBroker { broker_id, broker_epoch });
             return Ok(());
@@ -342,7 +344,8 @@ impl TestCluster {
 
     /// Processes a proposal as the controller does (`ReplicationControlManager.validateAlterPartitionData`).
     fn decide(&mut self, leader: BrokerId, proposal: &IsrProposal) -> IsrResponse {
-        let (error, state) = (self.change_isr(leader, proposal), self.state());
+        let error = self.change_isr(leader, proposal);
+        let state = self.state();
         let committed = (state.leader == Some(leader)).then(|| CommittedIsr {
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
@@ -526,7 +529,9 @@ async fn scenario() -> Result<(usize, u64), Violation> {
 
 #[test]
 fn elected_leader_has_all_acknowledged_records_under_random_faults() {
-    let (mut acknowledged, mut produced, mut reached) = (0, 0, SortedSet::new());
+    let mut acknowledged = 0;
+    let mut produced = 0;
+    let mut reached = SortedSet::new();
     for seed in 0..150 {
         let outcome = simulate(seed, SimOptions::default(), scenario);
         reached.extend(outcome.reached.into_keys());

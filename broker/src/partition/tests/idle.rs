@@ -16,7 +16,8 @@ pub(crate) async fn following() -> (Arc<Partition>, Arc<ReplicaContext>) {
 fn fetch_and_watch(fixture: &Fixture, at: (i32, i64, i64), changes: &Arc<ChangedReplicas>) -> Option<IdleWatch> {
     let (position, reader @ FetchOrigin::Follower(fetch)) = follower_at(at.0, at.1, Some(at.2)) else { unreachable!() };
     let fetched = fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::First).unwrap();
-    let (leader_epoch, log_start_offset) = (LeaderEpoch(0), fetched.log_start_offset);
+    let leader_epoch = LeaderEpoch(0);
+    let log_start_offset = fetched.log_start_offset;
     fixture.partition.watch(IdleCondition::Leader { fetch, leader_epoch, log_start_offset }, changes)
 }
 
@@ -34,7 +35,8 @@ async fn shrinks_after_requests(mut fixture: Fixture, changes: &ChangedReplicas)
 #[test]
 fn leader_is_idle_only_for_isr_member_that_knows_everything() {
     run(|| async {
-        let (fixture, changes) = (Fixture::leading(&[1, 2]).await, Arc::default());
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let changes = Arc::default();
         fixture.append(Acks::Leader).unwrap();
         let is_idle = |at| fetch_and_watch(&fixture, at, &changes).is_some();
         assert!(!is_idle((2, 0, 0)), "the follower lacks a record");
@@ -47,7 +49,8 @@ fn leader_is_idle_only_for_isr_member_that_knows_everything() {
 #[test]
 fn leader_is_not_idle_while_another_follower_holds_back_high_watermark() {
     run(|| async {
-        let (fixture, changes) = (Fixture::leading(&[1, 2, 3]).await, Arc::default());
+        let fixture = Fixture::leading(&[1, 2, 3]).await;
+        let changes = Arc::default();
         fixture.append(Acks::Leader).unwrap();
         assert!(fetch_and_watch(&fixture, (2, 1, 0), &changes).is_none());
     });
@@ -64,7 +67,8 @@ fn watch_of_leader_reports_each_relevant_change_once() {
     ];
     for (index, change) in changes.into_iter().enumerate() {
         run(move || async move {
-            let (fixture, changes) = (Fixture::leading(&[1, 2]).await, Arc::default());
+            let fixture = Fixture::leading(&[1, 2]).await;
+            let changes = Arc::default();
             let _watch = fetch_and_watch(&fixture, (2, 0, 0), &changes).unwrap();
             fixture.fetch(3, 0);
             fixture.partition.tick();
@@ -80,7 +84,8 @@ fn watch_of_leader_reports_each_relevant_change_once() {
 #[test]
 fn follower_stays_in_isr_when_its_fetches_were_skipped() {
     run(|| async {
-        let (fixture, changes) = (Fixture::leading(&[1, 2]).await, Arc::default());
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let changes = Arc::default();
         let _watch = fetch_and_watch(&fixture, (2, 0, 0), &changes).unwrap();
         assert!(!shrinks_after_requests(fixture, &changes).await);
     });
@@ -89,7 +94,8 @@ fn follower_stays_in_isr_when_its_fetches_were_skipped() {
 #[test]
 fn follower_leaves_isr_when_its_session_has_forgotten_partition() {
     run(|| async {
-        let (fixture, changes) = (Fixture::leading(&[1, 2]).await, Arc::default());
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let changes = Arc::default();
         drop(fetch_and_watch(&fixture, (2, 0, 0), &changes).unwrap());
         assert!(shrinks_after_requests(fixture, &changes).await);
         assert_eq!(changes.take(), []);
@@ -99,7 +105,8 @@ fn follower_leaves_isr_when_its_session_has_forgotten_partition() {
 #[test]
 fn follower_leaves_isr_when_its_session_is_silent() {
     run(|| async {
-        let (fixture, changes) = (Fixture::leading(&[1, 2]).await, Arc::default());
+        let fixture = Fixture::leading(&[1, 2]).await;
+        let changes = Arc::default();
         let _watch = fetch_and_watch(&fixture, (2, 0, 0), &changes).unwrap();
         assert!(shrinks_after_requests(fixture, &ChangedReplicas::default()).await);
     });
@@ -108,7 +115,8 @@ fn follower_leaves_isr_when_its_session_is_silent() {
 #[test]
 fn watch_of_follower_ends_when_position_changes() {
     run(|| async {
-        let (fixture, changes) = (Fixture::new(2).await, Arc::default());
+        let fixture = Fixture::new(2).await;
+        let changes = Arc::default();
         fixture.update(1, 0, 0, &[1, 2]);
         let position = fixture.partition.follower_position(LeaderEpoch(0)).unwrap();
         let watch = |position| fixture.partition.watch(IdleCondition::Follower(position), &changes);

@@ -9,7 +9,8 @@ use runtime::simulation::disk::{DiskFaults, FileCorruption};
 
 /// Returns a follower in leader epoch 1 with four records and a high watermark of 2.
 async fn follower() -> Fixture {
-    let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
+    let leader = Fixture::leading(&[1, 2]).await;
+    let follower = Fixture::new(2).await;
     (0..4).for_each(|_| drop(leader.append(Acks::None).unwrap()));
     follower.update(1, 0, 0, &[1, 2]);
     let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
@@ -55,7 +56,8 @@ fn follower_quarantines_committed_records_before_truncation() {
 #[test]
 fn follower_serves_no_consumer_between_divergence_and_truncation() {
     run(|| async {
-        let (fixture, (position, _)) = (follower().await, consumer_at(0));
+        let fixture = follower().await;
+        let (position, _) = consumer_at(0);
         fixture.update(3, 1, 2, &[2, 3]);
         let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
         let fetch = || fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::Blocking);
@@ -145,7 +147,8 @@ fn replica_keeps_records_predating_unclean_election_until_it_follows_new_leader(
 /// Applies metadata in which broker 3 wins an unclean election in leader epoch 1.
 fn elect_uncleanly(fixture: &Fixture) {
     let mut delta = Delta::new(&fixture.context.image.get());
-    let (topic_id, partition) = (tp().topic_id, tp().partition);
+    let topic_id = tp().topic_id;
+    let partition = tp().partition;
     delta.apply(&Record::Topic { name: "orders".into(), topic_id });
     delta.apply(&Record::Partition {
         topic_id,

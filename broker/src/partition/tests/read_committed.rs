@@ -40,7 +40,8 @@ async fn follower() -> Fixture {
 #[test]
 fn delayed_fetch_returns_aborted_transaction_once_marker_is_replicated() {
     run(|| async {
-        let (fixture, (position, _)) = (follower().await, consumer_at(0));
+        let fixture = follower().await;
+        let (position, _) = consumer_at(0);
         let fetch = || fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Blocking).unwrap();
         let blocked = fetch();
         assert!(blocked.records.is_none());
@@ -59,7 +60,9 @@ fn delayed_fetch_returns_aborted_transaction_once_marker_is_replicated() {
 #[test]
 fn delayed_fetch_ends_when_follower_loses_lease() {
     run(|| async {
-        let (fixture, (position, _), wait) = (follower().await, consumer_at(0), DelayedFetch::new());
+        let fixture = follower().await;
+        let (position, _) = consumer_at(0);
+        let wait = DelayedFetch::new();
         fixture.partition.delay_fetch(&wait, &position, &READER, Offset(0));
         fixture.renew_lease();
         assert!(!wait.is_notified());
@@ -95,7 +98,8 @@ fn list_offsets_stops_at_last_stable_offset_until_marker_is_replicated() {
 fn replica_rebuilds_transaction_index_when_fetch_finds_it_corrupt() {
     for is_marker_corrupt in [false, true] {
         run(move || async move {
-            let (fixture, (position, _)) = (follower().await, consumer_at(0));
+            let fixture = follower().await;
+            let (position, _) = consumer_at(0);
             replicate(&fixture, &[], 2);
             assert!(fixture.partition.replica.lock().log.roll(WallMillis(5)).unwrap());
             let flip = |suffix, position| {

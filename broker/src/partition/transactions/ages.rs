@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn transaction_is_late_and_reported_once_when_it_stays_open() {
-        let (first, next) = ((Offset(3), ProducerId(7)), (Offset(9), ProducerId(7)));
+        let first = (Offset(3), ProducerId(7));
+        let next = (Offset(9), ProducerId(7));
         let mut ages = TransactionAges::default();
         ages.observe([first].into_iter(), MonotonicMillis(100));
         ages.observe([first].into_iter(), MonotonicMillis(150));

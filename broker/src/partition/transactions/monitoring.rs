@@ -39,7 +39,8 @@ impl Partition {
     }
 
     fn late_transactions(&self, replica: &Replica) -> Vec<OpenTransaction> {
-        let (ages, age_max_ms) = (&replica.transactions.ages, self.context.transaction_timeout_max_ms);
+        let ages = &replica.transactions.ages;
+        let age_max_ms = self.context.transaction_timeout_max_ms;
         let is_late = |open: &OpenTransaction| {
             replica.state.is_leader()
                 && ages.is_late((open.first_offset, open.producer.id), monotonic_now(), age_max_ms)

@@ -23,7 +23,8 @@ pub(super) async fn carry_checkpoints(opened: &mut [OpenedDirectory]) {
             if moved.is_empty() {
                 continue;
             }
-            let (from, to) = (&opened[source].directory, &opened[target].directory);
+            let from = &opened[source].directory;
+            let to = &opened[target].directory;
             if let Err(error) = copy_entries(&moved, from, to).await {
                 tracing::warn!(directory = %to.disk.root(), %error, "failed to checkpoint moved logs");
                 continue;

@@ -53,7 +53,8 @@ impl FutureLog<'_> {
     /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
     /// While the log `is_frozen`, producers are waiting, so the copy waits for nothing.
     pub async fn catch_up(&mut self, is_frozen: bool) -> Result<(), MoveError> {
-        let (target, mut has_waited) = (self.partition.status().log_end_offset, false);
+        let target = self.partition.status().log_end_offset;
+        let mut has_waited = false;
         loop {
             self.progress.check(self.partition)?;
             self.progress.record(&self.log);
@@ -103,7 +104,9 @@ impl FutureLog<'_> {
 
     /// Copies one chunk, or returns what the copy has to wait for.
     async fn step(&mut self, own: &MoveSource, offsets: Range<Offset>) -> Result<Option<RepairStatus>, MoveError> {
-        let (tp, local, repair) = (self.partition.id(), self.manager.context.local, own.repair.unwrap_or_default());
+        let tp = self.partition.id();
+        let local = self.manager.context.local;
+        let repair = own.repair.unwrap_or_default();
         if self.peers.is_none() && (own.repair.is_some() || !own.log.damage.is_empty()) {
             self.peers.insert(Peers::default()).refresh(self.manager, tp).await;
         }
@@ -114,7 +117,8 @@ impl FutureLog<'_> {
         let sources = self.sources(own, repair);
         let has_all_sources = repair.outdated_by.is_none() && self.peers.as_ref().is_some_and(|it| it.is_complete);
         let accepts_loss = repair.accepts_loss && has_all_sources;
-        let (from, plan) = (self.position.offset, CopyPlan { sources: &sources, offsets, accepts_loss });
+        let from = self.position.offset;
+        let plan = CopyPlan { sources: &sources, offsets, accepts_loss };
         let (source, chunk) = match plan.next_step(self.position) {
             Step::Copy(source, to) => {
                 self.partition.set_repair_status(RepairStatus::Rebuilding);
@@ -172,7 +176,8 @@ impl FutureLog<'_> {
         offsets: Range<Offset>,
         own: &LogDescription,
     ) -> Option<ReplicaReadResponse> {
-        let (from, to) = (offsets.start, source.end_from(offsets.start)?.min(offsets.end));
+        let from = offsets.start;
+        let to = source.end_from(offsets.start)?.min(offsets.end);
         let chunk = match self.peers.as_mut().filter(|_| source.broker != self.manager.context.local) {
             Some(peers) => peers.read(source.broker, self.partition.id(), from..to).await?,
             None => self.partition.read_for_copy(from..to).await.ok()?,
@@ -213,7 +218,9 @@ impl FutureLog<'_> {
 
     /// Leaves a hole up to `to`. The followers learn of its offset gap as of one that compaction has left.
     async fn give_up(&mut self, to: Offset) -> Result<(), MoveError> {
-        let (partition, first, last) = (self.partition, self.position.offset, to.plus(-1));
+        let partition = self.partition;
+        let first = self.position.offset;
+        let last = to.plus(-1);
         tracing::error!(partition = %partition.id(), topic = %partition.topic(), %first, %last, "giving up damaged records, as an operator requested");
         let leader_epoch = partition.epoch_for(last).max(self.log.latest_epoch()).unwrap_or(LeaderEpoch(0));
         let compaction = self.joined(CompactionState { compacted_below: to, ..CompactionState::default() });

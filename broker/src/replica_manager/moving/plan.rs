@@ -178,7 +178,8 @@ impl<'a> CopyPlan<'a> {
     /// Returns each source that can continue the copy, with the position after its part.
     fn steps(&self, copy: CopyPosition) -> impl Iterator<Item = (&'a Source, CopyPosition)> {
         self.sources.iter().filter_map(move |source| {
-            let (end, state) = (source.end_from(copy.offset)?.min(self.offsets.end), copy.continued_from(source)?);
+            let end = source.end_from(copy.offset)?.min(self.offsets.end);
+            let state = copy.continued_from(source)?;
             let cheapest = self.sources.first().filter(|cheapest| cheapest.broker != source.broker);
             let back = cheapest
                 .and_then(|it| it.first_from(copy.offset.max(it.compaction.expiry.below).max(state.expiry.below)));

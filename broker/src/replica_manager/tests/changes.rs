@@ -77,7 +77,8 @@ fn fencing_ends_wait_for_follower_whether_or_not_partition_changes_too() {
     for is_partition_changed in [true, false] {
         run(move || async move {
             let (mut broker, partition) = leader().await;
-            let (broker_id, broker_epoch) = (BrokerId(2), BrokerEpoch(broker.image.offset().0));
+            let broker_id = BrokerId(2);
+            let broker_epoch = BrokerEpoch(broker.image.offset().0);
             broker.publish(&[Record::RegisterBroker {
                 broker_id,
                 incarnation_id: incarnation(100),
@@ -105,7 +106,8 @@ fn fencing_ends_wait_for_follower_whether_or_not_partition_changes_too() {
 fn idle_log_is_flushed_once_flush_ms_has_passed() {
     run(|| async {
         let (mut broker, partition) = leader().await;
-        let (resource, name) = (ConfigResource::Topic("orders".into()), "flush.ms".to_owned());
+        let resource = ConfigResource::Topic("orders".into());
+        let name = "flush.ms".to_owned();
         broker.publish(&[Record::Config { resource, name, value: Some("10000".to_owned()) }]);
         append(&partition);
         let (_trigger, stop) = runtime::sync::shutdown();

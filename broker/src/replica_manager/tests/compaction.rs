@@ -94,14 +94,16 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
 }
 
 fn append_aborted_transaction(partition: &Arc<Partition>) {
-    let (producer, version) =
-        (ProducerIdAndEpoch { id: ProducerId(7), epoch: ProducerEpoch(0) }, TransactionVersion::V0);
+    let producer = ProducerIdAndEpoch { id: ProducerId(7), epoch: ProducerEpoch(0) };
+    let version = TransactionVersion::V0;
     let mut builder = BatchBuilder::new(Compression::None).transactional();
     builder.push(WallMillis(0), Some(&[0]), Some(b"aborted"), &[]);
     let mut batch = builder.finish(producer.id, producer.epoch, Sequence(0)).to_vec();
-    let (header, guard) = (BatchHeader::parse(&batch).unwrap(), partition.start_verification(producer).unwrap());
+    let header = BatchHeader::parse(&batch).unwrap();
+    let guard = partition.start_verification(producer).unwrap();
     partition.append_transactional(&mut batch, header, Acks::All, version, Some(&guard)).unwrap();
-    let (result, coordinator_epoch) = (TransactionResult::Abort, CoordinatorEpoch(0));
+    let result = TransactionResult::Abort;
+    let coordinator_epoch = CoordinatorEpoch(0);
     let marker = TransactionMarker { producer, result, coordinator_epoch, version, decided_at: Some(Offset(0)) };
     partition.append_marker(partition.status().leader_epoch, &marker).unwrap();
 }
@@ -401,7 +403,8 @@ fn follower_accepts_gap_wider_than_segment_only_below_high_watermark() {
     run(|| async {
         let (_fixture, partition) = copying(expired(9, 1)).await;
         let position = partition.follower_position(partition.status().leader_epoch).unwrap();
-        let (mut records, offset) = (keyed_batch(0, Some(b"value")), Offset(1 << 40));
+        let mut records = keyed_batch(0, Some(b"value"));
+        let offset = Offset(1 << 40);
         protocol::record_batch::patch(&mut records, offset, LeaderEpoch(0));
         for (high_watermark, end) in [(Offset(60), Offset(1)), (offset, offset.plus(1))] {
             let data = LeaderData {

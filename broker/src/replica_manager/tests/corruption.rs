@@ -151,7 +151,8 @@ fn unopenable_log_is_kept_while_partition_has_no_leader() {
 #[test]
 fn synced_batch_is_not_cut_when_one_record_of_the_log_end_is_lost() {
     let flip = FileCorruption::FlipBit { position: 30, bit: 1 };
-    let (checkpoint, snapshot) = (storage::checkpoint::RECOVERY_POINT, "orders-0/00000000000000000001.snapshot");
+    let checkpoint = storage::checkpoint::RECOVERY_POINT;
+    let snapshot = "orders-0/00000000000000000001.snapshot";
     for (file, loss, clean_in) in [
         (checkpoint, FileCorruption::Remove, None),
         (checkpoint, flip, None),
@@ -192,7 +193,8 @@ fn unopenable_log_does_not_block_recreated_topic() {
 #[test]
 fn replica_gets_log_when_removed_and_added_back_during_creation() {
     let replicas = |replicas: &[i32]| with_replicas(leader_change(1, Some(2), &[2]), replicas);
-    let (away, back) = (replicas(&[2]), replicas(&[1, 2]));
+    let away = replicas(&[2]);
+    let back = replicas(&[1, 2]);
     run(|| async move {
         let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 2);

@@ -115,7 +115,8 @@ fn log_is_not_created_while_metadata_assigns_another_directory() {
         broker.start().await;
         broker.register();
         broker.partitions().moves.lock().preferred.insert(tp(1), 1);
-        let (TopicPartition { topic_id, partition }, directory) = (tp(1), broker.partitions().directories[0].id);
+        let TopicPartition { topic_id, partition } = tp(1);
+        let directory = broker.partitions().directories[0].id;
         broker.create_topic(1, 1);
         broker.publish(&[Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory }]);
         time::sleep(Duration::from_secs(1)).await;

@@ -96,7 +96,8 @@ fn load_quarantines_duplicate_log_when_other_log_contains_it() {
 /// Copies the log of topic 1 to a new disk.
 fn copy_log(fixture: &Fixture) -> simulated::SimDisk {
     let copy = simulated::SimDisk::new(2);
-    let (from, to) = (Disk::simulated(fixture.disk.clone()), Disk::simulated(copy.clone()));
+    let from = Disk::simulated(fixture.disk.clone());
+    let to = Disk::simulated(copy.clone());
     to.create_directory("orders-0").unwrap();
     for path in fixture.disk.files().iter().filter(|path| path.starts_with("orders-0/")) {
         to.open(path, OpenMode::CreateNew).unwrap().append(&from.read(path).unwrap()).unwrap();

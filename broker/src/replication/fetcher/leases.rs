@@ -25,7 +25,8 @@ impl Fetcher {
             visited.iter().map(|(tp, sent)| (*tp, Some(sent.high_watermark))).collect();
         for topic in &response.responses {
             for data in &topic.partitions {
-                let (topic_id, partition) = (TopicId(topic.topic_id), PartitionIndex(data.partition_index));
+                let topic_id = TopicId(topic.topic_id);
+                let partition = PartitionIndex(data.partition_index);
                 let is_accepted = data.error_code == ErrorCode::None.code() && data.diverging_epoch.end_offset < 0;
                 committed
                     .insert(TopicPartition { topic_id, partition }, is_accepted.then_some(Offset(data.high_watermark)));

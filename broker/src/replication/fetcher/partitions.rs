@@ -93,7 +93,8 @@ impl Default for FetcherPartitions {
 impl FetcherPartitions {
     /// Starts fetching a partition in the given leader epoch.
     pub fn add(&self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
-        let (tp, partitions) = (partition.id(), self.partitions.lock().states.len());
+        let tp = partition.id();
+        let partitions = self.partitions.lock().states.len();
         let not_before = self.additions.first_fetch(time::now(), is_new(&partition, leader_epoch), partitions);
         let state = FetchState {
             partition,
@@ -142,7 +143,9 @@ impl FetcherPartitions {
         session: &mut FetchSessionHandler,
         throttle: &Throttle,
     ) -> Option<Visit> {
-        let (now, exceeded, mut visit) = (time::now(), throttle.is_exceeded(monotonic_now()), Visit::default());
+        let now = time::now();
+        let exceeded = throttle.is_exceeded(monotonic_now());
+        let mut visit = Visit::default();
         let PartitionMap { states, active, owner } = &mut *self.partitions.lock();
         if fetcher != *owner {
             return None;
@@ -246,8 +249,10 @@ mod tests {
     #[test]
     fn partition_is_visited_until_session_has_its_position_and_it_has_caught_up() {
         run(|| async {
-            let ((partition, context), followed) = (following().await, FetcherPartitions::default());
-            let (fetcher, mut session) = (followed.take_over(), FetchSessionHandler::default());
+            let (partition, context) = following().await;
+            let followed = FetcherPartitions::default();
+            let fetcher = followed.take_over();
+            let mut session = FetchSessionHandler::default();
             let mut visited = || {
                 let visit = followed.visit(fetcher, &mut session, &context.throttles.followers).unwrap();
                 session.request();
@@ -265,14 +270,17 @@ mod tests {
     #[test]
     fn replaced_fetcher_cannot_hide_partition_from_its_successor() {
         run(|| async {
-            let ((partition, context), followed) = (following().await, FetcherPartitions::default());
+            let (partition, context) = following().await;
+            let followed = FetcherPartitions::default();
             let visit = |fetcher, session: &mut _| followed.visit(fetcher, session, &context.throttles.followers);
             followed.add(partition.clone(), LeaderEpoch(0));
-            let (old, mut old_session) = (followed.take_over(), FetchSessionHandler::default());
+            let old = followed.take_over();
+            let mut old_session = FetchSessionHandler::default();
             visit(old, &mut old_session);
             old_session.request();
             followed.on_success(&partition.id(), LeaderEpoch(0), true);
-            let (new, mut new_session) = (followed.take_over(), FetchSessionHandler::default());
+            let new = followed.take_over();
+            let mut new_session = FetchSessionHandler::default();
             visit(old, &mut old_session);
             visit(new, &mut new_session);
             assert!(new_session.position(&partition.id()).is_some());

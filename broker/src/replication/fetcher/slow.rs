@@ -18,7 +18,8 @@ impl Fetcher {
         sent: &FollowerPosition,
         data: &PartitionData,
     ) -> Option<FetchStep> {
-        let (tp, has_records) = (partition.id(), data.records.as_ref().is_some_and(|records| !records.is_empty()));
+        let tp = partition.id();
+        let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
         if !has_records || !self.followed.pause_if_slow(&tp, sent.leader_epoch) {
             let (step, is_slow) = timed(partition, sent, data);
             if is_slow {
@@ -27,7 +28,10 @@ impl Fetcher {
             return Some(step);
         }
         self.charge_throttle(partition, data);
-        let (followed, partition, sent, data) = (self.followed.clone(), partition.clone(), *sent, data.clone());
+        let followed = self.followed.clone();
+        let partition = partition.clone();
+        let sent = *sent;
+        let data = data.clone();
         task::spawn_critical("slow-follower-append", async move {
             // After any other step the fetcher gets the same records again, and takes that step itself.
             let (step, is_slow) = task::will_block(|| timed(&partition, &sent, &data));

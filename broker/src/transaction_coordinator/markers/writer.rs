@@ -42,7 +42,8 @@ impl MarkerWriter {
         marker: TransactionMarker,
         deadline: Instant,
     ) -> impl Future<Output = Result<(), ErrorCode>> + Send + use<> {
-        let (writer, topic) = (self.clone(), topic.to_owned());
+        let writer = self.clone();
+        let topic = topic.to_owned();
         let commit =
             self.partitions.unless_blocked(move || writer.append(&topic, partition, addressed, marker, deadline));
         // An `async` block would hold the wait twice, for each partition of a request.

@@ -141,7 +141,9 @@ impl RecordFilter {
             || batch.starts_epoch
             || crate::log::is_hole(header);
         let unpacked = DecompressedBatch::decompress(batch.bytes, self.budget)?;
-        let (mut kept, mut tombstones, mut count) = (Vec::new(), false, 0);
+        let mut kept = Vec::new();
+        let mut tombstones = false;
+        let mut count = 0;
         for record in unpacked.records() {
             let record = record?;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));

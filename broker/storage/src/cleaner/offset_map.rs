@@ -103,7 +103,8 @@ mod tests {
         fn offset_map_matches_model_until_full(
             keys in prop::collection::vec(prop::collection::vec(0..4u8, 0..3), 1..80), memory in 0..2000u64, keys_max in 0..100u64,
         ) {
-            let (mut map, mut model) = (OffsetMap::new(memory, 0.9, keys_max), SortedMap::new());
+            let mut map = OffsetMap::new(memory, 0.9, keys_max);
+            let mut model = SortedMap::new();
             prop_assert!(map.slots.len() * SLOT_BYTES <= (memory as usize).max(2 * SLOT_BYTES));
             for (at, key) in keys.iter().enumerate() {
                 let offset = Offset(at as i64 * 3);

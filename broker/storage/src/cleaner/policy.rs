@@ -109,7 +109,9 @@ pub(crate) fn groups(segments: &[CleanerSegmentInfo], first_uncleanable: Offset,
     let mut groups = Vec::new();
     let mut rest = segments;
     while let Some(first) = rest.first() {
-        let (mut size, mut index, mut time_index) = (first.size, first.index_bytes, first.time_index_bytes);
+        let mut size = first.size;
+        let mut index = first.index_bytes;
+        let mut time_index = first.time_index_bytes;
         let mut count = 1;
         while let Some(next) = rest.get(count) {
             let last_offset = rest.get(count + 1).map_or(first_uncleanable, |after| after.base_offset).plus(-1);

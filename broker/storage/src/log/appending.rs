@@ -55,7 +55,9 @@ impl Log {
         self.check_fits(batches.len())?;
         let base_offset = self.log_end_offset();
         let log_append_time = self.log_append_time(now);
-        let (mut offset, mut rest, mut largest) = (base_offset, &mut *batches, WallMillis(-1));
+        let mut offset = base_offset;
+        let mut rest = &mut *batches;
+        let mut largest = WallMillis(-1);
         for header in headers {
             let (batch, after) = rest.split_at_mut(header.size());
             patch(batch, offset, leader_epoch);
@@ -88,7 +90,8 @@ impl Log {
         let base_offset = self.log_end_offset();
         let headers = self.validate_fetched(batches)?;
         self.check_epochs(&headers)?;
-        let (mut at, mut adopted) = (0, false);
+        let mut at = 0;
+        let mut adopted = false;
         let mut rest = &headers[..];
         let mut end = self.log_end_offset();
         while let Some(first) = rest.first() {
@@ -129,7 +132,8 @@ impl Log {
 
     /// Returns the result of appending the batches from `base_offset` to the end of the log.
     fn append_info(&self, base_offset: Offset, log_append_time: Option<WallMillis>) -> LogAppendInfo {
-        let (last_offset, log_start_offset) = (self.log_end_offset().plus(-1), self.log_start_offset);
+        let last_offset = self.log_end_offset().plus(-1);
+        let log_start_offset = self.log_start_offset;
         LogAppendInfo { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false }
     }
 
@@ -242,7 +246,8 @@ fn marker_of(header: &BatchHeader, bytes: &[u8]) -> Option<EndTransactionMarker>
 /// Returns the count and total size of the leading batches that fit into `segment`, but at least one batch.
 fn batches_that_fit(headers: &[BatchHeader], segment: &Segment, segment_bytes: u64) -> (usize, usize) {
     let room = segment_bytes.saturating_sub(segment.size);
-    let (mut count, mut size) = (0, 0);
+    let mut count = 0;
+    let mut size = 0;
     for header in headers {
         if count > 0 && ((size + header.size()) as u64 > room || !segment.can_index(header.last_offset())) {
             break;

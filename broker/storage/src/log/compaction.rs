@@ -234,7 +234,8 @@ impl Log {
         self.store_compaction_state(self.compaction.joined(removed, runtime::rand::uuid().as_u64_pair().1))?;
         self.gaps = true;
         // Emit before the first rename, because the next start completes an interrupted swap.
-        let (partition, from) = (self.partition, segment.base_offset);
+        let partition = self.partition;
+        let from = segment.base_offset;
         self.emit(|| LogEvent::Cleaned { partition, from, to, batches });
         self.rename_all(&segment, CLEANED_SUFFIX, SWAP_SUFFIX)?;
         let mut deleted = DeletedFiles::default();
@@ -254,7 +255,8 @@ impl Log {
         // The log file comes last and commits the swap, because indexes can be rebuilt.
         for suffix in INDEX_SUFFIXES.into_iter().chain(["log"]).filter(|suffix| segment.has_file(suffix)) {
             let path = segment.path(suffix);
-            let (from, to) = (format!("{path}{from}"), format!("{path}{to}"));
+            let from = format!("{path}{from}");
+            let to = format!("{path}{to}");
             self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))?;
         }
         Ok(())

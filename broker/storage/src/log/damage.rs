@@ -108,7 +108,8 @@ impl SegmentScrub {
             following: None,
         };
         let mut scanner = SegmentScanner::new(self.file, size, facts);
-        let (mut damage, mut rest) = (Vec::new(), Damage { offsets: start..end, positions: 0..self.size });
+        let mut damage = Vec::new();
+        let mut rest = Damage { offsets: start..end, positions: 0..self.size };
         while let Some(found) = scanner.next().map_err(failed)? {
             (rest.offsets.start, rest.positions.start) = match found {
                 Found::Batch(header) => (header.next_offset(), rest.positions.start + header.size() as u64),
@@ -135,7 +136,8 @@ fn readable_size(file: &File, size: u64) -> io::Result<u64> {
 impl Log {
     /// Returns the offsets that are known to be damaged, in ascending order.
     pub fn damage(&self) -> Vec<Range<Offset>> {
-        let (start, end) = (self.log_start_offset, self.log_end_offset());
+        let start = self.log_start_offset;
+        let end = self.log_end_offset();
         let all = self.segments.iter().flat_map(|segment| &segment.damage);
         let retained = all.map(|damage| damage.offsets.start.max(start)..damage.offsets.end.min(end));
         retained.filter(|offsets| !offsets.is_empty()).collect()
@@ -233,7 +235,8 @@ impl Log {
     pub fn replace_with(&mut self, copy: &str, retired: &str, now: WallMillis) -> Result<(), LogError> {
         self.check_online()?;
         self.abandon();
-        let (name, complete) = (&*self.directory, &*directory::replacement_name(&self.directory));
+        let name = &*self.directory;
+        let complete = &*directory::replacement_name(&self.directory);
         for (from, to) in [(copy, complete), (name, retired), (complete, name)] {
             self.disk.rename(from, to).map_err(|error| LogError::io("rename", from, error))?;
         }

@@ -79,7 +79,8 @@ impl Log {
     /// If the disk has no space for the leader epochs the task fails, but the log stays online and the producer state is
     /// durable, so that the deletion can free space.
     pub fn sync_before_deletion(&self) -> SyncTask {
-        let (from, to) = (self.recovery_point(), self.log_start_offset);
+        let from = self.recovery_point();
+        let to = self.log_start_offset;
         let unflushed =
             self.segments.iter().filter(|segment| segment.base_offset.max(from) < segment.end_offset.min(to));
         let files = unflushed.map(|segment| segment.file.clone()).collect();

@@ -95,7 +95,8 @@ impl Log {
     }
 
     fn flush_plan(&self) -> SyncPlan {
-        let (end, from) = (self.log_end_offset(), self.durability.recovery_point());
+        let end = self.log_end_offset();
+        let from = self.durability.recovery_point();
         let segments = self.segments.iter().filter(|segment| segment.end_offset > from);
         let files = segments.map(|segment| segment.file.clone()).collect();
         SyncPlan { files, aux_files: true, epochs: true, dir: true, target: Some(end), ..SyncPlan::default() }

@@ -12,7 +12,8 @@ impl Log {
             return;
         }
         let directory = &self.directory;
-        let (start, end) = (self.log_start_offset, self.log_end_offset());
+        let start = self.log_start_offset;
+        let end = self.log_end_offset();
         assert!(start <= end, "{directory}: log starts at {start}, after its end {end}");
         let applied = self.producers.end_offset();
         assert!(applied >= end, "{directory}: producer state ends at {applied}, before the log end {end}");

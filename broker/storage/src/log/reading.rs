@@ -159,7 +159,8 @@ impl LogSlice {
     fn check_against(&self, expected: &SliceMetadata, valid: &mut BatchBoundary) -> Result<(), LogError> {
         expected.before.as_ref().map_or(Ok(()), PreviousBatch::check)?;
         let corrupt = |position, reason: String| corrupt(&self.stem, position, reason);
-        let (mut at, end) = (self.slice.position, self.slice.position + self.slice.length);
+        let mut at = self.slice.position;
+        let end = self.slice.position + self.slice.length;
         let mut reader = BatchReader::new(self.slice.file.clone(), end, CHECK_BYTES);
         let gap_entries = expected.gap_index.entries(&self.stem, at..end)?;
         let mut offset = self.base_offset;

@@ -170,7 +170,8 @@ impl TimestampLookup {
             (self.target, self.next) = (Target::LargestOfBatch, best);
             return Ok(ControlFlow::Continue(()));
         };
-        let (mut headers, mut previous_end) = (segment.headers(position), segment.offsets.start);
+        let mut headers = segment.headers(position);
+        let mut previous_end = segment.offsets.start;
         for _ in 0..STEP_BATCHES {
             let can_skip =
                 matches!(self.target, Target::Largest { best: Some((largest, _)) } if largest >= segment.largest);

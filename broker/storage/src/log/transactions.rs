@@ -68,8 +68,9 @@ mod tests {
     #[test]
     fn lookup_visits_only_segments_with_aborted_transactions() {
         let test = || async {
-            let (disk, topic, now) =
-                (Disk::simulated(SimDisk::new(1)), TopicId(uuid::Uuid::from_u128(42)), WallMillis(5));
+            let disk = Disk::simulated(SimDisk::new(1));
+            let topic = TopicId(uuid::Uuid::from_u128(42));
+            let now = WallMillis(5);
             let mut log = Log::create(&disk, "t-0", topic, PartitionIndex(0), LogConfig::default(), now).await.unwrap();
             let producer = ProducerIdAndEpoch { id: ProducerId(7), epoch: ProducerEpoch(0) };
             for at in 0..9 {
@@ -79,8 +80,8 @@ mod tests {
                 let marker = EndTransactionMarker { result, coordinator_epoch: CoordinatorEpoch(0) };
                 for batch in [builder.finish(producer.id, producer.epoch, Sequence(0)), marker.to_batch(producer, now)]
                 {
-                    let (headers, source) =
-                        ([BatchHeader::parse(&batch).unwrap()], AppendSource::Coordinator(TransactionVersion::V1));
+                    let headers = [BatchHeader::parse(&batch).unwrap()];
+                    let source = AppendSource::Coordinator(TransactionVersion::V1);
                     log.append_from(source, &mut batch.to_vec(), &headers, LeaderEpoch(0), now).unwrap();
                 }
                 assert!(log.roll(now).unwrap());

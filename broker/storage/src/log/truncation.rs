@@ -144,7 +144,9 @@ impl Log {
         if let Some(damage) = self.active().damage.first() {
             return Err(corrupt(self.active().stem(), damage.positions.start, "the segment is damaged"));
         }
-        let (disk, interval_bytes, gaps) = (self.disk.clone(), self.config.index_interval_bytes, self.gaps);
+        let disk = self.disk.clone();
+        let interval_bytes = self.config.index_interval_bytes;
+        let gaps = self.gaps;
         let active = self.active_mut();
         if was_closed && !active.open_indexes(&disk, None, gaps)? {
             active.size = active.file.len().map_err(|error| LogError::io("measure", active.path("log"), error))?;
@@ -181,7 +183,8 @@ impl Log {
     /// # Errors
     /// On an I/O error, which takes the log offline.
     pub fn truncate_fully_with_producers(&mut self, producers: ProducerState) -> Result<SyncTask, LogError> {
-        let (offset, has_producers) = (producers.end_offset(), !producers.is_empty());
+        let offset = producers.end_offset();
+        let has_producers = !producers.is_empty();
         self.check_online()?;
         let partition = self.partition;
         self.emit(|| LogEvent::Emptying { partition, at: offset });

@@ -78,7 +78,8 @@ impl LogLoader {
     /// It is not if the batch would otherwise end the synced records. Any other gap needs the gap index file that the first
     /// gap in a segment creates, and no snapshot may be where the batch would end without the gap.
     pub(super) fn is_last_batch_moved(&self, segment: &Segment, header: &BatchHeader) -> bool {
-        let (expected, end) = (segment.end_offset, header.next_offset());
+        let expected = segment.end_offset;
+        let end = header.next_offset();
         if self.snapshots.contains(&end) || self.recovery_point == end {
             return false;
         }

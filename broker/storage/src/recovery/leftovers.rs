@@ -128,7 +128,8 @@ impl LogLoader {
     /// Returns whether the other files confirm the end offset of a swap segment, which comes from a header that is not
     /// verified: the log continues there, or the last replaced segment ends there. Kafka leaves gaps between segments.
     fn confirms_swap(&self, offsets: Range<Offset>, listing: &FileListing) -> Result<bool, LogError> {
-        let (FileListing { bases, swaps, .. }, end) = (listing, offsets.end);
+        let FileListing { bases, swaps, .. } = listing;
+        let end = offsets.end;
         if bases.contains(&end) || swaps.contains(&end) {
             return Ok(true);
         }

@@ -97,7 +97,8 @@ impl LogLoader {
     /// it contains an orphaned index file, which indicates a lost segment. Above the recovery point, where data may never
     /// have been durable, the gap index must confirm it.
     pub(super) fn is_contiguous(&self, previous: &Segment, base: Offset) -> Result<bool, LogError> {
-        let (end, stem) = (previous.end_offset, previous.stem());
+        let end = previous.end_offset;
+        let stem = previous.stem();
         // Kafka does not delete gregor's own files when it deletes a segment.
         let is_lost = |(index_base, path): &(Offset, String)| {
             (end..base).contains(index_base) && !path.ends_with(GAP_INDEX) && !path.ends_with(TXN_CHECKSUM)
@@ -158,9 +159,12 @@ impl LogLoader {
         stored: Option<&LeaderEpochs>,
         skipped: &mut Skipped,
     ) -> Result<bool, LogError> {
-        let (mut scanner, size, path) = (self.scanner(segment, next, stored)?, segment.size, segment.path("log"));
+        let mut scanner = self.scanner(segment, next, stored)?;
+        let size = segment.size;
+        let path = segment.path("log");
         let failed = |error| LogError::io("read", &path, error);
-        let (written_at, mut is_rewritten) = (segment.file.modified(), false);
+        let written_at = segment.file.modified();
+        let mut is_rewritten = false;
         segment.reset();
         let is_torn = loop {
             let rest = Damage {

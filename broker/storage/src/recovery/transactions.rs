@@ -81,7 +81,8 @@ impl Log {
         runtime::reachable!("a transaction index was rebuilt from the log");
         self.advance_to_segment(producers, at, now)?;
         let is_closed = at + 1 < self.segments.len();
-        let (segment, mut index) = (&mut self.segments[at], TransactionIndex::from_entries([]));
+        let segment = &mut self.segments[at];
+        let mut index = TransactionIndex::from_entries([]);
         replay(segment, producers, |aborted| index.append(aborted))?;
         if is_closed {
             let files = index.store(&self.disk, (segment.stem(), ""), segment.identity())?;

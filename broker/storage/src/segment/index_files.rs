@@ -50,7 +50,9 @@ impl Segment {
     /// searched on disk if a segment follows at `next`, and else loaded into memory. Returns `false` if the index files
     /// are missing or do not match the log file, or if the last batch ends after `next`.
     pub fn open_indexes(&mut self, disk: &Disk, next: Option<Offset>, gaps: bool) -> Result<bool, LogError> {
-        let (base, end, is_closed) = (self.base_offset, self.size, next.is_some());
+        let base = self.base_offset;
+        let end = self.size;
+        let is_closed = next.is_some();
         self.gap_index = match gaps {
             true if is_closed => GapIndex::open(disk, &self.stem)?,
             true => GapIndex::load(disk, &self.stem, end)?,

@@ -44,7 +44,8 @@ struct StoredBatch {
 
 /// Reads all batches of a log and verifies their CRCs.
 fn contents(log: &Log) -> Vec<StoredBatch> {
-    let (mut stored, mut at) = (Vec::<StoredBatch>::new(), log.log_start_offset());
+    let mut stored = Vec::<StoredBatch>::new();
+    let mut at = log.log_start_offset();
     while at < log.log_end_offset() {
         let read = log.read(at, log.log_end_offset(), 300, true).expect("offset should be in range");
         read.check().expect("data should be valid");
@@ -254,7 +255,8 @@ async fn take_step(log: &mut Log, disk: &Disk, history: &mut CompactionHistory, 
 }
 
 async fn reopen(log: &mut Log, disk: &Disk, clean: bool, without_snapshots: bool) {
-    let (before, producers) = (contents(log), log.producers().clone());
+    let before = contents(log);
+    let producers = log.producers().clone();
     let stable = log.last_stable_offset(log.log_end_offset());
     let first_dirty = log.first_dirty_offset();
     let recovery = if clean {
@@ -294,7 +296,8 @@ fn check_compacted(
     history: &mut CompactionHistory,
     high_watermark: Offset,
 ) {
-    let (bound, end) = (cleaning.cleanable().first_uncleanable, cleaning.end());
+    let bound = cleaning.cleanable().first_uncleanable;
+    let end = cleaning.end();
     assert!(bound <= high_watermark.max(cleaning.cleanable().first_dirty) && end <= bound, "{end} <= {bound}");
     // Batches at or above the first uncleanable offset are unchanged.
     let beyond = |stored: &[StoredBatch]| -> Vec<_> {
@@ -336,7 +339,8 @@ fn check_duplicates(after: &[StoredBatch], end: Offset) {
 }
 
 fn check_tombstones(before: &[StoredBatch], after: &[StoredBatch], end: Offset, history: &mut CompactionHistory) {
-    let (retained, aborted) = (data(after).map(|(_, record)| record.offset).collect::<SortedSet<_>>(), aborted(before));
+    let retained = data(after).map(|(_, record)| record.offset).collect::<SortedSet<_>>();
+    let aborted = aborted(before);
     let in_range = data(before).filter(|(_, record)| record.offset < end && !aborted.contains(&record.offset));
     let newest: SortedMap<_, _> = in_range.clone().map(|(_, record)| (&record.key, record.offset)).collect();
     // The delete horizon is per batch, so it is set only once the whole batch is in the compacted range.
@@ -386,7 +390,8 @@ proptest! {
     #[test]
     fn compaction_preserves_latest_value_of_each_key(steps in steps(), seed: u64) {
         simulated(seed, |disk, _| async move {
-            let (mut log, mut history) = (create(&disk, compacted()).await, CompactionHistory::default());
+            let mut log = create(&disk, compacted()).await;
+            let mut history = CompactionHistory::default();
             for step in steps {
                 take_step(&mut log, &disk, &mut history, step).await;
             }
@@ -511,7 +516,9 @@ async fn run_with_power_loss(
 
 #[test]
 fn segment_swap_is_atomic_under_power_loss() {
-    let (mut seed, mut found, mut interrupted) = (0, SortedMap::new(), 0);
+    let mut seed = 0;
+    let mut found = SortedMap::new();
+    let mut interrupted = 0;
     for draw in 0..40 {
         for fail_at in 1.. {
             seed += 1;
@@ -570,7 +577,8 @@ fn compaction_takes_several_passes_when_offset_map_is_full() {
         let mut log = dirty_log(&disk, compacted()).await;
         let expected = values(&contents(&log));
         let small = CleanerConfig { dedupe_buffer_bytes: 24 * 6, ..CleanerConfig::default() };
-        let (mut rounds, mut ends) = (0, vec![Offset(0)]);
+        let mut rounds = 0;
+        let mut ends = vec![Offset(0)];
         while let Some(cleaning) = compact_all(&mut log, &disk, small, 100).await {
             assert!(cleaning.end() > *ends.last().expect("list is not empty"), "compaction must make progress");
             ends.push(cleaning.end());
@@ -1092,7 +1100,8 @@ fn recovery_loses_no_records_when_swap_segment_is_corrupt() {
     for is_original_deleted in [false, true] {
         simulated(1, move |disk, device| async move {
             let log = dirty_log(&disk, compacted()).await;
-            let (before, recovery) = (contents(&log), RecoveryMode::Unclean { recovery_point: log.recovery_point() });
+            let before = contents(&log);
+            let recovery = RecoveryMode::Unclean { recovery_point: log.recovery_point() };
             drop(log);
             let first = format!("{DIRECTORY}/{:020}.log", 0);
             let swapped = disk.open(&format!("{first}.swap"), OpenMode::CreateNew).expect("disk is healthy");

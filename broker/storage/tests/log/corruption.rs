@@ -17,7 +17,8 @@ const BATCHES: i32 = 18;
 
 /// Writes and closes a log with several segments and leader epochs. Returns its model.
 async fn write_log(disk: &Disk) -> LogModel {
-    let (mut log, mut model) = (create(disk, tiny_config()).await, LogModel::default());
+    let mut log = create(disk, tiny_config()).await;
+    let mut model = LogModel::default();
     for at in 0..BATCHES {
         let batch = plain_batch(2, i64::from(at));
         model.append(&batch, at / 5);
@@ -42,8 +43,10 @@ fn recovery_keeps_batches_after_gap_when_leader_epoch_before_it_is_corrupt() {
                 let sizes = batches(&bytes).map(|batch| batch.expect("batch is complete").1.len() as u64);
                 sizes.scan(0, |end, size| Some(std::mem::replace(end, *end + size))).collect()
             };
-            let (first, second) = (segments(&device)[0].clone(), segments(&device)[1].clone());
-            let (first_positions, second_positions) = (starts(&first), starts(&second));
+            let first = segments(&device)[0].clone();
+            let second = segments(&device)[1].clone();
+            let first_positions = starts(&first);
+            let second_positions = starts(&second);
             for begin in &second_positions {
                 assert!(device.corrupt(&second, FileCorruption::FlipBit { position: begin + 30, bit: 0 }));
             }
@@ -185,7 +188,8 @@ fn recovery_keeps_valid_batches_when_several_are_corrupt() {
 fn recovery_keeps_valid_batches_between_unreadable_headers() {
     simulated(1, |disk, device| async move {
         let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 0, ..tiny_config() };
-        let (mut log, mut model) = (create(&disk, config.clone()).await, LogModel::default());
+        let mut log = create(&disk, config.clone()).await;
+        let mut model = LogModel::default();
         for at in 0..60 {
             let batch = plain_batch(2, at);
             model.append(&batch, 0);
@@ -227,7 +231,8 @@ fn recovery_fails_without_changing_segment_in_legacy_message_format() {
 fn recovery_prefers_next_segment_when_synced_segments_overlap() {
     simulated(1, |disk, device| async move {
         let model = write_log(&disk).await;
-        let (first, second) = (segments(&device)[0].clone(), segments(&device)[1].clone());
+        let first = segments(&device)[0].clone();
+        let second = segments(&device)[1].clone();
         // The first segment overlaps the second with a stale batch from an earlier leader epoch.
         let mut tail = model.batches[7].1.clone();
         patch(&mut tail, model.batches[7].0.base_offset, LeaderEpoch(0));
@@ -446,8 +451,8 @@ fn first_segment_that_kafka_has_deleted_from_log_of_gregor_is_no_damage() {
         let lines: Vec<_> =
             log.epochs().iter().map(|it| format!("{} {}\n", it.leader_epoch, it.start_offset)).collect();
         drop(log);
-        let (path, text) =
-            (format!("{DIRECTORY}/leader-epoch-checkpoint"), format!("0\n{}\n{}", lines.len(), lines.concat()));
+        let path = format!("{DIRECTORY}/leader-epoch-checkpoint");
+        let text = format!("0\n{}\n{}", lines.len(), lines.concat());
         disk.write_atomically(&path, text.as_bytes()).await.expect("disk is healthy");
         device.corrupt(&segments(&device)[0], FileCorruption::Remove);
         let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
@@ -487,9 +492,11 @@ fn batch_with_value(value: &[u8]) -> Vec<u8> {
 
 /// Returns a batch whose start has the CRC of the whole and a length that differs in one bit, with a batch behind it.
 fn batch_with_forged_batch() -> Vec<u8> {
-    let (mut batch, mut forged) = (batch_with_value(&[1; 1100]), plain_batch(1, 0));
+    let mut batch = batch_with_value(&[1; 1100]);
+    let mut forged = plain_batch(1, 0);
     patch(&mut forged, Offset(1), LeaderEpoch(0));
-    let (inner, size) = (batch.len() - 1024, batch.len());
+    let inner = batch.len() - 1024;
+    let size = batch.len();
     batch[inner..][..forged.len()].copy_from_slice(&forged);
     // All bytes that end with their own CRC and the same last byte have the same CRC.
     for end in [inner, size] {

@@ -119,7 +119,8 @@ async fn run_script(
 ) -> (History, bool) {
     let node = simulation::add_node("broker", [10, 0, 0, 1].into());
     let (ended, end) = oneshot::channel();
-    let (disk, device) = (disk.clone(), device.clone());
+    let disk = disk.clone();
+    let device = device.clone();
     simulation::start(node, async move {
         let history = script(&disk, &device, seed, &mut power).await;
         let _ = ended.send((history, power.lost_power));
@@ -151,7 +152,8 @@ async fn take_step(
             log.append_as_follower(&bytes)?;
         }
         16..=19 => {
-            let (task, model) = (log.flush(), history.model().clone());
+            let task = log.flush();
+            let model = history.model().clone();
             if power.completes(task).await {
                 history.flushed(model);
                 assert_eq!(log.recovery_point(), log.log_end_offset());
@@ -311,7 +313,8 @@ fn log_stays_contiguous_when_power_loss_undoes_segment_deletion() {
     for seed in 0..60 {
         simulated(seed, |disk, device| async move {
             let config = LogConfig { retention_ms: 1000, ..tiny_config() };
-            let (mut log, mut model) = (create(&disk, config.clone()).await, LogModel::default());
+            let mut log = create(&disk, config.clone()).await;
+            let mut model = LogModel::default();
             for at in 0..60 {
                 let batch = plain_batch(3, at);
                 model.append(&batch, 0);

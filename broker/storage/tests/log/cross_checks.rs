@@ -99,7 +99,8 @@ fn recovery_keeps_records_and_epochs_when_leader_epoch_checkpoint_has_flipped_bi
     for bit in (0..length * 8).filter(|bit| bit % 8 < 4) {
         for recovery in [RecoveryMode::Clean, RecoveryMode::Unclean { recovery_point: Offset(36) }] {
             simulated(1, move |disk, device| async move {
-                let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
+                let mut log = create(&disk, tiny_config()).await;
+                let mut model = LogModel::default();
                 for at in 0..18 {
                     model.append(&plain_batch(2, at), 1 << (at / 6));
                     leader_append(&mut log, plain_batch(2, at), 1 << (at / 6)).expect("disk is healthy");
@@ -197,7 +198,8 @@ fn follower_rolls_before_relative_offset_overflows() {
 
 /// Writes and closes a log of 100 KB whose records all have timestamp 1024. Returns the size of a batch.
 async fn write_equal_timestamps(disk: &Disk) -> usize {
-    let (mut log, batch) = (create(disk, LogConfig::default()).await, plain_batch(1, 1024));
+    let mut log = create(disk, LogConfig::default()).await;
+    let batch = plain_batch(1, 1024);
     for _ in 0..100_000 / batch.len() {
         leader_append(&mut log, batch.clone(), 0).expect("disk is healthy");
     }

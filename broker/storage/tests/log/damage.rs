@@ -42,7 +42,8 @@ fn with_logs<F: Future<Output = ()> + 'static>(per_segment: usize, test: fn(Orig
         simulated(1, move |disk, device| async move {
             let config =
                 LogConfig { segment_bytes: (per_segment * BATCH_BYTES) as u64, compacts: has_gaps, ..tiny_config() };
-            let (mut log, mut model) = (create(&disk, config).await, LogModel::default());
+            let mut log = create(&disk, config).await;
+            let mut model = LogModel::default();
             for at in 0..SEGMENTS * per_segment {
                 let mut batch = producer_batch((7, 0, 2 * at as i32), 2, at as i64);
                 let gap = if has_gaps && at % 2 == 1 { 4 } else { 0 };
@@ -78,7 +79,8 @@ impl Original {
     /// Opens a copy of the log in which a segment has these contents, or is lost.
     async fn open_damaged(&self, when: When, segment: usize, bytes: Option<&[u8]>) -> (Log, SimDisk) {
         let device = self.device.copy();
-        let (disk, path) = (Disk::simulated(device.clone()), &segments(&device)[segment]);
+        let disk = Disk::simulated(device.clone());
+        let path = &segments(&device)[segment];
         let damage = || match bytes {
             Some(bytes) => {
                 disk.open(path, OpenMode::Existing).and_then(|file| file.write_at(bytes, 0)).expect("disk is healthy");
@@ -100,7 +102,8 @@ impl Original {
     /// Checks the rule, also after a restart. Up to `hidden` batches behind the changed ones may be unreadable too.
     async fn check(&self, when: When, segment: usize, bytes: Option<&[u8]>, hidden: usize, case: &str) {
         let case = &format!("{case} of segment {segment}, {when:?}, gaps: {}", self.has_gaps);
-        let (first, contents) = (segment * self.per_segment, bytes.unwrap_or_default());
+        let first = segment * self.per_segment;
+        let contents = bytes.unwrap_or_default();
         let is_changed =
             |at: &usize| contents.chunks(BATCH_BYTES).nth(at - first) != Some(&self.model.batches[*at].1[..]);
         let changed: Vec<usize> = (first..first + self.per_segment).filter(is_changed).collect();
@@ -191,7 +194,8 @@ fn recovery_cuts_at_first_bad_batch_above_recovery_point_and_quarantines_rest() 
         let modes = [(RecoveryMode::Unclean { recovery_point: synced }, 4), (RecoveryMode::UnknownRecoveryPoint, 6)];
         for (recovery, first_cut) in modes {
             for batch in 3..9 {
-                let (device, case) = (original.device.copy(), format!("batch {batch}, {recovery:?}"));
+                let device = original.device.copy();
+                let case = format!("batch {batch}, {recovery:?}");
                 let flip = FileCorruption::FlipBit { position: (batch % 3 * BATCH_BYTES + 80) as u64, bit: 0 };
                 assert!(device.corrupt(&segments(&device)[batch / 3], flip));
                 let log =

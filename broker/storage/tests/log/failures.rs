@@ -159,7 +159,8 @@ fn recovery_tolerates_missing_and_corrupt_indexes() {
         for suffix in ["index", "timeindex"] {
             for recovery in [RecoveryMode::Clean, RecoveryMode::Unclean { recovery_point: Offset(0) }] {
                 simulated(1, move |disk, device| async move {
-                    let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
+                    let mut log = create(&disk, tiny_config()).await;
+                    let mut model = LogModel::default();
                     for at in 0..40 {
                         let batch = producer_batch((1, 0, at * 2), 2, i64::from(at));
                         model.append(&batch, 0);
@@ -191,7 +192,8 @@ fn recovery_rebuilds_producer_state_and_epochs_and_ignores_unknown_files() {
     {
         for recovery in [RecoveryMode::Clean, RecoveryMode::Unclean { recovery_point: Offset(0) }] {
             simulated(1, move |disk, device| async move {
-                let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
+                let mut log = create(&disk, tiny_config()).await;
+                let mut model = LogModel::default();
                 for at in 0..40 {
                     let batch = producer_batch((1, 0, at * 2), 2, i64::from(at));
                     model.append(&batch, at / 10);
@@ -256,7 +258,8 @@ fn recovery_ignores_corrupt_segments_below_checkpointed_log_start_offset() {
 fn recovery_rebuilds_leader_epochs_when_checkpoint_is_lost() {
     for recovery in [RecoveryMode::Clean, RecoveryMode::Unclean { recovery_point: Offset(60) }] {
         simulated(1, move |disk, device| async move {
-            let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
+            let mut log = create(&disk, tiny_config()).await;
+            let mut model = LogModel::default();
             for at in 0..40 {
                 let batch = plain_batch(2, at);
                 model.append(&batch, at as i32 / 9);
@@ -326,7 +329,8 @@ fn mutant_loses_producer_state_after_last_snapshot() {
 
 /// Reads and validates the whole log in chunks of `chunk_bytes` bytes. Returns the bytes, or the first error.
 fn read_all(log: &Log, chunk_bytes: usize) -> Result<Vec<u8>, ReadError> {
-    let (mut bytes, mut at) = (Vec::new(), Offset(0));
+    let mut bytes = Vec::new();
+    let mut at = Offset(0);
     while at < log.log_end_offset() {
         let found = log.read(at, log.log_end_offset(), chunk_bytes, true)?;
         found.check()?;
@@ -347,7 +351,8 @@ fn read_batch(log: &Log, at: i64) -> Result<LogSlice, ReadError> {
 #[test]
 fn read_detects_every_bit_flip_in_closed_segment() {
     simulated(1, |disk, device| async move {
-        let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
+        let mut log = create(&disk, tiny_config()).await;
+        let mut model = LogModel::default();
         for (at, epoch) in (0..20).map(|at| (at, if at < 3 { 0 } else { 2 + at / 10 })) {
             let batch = producer_batch((1, 0, at * 2), 2, i64::from(at));
             model.append(&batch, epoch);

@@ -219,7 +219,8 @@ fn log_stays_valid_when_another_program_compacted_segment() {
     simulated(1, |disk, device| async move {
         close(replicated(&disk).await).await;
         // Remove the batch at offset 8, so that the one at 12, which differs in one bit, takes its position.
-        let (bytes, size) = (device.written(&path("log")).expect("file should exist"), keyed(0).len());
+        let bytes = device.written(&path("log")).expect("file should exist");
+        let size = keyed(0).len();
         let rewritten = [&bytes[..3 * size], &bytes[4 * size..]].concat();
         disk.write_atomically(&path("log"), &rewritten).await.expect("disk is healthy");
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {
@@ -241,7 +242,8 @@ fn log_stays_valid_when_identical_batch_took_position_of_compacted_one() {
         assert!(log.roll(NOW).expect("disk is healthy"));
         append_as_follower(&mut log, 11);
         close(log).await;
-        let (bytes, size) = (device.written(&path("log")).expect("file should exist"), keyed(0).len());
+        let bytes = device.written(&path("log")).expect("file should exist");
+        let size = keyed(0).len();
         let rewritten = [&bytes[..size], &bytes[2 * size..]].concat();
         disk.write_atomically(&path("log"), &rewritten).await.expect("disk is healthy");
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {

@@ -33,7 +33,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// Applies the steps to a log and to the model, and asserts after each step that they agree.
 async fn run_steps(disk: runtime::disk::Disk, steps: Vec<Step>) {
-    let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
+    let mut log = create(&disk, tiny_config()).await;
+    let mut model = LogModel::default();
     let mut epoch = 0;
     for step in steps {
         match step {
@@ -150,7 +151,8 @@ proptest! {
 fn log_reads_closed_segments_through_index_files() {
     simulated(1, |disk, _| async move {
         let config = LogConfig { segment_bytes: 20_000, index_interval_bytes: 300, ..LogConfig::default() };
-        let (mut log, mut model) = (create(&disk, config.clone()).await, LogModel::default());
+        let mut log = create(&disk, config.clone()).await;
+        let mut model = LogModel::default();
         for at in 0..1500 {
             let batch = plain_batch(1 + at % 3, at as i64 % 500);
             model.append(&batch, 0);

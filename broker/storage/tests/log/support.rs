@@ -201,7 +201,8 @@ pub fn assert_matches_model(log: &Log, model: &LogModel) {
 
 /// Returns the base offsets of all batches outside the known damage, and asserts that each is valid.
 pub fn base_offsets(log: &Log) -> Vec<i64> {
-    let (mut at, mut found) = (log.log_start_offset(), Vec::new());
+    let mut at = log.log_start_offset();
+    let mut found = Vec::new();
     while at < log.log_end_offset() {
         if let Some(damage) = log.damage().iter().find(|damage| damage.contains(&at)) {
             at = damage.end;

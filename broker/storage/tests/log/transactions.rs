@@ -62,7 +62,8 @@ impl Fixture {
             None => builder.finish(producer.id, producer.epoch, Sequence(0)),
         }
         .to_vec();
-        let (source, headers) = (AppendSource::Coordinator(TransactionVersion::V1), [header(&batch)]);
+        let source = AppendSource::Coordinator(TransactionVersion::V1);
+        let headers = [header(&batch)];
         self.log
             .append_from(source, &mut batch, &headers, LeaderEpoch(self.leader_epoch), NOW)
             .expect("disk is healthy");
@@ -169,7 +170,8 @@ impl Fixture {
             if EndTransactionMarker::from_batch(bytes).is_some_and(|marker| !marker.result.is_commit()) {
                 aborted.remove(&header.producer_id);
             } else if !header.is_control() && header.record_count > 0 {
-                let (offset, is_skipped) = (header.base_offset, aborted.contains(&header.producer_id));
+                let offset = header.base_offset;
+                let is_skipped = aborted.contains(&header.producer_id);
                 let (_, result) = self.outcome(offset.0 as usize).expect("a stable record has a marker");
                 assert_eq!(is_skipped, !result.is_commit(), "offset {offset} in a fetch from {from} with {listed:?}");
             }
@@ -186,8 +188,9 @@ impl Fixture {
 
     async fn take(&mut self, step: Step) -> Result<(), LogError> {
         let between = |from: Offset, to: Offset, percent: i64| from.plus((to.0 - from.0) * percent / 100);
-        let (start, high_watermark, end) =
-            (self.log.log_start_offset(), self.high_watermark, self.log.log_end_offset());
+        let start = self.log.log_start_offset();
+        let high_watermark = self.high_watermark;
+        let end = self.log.log_end_offset();
         match step {
             Step::Append(producer, committed) => {
                 self.append(producer, committed.map(TransactionResult::from_committed))
@@ -311,7 +314,8 @@ fn transaction_index_is_rebuilt_when_missing_or_corrupt() {
         simulated(1, move |disk, device| async move {
             let mut fixture = Fixture::new(disk, device, config()).await;
             fixture.append_transactions(20);
-            let (all, recovery) = (Offset(0)..fixture.high_watermark, fixture.close().await);
+            let all = Offset(0)..fixture.high_watermark;
+            let recovery = fixture.close().await;
             let before = fixture.log.aborted_transactions(all.clone()).unwrap();
             fixture.corrupt_all(suffix, corruption);
             fixture.reopen(recovery).await;
@@ -333,8 +337,10 @@ fn log_with_damaged_end_of_segment_is_writable_unless_aborted_transactions_are_l
         simulated(1, move |disk, device| async move {
             let mut fixture = Fixture::new(disk.clone(), device.clone(), config()).await;
             fixture.append_transactions(20);
-            let (all, recovery) = (Offset(0)..fixture.high_watermark, fixture.close().await);
-            let (before, paths) = (fixture.log.aborted_transactions(all.clone()).unwrap(), segments(&device));
+            let all = Offset(0)..fixture.high_watermark;
+            let recovery = fixture.close().await;
+            let before = fixture.log.aborted_transactions(all.clone()).unwrap();
+            let paths = segments(&device);
             let length = disk.read(&paths[0]).unwrap().len() as u64 - 1;
             assert!(device.corrupt(&paths[0], FileCorruption::LoseTail { length }));
             for suffix in lost {
@@ -554,7 +560,9 @@ fn next_offset_covers_verified_batches_and_respects_bound_when_base_offset_is_co
         }
         log.close().expect("disk is healthy").await.expect("disk is healthy");
         let log = open(&disk, LogConfig::default(), RecoveryMode::Clean).await.expect("log should open");
-        let (path, size, bound) = (format!("{DIRECTORY}/{:020}.log", 0), plain_batch(2, 0).len(), Offset(272));
+        let path = format!("{DIRECTORY}/{:020}.log", 0);
+        let size = plain_batch(2, 0).len();
+        let bound = Offset(272);
         let mut prefixes = 0;
         for (batch, bit) in (0..8).flat_map(|batch| (0..8).map(move |bit| (batch, bit))) {
             let flip = || device.corrupt(&path, FileCorruption::FlipBit { position: (batch * size + 7) as u64, bit });

@@ -47,7 +47,8 @@ fn records_that_kafka_wrote_decode_and_encode_to_same_bytes() {
 
 #[test]
 fn value_in_version_0_decodes_like_version_1() {
-    let (start, end) = ("0000000000000007 0003 0000ea60", "0000000000000009 0000000000000008");
+    let start = "0000000000000007 0003 0000ea60";
+    let end = "0000000000000009 0000000000000008";
     let old = decode(&format!("0000 {start} 01 00000001 0002 7431 00000001 00000005 {end}")).unwrap();
     assert_eq!(Ok(&old), decode(&format!("0001 {start} 01 02 03 7431 02 00000005 00 {end} 00")).as_ref());
     assert_eq!((old.producer, old.partitions["t1"].first()), (producer(7, 3), Some(&PartitionIndex(5))));
@@ -57,7 +58,8 @@ fn value_in_version_0_decodes_like_version_1() {
 #[test]
 fn tagged_fields_have_kafkas_tags_and_unknown_ones_are_skipped() {
     let fixed = "0001 0000000000000007 7fff 0000ea60 02 01 0000000000000009 0000000000000008";
-    let (first, last) = ("0008 0000000000000000 0108 0000000000000009 0202 0002", "0402 7ffe");
+    let first = "0008 0000000000000000 0108 0000000000000009 0202 0002";
+    let last = "0402 7ffe";
     let metadata = decode(&format!("{fixed} 05 {first} 0302 0000 {last}")).unwrap();
     assert_eq!((metadata.last_producer, metadata.next_producer_id), (Some(producer(0, 32_766)), Some(ProducerId(9))));
     assert_eq!(encode_value(&metadata), unhex(&format!("{fixed} 04 {first} {last}")));

@@ -56,8 +56,10 @@ impl TransactionShard {
         records: &mut Vec<TransactionRecord>,
     ) -> Result<ProducerIdAndEpoch, TransactionError> {
         let (metadata, sent) = self.owned_by(&request.id, request.producer)?;
-        let (state, result) = (metadata.state, request.result);
-        let (is_open, decided) = (state == TransactionState::Ongoing, state.prepared().or(state.completed()));
+        let state = metadata.state;
+        let result = request.result;
+        let is_open = state == TransactionState::Ongoing;
+        let decided = state.prepared().or(state.completed());
         let version = mutated!(
             "delayed-endtxn",
             request.version,

@@ -176,7 +176,8 @@ fn init_validates_id_timeout_and_expected_producer() {
 #[test]
 fn init_follows_table_of_states_and_epochs() {
     // The outcomes for a new instance, and for the expected epochs 4 to 7.
-    let (fenced, waits) = (Err(Fenced), Err(Completing));
+    let fenced = Err(Fenced);
+    let waits = Err(Completing);
     for (states, outcomes) in [
         (&[Empty, CompleteCommit, CompleteAbort][..], [Ok(7), fenced, Ok(6), Ok(7), fenced]),
         (&[PrepareCommit, PrepareAbort], [waits, fenced, waits, waits, fenced]),
@@ -198,7 +199,8 @@ fn init_follows_table_of_states_and_epochs() {
 
 #[test]
 fn new_instance_aborts_open_transaction_with_one_bump_and_fences_old_one() {
-    let (mut fixture, old) = (Fixture::ongoing(5), producer(0, 5));
+    let mut fixture = Fixture::ongoing(5);
+    let old = producer(0, 5);
     assert_eq!([fixture.init(None), fixture.init(None)], [Err(Completing); 2]);
     let markers = TransactionDecision { producer: producer(0, 6), result: Abort, version: V2, partitions: orders([0]) };
     assert_eq!(fixture.stored().decision(), Some(markers));
@@ -242,7 +244,8 @@ fn add_follows_table_of_states_and_epochs() {
     for mode in [AddMode::Explicit, AddMode::Implicit, AddMode::Verify] {
         for state in TransactionState::ALL {
             let mut fixture = Fixture::in_state(state, V2);
-            let (epoch, before) = (fixture.stored().producer.epoch.0, fixture.log.len());
+            let epoch = fixture.stored().producer.epoch.0;
+            let before = fixture.log.len();
             let mut add = |id, epoch| fixture.add_with(producer(id, epoch), orders([1]), mode);
             assert_eq!(add(9, epoch), Err(UnknownProducerId));
             assert_eq!([add(0, epoch + 1), add(0, epoch - 2)], [Err(Fenced), Err(Fenced)]);
@@ -265,7 +268,8 @@ fn add_follows_table_of_states_and_epochs() {
 
 #[test]
 fn add_changes_nothing_for_known_partitions_or_beyond_record_size() {
-    let (mut fixture, me) = (Fixture::ongoing(5), producer(0, 5));
+    let mut fixture = Fixture::ongoing(5);
+    let me = producer(0, 5);
     assert_eq!(fixture.add(me, 0..69), Ok(()));
     let before = fixture.log.len();
     assert_eq!(fixture.add(me, [69]), Err(TooManyPartitions));
@@ -296,7 +300,8 @@ fn check_end_table(
         for (result, cell, prepared) in [(Commit, commit, PrepareCommit), (Abort, abort, PrepareAbort)] {
             let mut fixture = Fixture::in_state(state, reached_by);
             fixture.fail_over();
-            let (epoch, before) = (fixture.stored().producer.epoch.0, fixture.log.len());
+            let epoch = fixture.stored().producer.epoch.0;
+            let before = fixture.log.len();
             assert_eq!(fixture.end(producer(9, epoch), result, version), Err(UnknownProducerId));
             assert_eq!(fixture.end(producer(0, epoch + 1), result, version), Err(Fenced));
             assert_eq!(fixture.end(producer(0, epoch - 2), result, version), Err(Fenced));
@@ -359,7 +364,8 @@ fn end_follows_table_in_last_epoch() {
 
 #[test]
 fn end_replaces_exhausted_producer_id_and_repeats_it_after_failover() {
-    let (old, new) = (producer(0, LAST_EPOCH), producer(1, 0));
+    let old = producer(0, LAST_EPOCH);
+    let new = producer(1, 0);
     assert_eq!(Fixture::ongoing(LAST_EPOCH).end(old, Commit, V0), Ok(old));
     assert_eq!(Fixture::ongoing(LAST_EPOCH - 1).end(producer(0, LAST_EPOCH - 1), Commit, V2), Ok(old));
     for (mut fixture, result) in [(Fixture::ongoing(LAST_EPOCH), Commit), (Fixture::empty(LAST_EPOCH), Abort)] {
@@ -410,7 +416,8 @@ fn loaded_deadline_is_remaining_period_and_never_more_than_full_period() {
 fn producer_continues_after_timeout_in_both_protocols() {
     for (epoch, next) in [(5, producer(0, 6)), (LAST_EPOCH, producer(1, 0))] {
         for version in [V0, V2] {
-            let (mut fixture, old) = (Fixture::ongoing(epoch), producer(0, epoch));
+            let mut fixture = Fixture::ongoing(epoch);
+            let old = producer(0, epoch);
             fixture.advance(TIMEOUT_MS);
             fixture.complete();
             fixture.fail_over();

@@ -233,7 +233,8 @@ mod tests {
     use protocol::messages::Message;
 
     fn assert_encodes_in_every_version<Q: AdminApiHandler>(handler: &Q) {
-        let (min, max) = (Q::Request::VERSIONS.min, Q::Request::VERSIONS.max.min(Q::VERSION_MAX));
+        let min = Q::Request::VERSIONS.min;
+        let max = Q::Request::VERSIONS.max.min(Q::VERSION_MAX);
         for version in min..=max {
             let request = handler.build_request(&["g"], version);
             encode_request(0, None, version, &request).unwrap_or_else(|error| panic!("version {version}: {error}"));

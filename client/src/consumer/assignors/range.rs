@@ -12,7 +12,8 @@ pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> Group
         let subscribers: Vec<&&MemberInfo> =
             members.iter().filter(|member| member.subscription.topics.contains(topic)).collect();
         let subscriber_count = i32::try_from(subscribers.len()).expect("fewer members than 2^31");
-        let (quota, extra) = (count / subscriber_count, count % subscriber_count);
+        let quota = count / subscriber_count;
+        let extra = count % subscriber_count;
         let mut next = 0;
         for (rank, subscriber) in (0..).zip(subscribers) {
             let end = next + quota + i32::from(rank < extra);

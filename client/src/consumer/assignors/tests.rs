@@ -195,7 +195,8 @@ proptest! {
             for rich in members {
                 for poor in members {
                     let movable = rich.subscription.owned.iter().any(|partition| poor.subscribes_to(partition));
-                    let (rich, poor) = (rich.subscription.owned.len(), poor.subscription.owned.len());
+                    let rich = rich.subscription.owned.len();
+                    let poor = poor.subscription.owned.len();
                     assert!(!movable || rich <= poor + 1, "unbalanced loads {rich} and {poor}: {}", render(&stable));
                 }
             }

@@ -206,7 +206,8 @@ fn results(
     let code = if version < BATCHES_MIN_VERSION {
         for topic in response.topics {
             for entry in topic.partitions {
-                let (offset, leader_epoch) = (entry.committed_offset, entry.committed_leader_epoch);
+                let offset = entry.committed_offset;
+                let leader_epoch = entry.committed_leader_epoch;
                 insert(&topic.name, entry.partition_index, offset, leader_epoch, entry.metadata, entry.error_code);
             }
         }
@@ -217,7 +218,8 @@ fn results(
             code = group.error_code;
             for topic in group.topics {
                 for entry in topic.partitions {
-                    let (offset, leader_epoch) = (entry.committed_offset, entry.committed_leader_epoch);
+                    let offset = entry.committed_offset;
+                    let leader_epoch = entry.committed_leader_epoch;
                     insert(&topic.name, entry.partition_index, offset, leader_epoch, entry.metadata, entry.error_code);
                 }
             }
@@ -256,7 +258,8 @@ mod tests {
         let topic = OffsetFetchResponseTopic::default().with_name(topic_name("t")).with_partitions(vec![entry, none]);
         let response = OffsetFetchResponse::default().with_topics(vec![topic]);
         let read = results(response.clone(), 5).expect("no error");
-        let (leader_epoch, metadata) = (Some(LeaderEpoch(3)), "m".to_owned());
+        let leader_epoch = Some(LeaderEpoch(3));
+        let metadata = "m".to_owned();
         let committed = OffsetAndMetadata { offset: Offset(7), leader_epoch, metadata };
         let expected = [(0, Ok(Some(committed))), (1, Ok(None))];
         let expected = expected.map(|(index, result)| (PartitionName::new("t", PartitionIndex(index)), result));

@@ -188,7 +188,8 @@ fn member_commit_is_not_sent_after_leaving_group() {
         append(&cluster, 0, 5);
         let (one, _) = member(&cluster, options(Assignor::Range));
         poll_until(&[&one], |read| read.len() == 5).await;
-        let (offsets, one) = (one.consumed(), Arc::new(one));
+        let offsets = one.consumed();
+        let one = Arc::new(one);
         // Enough errors to outlast the commit timeout.
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress); 200]);
         let committing = task::spawn("commit", {
@@ -211,7 +212,8 @@ fn manual_commit_is_retried_and_returned_by_offset_fetch() {
         let errors = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator];
         cluster.inject(api::OFFSET_COMMIT, errors.map(RequestFault::Reject));
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Disconnect]);
-        let (leader_epoch, metadata) = (Some(LeaderEpoch(0)), "halfway".to_owned());
+        let leader_epoch = Some(LeaderEpoch(0));
+        let metadata = "halfway".to_owned();
         let offsets = SortedMap::from([(orders(0), OffsetAndMetadata { offset: Offset(3), leader_epoch, metadata })]);
         assert_eq!(one.commit_offsets(offsets.clone(), LONG).await, Ok(()));
         assert_eq!(one.committed(&[orders(0)].into(), LONG).await, Ok(offsets));

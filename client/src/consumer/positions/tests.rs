@@ -491,7 +491,8 @@ fn redirected() -> Fixture {
 
 /// Plans the fetch at offset 10 after `elapsed_ms`, and ends it without records or with `error`. Returns its replica.
 fn fetch_after(fixture: &mut Fixture, elapsed_ms: u64, error: Option<ErrorCode>) -> ReadReplica {
-    let (leader, now) = (fixture.leader, NOW.plus(elapsed_ms));
+    let leader = fixture.leader;
+    let now = NOW.plus(elapsed_ms);
     let request = fixture.positions.plan(now, |_| Some(leader)).requests.pop().expect("a request is due");
     assert_eq!(request.kind, RequestKind::Fetch(at(10, None)));
     fixture.positions.on_fetch_done(request.replica.follower().unwrap_or(leader.broker));

@@ -247,7 +247,9 @@ fn later_batches_retry_with_bumped_epoch_when_earlier_batch_is_rejected() {
     let mut fixture = acknowledged_fixture();
     (1..=3).for_each(|record| fixture.send(record));
     let mut sent = fixture.plan();
-    let (third, second, first) = (sent.pop().expect("3"), sent.pop().expect("2"), sent.pop().expect("1"));
+    let third = sent.pop().expect("3");
+    let second = sent.pop().expect("2");
+    let first = sent.pop().expect("1");
     fixture.respond(first, rejected(ErrorCode::InvalidRecord));
     fixture.respond(second, rejected(ErrorCode::OutOfOrderSequenceNumber));
     assert!(fixture.plan().is_empty(), "the third batch is still in flight");
@@ -265,7 +267,9 @@ fn batch_is_not_retried_in_new_epoch_when_it_may_have_been_appended() {
     let mut fixture = acknowledged_fixture();
     (1..=3).for_each(|record| fixture.send(record));
     let mut sent = fixture.plan();
-    let (third, second, first) = (sent.pop().expect("3"), sent.pop().expect("2"), sent.pop().expect("1"));
+    let third = sent.pop().expect("3");
+    let second = sent.pop().expect("2");
+    let first = sent.pop().expect("1");
     fixture.respond(first, rejected(ErrorCode::InvalidRecord));
     fixture.respond(second, disconnected());
     fixture.respond(third, rejected(ErrorCode::OutOfOrderSequenceNumber));

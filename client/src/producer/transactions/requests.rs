@@ -251,7 +251,8 @@ mod tests {
         let code = |codes: &[ErrorCode]| {
             check_partitions(codes.iter().map(|code| code.code()).collect(), 2).map_err(|error| error.code())
         };
-        let (skipped, unknown) = (ErrorCode::OperationNotAttempted, ErrorCode::UnknownTopicOrPartition);
+        let skipped = ErrorCode::OperationNotAttempted;
+        let unknown = ErrorCode::UnknownTopicOrPartition;
         let denied = ErrorCode::TopicAuthorizationFailed;
         assert_eq!(code(&[ErrorCode::None, ErrorCode::None]), Ok(TransactionResponse::Empty));
         assert_eq!(code(&[unknown, skipped]), Err(Some(unknown)));

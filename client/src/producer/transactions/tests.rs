@@ -57,7 +57,8 @@ fn consumer(cluster: &FakeCluster, group: Option<GroupOptions>) -> Consumer {
 async fn read(consumer: &Consumer) -> String {
     let partitions = [0, 1].map(|index| PartitionName::new(TOPIC, PartitionIndex(index)));
     let ends = consumer.end_offsets(&partitions, LONG).await.unwrap();
-    let (mut letters, deadline) = (Vec::new(), time::now() + LONG);
+    let mut letters = Vec::new();
+    let deadline = time::now() + LONG;
     while ends.iter().any(|(tp, end)| consumer.position(tp).is_none_or(|position| position.offset < *end)) {
         assert!(time::now() < deadline, "timed out after {letters:?}");
         letters.extend(consumer.poll(SHORT).await.unwrap().into_iter().map(|record| record.value.unwrap()[0]));
@@ -136,7 +137,8 @@ fn commit_fails_when_send_failed_or_has_unknown_outcome() {
         for version in [V1, V2] {
             let (cluster, producer) = start(version).await;
             commit(&producer, "a").await;
-            let (unknown, gap) = (ErrorCode::UnknownServerError, ErrorCode::OutOfOrderSequenceNumber);
+            let unknown = ErrorCode::UnknownServerError;
+            let gap = ErrorCode::OutOfOrderSequenceNumber;
             for (code, fault) in [(unknown, RequestFault::ApplyAndReject(unknown)), (gap, RequestFault::Reject(gap))] {
                 let before = producer.transaction_identity();
                 cluster.inject(api::PRODUCE, [fault]);

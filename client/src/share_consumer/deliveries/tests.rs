@@ -128,7 +128,8 @@ fn poll_returns_only_acquired_records_and_acknowledges_gaps() {
 
 #[test]
 fn consumer_releases_records_of_corrupt_batch() {
-    let (mut fixture, mut bytes) = (Fixture::new(AcknowledgementMode::Implicit), batch());
+    let mut fixture = Fixture::new(AcknowledgementMode::Implicit);
+    let mut bytes = batch();
     *bytes.last_mut().unwrap() ^= 1;
     fixture.deliver(bytes, &[(10, 13)]);
     assert!(matches!(fixture.deliveries.poll(), Err(ShareConsumerError::CorruptBatch { .. })));

@@ -337,7 +337,8 @@ fn subtract_removes_one_occurrence_per_given_item() {
 
 #[test]
 fn byte_limit_is_charged_only_for_changed_configs() {
-    let (fixture, properties) = (fixture(), metadata::config::Properties::new());
+    let fixture = fixture();
+    let properties = metadata::config::Properties::new();
     let mut draft = MetadataDraft::new(&fixture.image, &properties);
     let request = resource(TOPIC, "orders", &[("retention.ms", DELETE, None), ("segment.ms", SET, Some("9"))]);
     let mut remaining_bytes = 2 * (RECORD_OVERHEAD_BYTES + "orders".len()) + "retention.ms".len() + "segment.ms9".len();
@@ -347,7 +348,9 @@ fn byte_limit_is_charged_only_for_changed_configs() {
 
 /// Sets or deletes `min.insync.replicas` without validation, as in the metadata of an earlier release.
 fn force_min_isr(fixture: &mut Fixture, broker_id: Option<BrokerId>, value: Option<&str>) {
-    let (name, value, offset) = (MIN_INSYNC_REPLICAS.to_owned(), value.map(str::to_owned), fixture.image.offset());
+    let name = MIN_INSYNC_REPLICAS.to_owned();
+    let value = value.map(str::to_owned);
+    let offset = fixture.image.offset();
     let record = Record::Config { resource: ConfigResource::Broker(broker_id), name, value };
     metadata::delta::apply(&mut fixture.image, offset, &record);
 }

@@ -99,7 +99,8 @@ fn cordon_survives_restart_and_snapshot_until_broker_lifts_it() {
 #[test]
 fn cordon_is_not_stored_before_its_metadata_version() {
     let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", "31")], 1);
-    let (all, before) = (fixture.registration(1, 1, None).log_dirs, fixture.image.offset());
+    let all = fixture.registration(1, 1, None).log_dirs;
+    let before = fixture.image.offset();
     fixture.send(fixture.heartbeat_request(1).with_cordoned_log_dirs(Some(all)));
     assert_eq!(fixture.image.offset(), before);
 }

@@ -329,7 +329,8 @@ fn assign_as(
 #[test]
 fn assign_replicas_to_dirs_validates_and_records_new_directory() {
     let (mut fixture, directories) = two_directories();
-    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("a", &[1]).0.topic_id.0);
+    let epoch = fixture.epoch(1);
+    let topic = fixture.isr_proposal("a", &[1]).0.topic_id.0;
     assert_eq!(assign(&mut fixture, epoch, directories[1], topic), (ErrorCode::None, vec![ErrorCode::None]));
     assert_eq!(fixture.partition("a").directories[0].0, directories[1]);
     assert_eq!(assign(&mut fixture, epoch, directories[1], topic), (ErrorCode::None, vec![ErrorCode::None]));
@@ -347,7 +348,8 @@ fn assign_replicas_to_dirs_validates_and_records_new_directory() {
 
 /// Reports broker 1's replica of `orders` as lost, and returns the partition's error code.
 fn report_lost(fixture: &mut Fixture) -> ErrorCode {
-    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("orders", &[1]).0.topic_id.0);
+    let epoch = fixture.epoch(1);
+    let topic = fixture.isr_proposal("orders", &[1]).0.topic_id.0;
     let (top_level, each) = assign(fixture, epoch, DirectoryId::LOST.0, topic);
     assert_eq!((top_level, each.len()), (ErrorCode::None, 1));
     each[0]
@@ -374,7 +376,8 @@ fn corrupt_replica_stays_out_of_isr_until_re_replicated() {
     fixture.register(1, 2, None);
     fixture.send_heartbeat(1);
     assert_eq!(fixture.partition("orders").directories[0], DirectoryId::LOST);
-    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("orders", &[1]).0.topic_id.0);
+    let epoch = fixture.epoch(1);
+    let topic = fixture.isr_proposal("orders", &[1]).0.topic_id.0;
     assert_eq!(assign(&mut fixture, epoch, Uuid::from_u128(1001), topic).1, [ErrorCode::None]);
     fixture.isr("orders", &[1, 2, 3]);
     assert_eq!(fixture.partition("orders").isr.len(), 3);
@@ -416,7 +419,8 @@ fn replica_from_missing_directory_rejoins_isr_after_new_directory_is_assigned() 
     assert_eq!(fixture.partition("a").directories[0].0, directories[0]);
     let proposal = fixture.isr_proposal("b", &[1, 2, 3]);
     assert_eq!(fixture.alter_as(2, proposal), ErrorCode::IneligibleReplica);
-    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("b", &[1]).0.topic_id.0);
+    let epoch = fixture.epoch(1);
+    let topic = fixture.isr_proposal("b", &[1]).0.topic_id.0;
     assert_eq!(assign(&mut fixture, epoch, Uuid::from_u128(3001), topic).1, [ErrorCode::None]);
     fixture.isr("b", &[1, 2, 3]);
     assert_eq!(fixture.partition("b").isr.len(), 3);
@@ -456,7 +460,8 @@ fn replica_on_replaced_disk_is_not_elected_while_another_may_have_records() {
     assert_eq!(fixture.partition("orders").isr, [BrokerId(3)]);
     let directory = replace_disk(&mut fixture, 3);
     assert_eq!(fixture.partition("orders").leader, None);
-    let (epoch, topic) = (fixture.epoch(3), fixture.isr_proposal("orders", &[3]).0.topic_id.0);
+    let epoch = fixture.epoch(3);
+    let topic = fixture.isr_proposal("orders", &[3]).0.topic_id.0;
     assert_eq!(assign_as(&mut fixture, (3, epoch), directory, topic).1, [ErrorCode::None]);
     (1..=2).for_each(|id| fixture.restart(id, 2, None));
     (1..=2).for_each(|id| drop(fixture.send_heartbeat(id)));
@@ -511,7 +516,8 @@ fn replica_stays_in_elr_when_it_moves_between_online_directories() {
     let (mut fixture, directories) = two_directories();
     fixture.topic("orders", &[&[1, 2, 3]], &[("min.insync.replicas", "3")]);
     fixture.fence(1);
-    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("orders", &[1]).0.topic_id.0);
+    let epoch = fixture.epoch(1);
+    let topic = fixture.isr_proposal("orders", &[1]).0.topic_id.0;
     for directory in directories {
         assert_eq!(assign(&mut fixture, epoch, directory, topic).1, [ErrorCode::None]);
         assert_eq!(fixture.partition("orders").elr, [BrokerId(1)]);
@@ -524,7 +530,8 @@ fn corrupt_replica_is_not_elected_when_it_is_recreated_without_leader() {
     fixture.topic("orders", &[&[1, 2]], &[]);
     assert_eq!(report_lost(&mut fixture), ErrorCode::None);
     replace_disk(&mut fixture, 2);
-    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("orders", &[1]).0.topic_id.0);
+    let epoch = fixture.epoch(1);
+    let topic = fixture.isr_proposal("orders", &[1]).0.topic_id.0;
     assert_eq!(assign(&mut fixture, epoch, Uuid::from_u128(1001), topic).1, [ErrorCode::None]);
     assert_eq!(fixture.partition("orders").leader, None);
 }
@@ -589,7 +596,8 @@ fn controller_spreads_partitions_of_one_topic_over_log_directories() {
 fn assign_replicas_to_dirs_fails_when_broker_is_not_replica() {
     let (mut fixture, directories) = two_directories();
     fixture.topic("other", &[&[2]], &[]);
-    let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("other", &[2]).0.topic_id.0);
+    let epoch = fixture.epoch(1);
+    let topic = fixture.isr_proposal("other", &[2]).0.topic_id.0;
     assert_eq!(assign(&mut fixture, epoch, directories[0], topic).1, [ErrorCode::NotLeaderOrFollower]);
 }
 
@@ -607,7 +615,8 @@ fn unassigned_replica() -> (Fixture, [Uuid; 2]) {
 fn unassigned_replica_goes_offline_when_any_directory_fails() {
     for failed in 0..2 {
         let (mut fixture, directories) = two_directories();
-        let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("a", &[1]).0.topic_id.0);
+        let epoch = fixture.epoch(1);
+        let topic = fixture.isr_proposal("a", &[1]).0.topic_id.0;
         assert_eq!(assign(&mut fixture, epoch, Uuid::nil(), topic).1, [ErrorCode::None]);
         let request = fixture.heartbeat_request(1).with_offline_log_dirs(vec![directories[failed]]);
         assert!(!fixture.send(request).is_fenced);

@@ -12,7 +12,8 @@ use protocol::internal::ReplicaLogInfo;
 /// Elects the next electable replica if `info` is from a damaged leader in its current leader epoch.
 #[instrumentation::mutate]
 pub(super) fn hand_over(draft: &mut MetadataDraft<'_>, leader: BrokerId, info: &ReplicaLogInfo) {
-    let (image, tp) = (draft.image().clone(), info.partition);
+    let image = draft.image().clone();
+    let tp = info.partition;
     let Some((topic, state)) = image.topic(tp.topic_id).zip(image.partition(tp)) else { return };
     if !info.is_corrupt || state.leader != Some(leader) || state.leader_epoch != info.current_leader_epoch {
         return;

@@ -155,7 +155,8 @@ mod tests {
         for topic in &response.replica_election_results {
             for result in &topic.partition_result {
                 let message = result.error_message.as_deref().unwrap_or_default();
-                let (name, error_code) = (topic.topic.as_str(), code(result.error_code));
+                let name = topic.topic.as_str();
+                let error_code = code(result.error_code);
                 lines.push(format!("{name}-{} {error_code} {message}", result.partition_id).trim_end().to_owned());
             }
         }

@@ -128,8 +128,8 @@ fn validate(
         return Err(ErrorCode::UnknownTopicId);
     }
     let state = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let (leader_epoch, partition_epoch) =
-        (LeaderEpoch(proposal.leader_epoch), PartitionEpoch(proposal.partition_epoch));
+    let leader_epoch = LeaderEpoch(proposal.leader_epoch);
+    let partition_epoch = PartitionEpoch(proposal.partition_epoch);
     // An epoch from the future means that the leader has seen a newer active controller.
     if leader_epoch > state.leader_epoch || partition_epoch > state.partition_epoch {
         return Err(ErrorCode::NotController);

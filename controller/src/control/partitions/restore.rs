@@ -58,7 +58,8 @@ pub(in crate::control) fn recover_from_restore(
     let is_first = image.producer_ids.next_producer_id < past(PRODUCER_ID_MARGIN / 2);
     if is_first {
         let rounded = past(2 * PRODUCER_ID_MARGIN).0 / PRODUCER_ID_MARGIN * PRODUCER_ID_MARGIN;
-        let (broker_epoch, next_producer_id) = (BrokerEpoch::UNKNOWN, ProducerId(rounded));
+        let broker_epoch = BrokerEpoch::UNKNOWN;
+        let next_producer_id = ProducerId(rounded);
         draft.push(Record::ProducerIds { broker_id, broker_epoch, next_producer_id });
     }
     let used = checkpoint.leader_epoch_max;
@@ -232,7 +233,8 @@ mod tests {
 
     /// Returns the image after a broker has reported lost metadata with these counters.
     fn restored(image: &Image, next_producer_id: i64, leader_epoch_max: i32) -> Image {
-        let (next_producer_id, leader_epoch_max) = (ProducerId(next_producer_id), LeaderEpoch(leader_epoch_max));
+        let next_producer_id = ProducerId(next_producer_id);
+        let leader_epoch_max = LeaderEpoch(leader_epoch_max);
         let checkpoint = MetadataCheckpoint { next_producer_id, leader_epoch_max, ..image.checkpoint() };
         after(image, |draft| recover_from_restore(draft, BrokerId(1), &checkpoint))
     }

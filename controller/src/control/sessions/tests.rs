@@ -19,7 +19,8 @@ fn disconnect(fixture: &mut Fixture, id: i32) -> Option<SessionEffect> {
 }
 
 fn probed(fixture: &mut Fixture, id: i32, result: ProbeResult) -> Option<SessionEffect> {
-    let (epoch, now) = (BrokerEpoch(fixture.epoch(id)), fixture.now);
+    let epoch = BrokerEpoch(fixture.epoch(id));
+    let now = fixture.now;
     fixture.control.sessions_mut().probed(BrokerId(id), epoch, result, now)
 }
 
@@ -187,7 +188,8 @@ fn probe_result_is_ignored_with_stale_broker_epoch() {
 fn new_active_controller_restarts_all_sessions_and_probes_all_brokers() {
     let mut fixture = Fixture::with_brokers(&[], 2);
     fixture.now = MonotonicMillis(1_000_000);
-    let (image, now) = (fixture.image.clone(), fixture.now);
+    let image = fixture.image.clone();
+    let now = fixture.now;
     assert_eq!(fixture.control.activate(&image, now), [probe(&fixture, 1), probe(&fixture, 2)]);
     assert_eq!(fixture.wait(TIMEOUT - 1), []);
     assert_eq!(fixture.wait(1), [fence(&fixture, 1, EXPIRED), fence(&fixture, 2, EXPIRED)]);
@@ -274,7 +276,8 @@ fn session_of_new_incarnation_ignores_probe_of_previous_one() {
 #[test]
 fn replaced_session_is_not_renewed_while_new_registration_is_pending() {
     let mut fixture = Fixture::with_brokers(&[], 1);
-    let (mut sessions, old) = (BrokerSessions::new(TIMEOUT, true), fixture.heartbeat_request(1));
+    let mut sessions = BrokerSessions::new(TIMEOUT, true);
+    let old = fixture.heartbeat_request(1);
     sessions.applied(&fixture.image, fixture.now);
     fixture.restart(1, 2, None);
     for request in [&old, &fixture.heartbeat_request(1)] {

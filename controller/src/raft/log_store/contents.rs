@@ -127,7 +127,10 @@ pub struct LogContents {
 impl LogContents {
     /// Creates an empty log owned by `identity`.
     pub fn new(identity: LogOwner) -> Self {
-        let (vote, committed, purged, base) = (None, None, None, None);
+        let vote = None;
+        let committed = None;
+        let purged = None;
+        let base = None;
         Self { identity, has_header: false, vote, committed, purged, base, entries: VecDeque::new() }
     }
 
@@ -414,7 +417,8 @@ mod tests {
 
     #[test]
     fn entry_contradicts_log_only_when_different_entry_is_committed_at_its_index() {
-        let (purged, committed) = (Some(log_id(1, 4)), LogFrame::Committed(Some(log_id(2, 6))));
+        let purged = Some(log_id(1, 4));
+        let committed = LogFrame::Committed(Some(log_id(2, 6)));
         let log = contents([segment_header(purged, purged), entry(1, 5), entry(2, 6), entry(2, 7), committed]);
         // A purged entry cannot have had a higher term than the last committed entry.
         for id in [log_id(3, 4), log_id(2, 5), log_id(1, 6), log_id(3, 6)] {

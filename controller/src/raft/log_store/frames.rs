@@ -99,7 +99,8 @@ mod tests {
     /// Builds a file and returns the frames' positions. Unless `lazy` is set, each frame is synced before the next is
     /// written.
     fn file(payloads: &[Vec<u8>], lazy: bool) -> (Vec<u8>, Vec<usize>) {
-        let (mut bytes, mut starts) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut starts = Vec::new();
         for payload in payloads {
             let durable = if lazy { 0 } else { bytes.len() as u64 };
             starts.push(bytes.len());

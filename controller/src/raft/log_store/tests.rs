@@ -86,7 +86,10 @@ fn steps(seed: u64, count: usize) -> Vec<Step> {
         draws += 1;
         simulation::prf(seed, &[draws]) % below
     };
-    let (mut term, mut log, mut committed, mut purged) = (1, Vec::<LogId>::new(), 0, 0);
+    let mut term = 1;
+    let mut log = Vec::<LogId>::new();
+    let mut committed = 0;
+    let mut purged = 0;
     let mut steps = Vec::new();
     for _ in 0..count {
         let next = log.len() as u64;
@@ -159,7 +162,9 @@ async fn crash_during(seed: u64, victim: usize) {
     let disk = disk::SimDisk::new(seed);
     let node = simulation::add_node("controller", [10, 0, 0, 1].into());
     let progress = Arc::new(Lock::new(LockRank::Outermost, (0, false)));
-    let (program_disk, program_steps, shared_progress) = (disk.clone(), steps.clone(), progress.clone());
+    let program_disk = disk.clone();
+    let program_steps = steps.clone();
+    let shared_progress = progress.clone();
     simulation::start(node, async move {
         let mut log = open(&program_disk).await.unwrap();
         for (at, step) in program_steps.into_iter().enumerate() {

@@ -64,7 +64,8 @@ pub(super) async fn handle_direct(
     head: RequestHead,
 ) -> ResponseAction {
     // The controller may have become active since the request arrived, so the ACLs are read again.
-    let (is_leader, security) = (apis.raft.leadership().current().is_leader, apis.raft.applied().security());
+    let is_leader = apis.raft.leadership().current().is_leader;
+    let security = apis.raft.applied().security();
     let may_authorize = is_leader || !context.connection.authorizer.restricts(&context.connection.principal);
     let context = RequestContext { security, ..context };
     let request = ForwardedRequest { handlers: &apis, context, head, is_direct: true, may_authorize };
@@ -154,12 +155,13 @@ impl<'a> ForwardedRequest<'a> {
         let ip =
             <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
         let peer = mutated!("envelope-loses-host", ip.map_or(*peer, |ip| (ip, 0).into()), *peer);
-        let (needs_acls, is_ordinary_user) = (requires_acls(&envelope), denies_super_user(&envelope));
+        let needs_acls = requires_acls(&envelope);
+        let is_ordinary_user = denies_super_user(&envelope);
         let head = parse_request_head(envelope.request_data, Plane::Client).map_err(invalid)?;
         let client_id = head.client_id.as_deref();
         // The controller may have become active since the envelope arrived, so the image is read second.
-        let (is_leader, security) =
-            (handlers.raft.leadership().current().is_leader, handlers.raft.applied().image().security.clone());
+        let is_leader = handlers.raft.leadership().current().is_leader;
+        let security = handlers.raft.applied().image().security.clone();
         let quotas = client
             .as_ref()
             .and_then(|client| handlers.quotas.for_client(&security, client.name(), client_id.unwrap_or_default()));
@@ -216,7 +218,8 @@ impl<'a> ForwardedRequest<'a> {
             return self.redirect(&operation.error_response(ErrorCode::NotController));
         }
         let image = self.handlers.raft.applied().image();
-        let (properties, has_quotas) = (&self.handlers.properties, self.context.quotas.is_some());
+        let properties = &self.handlers.properties;
+        let has_quotas = self.context.quotas.is_some();
         let authorized = operation.authorize(&self.context, &image);
         let authorized = authorized
             .map(|denied| [denied, has_quotas.then(|| operation.charge(&self.context, &image, properties)).flatten()]);
@@ -243,7 +246,8 @@ impl<'a> ForwardedRequest<'a> {
     /// Runs an operation on the event loop, and fails it with `REQUEST_TIMED_OUT` after the client's timeout.
     async fn decide<O: Operation>(&self, operation: &O) -> Result<O::Response, ErrorCode> {
         let deadline = time::now() + Duration::from_millis(u64::try_from(operation.timeout_ms()).unwrap_or(0));
-        let (mut slice_deadline, mut merged) = (self.context.deadline, None);
+        let mut slice_deadline = self.context.deadline;
+        let mut merged = None;
         // Submit one slice at a time, so that other requests are processed in between.
         for slice in operation.clone().into_slices(&self.handlers.properties) {
             match (self.handlers.controller.decide(slice, deadline.min(slice_deadline)).await, &mut merged) {

@@ -108,7 +108,8 @@ pub(super) async fn metadata_fetch(
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(BYTES_MAX);
     let from = request.from.max(MetadataOffset(0));
     let applied = handlers.raft.applied();
-    let (mut end, mut leadership) = (applied.watch_end(), handlers.raft.leadership());
+    let mut end = applied.watch_end();
+    let mut leadership = handlers.raft.leadership();
     let leader = leadership.current().leader;
     let is_prefix = || has_prefix(handlers, MetadataPosition { offset: from, term_id: request.term_id });
     // Only a successful commit proves that the broker did not get its records from a newer leader.

@@ -49,7 +49,8 @@ impl Exchange {
     /// Describes a client's event at the time `now`.
     pub fn new(event: &RequestEvent, now: u64) -> Self {
         let mut head = &event.request[4..];
-        let (api, version) = (api::find(ApiKey(head.get_i16())).expect("the API is in the table"), head.get_i16());
+        let api = api::find(ApiKey(head.get_i16())).expect("the API is in the table");
+        let version = head.get_i16();
         let host = event.address.split(':').next();
         let id = host.and_then(|host| host.strip_prefix('n')?.parse().ok()).expect("node 1 has the host name n1");
         Self {
@@ -153,7 +154,8 @@ impl<'a> Entry<'a> {
     }
 
     fn with_descendants(self) -> Vec<Self> {
-        let (mut entries, mut next) = (vec![self], 0);
+        let mut entries = vec![self];
+        let mut next = 0;
         while let Some(parent) = entries.get(next).copied() {
             entries.extend(parent.fields.children().map(|child| parent.enter(child)));
             next += 1;

@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn loss_excuses_only_replicas_that_may_have_lost_records() {
-        let (ledger, event) = (ledger(), LogEvent::Deleted { partition: orders() });
+        let ledger = ledger();
+        let event = LogEvent::Deleted { partition: orders() };
         let is_excused = |name: &str, id| {
             let observed = ObservedEvent { at: 0, ordinal: 0, broker: BrokerId(id), event: AnyEvent::Log(&event) };
             let invariant = crate::invariants::all().into_iter().find(|invariant| invariant.name == name).unwrap();

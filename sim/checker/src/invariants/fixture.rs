@@ -123,8 +123,10 @@ impl Fixture {
 
     /// The coordinator on broker 1 writes these records as one batch at `offset`.
     pub fn groups(self, offset: i64, leader_epoch: i32, records: Vec<GroupRecord>) -> Self {
-        let (base_offset, end) = (Offset(offset), Offset(offset + records.len() as i64));
-        let (partition, leader_epoch) = (orders(), LeaderEpoch(leader_epoch));
+        let base_offset = Offset(offset);
+        let end = Offset(offset + records.len() as i64);
+        let partition = orders();
+        let leader_epoch = LeaderEpoch(leader_epoch);
         let records = records.into();
         self.replica(1, ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
     }
@@ -139,7 +141,8 @@ impl Fixture {
         let fixture = self.append(1, offset, 1, 0, AppendOrigin::Leader);
         let Some(id) = producer_id else { return fixture.groups(offset, 1, vec![record]) };
         let producer = protocol::transaction::ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(0) };
-        let (base_offset, end) = (Offset(offset), Offset(offset + 1));
+        let base_offset = Offset(offset);
+        let end = Offset(offset + 1);
         fixture.offsets_action(OffsetsAction::Written { base_offset, end, producer, records: [record].into() })
     }
 

@@ -44,7 +44,8 @@ impl Schedule {
 
 /// Describes a wait that began at `since` and has outlasted `timeout` and the run's slack. Both are in nanoseconds.
 pub(super) fn overdue(ledger: &Ledger, since: u64, timeout: u64) -> Option<String> {
-    let (limit, seconds) = (timeout + ledger.slack(), |nanos| nanos as f64 / SECOND as f64);
+    let limit = timeout + ledger.slack();
+    let seconds = |nanos| nanos as f64 / SECOND as f64;
     (ledger.now > since + limit).then(|| {
         format!(
             "for {:.1} s without a disturbance, where {:.1} s are allowed",

@@ -57,7 +57,8 @@ struct OfLeaders<T>(T);
 impl<T: LeaderCheck> Check for OfLeaders<T> {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Share(ShareEvent::Leader(key, leader_epoch, action)) = observed.event else { return Ok(()) };
-        let (broker, leader_epoch) = (observed.broker, *leader_epoch);
+        let broker = observed.broker;
+        let leader_epoch = *leader_epoch;
         let step = LeaderStep { ledger, broker, key, leader_epoch, leader: ledger.shares.leader(key, broker), action };
         let place = || format!("{} in {}, on broker {broker} in leader epoch {leader_epoch}", key.group_id, key.tp);
         self.0.step(step).map_err(|message| format!("{}: {message}", place()))

@@ -94,7 +94,8 @@ impl AccessHistory {
 
     /// Returns, for each version of the rules during a request, whether it satisfies a need for the resource `name`.
     fn states(&self, sent: &SentRequest, need: AclNeed, name: &str) -> impl Iterator<Item = bool> {
-        let (user, permissions) = (sent.request.user, sent.request.satisfying(need, name));
+        let user = sent.request.user;
+        let permissions = sent.request.satisfying(need, name);
         self.since(sent.since).map(move |rules| permissions.iter().any(|one| rules.allows(user, sent.host, *one)))
     }
 
@@ -142,7 +143,8 @@ impl AccessHistory {
 
 impl SentRequest {
     fn complete(&mut self, reply: &TenantReply) {
-        let (log_ends, appends) = (std::mem::take(&mut self.log_ends), std::mem::take(&mut self.appends));
+        let log_ends = std::mem::take(&mut self.log_ends);
+        let appends = std::mem::take(&mut self.appends);
         self.reply = Some(reply.clone());
         // A fetch that waited must still have had its permission when the broker appended the record.
         if let TenantReply::Records(tp, last) = *reply

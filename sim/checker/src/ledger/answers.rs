@@ -24,7 +24,8 @@ pub enum AnswerSource<'a> {
 impl Ledger {
     /// Returns the loss, if any, that can have changed `source` on the broker of an exchange.
     pub fn loss_behind(&self, exchange: &Exchange, source: AnswerSource<'_>) -> Option<Exemption> {
-        let (broker, from) = (exchange.broker, exchange.sent_at.saturating_sub(SECOND));
+        let broker = exchange.broker;
+        let from = exchange.sent_at.saturating_sub(SECOND);
         let (tp, loss) = match source {
             AnswerSource::Metadata => {
                 return (self.restore_known_since(broker) > from).then_some(Exemption::QuorumRestored);

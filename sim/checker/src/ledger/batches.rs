@@ -84,7 +84,8 @@ impl Batches {
 
     /// Returns the batches whose base offset is in `[from, to)`.
     pub fn between(&self, from: Offset, to: Offset) -> &[Batch] {
-        let (first, end) = (self.count_below(from), self.count_below(to));
+        let first = self.count_below(from);
+        let end = self.count_below(to);
         &self.batches[first.min(end)..end]
     }
 

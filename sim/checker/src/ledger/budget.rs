@@ -285,7 +285,8 @@ impl Ledger {
     ) -> OtherReplicas {
         let mut others = OtherReplicas { unclean: SortedSet::new(), lossy: false };
         for (id, node) in self.nodes.iter().filter(|(id, _)| **id != broker) {
-            let (risk, corrupt) = (at_risk.get(id), self.corruption.contains_key(&(*id, partition)));
+            let risk = at_risk.get(id);
+            let corrupt = self.corruption.contains_key(&(*id, partition));
             let Some(replica) = node.replicas.get(&partition) else {
                 others.unclean.extend(corrupt.then_some(*id));
                 others.lossy |= corrupt;
@@ -424,7 +425,8 @@ mod tests {
         assert!(!tolerates_loss_of(&crashed(committed()).ledger, 2, &[]));
         let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) };
         assert!(!tolerates_loss_of(&committed().inject(corrupted).ledger, 2, &[]));
-        let (kind, impairs) = ("directory-unreadable", Impairment::Nodes(vec![1]));
+        let kind = "directory-unreadable";
+        let impairs = Impairment::Nodes(vec![1]);
         let lacks_directory =
             committed().inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs });
         assert!(!tolerates_loss_of(&lacks_directory.ledger, 2, &[]), "its next start is unclean");

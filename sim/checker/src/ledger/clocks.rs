@@ -34,7 +34,9 @@ impl Ledger {
     pub fn clock_error(&self, node: BrokerId, since: u64) -> ClockError {
         let settings = self.clocks.get(&node).map_or(&[][..], Vec::as_slice);
         let ends = settings.iter().skip(1).map(|next| next.at).chain([self.now]);
-        let (mut ahead, mut behind, mut drift_ms) = (0, 0, 0);
+        let mut ahead = 0;
+        let mut behind = 0;
+        let mut drift_ms = 0;
         for (setting, end) in settings.iter().zip(ends) {
             drift_ms += ((end - setting.at).div_ceil(1_000_000) * setting.rate_ppm.unsigned_abs()).div_ceil(1_000_000);
             if end >= since {

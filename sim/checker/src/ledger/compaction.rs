@@ -183,7 +183,9 @@ mod tests {
 
     #[test]
     fn ledger_keeps_original_crc_when_batch_in_missing_range_is_compacted() {
-        let (partition, from, to) = (orders(), Offset(3), Offset(4));
+        let partition = orders();
+        let from = Offset(3);
+        let to = Offset(4);
         let opened =
             LogEvent::Opened { partition, log_start_offset: Offset(0), log_end_offset: to, truncated_bytes: 0 };
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: Some(88), removed: vec![] }];
@@ -220,7 +222,8 @@ mod tests {
             origin: AppendOrigin::Leader,
         };
         let remove_batch = |at, last| {
-            let (base_offset, last_offset) = (Offset(at), Offset(last));
+            let base_offset = Offset(at);
+            let last_offset = Offset(last);
             let batches = vec![CleanedBatch { base_offset, last_offset, crc: None, removed: vec![] }];
             LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches }
         };

@@ -62,7 +62,8 @@ impl Ledger {
             }
             DirectoryAction::Moved => replica.replaced_by_copy(),
             DirectoryAction::Rebuilt { log_end_offset } => {
-                let (to, from) = (*log_end_offset, replica.log_end_offset);
+                let to = *log_end_offset;
+                let from = replica.log_end_offset;
                 (replica.damaged, replica.is_being_replaced) = (Vec::new(), true);
                 if to < from {
                     self.log_event(broker, &LogEvent::Truncated { partition: tp, to, from });
@@ -127,8 +128,8 @@ impl Ledger {
                 node.second_logs.extend(node.replicas.get(tp).map(|log| (*tp, log.clone())))
             }
             DiskChange::SecondLogUsed(tp) => {
-                let (second, replica) =
-                    (node.second_logs.entry(*tp).or_default(), node.replicas.entry(*tp).or_default());
+                let second = node.second_logs.entry(*tp).or_default();
+                let replica = node.replicas.entry(*tp).or_default();
                 std::mem::swap(second, replica);
                 (replica.leading, replica.unclean) = (None, true);
                 (replica.lost_data, replica.lost_below) = (second.lost_data, second.lost_below);
@@ -184,7 +185,8 @@ mod tests {
     #[test]
     fn broker_counts_as_crashed_when_its_directory_returns() {
         let is_unclean = |kind| {
-            let (what, impairs) = (String::new(), Impairment::Nodes(vec![2]));
+            let what = String::new();
+            let impairs = Impairment::Nodes(vec![2]);
             let fixture = Fixture::default().cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
             let fixture = fixture.inject(ClusterEvent::FaultBegan { id: 1, kind, what, impairs });
             let ledger = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).ledger;

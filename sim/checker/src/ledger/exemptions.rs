@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn documentation_names_the_outcome_of_each_exemption_or_why_there_is_none() {
-        let (source, page) = (include_str!("exemptions.rs"), include_str!("../../../../docs/invariants.md"));
+        let source = include_str!("exemptions.rs");
+        let page = include_str!("../../../../docs/invariants.md");
         let variants = source.split_once("pub enum Exemption {").unwrap().1.split_once('}').unwrap().0;
         for variant in variants.lines().filter_map(|line| line.trim().strip_suffix(',')) {
             let names = |row: &&str| row.replace('_', "").starts_with(&format!("| `{}` |", variant.to_lowercase()));

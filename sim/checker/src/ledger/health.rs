@@ -324,7 +324,9 @@ impl Health {
 
 impl Ledger {
     pub(super) fn observe_health(&mut self, observed: &ObservedEvent<'_>) {
-        let (health, node, now) = (&mut self.health, observed.broker, observed.at);
+        let health = &mut self.health;
+        let node = observed.broker;
+        let now = observed.at;
         if let Some((_, record, _)) = &self.new_record {
             health.metadata_changed_at = now;
             health.has_had_quotas |= self.image.security.quotas().next().is_some();
@@ -334,7 +336,8 @@ impl Ledger {
                 }
                 Record::Config { resource, name, value } => {
                     health.configured_at = now;
-                    let (value, is_own) = (value.as_deref(), |topic: &str| !topic.starts_with("__"));
+                    let value = value.as_deref();
+                    let is_own = |topic: &str| !topic.starts_with("__");
                     match (resource, name.as_str()) {
                         (ConfigResource::Topic(topic), "cleanup.policy") if is_own(topic) => {
                             health.compacts |= value.is_some_and(|policy| policy.contains("compact"));

@@ -131,7 +131,8 @@ impl Faulted<'_> {
 
     /// Returns whether a partition has a core. With `may_catch_up`, replicas outside the ISR can belong to it.
     fn has_core(&self, tp: TopicPartition, state: &PartitionImage, may_catch_up: bool) -> bool {
-        let (ledger, controller) = (self.ledger, self.controller());
+        let ledger = self.ledger;
+        let controller = self.controller();
         let leader = state.leader.filter(|id| self.may_keep_session(*id));
         let mut outside: Vec<_> = self.obstacles.iter().flat_map(|it| &it.nodes).copied().collect();
         outside.extend(self.peers(controller));

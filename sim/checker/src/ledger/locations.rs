@@ -80,8 +80,10 @@ impl LogLocations {
         event: &LogEvent,
     ) -> Vec<RoutedEvent> {
         let tp = AnyEvent::Log(event).replica_partition().expect("a log belongs to a partition");
-        let (log, here) = (self.logs.entry((broker, tp)).or_default(), Some(log_directory));
-        let (is_loading, is_opened) = (self.loading.contains(&broker), matches!(event, LogEvent::Opened { .. }));
+        let log = self.logs.entry((broker, tp)).or_default();
+        let here = Some(log_directory);
+        let is_loading = self.loading.contains(&broker);
+        let is_opened = matches!(event, LogEvent::Opened { .. });
         let mut routed = Vec::new();
         if is_future {
             if is_opened && log.current != here {
@@ -188,7 +190,8 @@ mod tests {
     const BROKER: BrokerId = BrokerId(1);
 
     fn opened(end: i64) -> LogEvent {
-        let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
+        let log_start_offset = Offset::ZERO;
+        let log_end_offset = Offset(end);
         LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 }
     }
 

@@ -136,7 +136,8 @@ impl Replica {
 
     fn opened(&mut self, cleaned: &CompactionHistory, log_start_offset: Offset, log_end_offset: Offset) {
         // Log recovery shows what the device kept: a power loss undoes unsynced truncations.
-        let (mut recovered, synced) = (std::mem::take(&mut self.recovered), self.synced);
+        let mut recovered = std::mem::take(&mut self.recovered);
+        let synced = self.synced;
         self.damaged = std::mem::take(&mut self.found_damaged);
         let is_damaged =
             |batch: &&Batch| self.damaged.iter().any(|(from, to)| (*from..*to).contains(&batch.base_offset));
@@ -313,7 +314,8 @@ mod tests {
             base_sequence: Sequence::NONE,
             kind: BatchKind::Plain,
         };
-        let (log_start_offset, log_end_offset) = (Offset(0), Offset(4));
+        let log_start_offset = Offset(0);
+        let log_end_offset = Offset(4);
         let open = |fixture: Fixture| {
             let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.log(1, LogEvent::Damaged { partition, from: Offset(2), to: Offset(3) }).log(1, opened)

@@ -108,7 +108,8 @@ mod tests {
 
     /// Returns the recorded offset of a record that was read at 3 and then acknowledged at 5.
     fn recorded_offset(safe: bool) -> Option<Offset> {
-        let (to, tag) = (named_partition(), tag(1));
+        let to = named_partition();
+        let tag = tag(1);
         let mut sent = SentRecords::default();
         sent.observe(&ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed: None }, 0);
         sent.observe(&ClientEvent::Polled { from: to.clone(), offset: Offset(3), tag, reader: 1 }, 0);

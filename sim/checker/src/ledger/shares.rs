@@ -73,7 +73,8 @@ impl ShareLeader {
         let records = each_offset(&stored.batches).map(|(offset, &StateBatch { state, delivery_count, .. })| {
             (offset, SharedRecord { state, delivery_count, stored_count: delivery_count, lock: None })
         });
-        let (start_offset, write) = (stored.start_offset, stored.clone());
+        let start_offset = stored.start_offset;
+        let write = stored.clone();
         let mut leader = Self { state_epoch, start_offset, records: records.collect(), write };
         while leader.record(leader.start_offset).state.is_finished() {
             leader.start_offset = leader.start_offset.plus(1);

@@ -67,8 +67,10 @@ pub fn describe(history: &[(u64, HistoryEvent)], began_at: u64) -> String {
 pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: PlayedRun) -> RunOutcome {
     let mut meter = OutcomeMeter::default();
     history.iter().for_each(|(at, event)| meter.observe(*at, &**event));
-    let (measured, checker) = (measure(scenario, &meter, &played), check(scenario, history, &played));
-    let (omitted, recovery_time) = (&played.timeline.omitted, played.recovery_time);
+    let measured = measure(scenario, &meter, &played);
+    let checker = check(scenario, history, &played);
+    let omitted = &played.timeline.omitted;
+    let recovery_time = played.recovery_time;
     let evidence = RunEvidence { omitted, recovery_time, ..RunEvidence::default() };
     let judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), played.began_at, &evidence);
     RunOutcome { faults: played.timeline.faults, ..judged }
@@ -146,7 +148,8 @@ mod tests {
         let orders = || NamedPartition::new(PartitionName::new("orders", PartitionIndex(0)), TopicId::ZERO);
         let mut events = Vec::new();
         for operation in 0..3 {
-            let (tag, offset) = (RecordTag { writer: 1, operation }, Some(Offset(operation as i64)));
+            let tag = RecordTag { writer: 1, operation };
+            let offset = Some(Offset(operation as i64));
             events.push(ClientEvent::SendInvoked { to: orders(), tag, safe: true, keyed: None });
             events.push(ClientEvent::SendAcknowledged { to: orders(), tag, offset, safe: true });
         }

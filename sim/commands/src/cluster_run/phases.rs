@@ -130,7 +130,8 @@ where
     F: Future<Output = Result<(), String>>,
 {
     let leader_changes = || nodes.monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
-    let (began_at, changes_in_setup) = (time::now().as_nanos(), leader_changes());
+    let began_at = time::now().as_nanos();
+    let changes_in_setup = leader_changes();
     let mut player = Player::new(nodes.clone(), scenario.steps(), scenario.duration);
     player.play(|| None, None).await;
     let stop_clients = heal();
@@ -167,7 +168,8 @@ async fn settle(
     let limit = scenario.settles_within().max(PHASE_TIMEOUT);
     let healed_at = time::now();
     if let Err(reason) = wait_until_healthy(nodes, limit).await {
-        let (observed, brokers) = (nodes.monitor.observed(), Vec::from_iter(1..=scenario.cluster.brokers));
+        let observed = nodes.monitor.observed();
+        let brokers = Vec::from_iter(1..=scenario.cluster.brokers);
         let leaderless = observed.partitions().filter(|(_, view)| view.leader.is_none()).map(|(tp, _)| tp);
         offline.extend(leaderless.filter(|tp| scenario.topic(&tp.topic).is_some()).cloned());
         // A partition without a leader is an outcome: the configuration may require an operator's election.

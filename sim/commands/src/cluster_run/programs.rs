@@ -84,7 +84,8 @@ impl ProcessHistory {
 
     /// Records the lines of the process until it has finished.
     fn follow(&self, output: ChildStdout) -> Result<(), String> {
-        let (process, topic) = (self.numbers.0, self.workload.topic.clone());
+        let process = self.numbers.0;
+        let topic = self.workload.topic.clone();
         let starts_at_beginning =
             self.member().is_none() || self.options.consumer().auto_offset_reset == Some(OffsetResetStrategy::Earliest);
         self.emit_reader(ReaderAction::Started { process, topic, starts_at_beginning });
@@ -111,12 +112,16 @@ impl ProcessHistory {
         match report {
             ProgramReport::Ready => drop(self.ready.set(())),
             ProgramReport::Sent { partition, operation } => {
-                let (to, tag, safe) = (at(partition), own(operation), self.options.producer().idempotent);
+                let to = at(partition);
+                let tag = own(operation);
+                let safe = self.options.producer().idempotent;
                 self.pending.send(tag, &to);
                 observe::emit(|| ClientEvent::SendInvoked { to, tag, safe, keyed: None });
             }
             ProgramReport::Acknowledged { partition, operation, offset } => {
-                let (to, tag, safe) = (at(partition), own(operation), self.options.producer().acks == Acks::All);
+                let to = at(partition);
+                let tag = own(operation);
+                let safe = self.options.producer().acks == Acks::All;
                 let offset = (offset >= 0).then_some(Offset(offset));
                 self.pending.complete(tag);
                 observe::emit(|| ClientEvent::SendAcknowledged { to, tag, offset, safe });
@@ -127,7 +132,9 @@ impl ProcessHistory {
             }
             ProgramReport::Polled { partition, offset, writer, operation } => {
                 let reader = self.member().map_or(self.numbers.0, |member| member.reader);
-                let (from, offset, tag) = (at(partition), Offset(offset), RecordTag { writer, operation });
+                let from = at(partition);
+                let offset = Offset(offset);
+                let tag = RecordTag { writer, operation };
                 observe::emit(|| ClientEvent::Polled { from, offset, tag, reader });
             }
             ProgramReport::Assigned { member: id, generation, partitions } => {
@@ -215,10 +222,14 @@ impl ProgramClients {
         let mut command = Command::new(&self.program);
         command.arg(task.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
         let mut child = command.spawn().map_err(failed)?;
-        let (options, pending) = (workload.options(self.scenario.cluster.defaults), PendingOperations::default());
-        let (workload, ready, ending) = (workload.clone(), OnceLock::new(), OnceLock::new());
+        let options = workload.options(self.scenario.cluster.defaults);
+        let pending = PendingOperations::default();
+        let workload = workload.clone();
+        let ready = OnceLock::new();
+        let ending = OnceLock::new();
         let history = Arc::new(ProcessHistory { workload, options, topic_id, numbers, pending, ready, ending });
-        let (output, followed) = (child.stdout.take().expect("the output is piped"), history.clone());
+        let output = child.stdout.take().expect("the output is piped");
+        let followed = history.clone();
         let process = ProgramProcess { child, history };
         let follow = move || {
             let ending = followed.follow(output);

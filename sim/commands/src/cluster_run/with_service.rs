@@ -38,14 +38,16 @@ pub async fn play(scenario: &Scenario, nodes: &PlayerSetup, format: OutputFormat
     service.allow_time();
     service.finish();
     await_progress(&*service, |progress| progress == ServiceProgress::Ended).await;
-    let (result, output) = (service.take_result().expect("the service has been judged"), host.close().await);
+    let result = service.take_result().expect("the service has been judged");
+    let output = host.close().await;
 
     for index in result.steps_without_effect.iter().copied() {
         player.omit(index, "the service sent no such message afterwards");
     }
     let played = player.into_result().await;
     let evidence = RunEvidence { omitted: &played.omitted, ..RunEvidence::default() };
-    let (failure, omitted_steps) = (evidence.verdict(scenario), evidence.optional_steps());
+    let failure = evidence.verdict(scenario);
+    let omitted_steps = evidence.optional_steps();
     let mut outcome = RunOutcome { failure, faults: played.faults, omitted_steps, ..RunOutcome::default() };
     result.complete(scenario, &mut outcome);
     service_testing::attach_output(&mut outcome, &output);

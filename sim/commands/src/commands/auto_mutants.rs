@@ -49,7 +49,8 @@ impl AutoArgs {
 /// Returns the table of results by file and by crate, the list of survivors, and the totals.
 fn report(results: &[MutantResult], seeds: u64) -> String {
     let mut files: SortedMap<&str, [usize; 4]> = SortedMap::new();
-    let (mut crates, mut total) = (files.clone(), [0; 4]);
+    let mut crates = files.clone();
+    let mut total = [0; 4];
     for result in results {
         files.entry(result.file).or_default()[result.verdict as usize] += 1;
         crates.entry(crate_of(result.file)).or_default()[result.verdict as usize] += 1;
@@ -69,7 +70,8 @@ fn report(results: &[MutantResult], seeds: u64) -> String {
         text += &format!("           reached by {tests_reaching} tests and {seeds_reaching} seeds; {reason}\n");
     }
     let [by_tests, by_seeds, ..] = total;
-    let (caught, all) = (by_tests + by_seeds, results.len());
+    let caught = by_tests + by_seeds;
+    let all = results.len();
     let percent = 100.0 * caught as f64 / all.max(1) as f64;
     text + &format!(
         "\ncaught {caught} of {all} mutants ({percent:.1} %): {by_tests} by unit tests, {by_seeds} within {seeds} seeds\n"

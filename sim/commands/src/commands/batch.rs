@@ -172,8 +172,8 @@ impl BatchArgs {
         let files = self.open_files()?;
         let started_at = time::now();
         let counter = RunCounter::start(spec.command, spec.total, spec.deadline);
-        let (mut progress, mut growth) =
-            (driver::JobProgress::default(), (spec.command == "sweep").then(StateGrowth::default));
+        let mut progress = driver::JobProgress::default();
+        let mut growth = (spec.command == "sweep").then(StateGrowth::default);
         let all = execute(&mut |done| {
             progress.add(done);
             let states = growth.as_mut().map(|growth| {
@@ -202,7 +202,8 @@ impl BatchArgs {
         let coverage = spec
             .checks_coverage
             .then(|| Coverage::of(report.runs.iter().map(|run| (run.done.job.seed, &run.done.outcome))));
-        let (count, required) = (report.runs.len(), spec.total.unwrap_or(1));
+        let count = report.runs.len();
+        let required = spec.total.unwrap_or(1);
         let misses_coverage =
             coverage.as_ref().is_some_and(|it| it.runs as usize >= MIN_RUNS && !it.missing().is_empty());
         report.repeated =

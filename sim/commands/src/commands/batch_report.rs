@@ -290,7 +290,8 @@ impl<'a> BatchReport<'a> {
 
     /// Returns a sentence for each step that did not happen, and one for all those of generated timelines.
     fn omissions(&self) -> Vec<String> {
-        let (mut sentences, mut generated) = (Vec::new(), 0);
+        let mut sentences = Vec::new();
+        let mut generated = 0;
         for runs in self.variants() {
             if self.is_sweep() || runs[0].selected.is_none_or(|selected| selected.scenario.generated.is_some()) {
                 generated += runs.iter().map(|run| run.done.outcome.omitted_steps.len()).sum::<usize>();
@@ -399,7 +400,8 @@ impl<'a> BatchReport<'a> {
         let minutes = self.sum(|done| done.outcome.virtual_seconds) / 60.0;
         let cpu =
             self.sum(|done| done.outcome.cpu_seconds) * (1.0 + self.repeated as f64 / self.runs.len().max(1) as f64);
-        let (totals, seconds) = (self.totals(), self.seconds);
+        let totals = self.totals();
+        let seconds = self.seconds;
         text + &format!("{totals}; {minutes:.1} virtual minutes in {seconds:.1} s ({cpu:.1} CPU seconds)\n")
     }
 
@@ -486,7 +488,9 @@ pub(super) mod tests {
     };
 
     pub fn selected() -> [SelectedScenario; 1] {
-        let (source, name, variant) = ("a<b.toml#1".into(), "a<b".into(), Some("producer.acks=1".into()));
+        let source = "a<b.toml#1".into();
+        let name = "a<b".into();
+        let variant = Some("producer.acks=1".into());
         [SelectedScenario { source, name, variant, scenario: Scenario::default() }]
     }
 

@@ -169,7 +169,8 @@ impl CheckArgs {
 
     fn execute(&self, failures: Vec<StandardFailure>, seeds: &[u64]) -> Result<Vec<CheckedFailure>, CliError> {
         let total = failures.iter().filter(|failure| failure.scenario.is_ok()).count() * seeds.len();
-        let (table, counter) = (LiveTable::new(&failures), RunCounter::start("check", Some(total), None));
+        let table = LiveTable::new(&failures);
+        let counter = RunCounter::start("check", Some(total), None);
         self.print(&format!("\n{}", table.heading()));
         // A missed expectation is the very result that the user is after.
         let show = |progress: &JobProgress| counter.update(&JobProgress { failed: 0, ..*progress }, None);

@@ -52,7 +52,8 @@ pub fn growth_json(growth: &StateGrowth) -> Value {
 
 /// Counts the coverage points that a search must reach, and names the missed and the rarest ones.
 pub fn points_text(coverage: &Coverage) -> String {
-    let (missing, all) = (coverage.missing(), coverage.names.len());
+    let missing = coverage.missing();
+    let all = coverage.names.len();
     let mut text = format!("coverage: reached {} of {all} coverage points, faults and APIs\n", all - missing.len());
     let shown = if coverage.runs as usize >= MIN_RUNS { missing.len() } else { POINTS_SHOWN.min(missing.len()) };
     text.extend(missing[..shown].iter().map(|name| format!("  missed, or reached too rarely: {name}\n")));

@@ -22,7 +22,8 @@ pub fn xml(report: &BatchReport<'_>) -> String {
 }
 
 fn test_case(run: &FinishedRun<'_>) -> TestCase {
-    let (job, outcome) = (&run.done.job, &run.done.outcome);
+    let job = &run.done.job;
+    let outcome = &run.done.outcome;
     let variant = run.variant().map_or(String::new(), |variant| format!("{variant}, "));
     let mutant = job.mutant.as_ref().map_or(String::new(), |mutant| format!(" with {mutant}"));
     let seed = results::seed_text(run.name(), job.seed);
@@ -43,7 +44,8 @@ fn test_case(run: &FinishedRun<'_>) -> TestCase {
 }
 
 fn inconclusive(run: &FinishedRun<'_>) -> Option<TestCaseStatus> {
-    let (why, mut status) = (run.done.outcome.service.as_ref()?.inconclusive.as_ref()?, TestCaseStatus::skipped());
+    let why = run.done.outcome.service.as_ref()?.inconclusive.as_ref()?;
+    let mut status = TestCaseStatus::skipped();
     status.set_message(why.as_str());
     Some(status)
 }
@@ -59,7 +61,8 @@ fn status(run: &FinishedRun<'_>) -> TestCaseStatus {
             FailureKind::Scenario => (NonSuccessKind::Error, failure.name.clone()),
         },
     };
-    let (explanation, events) = (run.explanation().join("\n"), run.done.outcome.event_log.join("\n"));
+    let explanation = run.explanation().join("\n");
+    let events = run.done.outcome.event_log.join("\n");
     let of_service = results::service_explanation(run.done.outcome.service.as_ref(), "");
     let replay = run.replay_command().map_or(String::new(), |command| format!("replay: {command}\n"));
     let advice: String = run.advice().iter().map(|item| item.text()).collect();

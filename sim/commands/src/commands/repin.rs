@@ -71,7 +71,8 @@ impl RepinArgs {
                 pins::save_seed(job).await.map_err(|error| std::io::Error::other(error.to_string()))?;
             }
             let scheduler = scheduler.borrow();
-            let (decided, all) = (scheduler.pins().iter().filter(|pin| pin.verdict.is_some()), scheduler.pins().len());
+            let decided = scheduler.pins().iter().filter(|pin| pin.verdict.is_some());
+            let all = scheduler.pins().len();
             let decided = decided.count();
             line.set(format!("{decided} of {all} pins decided in {} runs", progress.done));
             if let Some(finding) = finding {

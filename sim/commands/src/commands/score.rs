@@ -66,7 +66,8 @@ impl ScoreArgs {
             return Ok(ExitCode::SUCCESS);
         }
         let show = |board: &Scoreboard| {
-            let (left, seconds) = (board.survivors().count(), board.cpu_seconds);
+            let left = board.survivors().count();
+            let seconds = board.cpu_seconds;
             progress.set(format!("{left} mutants left after {seconds:.0} of {} CPU seconds", self.cpu.0.as_secs()));
         };
         let board = Scoreboard::new(names, Explorer::new(self.from.., self.branches), self.cpu.0);
@@ -107,7 +108,10 @@ impl ScoreArgs {
             (seconds, catches().filter(|catch| catch.cpu_seconds <= seconds).count())
         });
         let bugs = board.bugs.iter().map(|(job, failure)| (failure, ReplayToken::of(job).to_string()));
-        let (caught, total, runs, seconds) = (catches().count(), board.mutants.len(), board.runs, board.cpu_seconds);
+        let caught = catches().count();
+        let total = board.mutants.len();
+        let runs = board.runs;
+        let seconds = board.cpu_seconds;
         if self.output == OutputFormat::Json {
             let of_row = |row: &Vec<String>| json!({ "name": row[0], "caught_by": row[1], "where": row[4] });
             return output::print_json(&json!({

@@ -108,7 +108,8 @@ struct Selection {
 
 fn selection(names: &[String]) -> Result<Selection, CliError> {
     if names.is_empty() {
-        let (mutants, canaries) = (mutants::all().collect(), canaries::ALL.iter().collect());
+        let mutants = mutants::all().collect();
+        let canaries = canaries::ALL.iter().collect();
         return Ok(Selection { mutants, canaries });
     }
     let mut selection = Selection::default();

@@ -55,7 +55,8 @@ impl ShrinkArgs {
     }
 
     async fn shrink(&self, run: &LocatedRun) -> Result<u8, CliError> {
-        let (job, scenario) = (&run.job, folder::with_run(run.variant.scenario.clone(), &run.job));
+        let job = &run.job;
+        let scenario = folder::with_run(run.variant.scenario.clone(), &run.job);
         let runner = ScenarioRunner { parallel: parallel(self.jobs), mutant: job.mutant.clone() };
         if loading::read_text(&self.out).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
             return Err(CliError::usage(format!("{} exists: give --out another file", self.out.display())));
@@ -63,8 +64,8 @@ impl ShrinkArgs {
         let limit = self.time_limit.0;
         if scenario.service().is_some() {
             let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
-            let (titled, known) =
-                ((scenario, format!("{MINIMIZED}: {}", run.variant.scenario.title)), known.map(|it| it.name));
+            let titled = (scenario, format!("{MINIMIZED}: {}", run.variant.scenario.title));
+            let known = known.map(|it| it.name);
             return services::shrink::minimize(run, titled, known, &self.out, time::now() + limit).await;
         }
         let progress = Progress::start("shrink");
@@ -76,13 +77,15 @@ impl ShrinkArgs {
             drop(progress);
             return Ok(explain_refusal(&first));
         };
-        let (fails, length) = (results::describe_failure(failure), self.time_limit);
+        let fails = results::describe_failure(failure);
+        let length = self.time_limit;
         progress.suspend(|| println!("Searching for up to {length} for a smaller scenario that also {fails}."));
         let deadline = time::now() + limit;
         let search = Minimization { runner, job, failed: &first, deadline };
         let mut shrinker = shrink::Shrinker::new(start);
         let show = |shrinker: &shrink::Shrinker| {
-            let (steps, duration) = (results::counted(shrinker.best.timeline.len(), "step"), shrinker.best.duration);
+            let steps = results::counted(shrinker.best.timeline.len(), "step");
+            let duration = shrinker.best.duration;
             progress.set(format!("{} candidates tried; the best has {steps} in {duration}", shrinker.evaluated));
         };
         let is_complete = search.reduce(&mut shrinker, &show).await.map_err(cli_error)?;

@@ -140,7 +140,8 @@ impl SimRunArgs {
             return Err(CliError::usage("none of these scenarios pins a mutant: remove --pins-only"));
         }
         eprint!("{}", results::notes(&selection.notes(self.batch.verbose)));
-        let (mut jobs, mut with_services) = (Vec::new(), Vec::new());
+        let mut jobs = Vec::new();
+        let mut with_services = Vec::new();
         for selected in scenarios {
             let job = |seed| SimJob { source: selected.source.clone(), seed, mutant: None };
             let own = self.seeds_of(selected).into_iter().map(job);
@@ -235,7 +236,8 @@ impl SweepArgs {
         let count = self.seeds.or(self.time_limit.is_none().then_some(default));
         let from = if is_generated { hexadecimal(&self.from) } else { seed_number(&self.from) };
         let from = from.map_err(|message| CliError::usage(format!("invalid --from '{}': {message}", self.from)))?;
-        let (mutant, shard) = (self.mutant.clone(), self.shard);
+        let mutant = self.mutant.clone();
+        let shard = self.shard;
         let end = count.unwrap_or(u64::MAX - from);
         let indexes = (0..end).filter(move |index| shard.is_none_or(|shard| shard.contains(*index)));
         let total = count.map(|_| indexes.clone().count() * sources.len().max(1));
@@ -266,7 +268,8 @@ impl SweepArgs {
 
     fn explore(&self, spec: &BatchSpec<'_>, explorer: Explorer) -> Result<u8, CliError> {
         let explorer = Rc::new(RefCell::new(explorer));
-        let (planning, mutant) = (Rc::clone(&explorer), self.mutant.clone());
+        let planning = Rc::clone(&explorer);
+        let mutant = self.mutant.clone();
         let next_job = move || Some(SimJob { mutant: mutant.clone(), ..planning.borrow_mut().next_job()? });
         self.batch.run_and_report(spec, |on_result| {
             Ok(block_on_real(driver::execute(self.batch.plan(spec, std::iter::from_fn(next_job)), |_, done| {

@@ -83,7 +83,8 @@ impl Comparison {
     /// Describes each outcome that differs from Kafka's without a cause, or from the value of its known miss.
     fn surprises(&self, known: &[KnownMiss]) -> Vec<String> {
         let surprise = |name: OutcomeName| {
-            let (value, on_kafka) = (self.simulated.get(name), self.measured.outcomes.get(name));
+            let value = self.simulated.get(name);
+            let on_kafka = self.measured.outcomes.get(name);
             let problem = match known.iter().find_map(|miss| miss.simulated.get(&self.name)?.get(name)) {
                 None if self.misses(name) => "correct the model, or state the cause in misses.json",
                 Some(_) if !self.misses(name) => "remove it from misses.json",
@@ -109,7 +110,8 @@ impl Comparison {
         let occurs = |name: &OutcomeName| self.simulated.get(*name).max(self.measured.outcomes.get(*name)) > Some(0);
         let others = compared().filter(|name| !columns.contains(name)).filter(occurs);
         let others: Vec<String> = others.map(|name| format!("{} {}", name.key(), cell(name))).collect();
-        let (Self { name, title, .. }, columns) = (self, columns.map(cell).join(" | "));
+        let Self { name, title, .. } = self;
+        let columns = columns.map(cell).join(" | ");
         format!("| [{title}](../tests/calibration/{name}.toml) | {columns} | {} |\n", others.join(", "))
     }
 }
@@ -135,7 +137,9 @@ fn table(heading: &str, all: &[Comparison], known: &[KnownMiss]) -> String {
 #[test]
 fn simulator_agrees_with_kafka_except_in_known_misses() {
     let known: Vec<KnownMiss> = read_json("misses");
-    let (mut text, mut surprises, mut names) = (String::new(), Vec::new(), Vec::new());
+    let mut text = String::new();
+    let mut surprises = Vec::new();
+    let mut names = Vec::new();
     for (set, heading) in SETS {
         let files = fs::read_dir(format!("{FOLDER}/{set}")).unwrap().map(|entry| entry.unwrap().path());
         let files = SortedSet::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == "toml")));

@@ -86,7 +86,8 @@ fn run_reports_each_variant_of_a_directory_in_every_format() {
 
 #[test]
 fn moved_run_directory_replays_shrinks_and_pins_without_its_scenario() {
-    let (ci, laptop) = (Project::new(), Project(tempfile::tempdir().unwrap()));
+    let ci = Project::new();
+    let laptop = Project(tempfile::tempdir().unwrap());
     ci.write("ci/orders.toml", &ISOLATED_LEADER.replace("[1, \"all\"]", "[1]"));
     let root = ci.0.path().canonicalize().unwrap().display().to_string();
     let (output, _) = ci.sim(&format!("run {root}/ci/orders.toml --no-advice"), 1);

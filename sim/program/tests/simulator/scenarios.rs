@@ -18,7 +18,8 @@ use std::{
 
 /// Runs the first seed of a variant, which must pass.
 fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
-    let (seed, name) = (scenario.seeds[0], name.as_ref().map_or(file.into(), |variant| format!("{file} {variant}")));
+    let seed = scenario.seeds[0];
+    let name = name.as_ref().map_or(file.into(), |variant| format!("{file} {variant}"));
     let outcome = run::run(scenario, seed, RunOptions::default());
     assert!(outcome.failure.is_none(), "{name}: {}", outcome.verdict());
     // Otherwise a scenario could pass only because its faults have switched off the invariants that it tests.

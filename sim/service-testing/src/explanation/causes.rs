@@ -148,7 +148,8 @@ impl Evidence<'_> {
 
     /// Explains the loss of an input that a process has jumped over.
     fn why_skipped(&self, id: &str) -> Option<Cause> {
-        let ((start, committed), tp) = (self.start_behind(id)?, self.journal.written.get(id)?.tp());
+        let (start, committed) = self.start_behind(id)?;
+        let tp = self.journal.written.get(id)?.tp();
         let when = self.after_hit(start);
         Some(match (self.was_skipped_by_reset(id), committed) {
             (true, Some(committed)) => uncured(format!(

@@ -33,9 +33,11 @@ impl Evidence<'_> {
     }
 
     fn concerning<'a>(&'a self, id: &'a str, all: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = &'a Entry> {
-        let (input, twin) = (self.journal.written.get(id), self.write_with_same_sequence(id).map(|(entry, _)| entry));
+        let input = self.journal.written.get(id);
+        let twin = self.write_with_same_sequence(id).map(|(entry, _)| entry);
         // The processes that have the record and have not committed it, and those that have it in an open transaction.
-        let (mut holding, mut open) = (SortedSet::<Process>::new(), SortedSet::<Process>::new());
+        let mut holding = SortedSet::<Process>::new();
+        let mut open = SortedSet::<Process>::new();
         let mut has_listed_hit = false;
         all.filter(move |entry| {
             let exchange = match &entry.what {

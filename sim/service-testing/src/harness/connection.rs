@@ -131,7 +131,8 @@ impl Note {
 impl ServiceConnection {
     /// Counts a message, and holds it while the timeline reacts and while a fault says so.
     async fn pass(&self, direction: Direction, key: &MessageKey) {
-        let (shared, instance) = (&self.shared, key.process.instance);
+        let shared = &self.shared;
+        let instance = key.process.instance;
         let (has_begun, is_awaited) = {
             let state = shared.state.lock();
             (state.began_at.is_some(), key.counts_as().any(|api| state.traffic.is_awaited(direction, api)))

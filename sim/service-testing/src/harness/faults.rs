@@ -126,7 +126,8 @@ impl State {
         let applies = |it: &ArmedFault| {
             !it.is_over() && it.filter.matches(message) && has_effect(it.when, &it.effect, &Selection::default())
         };
-        let (at, index) = (now(), self.armed.iter().position(applies)?);
+        let at = now();
+        let index = self.armed.iter().position(applies)?;
         let armed = &mut self.armed[index];
         let (process, first, _) = armed.hit.unwrap_or((message.process, at, at));
         let mut effect = "loses its response".to_owned();
@@ -194,7 +195,8 @@ impl Shared {
     }
 
     fn inject_process_fault(&self, state: &mut State, name: &str, instance: usize) -> Result<String, &'static str> {
-        let (own, fault) = (&mut state.instances[instance], Some(state.last_fault));
+        let own = &mut state.instances[instance];
+        let fault = Some(state.last_fault);
         if !state.journal.instances[&instance].is_running || own.has_been_stopped {
             return Err("the instance is not running");
         }
@@ -267,7 +269,9 @@ fn inject_message_fault(
     let whose = whose + &step.topic.as_ref().map_or(String::new(), |topic| format!(" for '{topic}'"));
     let lasts = step.duration.unwrap_or_default();
     let mut arm = |when, effect, claim| {
-        let (step, filter, lasts) = (index, filter.clone(), lasts.0);
+        let step = index;
+        let filter = filter.clone();
+        let lasts = lasts.0;
         state.armed.push(ArmedFault { step, filter, when, effect, claim, lasts, hit: None });
     };
     match step.fault.as_deref().unwrap_or_default() {
@@ -294,7 +298,8 @@ fn inject_message_fault(
             } else {
                 (Direction::Response, "responses")
             };
-            let (fault, delay) = (state.last_fault, TimeSpan::millis(step.amount().unwrap_or_default().unsigned_abs()));
+            let fault = state.last_fault;
+            let delay = TimeSpan::millis(step.amount().unwrap_or_default().unsigned_abs());
             let hold = Hold {
                 fault,
                 has_ended: false,

@@ -51,7 +51,9 @@ pub struct InstanceState {
 
 impl InstanceState {
     pub fn new() -> Self {
-        let (accepted, actions, severed) = (Vec::new(), VecDeque::new(), shutdown().0);
+        let accepted = Vec::new();
+        let actions = VecDeque::new();
+        let severed = shutdown().0;
         Self { accepted, actions, severed, stopped_by: None, has_been_stopped: false, paused_by: None }
     }
 }
@@ -67,7 +69,8 @@ impl State {
 
 pub async fn run(shared: Arc<Shared>, instance: usize) {
     task::spawn("proxy", connection::serve(shared.clone(), instance));
-    let (cluster, mut backoff) = (shared.client(), BACKOFF_MIN);
+    let cluster = shared.client();
+    let mut backoff = BACKOFF_MIN;
     while !shared.state.lock().journal.instances[&instance].is_finished {
         let may_start =
             |state: &State| state.is_set_up && state.problem.is_none() && state.progress != ServiceProgress::Ended;
@@ -108,7 +111,8 @@ async fn await_exit(shared: &Shared, instance: usize, cluster: &Cluster) -> Exit
 
 /// Records the end of a process, and returns whether a fault has caused it.
 fn on_exit(shared: &Shared, state: &mut State, instance: usize, exit: Exit) -> bool {
-    let (was_stopped, process) = (state.instances[instance].has_been_stopped, state.journal.process_of(instance));
+    let was_stopped = state.instances[instance].has_been_stopped;
+    let process = state.journal.process_of(instance);
     if state.journal.is_alive(process) {
         state.journal.add(now(), process, EntryKind::Exited(exit));
     }
@@ -143,7 +147,8 @@ async fn expire(shared: &Shared, instance: usize, cluster: &Cluster, is_dead: bo
     if shared.service.waits_for_timeouts {
         return;
     }
-    let (admin, deadline) = (Admin::new(cluster.clone(), REQUEST_TIMEOUT), time::now() + ATTEMPTS_TIMEOUT);
+    let admin = Admin::new(cluster.clone(), REQUEST_TIMEOUT);
+    let deadline = time::now() + ATTEMPTS_TIMEOUT;
     let note = |text: &str| shared.update(|state| state.journal.note(now(), format!("{text} of service {instance}")));
     while time::now() < deadline {
         let aborted = Box::pin(abort_transactions(&admin, &ids)).await;
@@ -160,7 +165,8 @@ async fn expire(shared: &Shared, instance: usize, cluster: &Cluster, is_dead: bo
 
 /// Does to the cluster what the error of a request says has happened.
 pub async fn make_true(shared: &Shared, claim: ErrorClaim, request: &MessageKey) {
-    let (cluster, instance) = (shared.client(), request.process.instance);
+    let cluster = shared.client();
+    let instance = request.process.instance;
     let admin = Admin::new(cluster.clone(), REQUEST_TIMEOUT);
     let (result, done) = match claim {
         ErrorClaim::MemberRemoved => {

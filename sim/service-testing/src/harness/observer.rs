@@ -49,7 +49,8 @@ pub async fn run(shared: Arc<Shared>) {
 
 /// Makes the cluster create its internal topics now, or the service's client would back off for a second.
 async fn load_coordinators(cluster: &Cluster) {
-    let (admin, names) = (Admin::new(cluster.clone(), ADMIN_TIMEOUT), SortedSet::from(["gregor".to_owned()]));
+    let admin = Admin::new(cluster.clone(), ADMIN_TIMEOUT);
+    let names = SortedSet::from(["gregor".to_owned()]);
     admin.list_group_offsets(&names).await;
     admin.describe_transactions(&names).await;
 }
@@ -105,13 +106,15 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
 /// Waits until the service's output is final, or the service has stalled, and judges it.
 async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
     let began_at = now();
-    let (mut earlier, mut due) = (None, QUIET_MIN);
+    let mut earlier = None;
+    let mut due = QUIET_MIN;
     let mut active_at = shared.state.lock().journal.active_at;
     loop {
         // A service may make progress for ever by making up records.
         let restarted_at = shared.state.lock().journal.restarted_at.unwrap_or_default();
         let deadline = began_at.max(restarted_at) + shared.scenario.duration.0 + shared.stall_timeout();
-        let (has_stalled, quiet) = (shared.has_stalled() || now() > deadline, shared.quiet());
+        let has_stalled = shared.has_stalled() || now() > deadline;
+        let quiet = shared.quiet();
         if std::mem::replace(&mut active_at, shared.state.lock().journal.active_at) != active_at {
             due = QUIET_MIN;
         }
@@ -201,7 +204,8 @@ impl Shared {
         (observation, mut comparison): (&Observation, Comparison),
         is_at_rest: bool,
     ) -> ServiceResult {
-        let (journal, scenario) = (&state.journal, &self.scenario);
+        let journal = &state.journal;
+        let scenario = &self.scenario;
         let mut counts = comparison.counts.iter().flat_map(|(topic, counts)| counts.keys().map(move |id| (topic, id)));
         let is_new =
             |(topic, id): &(&String, &String)| match self.service.expected.as_ref().and_then(|it| it.get(*topic)) {
@@ -296,8 +300,9 @@ impl Shared {
         let records = |count: usize| counted_as(count, "record was", "records were");
         let has_own_records = comparison.counts.values().flatten().any(|(id, _)| input::is_made_up(id));
         let doubtful = if self.service.expected.is_none() { comparison.doubtful_inputs(journal).len() } else { 0 };
-        let (retried, diverted, ordered) =
-            (inputs_in(&comparison.retried), inputs_in(&comparison.diverted), self.service.ordered);
+        let retried = inputs_in(&comparison.retried);
+        let diverted = inputs_in(&comparison.diverted);
+        let ordered = self.service.ordered;
         let dropped = |fate| {
             let has_output = |id: &String| comparison.counts.values().any(|counts| counts.contains_key(id));
             comparison.given_up.iter().filter(|(id, own)| **own == fate && !has_output(id)).count()

@@ -112,7 +112,8 @@ impl Shared {
     }
 
     fn effect(&self, line: &str) -> Output {
-        let (mut ids, journal) = (SortedSet::new(), &self.state.lock().journal);
+        let mut ids = SortedSet::new();
+        let journal = &self.state.lock().journal;
         input::scan(line.as_bytes(), &mut ids);
         ids.retain(|id| journal.ids.contains(id) || journal.aborted.contains(id));
         Output { topic: EFFECTS.into(), partition: 0, ids: ids.into_iter().collect() }
@@ -139,8 +140,8 @@ impl Shared {
             let options = ConsumerOptions { isolation_level, fetch_max_wait: FETCH_WAIT, ..ConsumerOptions::default() };
             Consumer::new(cluster.clone(), ConsumerOptions { request_timeout: READ_TIMEOUT / 2, ..options })
         };
-        let (committed, uncommitted) =
-            (consumer(IsolationLevel::ReadCommitted), consumer(IsolationLevel::ReadUncommitted));
+        let committed = consumer(IsolationLevel::ReadCommitted);
+        let uncommitted = consumer(IsolationLevel::ReadUncommitted);
         let ends = committed.end_offsets(&partitions, READ_TIMEOUT).await.ok()?;
         committed.assign(partitions.iter().cloned());
         let is_unread =

@@ -183,7 +183,8 @@ impl Traffic {
 
     pub fn on_request(&mut self, journal: &mut Journal, request: Message<'_>, subjects: &Subjects) -> RequestNote {
         let Message { at, process, api, body, .. } = request;
-        let (group, transactional_id) = (text(body, &["group_id"]), text(body, TRANSACTIONAL_ID));
+        let group = text(body, &["group_id"]);
+        let transactional_id = text(body, TRANSACTIONAL_ID);
         let mut note = RequestNote { group, transactional_id, ..RequestNote::default() };
         self.note_member(&note, request);
         if api.key == api::OFFSET_FETCH {
@@ -257,13 +258,16 @@ impl Traffic {
     }
 
     fn read_produce(&self, journal: &mut Journal, request: Message<'_>) -> Option<(ExchangeKind, Vec<Part>)> {
-        let (mut parts, mut first) = (Vec::new(), None);
+        let mut parts = Vec::new();
+        let mut first = None;
         for (tp, partition) in request.partitions() {
             // Without input, any record is named by its value, which must not include logs and metrics.
             if journal.partitions.is_empty() && !self.is_output(&tp) {
                 continue;
             }
-            let (mut ids, mut sequence, mut count) = (Vec::new(), None, 0);
+            let mut ids = Vec::new();
+            let mut sequence = None;
+            let mut count = 0;
             for (header, records) in batches(partition) {
                 let own = (header.producer_id, header.producer_epoch, header.base_sequence);
                 sequence = sequence.or(header.has_producer_id().then_some(own));
@@ -279,8 +283,10 @@ impl Traffic {
         // A status record may repeat an id for ever.
         let is_work = journal.produce(request.at, &parts)
             || parts.iter().any(|part| self.is_output(&part.tp) || journal.relays.contains_key(&part.tp));
-        let (acks, header) = (number(request.body, &["acks"])?, first.filter(|_| is_work)?);
-        let (is_idempotent, is_transactional) = (header.has_producer_id(), header.is_transactional());
+        let acks = number(request.body, &["acks"])?;
+        let header = first.filter(|_| is_work)?;
+        let is_idempotent = header.has_producer_id();
+        let is_transactional = header.is_transactional();
         Some((ExchangeKind::Write { acks, is_idempotent, is_transactional }, parts))
     }
 

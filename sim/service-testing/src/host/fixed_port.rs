@@ -46,7 +46,9 @@ pub async fn listen(port: u16, scenario: &Scenario) -> Result<Vec<Listener>, Str
 pub async fn serve(sockets: Arc<Sockets>, listener: Listener, directory: PathBuf, (instances, brokers): (usize, i32)) {
     let port = listener.local_address().port();
     for broker in (1..=brokers).cycle() {
-        let ((stream, peer), sockets, directory) = (accept(&listener).await, sockets.clone(), directory.clone());
+        let (stream, peer) = accept(&listener).await;
+        let sockets = sockets.clone();
+        let directory = directory.clone();
         task::spawn("gateway-connection", async move {
             if let Ok(instance) = task::blocking(move || owner(&directory, instances, (peer.port(), port))).await {
                 sockets.serve(stream, (instance, broker), true).await;

@@ -35,7 +35,8 @@ pub struct Logins {
 
 impl Logins {
     pub fn new(service: &Workload) -> Self {
-        let (mut credentials, iterations) = (SortedMap::new(), *SCRAM_ITERATIONS.start());
+        let mut credentials = SortedMap::new();
+        let iterations = *SCRAM_ITERATIONS.start();
         for (name, password) in service.scram_users() {
             for mechanism in ScramMechanism::VALUES {
                 let salted = scram::salted_password(mechanism, password, SALT, iterations);
@@ -181,7 +182,8 @@ mod tests {
 
     #[test]
     fn login_takes_one_raw_token_after_handshake_of_version_0_and_then_passes_requests_on() {
-        let (logins, mut login) = (logins(true), Login::default());
+        let logins = logins(true);
+        let mut login = Login::default();
         assert_eq!(login.receive(&logins, &handshake(0, "PLAIN")).obstacle, None);
         let accepted = Reception { response: Some(Bytes::new()), obstacle: None };
         assert_eq!(login.receive(&logins, &Bytes::from_static(b"\0ann\0secret")), accepted);

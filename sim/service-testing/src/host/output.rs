@@ -38,7 +38,8 @@ impl OutputTail {
 
     /// Returns a pipe whose bytes are appended.
     pub fn pipe(self: &Arc<Self>) -> io::Result<PipeWriter> {
-        let ((reader, writer), this) = (io::pipe()?, self.clone());
+        let (reader, writer) = io::pipe()?;
+        let this = self.clone();
         task::spawn_detached_thread("process-output", move || this.append_all(reader)).map(|()| writer)
     }
 

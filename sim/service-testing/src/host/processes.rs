@@ -61,7 +61,8 @@ impl Processes {
         events: mpsc::UnboundedSender<HostEvent>,
     ) -> io::Result<Self> {
         let watchdog = Watchdog::start(&["sim", "watchdog"], None)?;
-        let (directory, path) = (watchdog.directory.clone(), watchdog.directory.join("input.txt"));
+        let directory = watchdog.directory.clone();
+        let path = watchdog.directory.join("input.txt");
         if let Some(authority) = authority {
             fs::write(directory.join(CA_FILE), authority)?;
             fs::write(directory.join(JAVA_TRUST_STORE), tls::java_trust_store(authority))?;
@@ -101,7 +102,8 @@ impl Processes {
 
     /// Returns a command with the environment of an instance, or of the tools.
     fn command(&self, words: &[String], instance: usize) -> io::Result<Command> {
-        let (bootstrap, input) = (&self.bootstrap[instance], self.input.as_deref().unwrap_or(Path::new("")));
+        let bootstrap = &self.bootstrap[instance];
+        let input = self.input.as_deref().unwrap_or(Path::new(""));
         let ca = self.directory.join(CA_FILE);
         let expand = |word: &String| {
             let word = word.replace("{bootstrap}", bootstrap).replace("{instance}", &instance.to_string());
@@ -150,7 +152,8 @@ impl Processes {
         let stdin = self.input.as_ref().map(File::open).transpose()?.map_or(Stdio::null(), Stdio::from);
         let child =
             self.command(&self.command, instance)?.stdin(stdin).stdout(writer.try_clone()?).stderr(writer).spawn()?;
-        let (group, this) = (Pid::from_child(&child), self.clone());
+        let group = Pid::from_child(&child);
+        let this = self.clone();
         let mut table = self.state.lock();
         table.watchdog.toggle(group);
         table.groups.insert(instance, (group, false));
@@ -158,7 +161,8 @@ impl Processes {
     }
 
     fn await_instance(&self, instance: usize, mut child: Child) {
-        let (group, exit) = (Pid::from_child(&child), await_exit(&child));
+        let group = Pid::from_child(&child);
+        let exit = await_exit(&child);
         // A wrapper script ends at once on SIGTERM, while its program still shuts down.
         while self.state.lock().groups[&instance].1 && !watchdog::marked(&self.directory, Some(instance)).is_empty() {
             std::thread::sleep(2 * ROUND_INTERVAL);
@@ -206,7 +210,8 @@ impl Processes {
         let child =
             self.command(words, TOOLS)?.stdin(input.reopen()?).stdout(stdout.pipe()?).stderr(stderr.pipe()?).spawn()?;
         self.state.lock().watchdog.toggle(Pid::from_child(&child));
-        let (this, name) = (self.clone(), words.join(" "));
+        let this = self.clone();
+        let name = words.join(" ");
         task::spawn_detached_thread("tool-exit", move || {
             let exit = await_exit(&child);
             [&stdout, &stderr].into_iter().for_each(OutputTail::await_end);
@@ -238,7 +243,8 @@ impl Processes {
 
 /// Waits until a process has exited. It is not reaped, so the id of its group cannot be reused.
 fn await_exit(child: &Child) -> Exit {
-    let (pid, options) = (Pid::from_child(child), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+    let pid = Pid::from_child(child);
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
     let status = rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).ok().flatten();
     let code = status.and_then(|status| status.exit_status()).unwrap_or(-1);
     status.and_then(|status| status.terminating_signal()).map_or(Exit::Code(code), Exit::Signal)

@@ -45,6 +45,7 @@ pub fn java_trust_store(pem: &str) -> Vec<u8> {
     const MAGIC_VERSION_COUNT_AND_TAG: [u32; 4] = [0xfeed_feed, 2, 1, 2];
     let encoded: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     let der = BASE64_STANDARD.decode(encoded).expect("the authority writes valid PEM");
-    let (header, date) = (MAGIC_VERSION_COUNT_AND_TAG.map(u32::to_be_bytes).concat(), [0; 8]);
+    let header = MAGIC_VERSION_COUNT_AND_TAG.map(u32::to_be_bytes).concat();
+    let date = [0; 8];
     [&header[..], b"\0\x06gregor", &date, b"\0\x05X.509", &(der.len() as u32).to_be_bytes(), &der].concat()
 }

@@ -27,7 +27,8 @@ impl Fixture {
              kind = 'produce'\ntopic = 'in'\nrecords = 4\nkeys = 2\n[[workload]]\nkind = 'service'\ntopic = 'in'\n\
              command = ['x']\noutput = ['out']\n{keys}"
         );
-        let (scenario, mut journal) = (Scenario::parse(&text).unwrap(), Journal::default());
+        let scenario = Scenario::parse(&text).unwrap();
+        let mut journal = Journal::default();
         for (offset, record) in (0..).zip(input::generate(&scenario).concat()) {
             journal.ids.insert(record.id.clone());
             journal.write(WrittenInput { record, offset, at: Duration::ZERO });
@@ -238,7 +239,8 @@ fn fetch_of_a_process_that_has_not_asked_for_its_offsets_passes_nothing() {
 
 #[test]
 fn input_is_not_lost_while_it_waits_in_a_topic_that_the_service_reads() {
-    let (mut fixture, retry) = (Fixture::new(ONE_EACH).commit(4), PartitionName::new("retry", PartitionIndex(0)));
+    let mut fixture = Fixture::new(ONE_EACH).commit(4);
+    let retry = PartitionName::new("retry", PartitionIndex(0));
     let kind = ExchangeKind::Write { acks: -1, is_idempotent: true, is_transactional: false };
     let write = Exchange::new(api::find(api::PRODUCE).unwrap(), kind, vec![Part::new(retry.clone(), vec![id(3)], 1)]);
     let write = Exchange { stage: ExchangeStage::Delivered, ..write };
@@ -282,7 +284,8 @@ fn input_of_share_group_has_the_fate_of_its_stored_acknowledgement_once_it_is_pa
 
         let mut observation = observation(&[1, 2, 3]);
         observation.outputs.extend(output.map(|topic| Output { topic: topic.into(), partition: 0, ids: vec![id(4)] }));
-        let (comparison, mut expected) = (Comparison::new(&scenario, &journal, &observation), Tally::default());
+        let comparison = Comparison::new(&scenario, &journal, &observation);
+        let mut expected = Tally::default();
         [Fate::Processed; 3].into_iter().chain([fate]).for_each(|fate| expected.add(Some(fate)));
         assert_eq!(comparison.fates(&journal, &observation), expected, "{kind:?}, {error:?}");
         assert_eq!(comparison.breach(&scenario, &journal), is_lost.then_some(Breach::Lost), "{kind:?}, {error:?}");

@@ -34,7 +34,8 @@ impl HostLoad {
         self.system.refresh_memory();
         // A container may have fewer cores and less memory than its host.
         let busy_cores = self.system.cpus().iter().map(|cpu| cpu.cpu_usage() / 100.0).sum::<f32>();
-        let (available, limits) = (self.system.available_memory(), self.system.cgroup_limits());
+        let available = self.system.available_memory();
+        let limits = self.system.cgroup_limits();
         let free_bytes = limits.map_or(available, |it| available.min(it.total_memory.saturating_sub(it.rss)));
         busy_cores < BUSY_SHARE_MAX * cores as f32 && free_bytes > FREE_BYTES_MIN && running < RUNS_PER_CORE_MAX * cores
     }

@@ -66,7 +66,8 @@ impl SearchedRun {
         folder: Option<PathBuf>,
         took: Duration,
     ) -> Self {
-        let (outcome, stage) = (&mut done.outcome, plan.map(|plan| plan.stage));
+        let outcome = &mut done.outcome;
+        let stage = plan.map(|plan| plan.stage);
         let has_lagged = outcome.service.as_ref().is_some_and(|summary| summary.lag_seconds > LAG_SECONDS_MAX);
         let inconclusive = match &outcome.failure {
             _ if plan.is_none() => None,
@@ -113,7 +114,8 @@ pub(super) fn blame_difference(outcome: &mut RunOutcome, scenario: &Scenario) {
             true => "let it send the lines of $GREGOR_INPUT",
             false => "reset its state with --setup, or judge an aggregate with --check",
         };
-        let (outputs, place) = (counted(earlier, "output"), place(&topic));
+        let outputs = counted(earlier, "output");
+        let place = place(&topic);
         Some(format!("{id} has {outputs} in {place} in one run without faults, and {now} in the next: {advice}"))
     });
     match difference.filter(|_| outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Service)) {
@@ -198,7 +200,8 @@ impl ServiceSearchReport {
 
     /// Returns the index of the first run with each kind of failure. A stall comes last.
     pub fn distinct_failures(&self) -> Vec<usize> {
-        let (mut seen, name) = (SortedSet::new(), |index: &usize| failure_name(&self.runs[*index].done.outcome));
+        let mut seen = SortedSet::new();
+        let name = |index: &usize| failure_name(&self.runs[*index].done.outcome);
         let mut all: Vec<usize> =
             (0..self.runs.len()).filter(|index| self.runs[*index].is_failure() && seen.insert(name(index))).collect();
         all.sort_by_key(|index| name(index) == Some(STALLED));
@@ -245,7 +248,8 @@ impl ServiceSearchReport {
 
     /// Returns the first warning of each kind.
     pub fn warnings(&self) -> Vec<String> {
-        let (mut kinds, mut all) = (SortedSet::new(), Vec::new());
+        let mut kinds = SortedSet::new();
+        let mut all = Vec::new();
         for run in &self.runs {
             let warnings = run.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
             let new = warnings.filter(|warning| kinds.insert(warning.rsplit(' ').take(4).collect::<Vec<_>>()));

@@ -178,7 +178,8 @@ impl<'a> Runner<'a> {
     ) -> Result<Vec<R>, BatchError> {
         let total = items.len();
         (self.on_progress)(label.to_owned());
-        let (queue, results) = (Mutex::new(items.into_iter().enumerate()), Mutex::new(Vec::new()));
+        let queue = Mutex::new(items.into_iter().enumerate());
+        let results = Mutex::new(Vec::new());
         let queue = || queue.lock().expect("no thread panics with the lock");
         let next = || queue().next();
         thread::scope(|scope| {
@@ -206,7 +207,8 @@ impl<'a> Runner<'a> {
         command.env(auto::VARIABLE, selected).stdin(Stdio::null()).stdout(Stdio::null());
         let mut child = command.stderr(fs::File::create(&stderr_path)?).spawn()?;
         limit_resources(&child, time_max);
-        let (deadline, mut hash) = (time::now() + time_max, None);
+        let deadline = time::now() + time_max;
+        let mut hash = None;
         let failure = loop {
             match child.try_wait()? {
                 Some(status) if !status.success() => break Some(status.to_string()),

@@ -29,12 +29,16 @@ impl Explainer<'_> {
     /// `only`, it must be that group.
     pub(super) fn slow_polls(&self, only: Option<&str>) -> Option<Finding> {
         self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group).find_map(|load| {
-            let (group, options) = (load.group(), load.options(self.scenario.cluster.defaults));
-            let (records, allowed) = (options.consumer().max_poll_records, options.group(&group, 0).max_poll_interval);
+            let group = load.group();
+            let options = load.options(self.scenario.cluster.defaults);
+            let records = options.consumer().max_poll_records;
+            let allowed = options.group(&group, 0).max_poll_interval;
             let longest = Some(load.processing_time.0 * records as u32).filter(|longest| *longest >= allowed)?;
             let losses = self.causes.lost_assignments.get(&group).filter(|_| only.is_none_or(|only| only == group))?;
-            let (first, last) = (*losses.first()?, *losses.last()?);
-            let (times, period) = (counted(losses.len(), "time"), self.period(first, last));
+            let first = *losses.first()?;
+            let last = *losses.last()?;
+            let times = counted(losses.len(), "time");
+            let period = self.period(first, last);
             let summary = format!("Members of group {group} lost their partitions {times}, {period}.");
             let cause = format!(
                 "A poll returns up to {}, which can take {}, but max.poll.interval.ms allows {}. A member that takes \

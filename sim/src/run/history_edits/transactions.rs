@@ -134,7 +134,8 @@ fn overflow_epoch(history: &mut History) {
 fn fence_lone_producer(history: &mut History) {
     let (_, end) = transaction(history, 1, &TransactionAction::Aborted);
     let fenced = ClientError::from_code(ErrorCode::ProducerFenced.code(), None).expect("the code is an error");
-    let (error, unanswered) = (TransactionError::Fatal(fenced), UnansweredRequests::default());
+    let error = TransactionError::Fatal(fenced);
+    let unanswered = UnansweredRequests::default();
     set_action(&mut history[end], 1, TransactionAction::Failed { error, unanswered });
 }
 

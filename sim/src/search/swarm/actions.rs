@@ -139,7 +139,8 @@ fn is_in_focus(name: &str, focus: Focus) -> bool {
 
 fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {
     use OperationKind::*;
-    let (cluster, is_compacted) = (&scenario.cluster, scenario.is_compacted(&scenario.topics[0]));
+    let cluster = &scenario.cluster;
+    let is_compacted = scenario.is_compacted(&scenario.topics[0]);
     let may_lose_data = scenario.budget() == Budget::Beyond;
     let all = [
         (Reassign, if cluster.brokers > 3 { 20 } else { 6 }, cluster.brokers > 1),
@@ -172,8 +173,10 @@ pub fn draw_partition(draws: &KeyedRng, scenario: &Scenario) -> PartitionName {
 impl OperationKind {
     /// Draws an operation for the time `at_ms`.
     pub fn draw(self, draws: &KeyedRng, scenario: &Scenario, at_ms: u64) -> AdminOperation {
-        let (tp, topic) = (draw_partition(draws, scenario), &scenario.topics[0]);
-        let (name, replicas) = (topic.name.clone(), scenario.replicas(topic) as u64);
+        let tp = draw_partition(draws, scenario);
+        let topic = &scenario.topics[0];
+        let name = topic.name.clone();
+        let replicas = scenario.replicas(topic) as u64;
         let brokers = draws.shuffled("brokers", (1..=scenario.cluster.brokers).map(BrokerId));
         let set = |key: &str, value: String| AdminOperation::Set(topic.name.clone(), vec![(key.into(), value)]);
         let is_rare = draws.chance("rare-form", 0, 25);

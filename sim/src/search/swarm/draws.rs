@@ -28,7 +28,8 @@ impl KeyedRng {
     /// Returns a log-uniform number in `least..=most`: 1 to 10 is as likely as 10 to 100.
     pub fn log_between(&self, key: &str, ordinal: u64, least: u64, most: u64) -> u64 {
         let fraction = (self.draw(key, ordinal) >> 11) as f64 / (1u64 << 53) as f64;
-        let (low, high) = ((least.max(1) as f64).ln(), (most.max(1) as f64).ln());
+        let low = (least.max(1) as f64).ln();
+        let high = (most.max(1) as f64).ln();
         ((low + (high - low) * fraction).exp().round() as u64).clamp(least, most)
     }
 
@@ -44,7 +45,8 @@ impl KeyedRng {
 
     /// Returns one of the values, with a probability in proportion to its weight. Some weight must be above zero.
     pub fn weighted<T: Copy>(&self, key: &str, among: &[(u64, T)]) -> T {
-        let (target, mut sum) = (self.draw(key, 0) % among.iter().map(|(weight, _)| weight).sum::<u64>(), 0);
+        let target = self.draw(key, 0) % among.iter().map(|(weight, _)| weight).sum::<u64>();
+        let mut sum = 0;
         let found = among.iter().find(|(weight, _)| {
             sum += weight;
             sum > target

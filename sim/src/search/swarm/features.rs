@@ -225,7 +225,8 @@ fn log_directories(draws: &KeyedRng, scenario: &mut Scenario) {
 /// Lets consumers fetch from followers (KIP-392). Clients take the racks in turn, so one of two is near a follower.
 fn follower_fetching(draws: &KeyedRng, scenario: &mut Scenario) {
     add_client(scenario, Consume, ORDERS).clients = 2;
-    let (brokers, cluster) = (scenario.cluster.brokers as u64, &mut scenario.cluster);
+    let brokers = scenario.cluster.brokers as u64;
+    let cluster = &mut scenario.cluster;
     cluster.racks = (1..=draws.between("racks", 0, brokers.min(2), brokers)).map(|it| format!("rack-{it}")).collect();
     cluster.properties.set("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
 }

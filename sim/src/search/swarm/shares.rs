@@ -19,8 +19,8 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     if draws.chance("burst", 0, 15) {
         // Kafka's smallest window has 100 records, which the usual rates do not fill.
-        let (rate_per_s, records) =
-            (draws.between("rate", 0, 60, 200) as u32, Some(draws.between("records", 0, 300, 800)));
+        let rate_per_s = draws.between("rate", 0, 60, 200) as u32;
+        let records = Some(draws.between("records", 0, 300, 800));
         let mut producer = Workload { clients: 1, waits: false, rate_per_s, records, ..scenario.workloads[0].clone() };
         producer.properties.set("linger.ms", 100);
         scenario.workloads.push(producer);
@@ -49,7 +49,8 @@ fn add_group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
         added.properties.set("errors.deadletterqueue.group.enable", true);
     }
     let sent = u64::from(scenario.workloads[0].rate_per_s) * millis(scenario.duration) / 1_000;
-    let (gap_ms, is_second) = (1_000 / records_per_s(scenario), scenario.has_share_groups());
+    let gap_ms = 1_000 / records_per_s(scenario);
+    let is_second = scenario.has_share_groups();
     let reads_committed = scenario.has_transactions() && draws.chance("read-committed", 0, 75);
     let members = add_client(scenario, WorkloadKind::Share, topic);
     (members.clients, members.churn) = (draws.between("members", 0, 1, 3) as i32, draws.chance("churn", 0, 75));

@@ -149,7 +149,8 @@ impl StepDraw<'_> {
     }
 
     fn fault(&self, kind: &FaultKind, node: Option<String>) -> TimelineStep {
-        let (draws, longest) = (&self.draws, kind.max_duration_ms.clamp(100, 10_000));
+        let draws = &self.draws;
+        let longest = kind.max_duration_ms.clamp(100, 10_000);
         // Half of the faults end before a timeout can, and the others around the timeouts.
         let least = if draws.chance("brief", 0, 45) { 20 } else { longest / 3 };
         let other = Self { draws: draws.fork("other", 0), ..*self };
@@ -173,7 +174,8 @@ impl StepDraw<'_> {
         let gap_ms = self.draws.log_between("turn", 0, 20, 2_000);
         let nodes = self.draws.shuffled("order", self.candidates(target_of(kind.name)));
         let fault = |(nth, id): (u64, i32)| {
-            let (draws, at_ms) = (self.draws.fork("turn", nth), self.at_ms + nth * gap_ms);
+            let draws = self.draws.fork("turn", nth);
+            let at_ms = self.at_ms + nth * gap_ms;
             let step = Self { draws, at_ms, waits: false, ..*self }.fault(kind, Some(id.to_string()));
             TimelineStep { duration: step.duration.max(self.fault(kind, None).duration), ..step }
         };
@@ -192,7 +194,8 @@ impl StepDraw<'_> {
     /// Draws a selector, by role or by id.
     fn node(&self, target: TargetKind) -> String {
         let Self { draws, scenario, .. } = self;
-        let (any, tp) = (draws.pick("node", 0, &self.candidates(target)).to_string(), draw_partition(draws, scenario));
+        let any = draws.pick("node", 0, &self.candidates(target)).to_string();
+        let tp = draw_partition(draws, scenario);
         let of_brokers = u64::from(target != TargetKind::Controller);
         let same = self.earlier.filter(|step| step.api.is_none()).and_then(|step| step.node.as_deref());
         let same = same.filter(|it| it.parse().map_or(it.contains(" of "), |id| self.candidates(target).contains(&id)));

@@ -56,7 +56,8 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         ..base
     };
     configs::add(draws, &mut varied);
-    let (count, end_ms) = (draws.between("added", 0, 0, ADDED_MAX), millis(varied.duration));
+    let count = draws.between("added", 0, 0, ADDED_MAX);
+    let end_ms = millis(varied.duration);
     timeline::extend(draws, &actions::choose(draws, &varied), count, (0, end_ms), &mut varied);
     varied
 }

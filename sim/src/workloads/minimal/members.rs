@@ -51,13 +51,15 @@ pub(super) struct ConsumerMember {
 
 impl ConsumerMember {
     pub(super) fn new(spec: &ClientSpec, process: u32) -> Self {
-        let (topic, identities) = (topic_name(&spec.topic.name), Identities::default());
+        let topic = topic_name(&spec.topic.name);
+        let identities = Identities::default();
         Self { process, joins: 0, topic, identities, owned: Vec::new(), revokes: true, is_subscribed: true }
     }
 
     /// Sends one request, and returns its error code.
     pub(super) async fn step(&mut self, coordinator: &Connection, group: &StrBytes) -> Option<i16> {
-        let (group, sent) = (GroupId(group.clone()), self.identities.draw());
+        let group = GroupId(group.clone());
+        let sent = self.identities.draw();
         let is_current = sent == self.identities.current;
         let (id, epoch) = match sent {
             Some(sent) if one_in(5) => return commit(coordinator, group, self.topic.clone(), sent).await,
@@ -112,7 +114,8 @@ struct ClassicMember {
 
 /// Runs a member of a classic group until the client stops.
 pub(super) async fn run_classic(cluster: &Cluster, spec: &ClientSpec) {
-    let (mut coordinator, mut member) = (Coordinator::new(spec, "members", false), ClassicMember::default());
+    let mut coordinator = Coordinator::new(spec, "members", false);
+    let mut member = ClassicMember::default();
     while keep_pace(spec).await {
         if let Some(connection) = coordinator.connect(cluster, ConnectionPurpose::Group).await {
             let code = member.step(&connection, GroupId(coordinator.key.clone()), spec).await;

@@ -41,7 +41,8 @@ fn reply(code: i16) -> TenantReply {
 
 /// Judges a response by its fields. Data counts even if it comes with a denial.
 fn judge(api: &TenantApi, fields: &[(&str, ResponseValue)]) -> TenantReply {
-    let (mut replies, mut listed) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut listed = Vec::new();
     for (name, value) in fields {
         match value {
             ResponseValue::Number(code) if name.ends_with("error_code") => replies.push(reply(*code as i16)),
@@ -82,7 +83,8 @@ impl Tenant {
     }
 
     async fn produce(&self, connection: &Connection, version: i16, at: &NamedPartition) -> Option<TenantReply> {
-        let (to, tag) = (at.clone(), RecordTag { writer: self.writer, operation: self.sent });
+        let to = at.clone();
+        let tag = RecordTag { writer: self.writer, operation: self.sent };
         let mut batch = BatchBuilder::new(Compression::None);
         batch.push(WallMillis(time::wall_now()), None, Some(&tag.to_value()), &[]);
         let records = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);

@@ -8,7 +8,8 @@ pub const KIND: FaultKind =
     FaultKind { name: "clock-jump", begin, strength: Some((1_000, 3_600_000)), max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, offset_ms) = (target.node, target.amount);
+    let node = target.node;
+    let offset_ms = target.amount;
     cluster.skew(node, (offset_ms, 0));
     let fault = Fault::new(Impairment::Nodes(Vec::new()), format!("the wall clock of {node} jumps by {offset_ms} ms"));
     Ok(fault.healed_by(move |cluster| cluster.unskew(node, (offset_ms, 0))))

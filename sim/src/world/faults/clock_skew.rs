@@ -13,7 +13,8 @@ pub const KIND: FaultKind =
     FaultKind { name: "clock-skew", begin, strength: Some((500, 50_000)), max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, ppm) = (target.node, target.amount);
+    let node = target.node;
+    let ppm = target.amount;
     cluster.skew(node, (ppm * WALL_MS, ppm));
     let fault = Fault::new(Impairment::Nodes(Vec::new()), format!("clocks of {node} off by {ppm} ppm"));
     Ok(fault.healed_by(move |cluster| cluster.unskew(node, (ppm * WALL_MS, ppm))))

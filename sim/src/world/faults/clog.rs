@@ -7,7 +7,8 @@ use crate::world::SimCluster;
 pub const KIND: FaultKind = FaultKind { name: "clog", begin, strength: None, max_duration_ms: 5_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer) = (target.node, target.peer(cluster));
+    let node = target.node;
+    let peer = target.peer(cluster);
     cluster.clog(node, peer);
     let fault = Fault::on_link(node, peer, format!("clog {node} to {peer}"));
     Ok(fault.healed_by(move |cluster| cluster.unclog(node, peer)))

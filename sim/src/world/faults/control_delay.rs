@@ -11,7 +11,9 @@ pub const KIND: FaultKind =
     FaultKind { name: "control-delay", begin, strength: Some((50, 2_500)), max_duration_ms: 20_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, delay_ms, controllers) = (target.node, target.magnitude(), cluster.dedicated_controllers());
+    let node = target.node;
+    let delay_ms = target.magnitude();
+    let controllers = cluster.dedicated_controllers();
     if controllers.is_empty() || controllers.contains(&node) {
         return Err("it needs a broker and dedicated controllers");
     }

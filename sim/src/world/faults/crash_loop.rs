@@ -11,7 +11,8 @@ pub const KIND: FaultKind = FaultKind { name: "crash-loop", begin, strength: Non
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.crash_within_budget(node, false)?;
-    let (mut kills_left, mut up) = (EXTRA_KILLS, false);
+    let mut kills_left = EXTRA_KILLS;
+    let mut up = false;
     Ok(Fault::on_node(node, format!("kill {node} repeatedly")).ended_by(move |cluster| {
         if up && kills_left > 0 && cluster.may_crash(node, false) {
             kills_left -= 1;

@@ -9,7 +9,8 @@ use runtime::simulation::disk::DiskFaults;
 pub const KIND: FaultKind = FaultKind { name: "disk-error", begin, strength: Some((1, 100)), max_duration_ms: 8000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, rate) = (target.node, target.magnitude());
+    let node = target.node;
+    let rate = target.magnitude();
     let faults = DiskFaults { read_error: rate, append_error: rate, short_write: rate, ..DiskFaults::default() };
     fail_operations(
         cluster,

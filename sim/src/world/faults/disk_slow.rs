@@ -9,7 +9,8 @@ use runtime::simulation::disk::DiskFaults;
 pub const KIND: FaultKind = FaultKind { name: "disk-slow", begin, strength: Some((10, 500)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, rate) = (target.node, target.magnitude());
+    let node = target.node;
+    let rate = target.magnitude();
     let (slow_read, slow_sync_ms, how) = match target.flush_delay_ms {
         Some(delay_ms) => (0, delay_ms, format!("take {delay_ms} ms longer")),
         None => (rate / 10, 0, "are slow".to_owned()),

@@ -13,7 +13,8 @@ const TICKS: u32 = 20;
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let brokers = Vec::from_iter(cluster.nodes().into_iter().filter(|id| cluster.log_directories(*id) > 0));
-    let (node, peer) = (target.node, target.peer_among(&brokers));
+    let node = target.node;
+    let peer = target.peer_among(&brokers);
     if node == peer || ![node, peer].iter().all(|id| cluster.log_directories(*id) > 0 && cluster.is_up(*id)) {
         return Err("it needs two running brokers");
     }

@@ -31,7 +31,8 @@ pub struct DnsFaults {
 }
 
 fn begin_slow(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, delay_ms) = (target.node, target.magnitude());
+    let node = target.node;
+    let delay_ms = target.magnitude();
     change_delay(cluster, node, Strength::Add(delay_ms));
     let impairs = Impairment::Connecting(node, without(node, cluster.nodes()));
     let fault = Fault::new(impairs, format!("DNS lookups of {node} take {delay_ms} ms"));

@@ -10,14 +10,16 @@ const TOGGLES: u32 = 15;
 pub const KIND: FaultKind = FaultKind { name: "flapping-link", begin, strength: None, max_duration_ms: 2_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer) = (target.node, target.peer(cluster));
+    let node = target.node;
+    let peer = target.peer(cluster);
     let toggle = move |cluster: &mut SimCluster, is_cut: &mut bool| {
         for (from, to) in [(node, peer), (peer, node)] {
             if *is_cut { cluster.unblock(from, to) } else { cluster.block(from, to) }
         }
         *is_cut = !*is_cut;
     };
-    let (mut is_cut, mut toggles_left) = (false, TOGGLES);
+    let mut is_cut = false;
+    let mut toggles_left = TOGGLES;
     toggle(cluster, &mut is_cut);
     Ok(Fault::on_link(node, peer, format!("the link between {node} and {peer} flaps")).ended_by(move |cluster| {
         if toggles_left > 0 {

@@ -41,7 +41,8 @@ fn name(key: ApiKey) -> &'static str {
 }
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>, at: HoldPoint) -> BeginResult {
-    let (node, delay_ms) = (target.node, target.magnitude());
+    let node = target.node;
+    let delay_ms = target.magnitude();
     let api = target.api.expect("scenario validation requires an API for this fault");
     cluster.hold(node, at, api, Strength::Add(delay_ms));
     let direction = match at {

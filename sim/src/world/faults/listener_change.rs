@@ -16,7 +16,8 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     if !cluster.listener_stages.is_empty() {
         return Err("the listener has been changed already");
     }
-    let (brokers, nodes) = (cluster.brokers(), cluster.nodes());
+    let brokers = cluster.brokers();
+    let nodes = cluster.nodes();
     // A dedicated controller has no such listener, but probes those of the brokers.
     let stage = |id| if brokers.contains(id) { ListenerStage::Old } else { ListenerStage::Added };
     cluster.listener_stages = nodes.iter().map(|id| (*id, stage(id))).collect();

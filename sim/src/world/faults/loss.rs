@@ -8,7 +8,9 @@ use crate::world::{SimCluster, Strength};
 pub const KIND: FaultKind = FaultKind { name: "loss", begin, strength: Some((1, 40)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer, percent) = (target.node, target.peer(cluster), target.magnitude());
+    let node = target.node;
+    let peer = target.peer(cluster);
+    let percent = target.magnitude();
     let change = move |cluster: &mut SimCluster, strength: fn(u64) -> Strength| {
         cluster.drop_packets(node, peer, strength(percent));
         cluster.drop_packets(peer, node, strength(percent));

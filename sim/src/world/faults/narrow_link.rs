@@ -7,7 +7,9 @@ use crate::world::{SimCluster, Strength};
 pub const KIND: FaultKind = FaultKind { name: "narrow-link", begin, strength: Some((4, 500)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer, kilobytes) = (target.node, target.peer(cluster), target.magnitude());
+    let node = target.node;
+    let peer = target.peer(cluster);
+    let kilobytes = target.magnitude();
     cluster.limit_bandwidth(node, peer, Strength::Add(kilobytes * 1_000));
     let fault = Fault::on_link(node, peer, format!("{kilobytes} KB a second from {node} to {peer}"));
     Ok(fault.healed_by(move |cluster| cluster.limit_bandwidth(node, peer, Strength::Remove(kilobytes * 1_000))))

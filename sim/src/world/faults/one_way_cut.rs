@@ -7,6 +7,7 @@ use crate::world::SimCluster;
 pub const KIND: FaultKind = FaultKind { name: "one-way-cut", begin, strength: None, max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer) = (target.node, target.peer(cluster));
+    let node = target.node;
+    let peer = target.peer(cluster);
     Ok(Fault::on_link(node, peer, format!("cut {node} to {peer}, one way")).blocking(cluster, vec![(node, peer)]))
 }

@@ -7,7 +7,8 @@ use crate::world::SimCluster;
 pub const KIND: FaultKind = FaultKind { name: "partition", begin, strength: None, max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer) = (target.node, target.peer(cluster));
+    let node = target.node;
+    let peer = target.peer(cluster);
     let cuts = vec![(node, peer), (peer, node)];
     Ok(Fault::on_link(node, peer, format!("cut {node} from {peer}")).blocking(cluster, cuts))
 }

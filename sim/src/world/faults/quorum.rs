@@ -72,7 +72,8 @@ fn remove_voter(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<
 }
 
 fn restore(cluster: &mut SimCluster, _target: FaultTarget<'_>) -> BeginResult {
-    let (mut backup, mut ticks_left) = (Some(cluster.back_up_quorum()), SHUTDOWN_TICKS);
+    let mut backup = Some(cluster.back_up_quorum());
+    let mut ticks_left = SHUTDOWN_TICKS;
     let description = "back up all controllers, to restore them later".into();
     Ok(Fault::new(Impairment::Nodes(cluster.voters()), description).ended_by(move |cluster| {
         let voters = cluster.voters();

@@ -8,7 +8,8 @@ use crate::world::SimCluster;
 pub const KIND: FaultKind = FaultKind { name: "reset", begin, strength: None, max_duration_ms: 1_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer) = (target.node, target.peer(cluster));
+    let node = target.node;
+    let peer = target.peer(cluster);
     cluster.reset(node, peer);
     Ok(Fault::on_link(node, peer, format!("connections between {node} and {peer} are reset")))
 }

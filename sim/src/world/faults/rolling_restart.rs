@@ -12,7 +12,8 @@ pub const KIND: FaultKind =
 
 /// Returns whether a node serves again: it has the metadata, and is in the ISR of each partition that has a leader.
 fn has_rejoined(cluster: &SimCluster, id: i32) -> bool {
-    let (ledger, broker) = (cluster.ledger(), BrokerId(id));
+    let ledger = cluster.ledger();
+    let broker = BrokerId(id);
     let lags = |(tp, state): (TopicPartition, &metadata::image::PartitionImage)| {
         let is_served = state.leader.is_some() && !ledger.has_permanent_loss(tp);
         is_served && state.replicas.contains(&broker) && !state.isr.contains(&broker)

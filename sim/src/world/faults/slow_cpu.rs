@@ -7,7 +7,8 @@ use crate::world::{SimCluster, Strength};
 pub const KIND: FaultKind = FaultKind { name: "slow-cpu", begin, strength: Some((2, 1_000)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, factor) = (target.node, target.magnitude());
+    let node = target.node;
+    let factor = target.magnitude();
     cluster.slow_down(node, Strength::Add(factor));
     let fault = Fault::on_node(node, format!("{node} is {factor} times as slow"));
     Ok(fault.healed_by(move |cluster| cluster.slow_down(node, Strength::Remove(factor))))

@@ -8,7 +8,9 @@ use crate::world::{SimCluster, Strength};
 pub const KIND: FaultKind = FaultKind { name: "slow-link", begin, strength: Some((5, 1_500)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, peer, delay_ms) = (target.node, target.peer(cluster), target.magnitude());
+    let node = target.node;
+    let peer = target.peer(cluster);
+    let delay_ms = target.magnitude();
     cluster.delay_link(node, peer, Strength::Add(delay_ms));
     let fault = Fault::new(Impairment::Delay(node, peer, delay_ms), format!("{delay_ms} ms from {node} to {peer}"));
     Ok(fault.healed_by(move |cluster| cluster.delay_link(node, peer, Strength::Remove(delay_ms))))

@@ -13,7 +13,8 @@ use runtime::simulation::disk::DiskFaults;
 pub const KIND: FaultKind = FaultKind { name: "sync-fails", begin, strength: Some((50, 1_000)), max_duration_ms: 8000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
-    let (node, rate) = (target.node, target.magnitude());
+    let node = target.node;
+    let rate = target.magnitude();
     let faults = DiskFaults { sync_error: rate, ..DiskFaults::default() };
     cluster.start_disk_errors(node, DiskSelector::Data, faults, true)?;
     let fault = Fault::on_node(node, format!("{rate} of 1000 syncs of {node} fail"));

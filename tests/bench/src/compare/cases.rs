@@ -185,7 +185,8 @@ impl Case {
             Budget::new(BYTES * scale, if self.consumes.is_some() { Duration::MAX } else { TIME.mul_f64(scale) });
         let produced = measure(cluster, load::producers(cluster, topic, self.traffic, &budget)?)?;
         let is_stored = || {
-            let (added, acknowledged) = (stored()?.saturating_sub(before), produced.records);
+            let added = stored()?.saturating_sub(before);
+            let acknowledged = produced.records;
             ensure!(added == acknowledged, "{topic} has {added} of {acknowledged} acknowledged records");
             Ok(())
         };
@@ -208,7 +209,8 @@ impl Case {
 
 fn measure(cluster: &Cluster, clients: Vec<Client<'_>>) -> Result<Measurement> {
     let cpu_seconds = || -> Result<(f64, f64)> {
-        let (nodes, own) = (cluster.cpu_seconds()?, usage::cpu_time(process::id())?.as_secs_f64());
+        let nodes = cluster.cpu_seconds()?;
+        let own = usage::cpu_time(process::id())?.as_secs_f64();
         Ok((nodes, usage::machine_cpu_seconds()? - nodes - own))
     };
     let (nodes_before, other_before) = cpu_seconds()?;

@@ -86,7 +86,9 @@ pub fn report(comparison: Comparison, targets: &[Target], rounds: u16) -> Result
 }
 
 fn describe_warm_up(warm_up: &WarmUp) -> String {
-    let (target, nodes, seconds) = (&warm_up.target, nodes_text(warm_up.nodes), warm_up.seconds);
+    let target = &warm_up.target;
+    let nodes = nodes_text(warm_up.nodes);
+    let seconds = warm_up.seconds;
     let nodes = nodes + if warm_up.is_shared { " and a share group" } else { "" };
     if warm_up.is_level {
         format!("The rate of {target} with {nodes} was level after a warm-up of {seconds} s.")

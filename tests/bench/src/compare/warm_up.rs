@@ -65,7 +65,8 @@ pub fn run(cluster: &Cluster, cases: &[&Case], scale: f64, limit: Duration) -> R
         let gain = geometric_mean(&ratios(&passes[passes.len() - 1..], &passes[..1]));
         progress(format!("warming {target} up: pass {} has {gain:.2} times the rate of the first", passes.len()));
     }
-    let (is_level, seconds) = (is_level(&passes), started_at.elapsed().as_secs());
+    let is_level = is_level(&passes);
+    let seconds = started_at.elapsed().as_secs();
     progress(format!("the rate of {target} is {} after {seconds} s", if is_level { "level" } else { "NOT level" }));
     let is_shared = cases.iter().any(|case| case.is_shared());
     Ok(Some(WarmUp { target, nodes: cluster.size(), is_shared, seconds, is_level, passes }))

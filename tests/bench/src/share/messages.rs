@@ -72,7 +72,8 @@ fn get_each(response: &mut &[u8], mut read: impl FnMut(&mut &[u8]) -> Result<()>
 
 /// Reads an error code and its message, and fails unless the code is zero.
 fn check_error(response: &mut &[u8]) -> Result<()> {
-    let (code, message) = (response.try_get_i16()?, get_bytes(response)?);
+    let code = response.try_get_i16()?;
+    let message = get_bytes(response)?;
     ensure!(code == 0, "the broker returned error code {code}: {}", String::from_utf8_lossy(message));
     Ok(())
 }
@@ -217,7 +218,8 @@ impl<'a> Member<'a> {
 
 /// Returns what each partition of a ShareFetch response has acquired. Fails if its fetch or its acknowledgements have.
 pub fn read_fetch_response(response: &[u8]) -> Result<Ranges> {
-    let (response, mut acquired) = (&mut fields(response)?, Ranges::new());
+    let response = &mut fields(response)?;
+    let mut acquired = Ranges::new();
     check_error(response)?;
     response.get_slice(4)?; // acquisition_lock_timeout_ms
     get_each(response, |topic| {
@@ -229,7 +231,8 @@ pub fn read_fetch_response(response: &[u8]) -> Result<Ranges> {
             partition.get_slice(9)?; // current_leader
             let next_offset = batch::next_offset(get_bytes(partition)?);
             get_each(partition, |range| {
-                let (first, last) = (range.try_get_i64()?, range.try_get_i64()?);
+                let first = range.try_get_i64()?;
+                let last = range.try_get_i64()?;
                 ensure!(range.try_get_i16()? == 1, "offset {first} was delivered again");
                 ensure!(Some(last) < next_offset, "offset {last} was acquired, but not sent");
                 ranges.push(first..last + 1);

@@ -148,7 +148,8 @@ impl<'a> Clients<'a> {
     }
 
     fn transactions(&self) -> Result<()> {
-        let (seconds, rate) = (ROUND.as_secs(), self.rate);
+        let seconds = ROUND.as_secs();
+        let rate = self.rate;
         let arguments = format!("verify --transactions --partitions 3 --for {seconds}s --rate {rate} --output json");
         let finished = self.run(&arguments, COMMAND_TIMEOUT, |_| Ok(()))?;
         let report = serde_json::from_str::<VerifyReport>(&finished.output);
@@ -185,7 +186,8 @@ impl<'a> Clients<'a> {
     }
 
     fn churn(&self, round: u64) -> Result<()> {
-        let (admin, started_at) = (self.cluster.admin(), Instant::now());
+        let admin = self.cluster.admin();
+        let started_at = Instant::now();
         for number in (0..).take_while(|_| started_at.elapsed() < ROUND) {
             let topic = format!("soak-churn-{round}-{number}");
             admin.create_topic(&topic, CHURN_PARTITIONS, &[])?;
@@ -230,7 +232,8 @@ impl<'a> Clients<'a> {
     ) -> Result<Finished> {
         let mut command = Command::new(self.gregor);
         command.args(arguments.split(' ')).args(["--wait", "60s", "--bootstrap", &self.cluster.bootstrap_servers()]);
-        let (output, errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
+        let output = tempfile::tempfile()?;
+        let errors = tempfile::tempfile()?;
         let mut child =
             command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(errors.try_clone()?).spawn()?;
         let written = write(child.stdin.take().expect("the input is a pipe"));

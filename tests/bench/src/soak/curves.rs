@@ -60,7 +60,8 @@ const RESOURCES: [Resource; 4] = [
 impl Sample {
     /// Samples a node, unless it is down.
     pub fn take(cluster: &Cluster, node: NodeId, started_at: Instant) -> Option<Self> {
-        let (pid, directory) = (cluster.pid(node)?, cluster.log_directories(node)[0].as_path());
+        let pid = cluster.pid(node)?;
+        let directory = cluster.log_directories(node)[0].as_path();
         let metadata_log_mib = usage::disk_bytes(&directory.join(METADATA_LOG)) as f64 / MIB;
         // The files beside the logs have a fixed size, and that of the reserved space would dwarf the logs.
         let logs = fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path()).filter(|path| path.is_dir());

@@ -139,7 +139,8 @@ impl ConsumerGroupService {
     /// Returns the age of the first unread record in each partition, or zero if the group has caught up. Partitions
     /// whose age cannot be determined are omitted.
     pub async fn unread_ages(&self, rows: &[PartitionLag]) -> SortedMap<PartitionName, Duration> {
-        let (mut unread_ages, mut unread) = (SortedMap::new(), SortedMap::new());
+        let mut unread_ages = SortedMap::new();
+        let mut unread = SortedMap::new();
         for row in rows {
             let (Some(first), Some(end)) = (row.first_unread(), row.log_end) else { continue };
             if row.lag() == Some(0) {
@@ -169,7 +170,8 @@ mod tests {
         let lag = |start: Option<i64>, lag: Option<i64>| {
             let share = Some(SharePartitionOffset { start_offset: start.map(Offset), lag, ..Default::default() });
             let partition = PartitionName::new("jobs", PartitionIndex(0));
-            let (log_start, log_end) = (Some(Offset(0)), Some(Offset(10)));
+            let log_start = Some(Offset(0));
+            let log_end = Some(Offset(10));
             PartitionLag { partition, committed: None, share, log_start, log_end, member: None }.lag()
         };
         assert_eq!([lag(Some(2), Some(3)), lag(Some(14), Some(0)), lag(None, None)], [Some(3), Some(-4), None]);

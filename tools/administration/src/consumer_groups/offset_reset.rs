@@ -309,7 +309,8 @@ mod tests {
 
     #[test]
     fn reset_clamps_offset_when_outside_log_range() {
-        let (start, end) = (Offset(5), Offset(9));
+        let start = Offset(5);
+        let end = Offset(9);
         assert_eq!(clamp_to_log(Offset(7), start, end), (Offset(7), None));
         assert_eq!(clamp_to_log(end, start, end), (end, None));
         assert_eq!(

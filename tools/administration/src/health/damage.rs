@@ -62,7 +62,8 @@ impl DamageSurvey {
 
     fn of(&self, topic: &str, partition: &PartitionDescription) -> PartitionDamage {
         let tp = PartitionName::new(topic, partition.partition);
-        let (logs, replicas) = (self.logs.get(&tp), partition.replicas.iter().copied());
+        let logs = self.logs.get(&tp);
+        let replicas = partition.replicas.iter().copied();
         PartitionDamage {
             leader: partition.leader,
             reports: replicas.clone().filter_map(|id| Some((id, logs?.get(&id)?.clone()?))).collect(),

@@ -8,7 +8,8 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     if partition.leader.is_some() {
         return None;
     }
-    let (index, offline) = (partition.partition, &partition.offline_replicas);
+    let index = partition.partition;
+    let offline = &partition.offline_replicas;
     let prefix = format!("{topic}-{index} has no leader");
     let eligible = partition.eligible_leader_replicas.as_deref().unwrap_or_default();
     if !eligible.is_empty() {

@@ -160,7 +160,8 @@ impl ProbePlan {
     ) -> Vec<Probe> {
         let (sender, mut results) = mpsc::channel(addresses.len().max(1));
         for (index, address) in addresses.iter().cloned().enumerate() {
-            let (plan, sender) = (self.clone(), sender.clone());
+            let plan = self.clone();
+            let sender = sender.clone();
             let state = local.and_then(|local| local.state_at(&address));
             task::spawn("probe", async move {
                 let result = match state {
@@ -257,7 +258,8 @@ fn quorum_state(response: &DescribeQuorumResponse) -> QuorumState {
     let Some(partition) = partition.filter(|_| code == ErrorCode::None) else {
         return if code.is_retriable() { QuorumState::NoLeader } else { QuorumState::Unknown };
     };
-    let (id, voters) = (partition.leader_id.0, &partition.current_voters);
+    let id = partition.leader_id.0;
+    let voters = &partition.current_voters;
     // The leader reports its current time for itself. Version 0 has no timestamps, so that none counts as silent.
     let now = voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or_default();
     let silent = voters.iter().filter(|voter| now.saturating_sub(voter.last_fetch_timestamp) > VOTER_SILENCE_MS);

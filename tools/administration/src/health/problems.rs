@@ -247,7 +247,8 @@ impl ClusterHealth {
             let awaited: Vec<i32> = eligible.unwrap_or(&partition.replicas).iter().map(|id| id.0).collect();
             Some(match self.local.as_ref().filter(|local| awaited.iter().all(|id| local.is_lost(*id))) {
                 Some(local) => {
-                    let (index, cause) = (partition.partition, local.explain(&awaited));
+                    let index = partition.partition;
+                    let cause = local.explain(&awaited);
                     Problem::unavailable(format!("{topic}-{index} has no leader, because {cause}"), true)
                 }
                 None => Problem::unavailable(advice, false),
@@ -257,7 +258,8 @@ impl ClusterHealth {
 
     fn partitions_below_min_isr(&self) -> Vec<Problem> {
         self.per_topic("below min.insync.replicas", |topic, partition| {
-            let (needed, in_sync) = (partition.replicas.len().min(*self.min_isr.get(topic)?), partition.isr.len());
+            let needed = partition.replicas.len().min(*self.min_isr.get(topic)?);
+            let in_sync = partition.isr.len();
             if partition.leader.is_none() || in_sync >= needed {
                 return None;
             }
@@ -309,7 +311,8 @@ impl ClusterHealth {
 
     /// Describes the nodes and addresses without which the cluster still works.
     fn missing_nodes(&self) -> Vec<String> {
-        let (mut messages, local) = (Vec::new(), self.local.as_ref());
+        let mut messages = Vec::new();
+        let local = self.local.as_ref();
         let has_fault = |id: i32| local.is_some_and(|local| local.has_fault(id));
         if let Some(local) = local {
             let is_reported = |id: &i32| match local.is_lost(*id) {

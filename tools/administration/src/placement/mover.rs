@@ -141,10 +141,12 @@ impl<'a> ReplicaMover<'a> {
         survey: &PlacementSurvey,
         mut pending: Vec<PartitionMove>,
     ) -> Result<(), PlacementError> {
-        let (session, total) = (self.session, pending.len() + self.count_covered(&survey.running));
+        let session = self.session;
+        let total = pending.len() + self.count_covered(&survey.running);
         self.obstacle = None;
         let mut limited = SortedSet::new();
-        let (mut reported_at, mut awaited) = (time::now(), None);
+        let mut reported_at = time::now();
+        let mut awaited = None;
         if total == 0 {
             return Ok(());
         }
@@ -176,7 +178,8 @@ impl<'a> ReplicaMover<'a> {
                 session.announce_wait(&mut awaited, cause);
             }
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
-                let (done, active) = (total.saturating_sub(pending.len() + running.len()), running.len());
+                let done = total.saturating_sub(pending.len() + running.len());
+                let active = running.len();
                 let left = format_bytes(bytes_left(session, survey, &pending, &running, &live).await);
                 (session.announce)(
                     Level::INFO,
@@ -200,7 +203,8 @@ impl<'a> ReplicaMover<'a> {
         let selected = select(pending, &running, &(live - &drained), &drained, self.concurrency);
         let topics: SortedSet<String> = selected.iter().map(|change| change.tp.topic.to_string()).collect();
         let described = survey::describe(self.session, &Vec::from_iter(topics)).await?;
-        let (mut batch, mut cancelled) = (Vec::new(), SortedMap::new());
+        let mut batch = Vec::new();
+        let mut cancelled = SortedMap::new();
         for change in selected.iter().copied() {
             let Some((topic_id, now)) = described.get(&change.tp) else { continue };
             let current = running.get(&change.tp);
@@ -367,7 +371,8 @@ mod tests {
     /// Selects with room for two replicas on each of the brokers 1 to 3, while broker 4 is drained and 5 is down.
     fn selected(pending: &[PartitionMove], running: &[PartitionMove]) -> Vec<i32> {
         let running = running.iter().cloned().map(|it| (it.tp, Reassignment { sources: it.from, target: it.to }));
-        let (usable, drained) = ([1, 2, 3].map(BrokerId).into(), [BrokerId(4)].into());
+        let usable = [1, 2, 3].map(BrokerId).into();
+        let drained = [BrokerId(4)].into();
         select(pending, &running.collect(), &usable, &drained, 2).iter().map(|it| it.tp.partition.0).collect()
     }
 

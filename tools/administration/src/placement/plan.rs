@@ -73,7 +73,8 @@ pub fn plan(
     if let Some((tp, replicas)) = assignment.iter().find(|(_, replicas)| replicas.len() > racks.len()) {
         return Err(TooFewBrokers { tp: tp.clone(), replicas: replicas.len(), brokers: racks.len() });
     }
-    let (ids, partitions) = (racks.keys().copied().collect::<Vec<_>>(), interleave(assignment));
+    let ids = racks.keys().copied().collect::<Vec<_>>();
+    let partitions = interleave(assignment);
     let positions = |replicas: &[BrokerId]| replicas.iter().map(|id| ids.binary_search(id).ok()).collect();
     let original: Vec<Vec<Option<usize>>> = partitions.iter().map(|(_, replicas)| positions(replicas)).collect();
     let mut topics: Vec<&str> = assignment.keys().map(|tp| &*tp.topic).collect();
@@ -176,7 +177,8 @@ impl Layout {
             self.holders(Unit::Leader, partition).iter().for_each(|it| loads.adjust(self.topics[partition], *it, true));
         }
         for partition in moving {
-            let (topic, replicas) = (self.topics[partition], &self.replicas[partition]);
+            let topic = self.topics[partition];
+            let replicas = &self.replicas[partition];
             let leader = replicas.iter().copied().min_by_key(|broker| loads.by_topic[topic][*broker]);
             let leader = leader.expect("a partition that moves has a replica");
             self.pass(Unit::Leader, partition, replicas[0], leader);
@@ -253,7 +255,8 @@ struct Loads {
 
 impl Loads {
     fn new(layout: &Layout) -> Self {
-        let (totals, topics) = (vec![0; layout.racks.len()], layout.topics.iter().max().map_or(0, |last| last + 1));
+        let totals = vec![0; layout.racks.len()];
+        let topics = layout.topics.iter().max().map_or(0, |last| last + 1);
         Self { by_topic: vec![totals.clone(); topics], totals }
     }
 
@@ -298,7 +301,8 @@ struct Balancer<'a> {
 
 impl<'a> Balancer<'a> {
     fn new(layout: &'a mut Layout, unit: Unit) -> Self {
-        let (brokers, partitions) = (layout.racks.len(), layout.replicas.len());
+        let brokers = layout.racks.len();
+        let partitions = layout.replicas.len();
         let searches = vec![Search { cursor: 0, surplus_min: usize::MAX }; brokers];
         let none = Offers { partitions: SortedSet::new(), counts: vec![0; brokers], searches };
         let mut balancer =
@@ -355,7 +359,8 @@ impl<'a> Balancer<'a> {
     /// are shortest, so one step of a path never rules out another.
     fn reach(&self, start: usize, open: &[usize], price_max: usize) -> Vec<(usize, usize)> {
         let mut unreached: Vec<usize> = open.iter().copied().filter(|broker| *broker != start).collect();
-        let (mut reached, mut at) = (vec![(start, 0)], 0);
+        let mut reached = vec![(start, 0)];
+        let mut at = 0;
         while let Some(&(from, _)) = reached.get(at) {
             let offers = &self.offers[from][..=price_max];
             let next = unreached.extract_if(.., |to| offers.iter().any(|offer| offer.counts[*to] > 0));

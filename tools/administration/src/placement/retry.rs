@@ -17,7 +17,8 @@ impl PlacementSession {
         limit: Duration,
         mut step: impl AsyncFnMut() -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let (started_at, mut cause) = (time::now(), None);
+        let started_at = time::now();
+        let mut cause = None;
         loop {
             match Box::pin(step()).await {
                 Err(error) if error.is_retriable() && started_at.elapsed() < limit => {

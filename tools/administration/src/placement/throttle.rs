@@ -119,7 +119,8 @@ impl ReplicationThrottle {
             let has_rate = self.rates.iter().any(|(broker, _)| *broker == id);
             return if has_rate { self.remove_rates(session, id).await } else { Ok(()) };
         };
-        let (configs, mut changes) = (describe_broker(session, id).await?, AlterConfigOps::new());
+        let configs = describe_broker(session, id).await?;
+        let mut changes = AlterConfigOps::new();
         for key in RATE_KEYS {
             if self.may_change(&configs, id, key) {
                 self.rates.insert((id, key));

@@ -93,7 +93,8 @@ pub struct UndecodedRecords {
 impl UndecodedRecords {
     /// Returns one line about them, if there are any.
     pub fn notice(&self) -> Option<String> {
-        let (first, records) = (self.first.as_ref()?, counted(self.count, "record"));
+        let first = self.first.as_ref()?;
+        let records = counted(self.count, "record");
         Some(format!("{records} could not be decoded, starting with {first}"))
     }
 }
@@ -176,7 +177,8 @@ impl RecordDecoder {
             (Some(Err((why, until))), _) | (_, Some((why, until))) if time::now() < *until => return Err(why.clone()),
             _ => {}
         }
-        let (started_at, fetched) = (time::now(), self.fetch(id));
+        let started_at = time::now();
+        let fetched = self.fetch(id);
         let until = time::now() + RETRY_PAUSE + RETRY_FACTOR * started_at.elapsed();
         if let Err(RegistryError::Unavailable(why)) = &fetched {
             // A local registry may come back at another port.
@@ -224,7 +226,8 @@ mod tests {
     fn search_finds_decoded_number_and_counts_each_record_that_it_cannot_decide() {
         let mut decoder = RecordDecoder::new(Some(RegistryLocation::Unknown), None);
         decoder.cache.insert(1, Ok(Schema::parse(Format::Avro, r#""int""#, &[]).unwrap()));
-        let (filter, mut undecoded) = (RecordFilter::new("64", false, false).unwrap(), UndecodedRecords::default());
+        let filter = RecordFilter::new("64", false, false).unwrap();
+        let mut undecoded = UndecodedRecords::default();
         let mut matches = |value| (decoder.decode(&record(value)).matches(&filter, &mut undecoded), undecoded.count);
         assert_eq!(matches(b"\0\0\0\0\x01\x80\x01"), (true, 0));
         assert_eq!(matches(b"\0\0\0\0\x01\x02"), (false, 0));

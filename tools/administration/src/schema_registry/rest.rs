@@ -193,7 +193,8 @@ impl RegistryClient {
     ) -> Result<T, RegistryError> {
         let mut failure = None;
         for (url, authorization) in &self.servers {
-            let (address, authorization) = (format!("{url}{path}"), authorization.as_deref());
+            let address = format!("{url}{path}");
+            let authorization = authorization.as_deref();
             let sent = match body {
                 None => prepare(self.agent.get(address), authorization, timeout).call(),
                 Some(body) => prepare(self.agent.post(address), authorization, timeout)
@@ -288,8 +289,9 @@ impl RegistryClient {
 
     /// Parses a schema with all that it refers to. Also returns the size of these texts, in bytes.
     pub fn resolve(&self, root: &SubjectVersion) -> Result<(Schema, usize), RegistryError> {
-        let (mut pending, mut seen, mut texts) =
-            (VecDeque::from(root.references.clone()), SortedSet::new(), Vec::new());
+        let mut pending = VecDeque::from(root.references.clone());
+        let mut seen = SortedSet::new();
+        let mut texts = Vec::new();
         let mut bytes = root.schema.len();
         // Of two references with one name, the nearer one counts.
         while let Some(reference) = pending.pop_front() {

@@ -129,7 +129,8 @@ impl NamedResource {
 
     /// Returns the filter for every ACL that applies to the resource.
     fn filter(&self) -> AclFilter {
-        let (resource_type, resource_name) = (Some(self.resource_type), Some(self.name.clone()));
+        let resource_type = Some(self.resource_type);
+        let resource_name = Some(self.name.clone());
         AclFilter { resource_type, resource_name, matches_patterns: true, ..AclFilter::default() }
     }
 }
@@ -263,7 +264,8 @@ impl ExplainArgs {
         if authorizer.is_enabled() {
             acls = admin.describe_acls(&self.resource.filter(), Some(broker)).await?.into_iter().collect();
         }
-        let (principal, resource) = (Principal::parse(&self.user), self.resource.as_resource());
+        let principal = Principal::parse(&self.user);
+        let resource = self.resource.as_resource();
         let verdict =
             authorizer.decide(&acls, Requester { principal: &principal, host: self.host }, operation, resource);
         let (reason, acl) = match verdict {
@@ -298,7 +300,8 @@ impl ExplainArgs {
 async fn authorizer_of(admin: &Admin, broker: BrokerId) -> Result<Authorizer, CliError> {
     let described = admin.describe_configs(&[ConfigResource::Broker(Some(broker))]).await?.pop();
     let missing = || CliError::new(format!("broker {broker}: missing from the DescribeConfigs response"));
-    let (entries, mut properties) = (described.ok_or_else(missing)?.entries?, Properties::new());
+    let entries = described.ok_or_else(missing)?.entries?;
+    let mut properties = Properties::new();
     for key in AUTHORIZER_KEYS {
         match entries.get(key) {
             // Apache Kafka hides the keys that are not in its `ConfigDef`.

@@ -94,7 +94,8 @@ impl Command {
             Self::Drain { brokers, rebalance: false, plan } => (brokers, PlanScope::Drained, plan),
             Self::Rebalance(plan) => (Vec::new(), PlanScope::All, plan),
             Self::Unregister { brokers } => {
-                let (survey, brokers) = (moves::survey(session).await?, brokers.into_iter().map(BrokerId).collect());
+                let survey = moves::survey(session).await?;
+                let brokers = brokers.into_iter().map(BrokerId).collect();
                 return session.watch(Dependency::Controller, unregister(session, &survey, brokers, format)).await;
             }
         };
@@ -105,7 +106,8 @@ impl Command {
 
 /// Prints the brokers. It needs no controller, and outlasts a broker that has failed but is not fenced yet.
 async fn list(session: &Session, format: OutputFormat) -> Result<(), CliError> {
-    let (brokers, topics) = (session.admin.list_brokers().await?, topic::describe_all(&session.admin).await?);
+    let brokers = session.admin.list_brokers().await?;
+    let topics = topic::describe_all(&session.admin).await?;
     let partitions = || topics.values().flat_map(|topic| &topic.partitions);
     let admin = Admin::new(session.cluster.clone(), SIZES_TIMEOUT);
     let row = async |broker: &BrokerDescription| {

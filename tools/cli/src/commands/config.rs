@@ -120,7 +120,8 @@ impl ConfigResourceArgs {
 impl ConfigArgs {
     /// Runs the selected `gregor config` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let (bootstrap, format) = (&self.bootstrap, self.output);
+        let bootstrap = &self.bootstrap;
+        let format = self.output;
         let change = |target: ConfigResourceArgs, changes| {
             with_session(bootstrap, Dependency::Controller, async |it| {
                 alter(it, target.resource(), changes, format).await

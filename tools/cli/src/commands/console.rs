@@ -59,7 +59,8 @@ impl ConsoleArgs {
                 })?,
                 None => listen_near(console::DEFAULT_PORT).await?,
             };
-            let (signals, (_trigger, stop)) = (TerminationSignals::install()?, shutdown());
+            let signals = TerminationSignals::install()?;
+            let (_trigger, stop) = shutdown();
             let options = ConsoleOptions { is_read_only: self.read_only, ..options(target, registry) };
             println!("console  {}", console::serve(listener, options, stop));
             eprintln!("press Ctrl-C to stop");

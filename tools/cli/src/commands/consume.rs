@@ -263,7 +263,9 @@ impl ConsumeArgs {
         let membership = GroupOptions { protocol, auto_commit_interval: None, ..GroupOptions::new(group) };
         let options = ConsumerOptions { auto_offset_reset: Some(reset), group: Some(membership), ..self.options() };
         let consumer = Consumer::new(session.cluster.clone(), options);
-        let (member, fetching, dependency) = (Arc::new(Membership::default()), Activity::default(), self.dependency());
+        let member = Arc::new(Membership::default());
+        let fetching = Activity::default();
+        let dependency = self.dependency();
         consumer.set_rebalance_listener(member.clone())?;
         consumer.subscribe([&*self.topic])?;
         let work = self.print_and_commit(session, &consumer, &member, &fetching);
@@ -288,9 +290,10 @@ impl ConsumeArgs {
         member: &Membership,
         fetching: &Activity,
     ) -> Result<(), CliError> {
-        let (mut remaining, mut printer) =
-            (self.max_records.unwrap_or(u64::MAX), RecordPrinter::new(self, session, None)?);
-        let (mut is_member, mut is_served) = (Condition::new(&member.joining), Condition::new(fetching));
+        let mut remaining = self.max_records.unwrap_or(u64::MAX);
+        let mut printer = RecordPrinter::new(self, session, None)?;
+        let mut is_member = Condition::new(&member.joining);
+        let mut is_served = Condition::new(fetching);
         let mut committer = OffsetCommitter::default();
         while remaining > 0 {
             let records = consumer.poll(POLL_TIMEOUT).await?;
@@ -312,8 +315,8 @@ impl ConsumeArgs {
             consumer.seek(partition, *offset);
         }
         ends.retain(|partition, end| from.get(partition).is_some_and(|from| from < end));
-        let (mut remaining, mut printer) =
-            (self.max_records.unwrap_or(u64::MAX), RecordPrinter::new(self, session, filter)?);
+        let mut remaining = self.max_records.unwrap_or(u64::MAX);
+        let mut printer = RecordPrinter::new(self, session, filter)?;
         let fetching = Activity::default();
         let work = async {
             let mut is_served = Condition::new(&fetching);
@@ -344,7 +347,8 @@ impl ConsumeArgs {
 
     /// Returns the offset at which each partition starts to be read, and its current end.
     async fn find_offsets(&self, session: &Session, consumer: &Consumer) -> Result<(Offsets, Offsets), CliError> {
-        let (topic, timeout) = (&self.topic, session.timeout);
+        let topic = &self.topic;
+        let timeout = session.timeout;
         let indexes: Vec<PartitionIndex> = match self.partition {
             Some(index) => vec![PartitionIndex(index)],
             None => session.cluster.topic(topic, timeout).await?.partitions.keys().copied().collect(),
@@ -365,7 +369,8 @@ impl ConsumeArgs {
             from.extend(found.into_iter().filter_map(|(partition, found)| Some((partition, found?.offset))));
         } else if let Some(wanted) = self.from_offset {
             for (partition, offset) in &mut from {
-                let (start, end) = (starts.get(partition).copied().unwrap_or(Offset::ZERO), *offset);
+                let start = starts.get(partition).copied().unwrap_or(Offset::ZERO);
+                let end = *offset;
                 *offset = Offset(if wanted < 0 { end.0.saturating_add(wanted) } else { wanted }).max(start).min(end);
                 if wanted >= 0 && offset.0 != wanted && ends.len() == 1 {
                     eprintln!("gregor: offset {wanted} is outside the log of {partition}: starting at offset {offset}");

@@ -68,7 +68,8 @@ impl DoctorArgs {
 /// Takes a survey, and with `--wait` repeats it until the cluster is healthy. An advertised address is blamed only if
 /// the controllers still count on its broker after they have had time to notice a failure.
 async fn survey(target: &ClusterTarget) -> ClusterHealth {
-    let (started_at, mut notice) = (time::now(), WaitNotice::default());
+    let started_at = time::now();
+    let mut notice = WaitNotice::default();
     loop {
         let health = Box::pin(health::survey(target, &SurveyScope::Everything, REPORT_TIMEOUT)).await;
         match health.problems().into_iter().next() {

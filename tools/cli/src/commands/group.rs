@@ -97,7 +97,8 @@ impl GroupArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
             let session = self.bootstrap.connect().await?;
-            let (groups, format) = (ConsumerGroupService::new(session.options(), session.timeout), self.output);
+            let groups = ConsumerGroupService::new(session.options(), session.timeout);
+            let format = self.output;
             let dependency = self.command.dependency();
             let work = async {
                 match self.command {
@@ -197,7 +198,8 @@ async fn delete_offsets(
             return Err(CliError::new(format!("group {group} has no committed offset for {partition}")));
         }
         if selected.is_empty() {
-            let (name, known) = (&topic.topic, committed.iter().map(|partition| partition.topic.to_string()));
+            let name = &topic.topic;
+            let known = committed.iter().map(|partition| partition.topic.to_string());
             let suggestion = did_you_mean(name, known);
             return Err(CliError::new(format!("group {group} has no committed offsets for topic {name}{suggestion}")));
         }

@@ -65,7 +65,8 @@ impl MoveArgs {
         let moves = survey.plan(goal)?;
         let bytes: u64 = moves.iter().map(|change| survey.bytes_to_copy(change)).sum();
         let is_brief = bytes <= BRIEF_COPY_BYTES && self.throttle.is_none() && survey.running.is_empty();
-        let (admin, may_interrupt) = (&session.admin, self.interrupt_writes || is_brief);
+        let admin = &session.admin;
+        let may_interrupt = self.interrupt_writes || is_brief;
         let mut temporary = Box::pin(min_isr::check(admin, survey, &moves, may_interrupt, is_dry_run)).await?;
         if let PlacementGoal::Factor(topic, factor) = goal {
             Box::pin(min_isr::warn_if_lowered(admin, topic, *factor)).await?;

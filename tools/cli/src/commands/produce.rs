@@ -116,7 +116,8 @@ impl ProduceArgs {
                 ..defaults
             };
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..session.options() });
-            let (producer, state) = (Producer::new(cluster, options), DeliveryState::default());
+            let producer = Producer::new(cluster, options);
+            let state = DeliveryState::default();
             let dependency = Dependency::Write(self.topic.clone(), partition);
             let result = if let Some(id) = &self.transactional.transactional_id {
                 let coordinator = Dependency::Transactions(vec![id.clone()], Access::Change);
@@ -148,13 +149,15 @@ impl ProduceArgs {
     }
 
     async fn produce(&self, producer: &Producer, state: &DeliveryState) -> Result<(), CliError> {
-        let (mut lines, deliveries) = (read_lines()?, self.report_deliveries(state));
+        let mut lines = read_lines()?;
+        let deliveries = self.report_deliveries(state);
         let sent = async {
             for number in 1.. {
                 let Some(line) = lines.recv().await.filter(|_| !state.has_failed.load(Ordering::Relaxed)) else {
                     break;
                 };
-                let (record, pending) = (self.record(number, &line?)?, state.activity.begin());
+                let record = self.record(number, &line?)?;
+                let pending = state.activity.begin();
                 let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
                 deliveries.push((number, pending), delivery).await;
             }
@@ -171,7 +174,8 @@ impl ProduceArgs {
         for (part, choice) in [(RecordPart::Key, self.key_schema.take()), (RecordPart::Value, self.value_schema.take())]
         {
             let Some(choice) = choice else { continue };
-            let (location, subject) = (self.registry.locate(session.target())?, part.subject(&self.topic));
+            let location = self.registry.locate(session.target())?;
+            let subject = part.subject(&self.topic);
             let cluster_id = session.cluster_id();
             let load = move || choice.encoder(&location.client(cluster_id.as_deref())?, &subject);
             self.encoders.insert(part, runtime::task::blocking(load).await??);
@@ -198,7 +202,9 @@ impl ProduceArgs {
 
     /// Prints the first delivery error, and with `--verbose` each offset.
     fn report_deliveries(&self, state: &DeliveryState) -> DeliveryReporter<(u64, PendingWork)> {
-        let (topic, verbose, has_failed) = (self.topic.clone(), self.verbose, state.has_failed.clone());
+        let topic = self.topic.clone();
+        let verbose = self.verbose;
+        let has_failed = state.has_failed.clone();
         DeliveryReporter::start(move |(line, _), result| match result {
             Ok(metadata) if verbose => {
                 let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());

@@ -120,7 +120,8 @@ async fn wait_for(
     obstacle: &str,
     condition: impl Fn(&QuorumDescription) -> bool,
 ) -> Result<QuorumDescription, CliError> {
-    let (started_at, mut notice) = (time::now(), WaitNotice::default());
+    let started_at = time::now();
+    let mut notice = WaitNotice::default();
     loop {
         let quorum = admin.describe_quorum().await?;
         if condition(&quorum) {

@@ -111,7 +111,8 @@ fn quota(text: &str) -> Result<(&'static str, f64), String> {
 impl QuotaArgs {
     /// Runs the selected `gregor quota` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let (bootstrap, format) = (&self.bootstrap, self.output);
+        let bootstrap = &self.bootstrap;
+        let format = self.output;
         let change = |entity: QuotaEntityArgs, changes: Vec<(&str, Option<f64>)>| {
             with_session(bootstrap, Dependency::Controller, async |it| {
                 alter(&it.admin, &entity.parts(), &changes, format).await
@@ -154,7 +155,8 @@ async fn alter(
     changes: &[(&str, Option<f64>)],
     format: OutputFormat,
 ) -> Result<(), CliError> {
-    let (is_address, address_key) = (entity.iter().any(|(it, _)| *it == IP), QuotaKind::ConnectionCreationRate.key());
+    let is_address = entity.iter().any(|(it, _)| *it == IP);
+    let address_key = QuotaKind::ConnectionCreationRate.key();
     if changes.iter().any(|(key, _)| (*key == address_key) != is_address) {
         return Err(CliError::usage(format!(
             "write {address_key} with --ip, and other quotas with --user or --client"

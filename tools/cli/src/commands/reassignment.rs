@@ -130,7 +130,8 @@ async fn cancel(
     topics: &[TopicScope],
     format: OutputFormat,
 ) -> Result<(), CliError> {
-    let (mut cancelled, mut failures) = (Vec::new(), Vec::new());
+    let mut cancelled = Vec::new();
+    let mut failures = Vec::new();
     let mut selected = Vec::from_iter(survey.running.keys().filter(|_| topics.is_empty()).cloned());
     for scope in topics {
         let partitions = scope.select(survey.running.keys());

@@ -49,7 +49,8 @@ impl SchemaRegistryArgs {
             let listener = Listener::bind(&address).await.map_err(|error| {
                 CliError::new(format!("cannot listen on {address}: {error}: write another --port or --bind"))
             })?;
-            let (signals, (_trigger, stop)) = (TerminationSignals::install()?, shutdown());
+            let signals = TerminationSignals::install()?;
+            let (_trigger, stop) = shutdown();
             let password = given.clone().or_else(|| registry::password_for(&client));
             let url = Registry::new(client).serve(listener, password.as_deref(), stop);
             match url.rsplit_once('@').filter(|_| given.is_some()) {
@@ -79,7 +80,8 @@ fn read_password(path: &str) -> Result<String, CliError> {
 /// The file cannot be read, or no port is free.
 pub(super) async fn serve_development(address: &str, file: Option<&Path>, stop: Shutdown) -> Result<String, CliError> {
     let client = client_config::cluster_options(vec![address.to_owned()], &client_config::read(file, &[])?)?;
-    let (listener, password) = (listen(DEFAULT_PORT).await?, registry::password_for(&client));
+    let listener = listen(DEFAULT_PORT).await?;
+    let password = registry::password_for(&client);
     let url = Registry::new(client).serve(listener, password.as_deref(), stop);
     if let Some(warning) = port_warning(&url, DEFAULT_PORT) {
         eprintln!("{warning}");

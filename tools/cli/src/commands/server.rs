@@ -66,14 +66,16 @@ impl ServerArgs {
         let loaded = self.properties();
         let format = loaded.as_ref().ok().and_then(|(properties, _)| LogFormat::parse(properties.text(LOG_FORMAT)?));
         let variable = |name: &str| std::env::var(name).ok();
-        let (root, loggers) = (variable("KAFKA_LOG4J_ROOT_LOGLEVEL"), variable("KAFKA_LOG4J_LOGGERS"));
+        let root = variable("KAFKA_LOG4J_ROOT_LOGLEVEL");
+        let loggers = variable("KAFKA_LOG4J_LOGGERS");
         let default = environment::log_filter(SERVER_LOG_FILTER, root.as_deref(), loggers.as_deref());
         LogOptions { format: log.format.or(format), ..log }.start(&default);
         let (properties, zookeeper) = loaded?;
         if let Some(broker) = &zookeeper {
             announce(Level::WARN, &broker.notice);
         }
-        let (has_zookeeper, topics) = (zookeeper.is_some(), zookeeper.and_then(|broker| broker.topics));
+        let has_zookeeper = zookeeper.is_some();
+        let topics = zookeeper.and_then(|broker| broker.topics);
         log_unused_config(&properties, has_zookeeper);
         let node = node_process::configure(&properties)?;
         if self.container {
@@ -134,7 +136,8 @@ fn restart_when_space_is_available(
     directory: &Path,
     directories: &[PathBuf],
 ) -> Result<ExitCode, CliError> {
-    let (path, required_mib) = (directory.display(), RESTART_FREE_BYTES >> 20);
+    let path = directory.display();
+    let required_mib = RESTART_FREE_BYTES >> 20;
     let releases = |directory: &PathBuf| release_reserve(&Disk::real(directory).ok()?).ok();
     let action = if directories.iter().filter_map(releases).any(|released| released) {
         "releasing the reserved disk space to restart the node".to_owned()

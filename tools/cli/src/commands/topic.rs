@@ -140,7 +140,8 @@ impl TopicArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
             let session = self.bootstrap.connect().await?;
-            let (dependency, work) = (self.command.dependency(), Box::pin(self.command.run(&session, self.output)));
+            let dependency = self.command.dependency();
+            let work = Box::pin(self.command.run(&session, self.output));
             match dependency {
                 Some(dependency) => session.watch(dependency, work).await,
                 None => work.await,
@@ -172,7 +173,8 @@ impl Command {
                 let configs: SortedMap<String, String> = configs.into_iter().collect();
                 let topic = NewTopic { configs, ..NewTopic::new(&name, partitions, replicas) };
                 report(session, format, admin.create_topics(&[topic], false).await?, |name, created| {
-                    let (partitions, replicas) = (created.partitions, created.replication_factor);
+                    let partitions = created.partitions;
+                    let replicas = created.replication_factor;
                     let object = json!({ "topic": name, "partitions": partitions, "replication_factor": replicas });
                     (format!("created topic {name}"), object)
                 })
@@ -287,7 +289,9 @@ async fn elect(
     partitions.retain(|partition| only.is_none_or(|only| partition.partition == only));
     let names: Vec<_> = partitions.iter().map(|partition| PartitionName::new(name, partition.partition)).collect();
     let outcomes = admin.elect_leaders(election, &names).await?;
-    let (mut rows, mut advice, mut failed) = (Vec::new(), Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut advice = Vec::new();
+    let mut failed = 0;
     for partition in &partitions {
         let key = format!("{name}-{}", partition.partition);
         let result = match outcomes.get(&key).ok_or_else(|| CliError::new(format!("the response omits {key}")))? {

@@ -184,7 +184,8 @@ async fn failure(admin: &Admin, id: &str, error: &ClientError) -> CliError {
 }
 
 async fn describe(admin: &Admin, ids: Vec<String>, format: OutputFormat) -> Result<(), CliError> {
-    let (mut rows, mut failures) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut failures = Vec::new();
     for (id, outcome) in admin.describe_transactions(&ids.into_iter().collect()).await {
         match outcome {
             Ok(described) => rows.push(row(id, described)),

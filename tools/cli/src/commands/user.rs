@@ -81,14 +81,16 @@ fn mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
 impl UserArgs {
     /// Runs the selected `gregor user` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let (bootstrap, format) = (&self.bootstrap, self.output);
+        let bootstrap = &self.bootstrap;
+        let format = self.output;
         let report = match self.command {
             Command::List => {
                 with_session(bootstrap, Dependency::Brokers, async |it| list(&it.admin, format).await)?;
                 return Ok(ExitCode::SUCCESS);
             }
             Command::Create { login, mechanism, iterations } => {
-                let (name, password) = (&login.name, login.password()?);
+                let name = &login.name;
+                let password = login.password()?;
                 let mechanisms = ScramMechanism::VALUES.into_iter().filter(|it| mechanism.is_none_or(|one| one == *it));
                 with_session(bootstrap, Dependency::Controller, async |it| {
                     if !it.admin.describe_user_scram_credentials(Some(name)).await?.is_empty() {
@@ -99,7 +101,8 @@ impl UserArgs {
                 login.report("created user", &password)
             }
             Command::SetPassword(login) => {
-                let (name, password) = (&login.name, login.password()?);
+                let name = &login.name;
+                let password = login.password()?;
                 with_session(bootstrap, Dependency::Controller, async |it| {
                     alter(&it.admin, name, credentials(&it.admin, name).await?, Some(&password)).await
                 })?;

@@ -217,7 +217,8 @@ impl VerifyArgs {
             eprintln!("gregor: cannot clean up: {error}");
         }
         if keeps || cleaned.is_err() {
-            let (list, arguments) = (comma_list(&target.topics), target.topics.join(" "));
+            let list = comma_list(&target.topics);
+            let arguments = target.topics.join(" ");
             eprintln!("gregor: kept {list}: delete with `gregor topic delete {arguments}`");
         }
         let report = result?;
@@ -264,7 +265,8 @@ impl VerifyArgs {
 
     async fn verify(&self, target: &Target) -> Result<VerifyReport, CliError> {
         let ledger = Arc::new(Lock::new(LockRank::Verification, Ledger::default()));
-        let (cluster, topic) = (&target.session.cluster, &target.topics[0]);
+        let cluster = &target.session.cluster;
+        let topic = &target.topics[0];
         let ((sent, seconds), faults) = self.with_faults(target, &ledger, self.write(cluster, topic, &ledger)).await?;
         progress(|| format!("reading back {} partitions", self.partitions));
         let mut report = self.read(cluster, topic, &ledger, sent).await?;
@@ -284,7 +286,8 @@ impl VerifyArgs {
         let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
         let started_at = time::now();
         ledger.lock().last_acknowledged = Some(started_at);
-        let (mut number, mut reported_at) = (0, started_at);
+        let mut number = 0;
+        let mut reported_at = started_at;
         while started_at.elapsed() < self.length {
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 reported_at = time::now();
@@ -399,7 +402,8 @@ impl Ledger {
     /// Prints the current counts as a progress line.
     fn print_progress(&self, started_at: Instant, sent: u64) {
         progress(|| {
-            let (seconds, acknowledged) = (started_at.elapsed().as_secs(), self.acknowledged.len());
+            let seconds = started_at.elapsed().as_secs();
+            let acknowledged = self.acknowledged.len();
             format!(
                 "t+{seconds}s  sent {sent}  acknowledged {acknowledged}  rejected {}  unknown {}",
                 self.rejected.len(),

@@ -77,7 +77,8 @@ impl Scraper {
         all_partitions: bool,
         collect: impl Fn(&mut MetricWriter<'_>) -> fmt::Result + Send + Sync + 'static,
     ) -> io::Result<Bytes> {
-        let (arrived, path) = (time::now(), usize::from(all_partitions));
+        let arrived = time::now();
+        let path = usize::from(all_partitions);
         let mut state = self.0.clone().lock_owned().await;
         let Results { in_memory, last } = &state.results[path];
         if let Some((started, text)) = last
@@ -110,7 +111,9 @@ pub(super) async fn group_lag(node: &NodeHealth) -> Option<Arc<GroupLag>> {
 pub(super) fn write(out: &mut MetricWriter<'_>, node: &NodeHealth, all_partitions: bool) -> fmt::Result {
     let broker = node.broker.as_ref().and_then(Weak::upgrade);
     let controller = node.controller.as_ref().and_then(Weak::upgrade);
-    let (mut servers, mut disks, mut security) = (Vec::new(), Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut disks = Vec::new();
+    let mut security = Vec::new();
     if let Some(broker) = &broker {
         broker.write_metrics(out, all_partitions)?;
         security.push(broker.security());
@@ -187,7 +190,8 @@ mod tests {
     #[test]
     fn scrape_returns_last_result_while_too_many_are_unsent() {
         task::block_on_real(async {
-            let (scraper, mut unsent) = (Scraper::default(), Vec::new());
+            let scraper = Scraper::default();
+            let mut unsent = Vec::new();
             let scrape = |level: usize| scraper.scrape(false, move |out| out.gauge("level", "A level", level));
             for level in 0..SCRAPES_MAX {
                 unsent.push(scrape(level).await.unwrap());

@@ -221,7 +221,8 @@ fn principals<'a>(options: &'a ToolOptions, option: &'a str) -> Result<SortedSet
 /// Returns the operations that the options give to a resource type: those of `--operation`, or those of the roles.
 fn operations(options: &ToolOptions, resource_type: ResourceType) -> Result<Vec<AclOperation>, CliError> {
     use AclOperation::*;
-    let (is_producer, is_consumer) = (options.has("--producer"), options.has("--consumer"));
+    let is_producer = options.has("--producer");
+    let is_consumer = options.has("--consumer");
     if !is_producer && !is_consumer {
         let named = options.all("--operation").map(parse_operation).collect::<Result<Vec<_>, _>>()?;
         named.iter().try_for_each(|operation| check_operation(resource_type, *operation))?;
@@ -286,7 +287,8 @@ async fn add(admin: &Admin, entries: Entries) -> Result<(), CliError> {
             return Err(CliError::new(format!("You must specify one of: {options} when trying to add ACLs.")));
         }
         let binding = |Entry { principal, host, operation, permission }| {
-            let (resource_type, resource_name) = (pattern.resource_type, pattern.name.clone());
+            let resource_type = pattern.resource_type;
+            let resource_name = pattern.name.clone();
             AclBinding { resource_type, pattern_type, resource_name, principal, host, operation, permission }
         };
         let existing = admin.describe_acls(&pattern.filter(None), None).await.map_err(command_error)?;

@@ -224,7 +224,8 @@ fn start_position(options: &ToolOptions) -> Result<StartPosition, CliError> {
 }
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let (config, mut printer) = (ConsumerConfig::new(options)?, ConsolePrinter::new(options)?);
+    let config = ConsumerConfig::new(options)?;
+    let mut printer = ConsolePrinter::new(options)?;
     block_on_real(async {
         let cluster = Cluster::new(config.client.cluster.clone());
         let result = match &config.group {

@@ -280,7 +280,8 @@ async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<()
 }
 
 async fn delete(groups: &ConsumerGroupService, kind: GroupKind, options: &ToolOptions) -> Result<(), CliError> {
-    let (mut names, mut results) = (selected_groups(groups, kind, options).await?, SortedMap::new());
+    let mut names = selected_groups(groups, kind, options).await?;
+    let mut results = SortedMap::new();
     // DeleteGroups deletes a group of any type. Only Kafka's tool for share groups checks the type first.
     if kind == GroupKind::Share {
         let existing = groups.group_ids(Some(kind)).await.map_err(|error| client_error(kind, &error))?;
@@ -320,7 +321,8 @@ async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) ->
     let topics = topics(options)?;
     let whole_topics: Vec<String> =
         topics.iter().filter(|topic| topic.partitions.is_empty()).map(|topic| topic.topic.clone()).collect();
-    let (mut existing, mut statuses) = (SortedSet::new(), SortedMap::new());
+    let mut existing = SortedSet::new();
+    let mut statuses = SortedMap::new();
     // Skip the request for an empty list, which a broker would treat as all topics.
     if !whole_topics.is_empty() {
         for (name, result) in groups

@@ -83,7 +83,9 @@ fn named_partitions(options: &ToolOptions) -> Result<Option<Vec<PartitionName>>,
 }
 
 fn report(type_name: &str, results: AdminResults<()>) -> Result<ExitCode, CliError> {
-    let (mut elected, mut unchanged, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut elected = Vec::new();
+    let mut unchanged = Vec::new();
+    let mut failed = Vec::new();
     for (tp, result) in results {
         match result {
             Ok(()) => elected.push(tp),

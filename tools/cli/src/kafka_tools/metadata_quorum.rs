@@ -104,7 +104,8 @@ fn print_replication(quorum: &QuorumDescription, is_relative: bool) {
         _ => time.map_or(-1, |time| time.0).to_string(),
     };
     let row = |replica: &QuorumReplica, status: &str| {
-        let (directory_id, offset) = (replica.directory_id.unwrap_or_default(), replica.log_end_offset);
+        let directory_id = replica.directory_id.unwrap_or_default();
+        let offset = replica.log_end_offset;
         let numbers =
             [replica.id.to_string(), directory_id.to_string(), offset.to_string(), (end - offset).to_string()];
         [&numbers[..], &[time(replica.last_fetch), time(replica.last_caught_up), status.to_owned()]].concat()
@@ -128,7 +129,8 @@ fn add(options: &ToolOptions) -> Result<(), CliError> {
         )
     })?;
     let node = node_process::configure(&server::load(Some(Path::new(file)), &[])?)?;
-    let (id, directory) = (node.config().id, &node.config().metadata_directory);
+    let id = node.config().id;
+    let directory = &node.config().metadata_directory;
     let address = node.config().controller_address().unwrap_or_default();
     let (host, port) =
         address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?))).ok_or_else(|| {

@@ -185,7 +185,8 @@ impl Invocation<'_> {
             false => self.admin.alter_partition_reassignments(&targets).await?,
         };
         check("Error reassigning partition(s):", outcomes)?;
-        let (s, names) = (plural(targets.len(), "", "s"), comma_list(&Vec::from_iter(targets.keys())));
+        let s = plural(targets.len(), "", "s");
+        let names = comma_list(&Vec::from_iter(targets.keys()));
         println!("Successfully started partition reassignment{s} for {names}");
         self.move_logs(&file.directories).await
     }
@@ -228,7 +229,8 @@ impl Invocation<'_> {
         if targets.is_empty() {
             println!("None of the specified partition reassignments are active.");
         } else {
-            let (s, names) = (plural(targets.len(), "", "s"), comma_list(&Vec::from_iter(targets.keys())));
+            let s = plural(targets.len(), "", "s");
+            let names = comma_list(&Vec::from_iter(targets.keys()));
             let outcomes = self.admin.alter_partition_reassignments(&targets).await?;
             check(&format!("Error cancelling partition reassignment{s} for:"), outcomes)?;
             println!("Successfully cancelled partition reassignment{s} for: {names}");

@@ -126,7 +126,9 @@ fn format_options(options: &ToolOptions) -> Result<FormatOptions, CliError> {
 /// Prints the log directories, their metadata and any problems, as `StorageTool.infoCommand` does.
 fn info(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let node = node_process::configure(&properties(options)?)?;
-    let (mut paths, mut problems, mut metadata) = (Vec::new(), Vec::new(), None);
+    let mut paths = Vec::new();
+    let mut problems = Vec::new();
+    let mut metadata = None;
     for (directory, meta) in read_directories(&node)? {
         match meta {
             Some(meta) => {

@@ -163,7 +163,8 @@ async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> 
 }
 
 async fn describe_producers(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
-    let (partition, replica) = (required_partition(options)?, options.number("--broker-id")?.map(BrokerId));
+    let partition = required_partition(options)?;
+    let replica = options.number("--broker-id")?.map(BrokerId);
     let source = replica.map_or_else(|| "leader".to_owned(), |replica| format!("broker {replica}"));
     let failed = |error| failed_to(&format!("describe producers for partition {partition} on {source}"), &error);
     let described = admin.describe_producers(&SortedSet::from([partition.clone()]), replica).await.map_err(failed)?;
@@ -213,7 +214,8 @@ async fn abort(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
 }
 
 async fn find_hanging(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
-    let (topic, replica) = (options.get("--topic"), options.number("--broker-id")?.map(BrokerId));
+    let topic = options.get("--topic");
+    let replica = options.number("--broker-id")?.map(BrokerId);
     let partition = options.number("--partition")?.map(PartitionIndex);
     if topic.is_none() && replica.is_none() {
         return Err(CliError::new(

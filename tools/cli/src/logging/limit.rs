@@ -41,7 +41,8 @@ impl Interval {
 
 impl<S: Subscriber> Layer<S> for RateLimit {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let (metadata, target) = (event.metadata(), event.metadata().target());
+        let metadata = event.metadata();
+        let target = event.metadata().target();
         if *metadata.level() > Level::INFO || !TARGETS.iter().any(|prefix| target.starts_with(prefix)) {
             return true;
         }

@@ -174,7 +174,8 @@ impl Session {
         activity: &Activity,
         work: impl Future<Output = Result<T, CliError>>,
     ) -> impl Future<Output = Result<T, CliError>> {
-        let (work, obstacle) = (Box::pin(work), Box::pin(self.find_obstacle(dependency, activity)));
+        let work = Box::pin(work);
+        let obstacle = Box::pin(self.find_obstacle(dependency, activity));
         async move {
             runtime::select! {
                 result = work => result,
@@ -203,7 +204,9 @@ impl Session {
     /// Reports the cause of each stall, and returns the one for which the work is abandoned.
     async fn find_obstacle(&self, dependency: &Dependency, activity: &Activity) -> Problem {
         loop {
-            let (position, since, mut notice) = (activity.waits_after(), time::now(), WaitNotice::default());
+            let position = activity.waits_after();
+            let since = time::now();
+            let mut notice = WaitNotice::default();
             let mut survey_at = since + STALL;
             loop {
                 time::sleep(RETRY_PAUSE).await;

@@ -38,7 +38,8 @@ struct Reset {
 }
 
 fn form(console: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
-    let (groups, name) = (console.monitor.groups(), given.text("group"));
+    let groups = console.monitor.groups();
+    let name = given.text("group");
     let group = groups.groups.get(name).ok_or_else(|| format!("the group '{name}' does not exist"))?;
     let topics: SortedSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
     let body = html! {

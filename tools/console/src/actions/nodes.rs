@@ -107,7 +107,8 @@ fn fault_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Res
 }
 
 fn parse_fault(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    let (dir_option, (fault, node)) = (dir_option(cluster)?, subject(cluster, given)?);
+    let dir_option = dir_option(cluster)?;
+    let (fault, node) = subject(cluster, given)?;
     if given.has("if-down") && node.condition != NodeCondition::Faulty(NodeState::Down) {
         return Err(format!("{} has already been started", node.name()));
     }
@@ -121,8 +122,11 @@ impl Action for Fault {
 
     fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
         Box::pin(async {
-            let (control, history, id) = (control(console)?, &console.monitor.history, self.node.id);
-            let (cluster, began_at) = (console.monitor.cluster(), time::wall_now());
+            let control = control(console)?;
+            let history = &console.monitor.history;
+            let id = self.node.id;
+            let cluster = console.monitor.cluster();
+            let began_at = time::wall_now();
             // To restart a node that is down only ends its fault.
             let is_new = self.node.condition != NodeCondition::Faulty(NodeState::Down);
             if is_new {
@@ -159,7 +163,9 @@ struct Traffic(bool);
 impl Action for Traffic {
     fn command(&self, console: &Console) -> String {
         let connection = console.options.command_arguments.iter().map(|word| format!(" {}", shell::quote(word)));
-        let (partitions, rate, connection) = (traffic::PARTITIONS, traffic::RATE, connection.collect::<String>());
+        let partitions = traffic::PARTITIONS;
+        let rate = traffic::RATE;
+        let connection = connection.collect::<String>();
         format!("gregor verify --for 10m --partitions {partitions} --rate {rate}{connection}")
     }
 

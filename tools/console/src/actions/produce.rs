@@ -63,7 +63,8 @@ impl EncodedRecord {
         registry: &Result<RegistryClient, RegistryError>,
         given: &Parameters,
     ) -> Result<Bytes, String> {
-        let (text, chosen) = (given.text(part.name()), given.text(&format!("{}-schema", part.name())).trim());
+        let text = given.text(part.name());
+        let chosen = given.text(&format!("{}-schema", part.name())).trim();
         if chosen == NO_SCHEMA || (chosen.is_empty() && registry.is_err()) {
             return Ok(text.to_owned().into());
         }
@@ -114,8 +115,10 @@ fn choose_partition(
     given: &Parameters,
     key: Option<&[u8]>,
 ) -> Result<Option<PartitionIndex>, String> {
-    let (name, topic) = (given.text("topic"), cluster.topic(given.text("topic"))?);
-    let (asked, count) = (given.number::<u16>("partition")?.map(usize::from), topic.partitions.len());
+    let name = given.text("topic");
+    let topic = cluster.topic(given.text("topic"))?;
+    let asked = given.number::<u16>("partition")?.map(usize::from);
+    let count = topic.partitions.len();
     let accepts = |index: &usize| topic.partitions[*index].state(topic.min_isr) < PartitionState::BelowMinIsr;
     let index = match asked {
         Some(index) if index >= count => {
@@ -143,8 +146,9 @@ fn parse_produce(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dy
 
 impl Produce {
     async fn encode(&self, console: &Console) -> Result<&EncodedRecord, String> {
-        let (cluster, location, given) =
-            (console.monitor.cluster(), console.options.registry.clone(), self.given.clone());
+        let cluster = console.monitor.cluster();
+        let location = console.options.registry.clone();
+        let given = self.given.clone();
         let encode = move || {
             let registry = match location {
                 // Plain text must not wait for an empty registry, which cannot respond without the controllers.
@@ -169,7 +173,8 @@ impl Action for Produce {
         options.extend(self.headers.iter().map(|(key, value)| format!("--header={key}={value}")));
         options.extend(encoded.schemas.iter().map(|(part, name, _)| format!("--{}-schema={name}", part.name())));
         options.extend(console.options.registry_argument().filter(|_| !encoded.schemas.is_empty()));
-        let (key, mut line) = (self.given.text("key"), self.given.text("value").to_owned());
+        let key = self.given.text("key");
+        let mut line = self.given.text("value").to_owned();
         if !key.is_empty() {
             let separator = [":", "|", "\t"].into_iter().find(|it| !key.contains(it)).unwrap_or("\u{1f}");
             options.push(format!("--key-separator={separator}"));
@@ -202,10 +207,13 @@ impl Action for Produce {
             |(key, value): &(String, String)| RecordHeader { key: key.clone(), value: Some(value.clone().into()) };
         let headers = self.headers.iter().map(header).collect();
         Box::pin(async {
-            let (topic, encoded) = (self.given.text("topic"), self.encode(console).await?);
+            let topic = self.given.text("topic");
+            let encoded = self.encode(console).await?;
             let record =
                 ProducerRecord { key: encoded.key.clone(), headers, ..ProducerRecord::value(encoded.value.clone()) };
-            let (request_bytes, delivery_timeout, block_max) = (RECORD_BYTES_MAX, TIMEOUT, TIMEOUT);
+            let request_bytes = RECORD_BYTES_MAX;
+            let delivery_timeout = TIMEOUT;
+            let block_max = TIMEOUT;
             let options = ProducerOptions {
                 request_bytes,
                 delivery_timeout,

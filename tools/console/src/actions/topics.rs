@@ -85,7 +85,8 @@ fn create_form(_: &Console, cluster: &ClusterSnapshot, _: &Parameters) -> Result
 fn parse_create(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
     let name = given.text("name").trim();
     protocol::topic_name::validate(name).map_err(|error| format!("invalid topic name: {error}"))?;
-    let (partitions, replication_factor) = (given.number("partitions")?, given.number("replicas")?);
+    let partitions = given.number("partitions")?;
+    let replication_factor = given.number("replicas")?;
     let configs = pairs(given.text("configs"))?.into_iter().collect();
     Ok(Box::new(Create(NewTopic { partitions, replication_factor, configs, ..NewTopic::new(name, 1, 1) })))
 }

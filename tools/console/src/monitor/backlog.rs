@@ -26,7 +26,9 @@ const PACE_MIN: usize = 3_000;
 type KnownAges = SortedMap<(PartitionName, Offset), (Duration, Instant)>;
 
 pub(super) async fn run(mut pacer: Pacer) {
-    let (monitor, mut service, mut known) = (pacer.monitor.clone(), None, KnownAges::new());
+    let monitor = pacer.monitor.clone();
+    let mut service = None;
+    let mut known = KnownAges::new();
     let brokers = ProbePlan::new(&monitor.options.client, REQUEST_TIMEOUT);
     loop {
         let partitions = monitor.cluster().partitions().count();
@@ -63,7 +65,8 @@ async fn ages(
     names.sort_by_cached_key(|name| Reverse(snapshot.groups[name].lag));
     names.truncate(GROUPS_MAX);
     names.extend(monitor.viewed_groups.lock().clone());
-    let (mut all, mut earlier) = (SortedMap::new(), std::mem::take(known));
+    let mut all = SortedMap::new();
+    let mut earlier = std::mem::take(known);
     let key = |row: &PartitionLag| Some((row.partition.clone(), row.first_unread()?));
     for name in names {
         let Some(group) = snapshot.groups.get(&name) else { continue };

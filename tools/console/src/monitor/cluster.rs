@@ -191,8 +191,9 @@ impl Sampler {
     }
 
     async fn describe_logs(&mut self, cluster: &mut ClusterSnapshot) {
-        let (request, mut asked, mut calls) =
-            (DescribeLogDirsRequest::default().with_topics(None), Vec::new(), Vec::new());
+        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let mut asked = Vec::new();
+        let mut calls = Vec::new();
         for id in cluster.nodes.keys().copied().map(BrokerId) {
             if let Ok(address) = cluster.address_of(id) {
                 asked.push(id);
@@ -227,7 +228,8 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
         let (Some(name), topic_id) = (&topic.name, TopicId(topic.topic_id)) else { continue };
         let known = before.topics.get(name.as_str()).filter(|known| known.topic_id == topic_id);
         let partition = |partition: &MetadataResponsePartition| {
-            let (description, failed) = (PartitionDescription::from(partition), Vec::new());
+            let description = PartitionDescription::from(partition);
+            let failed = Vec::new();
             let Some(known) = known.and_then(|known| known.partitions.get(partition.partition_index as usize)) else {
                 return PartitionStatus {
                     description,
@@ -244,7 +246,8 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
         };
         let mut partitions: Vec<PartitionStatus> = topic.partitions.iter().map(partition).collect();
         partitions.sort_by_key(|partition| partition.description.partition);
-        let (is_internal, min_isr) = (topic.is_internal, known.and_then(|known| known.min_isr));
+        let is_internal = topic.is_internal;
+        let min_isr = known.and_then(|known| known.min_isr);
         topics.insert(
             name.as_str().into(),
             TopicStatus { topic_id, is_internal, min_isr, partitions, ..Default::default() },

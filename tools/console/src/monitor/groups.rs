@@ -18,7 +18,8 @@ use std::sync::Arc;
 const GROUPS_PER_CALL: usize = 500;
 
 pub(super) async fn run(mut pacer: Pacer) {
-    let (monitor, mut service) = (pacer.monitor.clone(), None);
+    let monitor = pacer.monitor.clone();
+    let mut service = None;
     let brokers = ProbePlan::new(&monitor.options.client, REQUEST_TIMEOUT);
     loop {
         pacer.wait(2 * monitor.groups().groups.len()).await;
@@ -59,7 +60,8 @@ async fn sample(
     brokers: &ProbePlan,
     before: &GroupsSnapshot,
 ) -> Result<SortedMap<String, GroupStatus>, ClientError> {
-    let (names, mut groups) = (Vec::from_iter(service.group_ids(None).await?), SortedMap::new());
+    let names = Vec::from_iter(service.group_ids(None).await?);
+    let mut groups = SortedMap::new();
     for chunk in names.chunks(GROUPS_PER_CALL) {
         let chunk: SortedSet<String> = chunk.iter().cloned().collect();
         let described = Box::pin(service.admin.describe_groups(&chunk)).await;

@@ -16,7 +16,8 @@ pub(super) fn describe(
     let (brokers, voters) = members(cluster, health);
     let mut nodes = SortedMap::new();
     for id in brokers.union(&voters).copied() {
-        let (known, probe) = (cluster.nodes.get(&id), health.brokers.get(&BrokerId(id)));
+        let known = cluster.nodes.get(&id);
+        let probe = health.brokers.get(&BrokerId(id));
         let listed = metadata.and_then(|metadata| metadata.brokers.iter().find(|broker| broker.node_id.0 == id));
         let rack = listed.and_then(|broker| broker.rack.as_ref()).map(ToString::to_string);
         let local_rack = cluster.local.as_ref().and_then(|local| local.racks.get(&id).cloned());

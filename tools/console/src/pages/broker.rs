@@ -42,7 +42,8 @@ pub(crate) async fn configuration(visit: Visit) -> Html<String> {
 }
 
 fn keys(visit: &Visit, mut entries: Vec<DescribeConfigsResourceResult>) -> Markup {
-    let (listing, id) = (Listing::new("/broker", &visit.given, ""), visit.given.text("id").trim());
+    let listing = Listing::new("/broker", &visit.given, "");
+    let id = visit.given.text("id").trim();
     entries.retain(|entry| listing.matches(&entry.name));
     let (rows, pager) = listing.page(&entries);
     let headings = html! { th { "Key" } th { "Value" } th.optional { "Source" } th.optional { "A change needs" } };

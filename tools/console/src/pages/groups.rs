@@ -27,7 +27,8 @@ pub(crate) fn group_url(name: &str) -> String {
 }
 
 pub(crate) async fn list(visit: Visit) -> Html<String> {
-    let (listing, snapshot) = (Listing::new("/groups", &visit.given, "lag"), visit.console.monitor.groups());
+    let listing = Listing::new("/groups", &visit.given, "lag");
+    let snapshot = visit.console.monitor.groups();
     let mut groups: Vec<_> = snapshot.groups.iter().filter(|(name, _)| listing.matches(name)).collect();
     match listing.sort {
         "name" => {}
@@ -144,7 +145,8 @@ fn open_transactions(visit: &Visit, is_relevant: impl Fn(&PartitionName) -> bool
 }
 
 pub(crate) async fn details(visit: Visit) -> Html<String> {
-    let (name, snapshot) = (visit.given.text("name"), visit.console.monitor.groups());
+    let name = visit.given.text("name");
+    let snapshot = visit.console.monitor.groups();
     let back = html! { a href="/groups" { "All groups" } };
     let Some(group) = snapshot.groups.get(name) else {
         let reason = snapshot.error.as_deref().unwrap_or("the group does not exist, or this user may not describe it");
@@ -263,11 +265,13 @@ fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
 }
 
 fn partition_row(visit: &Visit, name: &str, group: &GroupStatus, row: &PartitionLag) -> Markup {
-    let (tp, committed) = (&row.partition, row.offset());
+    let tp = &row.partition;
+    let committed = row.offset();
     let sharing =
         || group.description.iter().flat_map(|it| &it.members).filter(|it| it.assignment.contains(tp)).count();
     let age = || visit.console.monitor.backlog().ages.get(name)?.get(tp).copied();
-    let (index, offset) = (tp.partition.to_string(), known(row.first_unread().map(|offset| offset.to_string())));
+    let index = tp.partition.to_string();
+    let offset = known(row.first_unread().map(|offset| offset.to_string()));
     let unread =
         url("/messages", &[("topic", &tp.topic), ("partition", &index), ("from", "offset"), ("offset", &offset)]);
     html! {

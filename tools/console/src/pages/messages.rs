@@ -32,7 +32,8 @@ const SUGGESTIONS_MAX: usize = 2_000;
 const LARGEST_MAX: usize = 15;
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {
-    let (given, topic) = (&visit.given, visit.given.text("topic").trim());
+    let given = &visit.given;
+    let topic = visit.given.text("topic").trim();
     let may_produce = visit.cluster.topic(topic).is_ok_and(|topic| !topic.is_internal);
     let subtitle = html! {
         @if topic.is_empty() {
@@ -131,7 +132,8 @@ fn largest_topics(visit: &Visit) -> Markup {
 }
 
 fn results(visit: &Visit, query: &SearchQuery) -> Markup {
-    let (given, is_live) = (&visit.given, query.start == ScanStart::Live);
+    let given = &visit.given;
+    let is_live = query.start == ScanStart::Live;
     let events = given.url("/messages/stream", &[]);
     let more = LIMITS.into_iter().find(|limit| *limit > query.limit).filter(|_| !is_live);
     html! {
@@ -214,8 +216,10 @@ pub(crate) async fn stream(visit: Visit) -> Response {
 }
 
 async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
-    let (started_at, mut ranking) = (time::now(), Ranking::new(query));
-    let (mut scan, mut sent_at) = (Box::pin(Scan::open(visit.console.monitor.clone(), query)).await, started_at);
+    let started_at = time::now();
+    let mut ranking = Ranking::new(query);
+    let mut scan = Box::pin(Scan::open(visit.console.monitor.clone(), query)).await;
+    let mut sent_at = started_at;
     let mut is_first = true;
     loop {
         let next = scan.next().await;
@@ -243,7 +247,8 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
 
 /// Describes a search, which has ended if it is known how long it `took`.
 fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>) -> String {
-    let (records, is_full) = (counted(count, "record"), count >= query.limit);
+    let records = counted(count, "record");
+    let is_full = count >= query.limit;
     let searched = format!("{} ({})", counted(scan.records as usize, "record"), format::bytes(scan.bytes));
     let end = if query.start == ScanStart::Newest { "newest" } else { "first" };
     match (query.start, &query.filter, took) {

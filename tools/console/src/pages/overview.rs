@@ -89,7 +89,8 @@ fn brokers_tile(cluster: &ClusterSnapshot) -> Markup {
 
 fn quorum_tile(cluster: &ClusterSnapshot) -> Markup {
     let voters = cluster.nodes.values().filter(|node| node.is_voter);
-    let (voting, all) = (voters.clone().filter(|node| node.takes_part()).count(), voters.count());
+    let voting = voters.clone().filter(|node| node.takes_part()).count();
+    let all = voters.count();
     let is_known = cluster.local.is_some() || cluster.is_reachable();
     let detail = html! {
         @match cluster.active_controller {
@@ -104,7 +105,9 @@ fn quorum_tile(cluster: &ClusterSnapshot) -> Markup {
 }
 
 fn partitions_tile(cluster: &ClusterSnapshot) -> Markup {
-    let (mut all, mut out_of_sync, mut offline) = (0, 0, 0);
+    let mut all = 0;
+    let mut out_of_sync = 0;
+    let mut offline = 0;
     for topic in cluster.topics.values().filter(|_| cluster.is_reachable()) {
         all += topic.partitions.len();
         for partition in topic.partitions.iter().filter(|_| topic.state != PartitionState::InSync) {
@@ -124,7 +127,8 @@ fn partitions_tile(cluster: &ClusterSnapshot) -> Markup {
 }
 
 fn attention(visit: &Visit) -> Markup {
-    let (cluster, backlog) = (&visit.cluster, visit.console.monitor.backlog());
+    let cluster = &visit.cluster;
+    let backlog = visit.console.monitor.backlog();
     let groups = visit.console.monitor.groups();
     let ahead: Vec<_> = groups.groups.iter().filter(|(_, group)| group.ahead > 0).take(ROWS_MAX).collect();
     let content = html! {
@@ -203,7 +207,8 @@ fn nodes(visit: &Visit) -> Markup {
 }
 
 fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
-    let (id, tone) = (node.id.to_string(), Tone::of_node(node.condition));
+    let id = node.id.to_string();
+    let tone = Tone::of_node(node.condition);
     let fault = |label: &str| visit.button("small", label, "fault", &[("fault", &label.to_lowercase()), ("node", &id)]);
     let start = actions::address("fault", &[("fault", "restart"), ("node", &id), ("if-down", "1")]);
     let has_proxy = visit.cluster.local.as_ref().is_some_and(|local| local.has_proxy);

@@ -36,7 +36,8 @@ const INDENT_MAX: usize = 12;
 /// Returns the record's line, which opens to its details.
 pub(super) fn summary(decoded: &DecodedRecord<'_>, query: &SearchQuery, is_transactional: bool) -> Markup {
     let record = decoded.stored;
-    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+    let partition = record.partition.to_string();
+    let offset = record.offset.to_string();
     let address = url("/record", &[("topic", &record.topic), ("partition", &partition), ("offset", &offset)]);
     let part = |part| {
         html! {
@@ -111,7 +112,8 @@ async fn find<T: Send + 'static>(
         filter: None,
         ..SearchQuery::parse(&visit.given, &visit.cluster)?
     };
-    let (reading, monitor) = (visit.console.reading.clone().lock_owned().await, visit.console.monitor.clone());
+    let reading = visit.console.reading.clone().lock_owned().await;
+    let monitor = visit.console.monitor.clone();
     let read = async move {
         let _reading = reading;
         let mut scan = Box::pin(Scan::open(monitor, &query)).await;
@@ -139,7 +141,8 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
 
 fn describe(decoded: &DecodedRecord<'_>, download: String) -> Markup {
     let record = decoded.stored;
-    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+    let partition = record.partition.to_string();
+    let offset = record.offset.to_string();
     let link = url(
         "/messages",
         &[("topic", &record.topic), ("partition", &partition), ("from", "offset"), ("offset", &offset)],
@@ -254,14 +257,19 @@ pub(super) fn indent_json(bytes: &[u8]) -> Option<String> {
     if !text.starts_with(['{', '[']) || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
         return None;
     }
-    let (mut out, mut depth, mut is_quoted, mut is_escaped, mut previous) = (String::new(), 0, false, false, ' ');
+    let mut out = String::new();
+    let mut depth = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let mut previous = ' ';
     for symbol in text.chars() {
         if is_quoted {
             (is_quoted, is_escaped) = (is_escaped || symbol != '"', !is_escaped && symbol == '\\');
         } else if symbol.is_ascii_whitespace() {
             continue;
         } else {
-            let (has_opened, closes) = (matches!(previous, '{' | '['), matches!(symbol, '}' | ']'));
+            let has_opened = matches!(previous, '{' | '[');
+            let closes = matches!(symbol, '}' | ']');
             depth = depth + usize::from(has_opened) - usize::from(closes);
             if previous == ',' || has_opened != closes {
                 out += &format!("\n{}", "  ".repeat(depth.min(INDENT_MAX)));
@@ -288,8 +296,8 @@ mod tests {
 
     #[test]
     fn excerpt_escapes_text_and_marks_match_far_from_start() {
-        let (value, filter) =
-            (Bytes::from("x".repeat(500) + "<b>needle</b>"), RecordFilter::new("needle", false, false).unwrap());
+        let value = Bytes::from("x".repeat(500) + "<b>needle</b>");
+        let filter = RecordFilter::new("needle", false, false).unwrap();
         let markup = excerpt(Some(&value), Some(&filter)).0;
         assert!(markup.starts_with("…x") && markup.ends_with("&lt;b&gt;<mark>needle</mark>&lt;/b&gt;"), "{markup}");
     }

@@ -69,9 +69,11 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
 }
 
 fn subjects(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
-    let (listing, all) = (Listing::new("/schemas", &visit.given, "name"), registry.subjects()?);
+    let listing = Listing::new("/schemas", &visit.given, "name");
+    let all = registry.subjects()?;
     let matching: Vec<&String> = all.iter().filter(|name| listing.matches(name)).collect();
-    let ((shown, pager), versions) = (listing.page(&matching), registry.latest_versions());
+    let (shown, pager) = listing.page(&matching);
+    let versions = registry.latest_versions();
     let latest: SortedMap<_, _> = versions.iter().flatten().map(|version| (&version.subject, version)).collect();
     let headings = html! {
         th { "Subject" } th { "Format" } th.number { "Version" } th.number.optional { "Id" } th.optional { "Topic" }

@@ -62,8 +62,10 @@ pub(crate) async fn recording(visit: Visit) -> Response {
     let events = events(&history, &mut hosts);
     let faults = history.faults.iter().map(|fault| {
         let name = visit.cluster.nodes.get(&fault.node).map(|node| node.name()).unwrap_or_default();
-        let (description, nodes) = (format!("{name} {}", fault.kind), [lane(fault.node)]);
-        let (from, to) = (micros(fault.from), fault.to.map(micros));
+        let description = format!("{name} {}", fault.kind);
+        let nodes = [lane(fault.node)];
+        let from = micros(fault.from);
+        let to = fault.to.map(micros);
         json!({"kind": fault.kind, "description": description, "nodes": nodes, "from": from, "to": to})
     });
     let mut data = json!({
@@ -130,8 +132,8 @@ fn add_partitions(history: &ClusterHistory, wanted: &str, data: &mut Value) {
     let mut states = Vec::new();
     for (tp, sibling) in siblings {
         states.extend(sibling.states.iter().map(|(at, state)| {
-            let (leader, isr) =
-                (state.leader.map(|BrokerId(id)| lane(id)), Vec::from_iter(state.isr.iter().map(|id| id.0)));
+            let leader = state.leader.map(|BrokerId(id)| lane(id));
+            let isr = Vec::from_iter(state.isr.iter().map(|id| id.0));
             json!([micros(*at), tp.to_string(), leader, state.leader_epoch.0, isr])
         }));
     }

@@ -25,7 +25,8 @@ pub(crate) fn topic_url(name: &str) -> String {
 }
 
 pub(crate) async fn list(visit: Visit) -> Html<String> {
-    let (listing, shows_internal) = (Listing::new("/topics", &visit.given, "name"), visit.given.has("internal"));
+    let listing = Listing::new("/topics", &visit.given, "name");
+    let shows_internal = visit.given.has("internal");
     let visible = visit.cluster.topics.iter().filter(|(_, topic)| shows_internal || !topic.is_internal);
     let mut topics: Vec<_> = visible.clone().filter(|(name, _)| listing.matches(name)).collect();
     let key: Option<fn(&TopicStatus) -> i64> = match listing.sort {
@@ -169,7 +170,8 @@ pub(crate) async fn partitions(visit: Visit) -> Html<String> {
 }
 
 fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &PartitionStatus) -> Markup {
-    let (described, state) = (&partition.description, partition.state(topic.min_isr));
+    let described = &partition.description;
+    let state = partition.state(topic.min_isr);
     let index = described.partition.to_string();
     html! {
         tr {
@@ -242,7 +244,8 @@ pub(crate) async fn configuration(visit: Visit) -> Html<String> {
 }
 
 fn config_row(visit: &Visit, topic: &str, entry: &DescribeConfigsResourceResult) -> Markup {
-    let (key, value) = (entry.name.as_str(), entry.value.as_deref().unwrap_or_default());
+    let key = entry.name.as_str();
+    let value = entry.value.as_deref().unwrap_or_default();
     let subject = [("topic", topic), ("key", key), ("current", value)];
     html! {
         tr.overridden[entry.config_source == TOPIC_SOURCE] {

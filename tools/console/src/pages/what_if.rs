@@ -18,7 +18,8 @@ use maud::{Markup, html};
 use protocol::wording::comma_list;
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {
-    let (cluster, rack) = (&visit.cluster, visit.given.text("rack"));
+    let cluster = &visit.cluster;
+    let rack = visit.given.text("rack");
     let is_selected =
         |node: &&NodeStatus| node.rack.as_deref() == Some(rack) || node.id.to_string() == visit.given.text("node");
     let failing: Vec<&NodeStatus> = cluster.nodes.values().filter(is_selected).collect();

@@ -60,7 +60,8 @@ impl SearchQuery {
         if !cluster.is_reachable() {
             return Err("no record can be read until a broker responds".to_owned());
         }
-        let (topic, index) = (given.text("topic").trim(), given.number::<i32>("partition")?.map(PartitionIndex));
+        let topic = given.text("topic").trim();
+        let index = given.number::<i32>("partition")?.map(PartitionIndex);
         let count = if topic.is_empty() { 0 } else { cluster.topic(topic)?.partitions.len() };
         let scope = SearchScope { topic: topic.to_owned(), index };
         let partitions = scope.partitions(cluster);

@@ -27,7 +27,8 @@ pub(crate) fn cluster(at: i64, isrs: &[&[i32]]) -> ClusterSnapshot {
     let topic =
         TopicStatus { min_isr: Some(2), partitions: (0..).zip(isrs).map(partition).collect(), ..Default::default() };
     let node = |id| (id, NodeStatus { id, is_broker: true, is_voter: true, ..NodeStatus::default() });
-    let (nodes, topics) = ([1, 2, 3].map(node).into(), Arc::new(SortedMap::from([("orders".into(), topic)])));
+    let nodes = [1, 2, 3].map(node).into();
+    let topics = Arc::new(SortedMap::from([("orders".into(), topic)]));
     ClusterSnapshot { at, described_at: at, nodes, topics, active_controller: Some(1), ..ClusterSnapshot::default() }
 }
 

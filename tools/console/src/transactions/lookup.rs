@@ -41,7 +41,8 @@ impl OutcomeLookup {
     /// transaction among them (Kafka's `CompletedFetch`).
     pub(super) fn read_stable(&mut self, bytes: &[u8], mut aborted: SortedSet<(i64, i64)>) {
         for (header, _) in intact_batches(bytes) {
-            let (producer, offsets) = (header.producer_id.0, self.take(&header));
+            let producer = header.producer_id.0;
+            let offsets = self.take(&header);
             let current = aborted.range((producer, i64::MIN)..=(producer, header.last_offset().0)).next().copied();
             match current {
                 Some(ended) if header.is_control() => drop(aborted.remove(&ended)),
@@ -55,7 +56,8 @@ impl OutcomeLookup {
     /// which spares the search for their markers.
     pub(super) fn read_unstable(&mut self, bytes: &[u8], open: &SortedMap<i64, i64>) {
         for (header, batch) in intact_batches(bytes) {
-            let (producer, offsets) = (header.producer_id.0, self.take(&header));
+            let producer = header.producer_id.0;
+            let offsets = self.take(&header);
             if header.is_control() {
                 if let Some((offsets, outcome)) = self.undecided.remove(&producer).zip(marker_outcome(batch)) {
                     self.decide(offsets, outcome);

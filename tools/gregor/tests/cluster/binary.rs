@@ -279,7 +279,8 @@ fn storage_format_writes_nothing_when_validation_fails() {
         command.output().expect("the binary runs").status.success()
     };
     let is_formatted = |directory: &str| folder.0.path().join(directory).join("meta.properties").exists();
-    let (own_id, other) = ("AAAAAAAAAAAAAAAAAAAAAQ", "BBBBBBBBBBBBBBBBBBBBBQ");
+    let own_id = "AAAAAAAAAAAAAAAAAAAAAQ";
+    let other = "BBBBBBBBBBBBBBBBBBBBBQ";
     assert!(!format(1, "old,", own_id) && !is_formatted("old") && !is_formatted("."));
     assert!(format(1, "old", own_id) && is_formatted("old"));
     for (node_id, directories, cluster_id) in [(1, "new,old", other), (2, "new,old", own_id), (1, "new", "")] {
@@ -322,7 +323,8 @@ fn test_command_runs_program_against_node_and_returns_its_exit_code() {
 /// Returns the environment variables of each service in a compose file, including those merged in with `<<`.
 fn services(compose: &str) -> collections::SortedMap<String, Vec<(String, String)>> {
     let mut found: collections::SortedMap<String, Vec<(String, String)>> = Default::default();
-    let (mut shared, mut owner) = (Vec::new(), None);
+    let mut shared = Vec::new();
+    let mut owner = None;
     for line in compose.lines().filter(|line| !line.trim_start().starts_with('#')) {
         let indent = line.len() - line.trim_start().len();
         let (key, value) = line.trim().split_once(':').unwrap_or((line.trim(), ""));

@@ -87,7 +87,8 @@ fn flip_field(folder: &Path, field: Field) {
 
 /// Writes rounds of plain, aborted and committed records. Returns the values that a consumer must read, in order.
 fn write_records(nodes: &TestCluster) -> Vec<String> {
-    let (abort, commit) = (&["--transactional-id", "a", "--abort"][..], &["--transactional-id", "a"][..]);
+    let abort = &["--transactional-id", "a", "--abort"][..];
+    let commit = &["--transactional-id", "a"][..];
     let mut expected = Vec::new();
     for (round, options) in [&[][..], abort, commit, &[], abort, &[], commit, &[]].into_iter().enumerate() {
         let values: Vec<String> = (0..RECORDS_PER_ROUND).map(|key| format!("{round}-{key}")).collect();
@@ -153,7 +154,8 @@ fn assert_recovers(nodes: &TestCluster, expected: &[String], needs_operator: &[u
 }
 
 fn flip_every_field(name: &str, stop: fn(&TestCluster), is_crash: bool) {
-    let (nodes, fields) = (TestCluster::start(name, 3), fields());
+    let nodes = TestCluster::start(name, 3);
+    let fields = fields();
     nodes.ok(&format!("install-tools {}", nodes.folder.join("bin").display()));
     let assignment = vec!["1:2:3"; fields.len()].join(",");
     let configs = ["min.insync.replicas=2", "internal.segment.bytes=1500", "index.interval.bytes=1"];
@@ -162,7 +164,8 @@ fn flip_every_field(name: &str, stop: fn(&TestCluster), is_crash: bool) {
     let (output, is_success) = run_tool(&nodes, "kafka-topics.sh", &arguments, "");
     assert!(is_success, "{output}");
     create_trimmed_topic(&nodes);
-    let (expected, data) = (write_records(&nodes), nodes.folder.join("node-1/data"));
+    let expected = write_records(&nodes);
+    let data = nodes.folder.join("node-1/data");
     // The flush after a log's first roll creates this file.
     let has_epochs = |partition| data.join(format!("orders-{partition}/leader-epoch-checkpoint")).exists();
     let are_flushed = |_| {

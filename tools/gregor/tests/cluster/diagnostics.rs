@@ -75,7 +75,8 @@ fn start_waiting(command: &mut Command, cause: &str) -> Process {
 
 #[test]
 fn commands_name_cause_without_waiting_when_no_broker_listens() {
-    let (folder, port) = (tempfile::tempdir().unwrap(), free_ports(1));
+    let folder = tempfile::tempdir().unwrap();
+    let port = free_ports(1);
     let run = |line: &str| finish(&mut command(folder.path(), line));
     let refused = format!("cannot connect to localhost:{port}: connection refused");
     for line in [
@@ -132,7 +133,8 @@ fn commands_find_local_cluster_and_name_its_failed_nodes() {
     run("topic describe orders").prints(0, "TOPIC");
     run("produce orders").prints(0, "");
     let down = "node 1 is down: run `gregor cluster restart 1`";
-    let (first, second) = (nodes.base_port, nodes.base_port + 1_000);
+    let first = nodes.base_port;
+    let second = nodes.base_port + 1_000;
     let refused = format!("cannot connect to localhost:{first}: connection refused");
     run(&format!("topic list -b {first}"))
         .fails(1, &format!("{refused}; {down}, or use --bootstrap localhost:{second}"));

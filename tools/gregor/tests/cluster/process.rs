@@ -85,7 +85,8 @@ pub fn connect(port: u16) -> TcpStream {
 }
 
 fn http_get(nodes: &TestCluster, path: &str) -> String {
-    let (mut stream, mut response) = (connect(nodes.base_port + 552), String::new());
+    let mut stream = connect(nodes.base_port + 552);
+    let mut response = String::new();
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("the request is sent");
     stream.read_to_string(&mut response).expect("the response is read");
     response
@@ -289,7 +290,8 @@ fn node_handles_sigterm_during_log_recovery() {
 
 /// Produces one record of this size to partition 0, and returns the error code.
 fn produce_bytes(stream: &mut TcpStream, topic: &str, bytes: usize) -> i16 {
-    let (mut builder, value) = (BatchBuilder::new(Compression::None), vec![b'x'; bytes]);
+    let mut builder = BatchBuilder::new(Compression::None);
+    let value = vec![b'x'; bytes];
     builder.push(WallMillis(runtime::time::wall_now()), None, Some(value.as_slice()), &[]);
     let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
     let partition = PartitionProduceData::default().with_index(0).with_records(Some(batch));
@@ -309,7 +311,8 @@ fn delayed_fetch_does_not_reread_backlog_on_each_append() {
     // Restart, because a broker does not read and verify batches that it has just written.
     let node = restart_after(&nodes, "true");
     assert_eq!(write_lines(&nodes, "waits for the leader\n"), "");
-    let (mut consumer, mut producer) = (connect(nodes.base_port), connect(nodes.base_port));
+    let mut consumer = connect(nodes.base_port);
+    let mut producer = connect(nodes.base_port);
     let partition = FetchPartition::default().with_partition(0).with_partition_max_bytes(4 << 20);
     let topic = FetchTopic::default().with_topic(topic_name("orders")).with_partitions(vec![partition]);
     let fetch = FetchRequest::default()
@@ -369,7 +372,8 @@ fn kafka_server_start_restarts_after_full_disk_when_binary_is_deleted() {
     let nodes = TestCluster::start("full-disk", 1);
     assert!(nodes.cluster(&["stop"]).status.success());
     let folder = nodes.folder.join("node-1");
-    let (data, saved) = (folder.join("data"), folder.join("kept"));
+    let data = folder.join("data");
+    let saved = folder.join("kept");
     std::fs::rename(&data, &saved).expect("the directory is renamed");
     // procfs has no free space.
     std::os::unix::fs::symlink("/proc", &data).expect("the link is created");

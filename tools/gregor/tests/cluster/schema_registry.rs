@@ -14,7 +14,8 @@ use std::{
 
 /// Sends no credentials, even if the URL has some.
 fn send(url: &str, call: &str, body: &Value) -> Value {
-    let (mut stream, body) = (TcpStream::connect(url.rsplit(['/', '@']).next().unwrap()).unwrap(), body.to_string());
+    let mut stream = TcpStream::connect(url.rsplit(['/', '@']).next().unwrap()).unwrap();
+    let body = body.to_string();
     let request = format!("{call} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();
@@ -86,7 +87,8 @@ fn schemas_survive_kill_of_any_node() {
 #[test]
 fn two_registries_agree_despite_races_and_unknown_outcomes() {
     let nodes = TestCluster::start_with("schemas-race", 2, &["--faults"]);
-    let ([url, control], other) = (start(&nodes), Standalone::start(&nodes));
+    let [url, control] = start(&nodes);
+    let other = Standalone::start(&nodes);
     assert_eq!(call(&url, "GET /subjects"), json!([]));
     assert!(!String::from_utf8_lossy(&nodes.gregor(&["topic", "list"]).output().unwrap().stdout).contains("_schemas"));
     let race = |name: &str, writer: &str, reader: &str| {

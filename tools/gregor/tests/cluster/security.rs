@@ -165,8 +165,10 @@ fn open_connection_stays_when_certificate_file_is_replaced() {
 #[test]
 fn trust_that_dynamic_config_has_revoked_does_not_return_with_restart() {
     let folder = tempfile::tempdir().expect("the directory is created");
-    let (nodes, port) = (TestCluster::at(folder.path().to_owned(), free_ports(1)), free_ports(1));
-    let (current, revoked) = (TestAuthority::new("current"), TestAuthority::new("revoked"));
+    let nodes = TestCluster::at(folder.path().to_owned(), free_ports(1));
+    let port = free_ports(1);
+    let current = TestAuthority::new("current");
+    let revoked = TestAuthority::new("revoked");
     let write = |name: &str, contents: String| fs::write(nodes.folder.join(name), contents).unwrap();
     let stores = |name| format!("ssl.keystore.location={name}.pem\nssl.truststore.location=both.pem\n");
     for (name, issuer) in [("node", &current), ("thief", &revoked)] {
@@ -220,7 +222,8 @@ fn kafka_tools_manage_acls_and_quotas_and_stop_at_wrong_password() {
     ok(&nodes, "gregor install-tools bin");
     ok(&nodes, "sed 's/password=.*/password=\"hunter2\";/' security/client.properties > wrong");
     let admin = "--bootstrap-server $SERVER --command-config security/client.properties";
-    let (acls, configs) = (format!("bin/kafka-acls.sh {admin}"), format!("bin/kafka-configs.sh {admin}"));
+    let acls = format!("bin/kafka-acls.sh {admin}");
+    let configs = format!("bin/kafka-configs.sh {admin}");
     let resource = "`ResourcePattern(resourceType=TOPIC, name=ord, patternType=PREFIXED)`";
     let entry = "\t(principal=User:alice, host=*, operation=WRITE, permissionType=DENY)\n\n";
     let deny = "--deny-principal User:alice --operation Write --topic ord --resource-pattern-type prefixed";

@@ -25,7 +25,8 @@ fn expect(out: Output, code: i32, text: &str) -> String {
 
 /// Runs a shell script under `gregor test`, in which `gregor` is the program under test.
 fn test_script(options: &[&str], script: &str) -> (Output, TempDir) {
-    let (kept, script) = (TempDir::new().unwrap(), format!("gregor() {{ \"$0\" \"$@\"; }}; set -e; {script}"));
+    let kept = TempDir::new().unwrap();
+    let script = format!("gregor() {{ \"$0\" \"$@\"; }}; set -e; {script}");
     let mut command = Command::new(PROGRAM);
     command.arg("test").args(options).args(["--", "sh", "-c", &script, PROGRAM]);
     (command.env("TMPDIR", kept.path()).env("KAFKA_NODE_ID", "7").output().unwrap(), kept)
@@ -41,7 +42,8 @@ impl Served {
     fn start(nodes: &str) -> Self {
         let mut command = Command::new(PROGRAM);
         command.args(["test", "--serve", "-n", nodes]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let (mut process, mut line) = (command.spawn().unwrap(), String::new());
+        let mut process = command.spawn().unwrap();
+        let mut line = String::new();
         BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
         Self { process, cluster: serde_json::from_str(&line).unwrap() }
     }
@@ -83,7 +85,8 @@ impl Drop for Served {
 
 #[test]
 fn start_takes_another_base_port_after_port_clash_and_keeps_data() {
-    let (folder, [first, second]) = (TempDir::new().unwrap(), [free_ports(1), free_ports(1)]);
+    let folder = TempDir::new().unwrap();
+    let [first, second] = [free_ports(1), free_ports(1)];
     let nodes = TestCluster::at(folder.path().join("cluster"), second);
     let start = |port: u16| nodes.cluster(&["start", "-n", "1", "--base-port", &port.to_string()]);
     let taken = TcpListener::bind(("127.0.0.1", first)).unwrap();
@@ -129,7 +132,8 @@ fn test_command_survives_faults_of_cluster_commands() {
 #[test]
 fn test_command_fails_and_keeps_logs_when_step_of_scenario_does_not_happen() {
     let folder = TempDir::new().unwrap();
-    let (file, step) = (folder.path().join("s.toml"), |at| format!("{{ at = '{at}', fault = 'kill', node = 1 }}"));
+    let file = folder.path().join("s.toml");
+    let step = |at| format!("{{ at = '{at}', fault = 'kill', node = 1 }}");
     let timeline = format!("timeline = [{}, {}]", step("0s"), step("500s"));
     let cluster = "cluster = { brokers = 1, defaults = 'gregor' }";
     let text = format!("title = 't'\nduration = '600s'\n{timeline}\n{cluster}\n[[topic]]\nname = 'orders'\n");

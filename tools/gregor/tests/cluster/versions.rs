@@ -26,7 +26,8 @@ fn node_serves_and_upgrades_archived_data_directory() {
     for level in ARCHIVED_LEVELS {
         let nodes = TestCluster::start(&format!("version-{level}"), 1);
         cluster(&nodes, &["stop"]);
-        let (folder, state) = (nodes.folder.join("node-1"), nodes.folder.join("cluster.json"));
+        let folder = nodes.folder.join("node-1");
+        let state = nodes.folder.join("cluster.json");
         let cluster_id = || {
             let meta = fs::read_to_string(folder.join("data/meta.properties")).unwrap();
             meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).unwrap().to_owned()
@@ -49,7 +50,8 @@ fn node_serves_and_upgrades_archived_data_directory() {
 #[test]
 fn broker_restarts_and_keeps_records_when_controller_is_restored() {
     let nodes = TestCluster::start_with("restore", 1, &["--controllers", "1"]);
-    let (log, backup) = (nodes.folder.join("node-101/data/__cluster_metadata-0"), nodes.folder.join("backup"));
+    let log = nodes.folder.join("node-101/data/__cluster_metadata-0");
+    let backup = nodes.folder.join("backup");
     let produce = |line: &str| {
         let input = nodes.folder.join("input");
         fs::write(&input, line).unwrap();

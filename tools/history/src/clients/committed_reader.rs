@@ -53,7 +53,8 @@ impl CommittedReader {
         let partitions: Vec<PartitionName> = ends.keys().cloned().collect();
         let this = Self::new(cluster, ClientEvent::COMMITTED_DRAIN, &partitions);
         let position = |tp| this.consumer.position(tp).map_or(Offset::ZERO, |position| position.offset);
-        let (mut reached, mut since) = (0, time::now());
+        let mut reached = 0;
+        let mut since = time::now();
         while let Some((tp, end)) = ends.iter().find(|(tp, end)| position(tp) < **end) {
             let total = partitions.iter().map(|tp| position(tp).0).sum();
             if total > reached {

@@ -76,7 +76,8 @@ impl PipelineMember {
         let consumer = Consumer::new(self.producer.cluster.clone(), options);
         consumer.subscribe([self.options.input.0.as_str()]).expect("the consumer has a group");
         let leaves_at = time::now() + Duration::from_millis(rand::range(LIFETIME_MS));
-        let (mut committed, mut is_done) = (SortedMap::new(), false);
+        let mut committed = SortedMap::new();
+        let mut is_done = false;
         while !is_done && (time::now() < leaves_at || self.producer.healed.is_requested()) {
             // The consumer cannot start while a predecessor's offsets are pending.
             self.producer.init().await;
@@ -137,7 +138,8 @@ impl PipelineMember {
     }
 
     async fn has_processed_everything(&mut self, consumer: &Consumer) -> bool {
-        let (cluster, group) = (&self.producer.cluster, &self.options.group.group_id);
+        let cluster = &self.producer.cluster;
+        let group = &self.options.group.group_id;
         if self.ends.is_none() {
             // The high watermarks, because a transaction below them may still commit.
             let uncommitted = Consumer::new(cluster.clone(), ConsumerOptions::default());

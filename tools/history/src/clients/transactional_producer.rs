@@ -73,7 +73,8 @@ impl TransactionalProducer {
         healed: Shutdown,
     ) -> Self {
         pending.set_transactional(client);
-        let (producer, deliveries) = (None, Vec::new());
+        let producer = None;
+        let deliveries = Vec::new();
         Self { cluster, client, healed, sent: 0, options, pending, producer, begun: 0, must_abort: false, deliveries }
     }
 
@@ -107,8 +108,10 @@ impl TransactionalProducer {
             return false;
         }
         let identity = producer.transaction_identity().expect("the producer is initialized");
-        let (number, unanswered) = (self.begun, producer.unanswered_requests());
-        let (producer, version) = (identity.producer, identity.version);
+        let number = self.begun;
+        let unanswered = producer.unanswered_requests();
+        let producer = identity.producer;
+        let version = identity.version;
         self.emit(TransactionAction::Began { number, producer, version, unanswered });
         (self.begun, self.must_abort) = (number + 1, false);
         true
@@ -215,7 +218,8 @@ impl TransactionalProducer {
             self.pending.complete(tag);
             match result {
                 Ok(metadata) => {
-                    let (to, offset) = (NamedPartition { topic_id: metadata.topic_id, ..to }, metadata.offset);
+                    let to = NamedPartition { topic_id: metadata.topic_id, ..to };
+                    let offset = metadata.offset;
                     observe::emit(|| ClientEvent::SendAcknowledged { to, tag, offset, safe: true });
                 }
                 Err(error) => emit_failure(&to, tag, &error),

@@ -54,7 +54,8 @@ impl FinalPartition {
     /// A record that was never written or never committed is `Lost`, which counts only if it was promised.
     pub fn judge(&self, records: &[&MeasuredRecord], log: &FinalLog<'_>, fates: &mut SortedMap<RecordTag, Fate>) {
         let (found, first_kept) = self.first_copies();
-        let (owners, newest) = (self.offset_owners(records), newest_offsets(records, &found));
+        let owners = self.offset_owners(records);
+        let newest = newest_offsets(records, &found);
         let (topic_id, start) = self.start.unwrap_or((TopicId::ZERO, Offset::ZERO));
         // No more records without a known offset can have been removed than there are offsets without a known record.
         let mut all_free_offsets = self.end.map_or(i64::MAX, |end| end.0 - owners.range(..end).count() as i64);

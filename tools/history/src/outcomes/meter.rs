@@ -146,7 +146,9 @@ impl OutcomeMeter {
     pub fn summary(&self) -> String {
         let [acknowledged, rejected, unknown] =
             [Fate::Acknowledged, Fate::Failed, Fate::WithoutResult].map(|fate| self.sends.count(fate));
-        let (sent, polled, drained) = (self.sends.total, self.polled - self.drained, self.drained);
+        let sent = self.sends.total;
+        let polled = self.polled - self.drained;
+        let drained = self.drained;
         format!(
             "sent {sent}  acknowledged {acknowledged}  rejected {rejected}  unknown {unknown}  polled {polled}  \
              drained {drained}"
@@ -390,13 +392,14 @@ impl OutcomeMeter {
         let Some(final_log) = final_log else { return all };
         let counted = OutcomeName::ALL.into_iter().filter(|name| name.is_harm() && *name != OutcomeName::Offline);
         counted.for_each(|name| all.outcomes.set(name, Some(0)));
-        let (partitions, mut in_log) = (by_partition(&self.records), SortedMap::new());
+        let partitions = by_partition(&self.records);
+        let mut in_log = SortedMap::new();
         for (name, records) in &partitions {
             self.log.get(name).unwrap_or(&FinalPartition::default()).judge(records, final_log, &mut in_log);
         }
         let reads = self.count_reads(&readers, &partitions, (&in_log, final_log), &mut all);
-        let (records, transactions) =
-            (self.count_records(&in_log, &mut all), self.count_transactions(&in_log, &mut all));
+        let records = self.count_records(&in_log, &mut all);
+        let transactions = self.count_transactions(&in_log, &mut all);
         self.count_copies(final_log, &mut all);
         all.outcomes.read_outage_ms = Some(Outage::millis(all.read_outage.as_ref()));
         all.delays.reads.sort_unstable();
@@ -447,11 +450,14 @@ impl OutcomeMeter {
         (in_log, final_log): (&SortedMap<RecordTag, Fate>, &FinalLog<'_>),
         all: &mut Measurements,
     ) -> Tally {
-        let (mut tally, nothing) = (Tally::default(), PartitionProgress::default());
+        let mut tally = Tally::default();
+        let nothing = PartitionProgress::default();
         for (application, reader) in &readers.applications {
-            let (joined_at, mut waits) = (reader.joined_at(), Vec::new());
+            let joined_at = reader.joined_at();
+            let mut waits = Vec::new();
             for (name, records) in partitions.iter().filter(|(name, _)| reader.topics.contains(&*name.topic)) {
-                let (reads, mut awaited) = (reader.partitions.get(name).unwrap_or(&nothing), Vec::new());
+                let reads = reader.partitions.get(name).unwrap_or(&nothing);
+                let mut awaited = Vec::new();
                 let mut end = self.last_send_at;
                 for record in records {
                     let in_log = in_log[&record.tag];

@@ -50,8 +50,10 @@ impl History {
 
     fn begin(mut self) -> Self {
         self.transactions += 1;
-        let (number, producer) = (self.transactions, ProducerIdAndEpoch { id: ProducerId(1), epoch: ProducerEpoch(0) });
-        let (version, unanswered) = (TransactionVersion::V1, UnansweredRequests::default());
+        let number = self.transactions;
+        let producer = ProducerIdAndEpoch { id: ProducerId(1), epoch: ProducerEpoch(0) };
+        let version = TransactionVersion::V1;
+        let unanswered = UnansweredRequests::default();
         self.act(0, TransactionAction::Began { number, producer, version, unanswered })
     }
 
@@ -124,7 +126,8 @@ impl History {
     fn measure(self) -> Measurements {
         let deleted_at =
             |record: &MeasuredRecord| self.deleted_at_ms.filter(|_| record.tag.operation < 3).map(|at| at * MS);
-        let (removal, is_stored) = (|_: &MeasuredRecord| self.removal, |_: &MeasuredRecord| self.is_stored);
+        let removal = |_: &MeasuredRecord| self.removal;
+        let is_stored = |_: &MeasuredRecord| self.is_stored;
         self.meter.finish(Some(&FinalLog { removal: &removal, deleted_at: &deleted_at, is_stored: &is_stored }))
     }
 
@@ -404,7 +407,8 @@ fn read_outage_includes_the_wait_for_records_that_expire() {
 fn share_group_has_a_harm_for_each_record_that_it_has_not_processed() {
     use ShareAction::{DeadLetterRead, Delivered, Failed, Processed};
     let of = |number: u64, delivery_count| {
-        let (offset, tag) = (Offset(number as i64), Some(tag(number)));
+        let offset = Offset(number as i64);
+        let tag = Some(tag(number));
         ShareDelivery { from: orders(), offset, tag, delivery_count, broker: BrokerId(1), is_read_committed: false }
     };
     let group = |action| ReaderEvent { application: Application::Group("g".into()), action };

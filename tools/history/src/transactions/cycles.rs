@@ -24,7 +24,8 @@ impl TransactionHistory {
 
     /// Searches depth first for an edge that leads back to the current path.
     fn find_on_cycle(&self) -> Option<TransactionName> {
-        let (mut visited, mut on_path) = (SortedSet::new(), SortedSet::new());
+        let mut visited = SortedSet::new();
+        let mut on_path = SortedSet::new();
         for root in self.transactions.keys().copied() {
             if !visited.insert(root) {
                 continue;
@@ -51,7 +52,8 @@ impl TransactionHistory {
 
     /// Searches breadth first for the way from `start` back to itself.
     fn shortest_cycle(&self, start: TransactionName) -> Option<Vec<TransactionName>> {
-        let (mut reached_from, mut queue) = (SortedMap::new(), VecDeque::from([start]));
+        let mut reached_from = SortedMap::new();
+        let mut queue = VecDeque::from([start]);
         while let Some(name) = queue.pop_front() {
             for source in self.sources(name) {
                 if source == start {

@@ -137,7 +137,8 @@ mod tests {
     #[test]
     fn late_commit_excuses_aborted_read_only_before_version_2() {
         let run = |version, unanswered| verdict(second(version, unanswered).abort(1).read(9, 2));
-        let (commit, abort) = (UnansweredRequests { commits: 1, ..NONE }, UnansweredRequests { aborts: 1, ..NONE });
+        let commit = UnansweredRequests { commits: 1, ..NONE };
+        let abort = UnansweredRequests { aborts: 1, ..NONE };
         assert_eq!(run(V1, commit), (vec![], 1));
         for (version, unanswered) in [(V2, commit), (V1, NONE), (V1, abort)] {
             assert_eq!(run(version, unanswered), (vec![AnomalyKind::AbortedRead], 0));

@@ -139,7 +139,8 @@ impl TransactionHistory {
             input.processed.sort_by_key(|(run, name)| (run.start, *name));
             input.uncertain.sort_by_key(|(run, name)| (run.start, *name));
             self.check_processed_once((&group, &tp), &input.processed);
-            let (mut unprocessed, mut end) = (Vec::new(), Offset::ZERO);
+            let mut unprocessed = Vec::new();
+            let mut end = Offset::ZERO;
             for (run, _) in &input.processed {
                 unprocessed.push(end..run.start);
                 end = end.max(run.end);
@@ -191,7 +192,8 @@ impl TransactionHistory {
         let Some(reads) = self.reads.partitions.get(tp) else { return };
         let records = unprocessed.into_iter().flat_map(|range| reads.received(range));
         let mut records = records.filter(|(offset, _)| !is_removed(tp, Some(*offset)));
-        let (mut uncertain, mut excuses) = (uncertain.iter().peekable(), Vec::new());
+        let mut uncertain = uncertain.iter().peekable();
+        let mut excuses = Vec::new();
         let missing = records.find(|(offset, _)| {
             while uncertain.next_if(|(run, _)| run.end <= *offset).is_some() {}
             let excuse = uncertain.peek().filter(|(run, _)| run.contains(offset));

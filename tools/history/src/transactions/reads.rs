@@ -69,7 +69,8 @@ impl TransactionHistory {
         }
         let mut lost = Vec::new();
         for (name, transaction) in &self.transactions {
-            let (seen, again) = (transaction.seen, transaction.in_final_read);
+            let seen = transaction.seen;
+            let again = transaction.in_final_read;
             if transaction.is_visible && again < seen {
                 lost.push((*name, format!("consumers read {seen} records of {name}, but the final read only {again}")));
             }
@@ -94,7 +95,8 @@ impl TransactionHistory {
         is_removed: IsRemoved<'_>,
     ) {
         let Some(Reader { client, group, positions }) = self.reads.readers.get_mut(&reader) else { return };
-        let (client, is_member) = (*client, group.is_some());
+        let client = *client;
+        let is_member = group.is_some();
         let position = match is_member {
             true => offset,
             false => positions.insert(from.clone(), offset.plus(1)).unwrap_or(Offset::ZERO),
@@ -137,7 +139,8 @@ impl TransactionHistory {
         name: Option<TransactionName>,
         is_removed: IsRemoved<'_>,
     ) -> bool {
-        let (reads, offset) = (self.reads.partitions.entry(tp.clone()).or_default(), gap.end);
+        let reads = self.reads.partitions.entry(tp.clone()).or_default();
+        let offset = gap.end;
         let mut skips = Vec::new();
         if !gap.is_empty() {
             let longest = reads.gaps.entry(gap.start).or_insert((offset, reader));

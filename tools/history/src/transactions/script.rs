@@ -99,7 +99,9 @@ impl Script {
     /// Begins an initialized client's next transaction.
     pub fn begin(mut self, client: u32) -> Self {
         let number = *self.begun.entry(client).and_modify(|number| *number += 1).or_default();
-        let (producer, version, unanswered) = (self.producers[&client], self.version, self.unanswered);
+        let producer = self.producers[&client];
+        let version = self.version;
+        let unanswered = self.unanswered;
         self.act(client, TransactionAction::Began { number, producer, version, unanswered })
     }
 

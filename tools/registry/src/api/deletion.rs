@@ -40,7 +40,8 @@ impl Call<'_> {
 
     /// A subject's settings end with the hard deletion of its last version.
     fn delete(&self, subject: &str, versions: &[&Version], is_permanent: bool) -> Result<Vec<Record>, ApiError> {
-        let (scope, mut records) = (Some(subject.to_owned()), Vec::new());
+        let scope = Some(subject.to_owned());
+        let mut records = Vec::new();
         self.check_writable(&scope)?;
         for &version in versions.iter().rev() {
             if let Some(other) = self.state.referrers(version, is_permanent).iter().find(|it| !versions.contains(it)) {
@@ -51,7 +52,8 @@ impl Call<'_> {
                 )));
             }
             if is_permanent {
-                let (format, hash) = (version.definition.format, self.state.deep_hash(&version.definition));
+                let format = version.definition.format;
+                let hash = self.state.deep_hash(&version.definition);
                 records.push(Record::UsedId(version.id, UsedId { guid: version.guid, format, hash }));
                 records.push(Record::VersionTombstone(subject.to_owned(), version.number));
             } else {

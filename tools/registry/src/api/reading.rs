@@ -120,7 +120,8 @@ impl<'a> Call<'a> {
     /// Returns a test of whether to list something, given whether it is soft deleted.
     fn deletion_filter(&self) -> Result<impl Fn(bool) -> bool, ApiError> {
         let [also, only, only_of_python] = DELETION_FILTERS.map(|name| self.request.flag(name));
-        let (also, only) = (also?, only? || only_of_python?);
+        let also = also?;
+        let only = only? || only_of_python?;
         Ok(move |is_deleted| if is_deleted { also || only } else { !only })
     }
 
@@ -131,7 +132,8 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn list_subjects(&self) -> Outcome {
-        let (versions, is_listed) = (self.versions_with_prefix()?, self.deletion_filter()?);
+        let versions = self.versions_with_prefix()?;
+        let is_listed = self.deletion_filter()?;
         let subjects = versions.chunk_by(|one, other| one.subject == other.subject);
         let listed = subjects.filter(|versions| is_listed(versions.iter().all(|version| version.is_deleted)));
         let names = listed.map(|versions| json!(versions[0].subject)).collect();
@@ -145,7 +147,8 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn list_schemas(&self) -> Outcome {
-        let (mut versions, is_listed) = (self.versions_with_prefix()?, self.deletion_filter()?);
+        let mut versions = self.versions_with_prefix()?;
+        let is_listed = self.deletion_filter()?;
         versions.retain(|version| is_listed(version.is_deleted));
         if self.request.flag("latestOnly")? {
             let subjects = versions.chunk_by(|one, other| one.subject == other.subject);

@@ -75,7 +75,8 @@ impl<'a> Call<'a> {
     }
 
     fn is_same(&self, version: &Version, candidate: &Candidate) -> bool {
-        let (stored, given) = (&version.definition, &candidate.definition);
+        let stored = &version.definition;
+        let given = &candidate.definition;
         let is_comparable =
             !version.is_canonical && (stored.format, &stored.references) == (given.format, &given.references);
         stored == given || (is_comparable && self.state.parse(stored).is_ok_and(|it| it.canonical() == given.text))
@@ -102,11 +103,13 @@ impl<'a> Call<'a> {
             self.check_compatible(subject, &candidate.schema)?;
         }
         let number = self.choose_number(subject, candidate.number, is_import)?;
-        let (id, guid) = (self.choose_id(&candidate)?, self.choose_guid(&candidate)?);
+        let id = self.choose_id(&candidate)?;
+        let guid = self.choose_guid(&candidate)?;
         let Candidate { definition, is_deleted, .. } = candidate;
         let subject = subject.to_owned();
         let version = Version { subject, number, id, guid, definition, is_canonical: true, is_deleted };
-        let (described, record) = (self.describe(&version)?, Record::Version(version));
+        let described = self.describe(&version)?;
+        let record = Record::Version(version);
         let (key, value) = record.encode();
         if key.len() + value.map_or(0, |value| value.len()) > RECORD_BYTES_MAX {
             let message = format!("The schema needs more than {RECORD_BYTES_MAX} bytes: split it with references");

@@ -68,7 +68,8 @@ impl ApiRequest {
             Ok(number) => Ok(usize::try_from(number).ok().filter(|number| *number > 0)),
             Err(_) => Err(Code::BadRequest.with(format!("The parameter '{name}' must be an integer"))),
         };
-        let (offset, limit) = (positive("offset")?.unwrap_or(0), positive("limit")?.unwrap_or(usize::MAX));
+        let offset = positive("offset")?.unwrap_or(0);
+        let limit = positive("limit")?.unwrap_or(usize::MAX);
         Ok(items.into_iter().skip(offset).take(limit).collect())
     }
 

@@ -52,7 +52,8 @@ impl Session {
             request_timeout: STEP_TIMEOUT,
             ..ConsumerOptions::default()
         };
-        let (consumer, tp) = (Consumer::new(cluster.clone(), options), PartitionName::new(TOPIC, PARTITION));
+        let consumer = Consumer::new(cluster.clone(), options);
+        let tp = PartitionName::new(TOPIC, PARTITION);
         consumer.assign([tp.clone()]);
         consumer.seek_to_beginning(&tp);
         Self {
@@ -143,7 +144,8 @@ impl Session {
             encoded.push((TOMBSTONE_NOTICE_KEY.to_owned(), Some("{}".to_owned())));
         }
         writer.begin_transaction()?;
-        let (mut sent, mut last_offset) = (Vec::new(), None);
+        let mut sent = Vec::new();
+        let mut last_offset = None;
         for (key, value) in encoded {
             sent.push(writer.enqueue(TOPIC, Some(PARTITION), keyed(key, value)).await?);
         }

@@ -37,7 +37,8 @@ impl ConfigChange {
 
     /// Returns the scenario with this change, unless that is invalid or the same.
     pub fn applied_to(&self, scenario: &Scenario) -> Option<Scenario> {
-        let (mut changed, mut unchanged) = (scenario.clone(), scenario.clone());
+        let mut changed = scenario.clone();
+        let mut unchanged = scenario.clone();
         self.0.iter().try_for_each(|(key, value)| changed.apply(key, value)).ok()?;
         changed.remove_ignored_properties();
         unchanged.remove_ignored_properties();

@@ -93,7 +93,8 @@ fn combination_is_advice_only_where_its_part_is_not_enough() {
 #[test]
 fn gain_is_dropped_unless_another_seed_repeats_it() {
     let skipped = |count, failed| trial(&["a"], &[(Skipped, 390)], outcomes(&[(Skipped, count), (Failed, failed)]));
-    let (mut by_chance, mut cure) = (skipped(0, 0), skipped(0, 0));
+    let mut by_chance = skipped(0, 0);
+    let mut cure = skipped(0, 0);
     by_chance.repeat(skipped(387, 0));
     cure.repeat(skipped(0, 2));
     assert_eq!((by_chance.gains.len(), cure.gains.len(), cure.prices.len()), (0, 1, 1));

@@ -44,9 +44,11 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
     if scenario.has_share_groups() {
         return None;
     }
-    let ((key, harm), (_, cure)) = (harm.split_once('=')?, cure.split_once('=')?);
+    let (key, harm) = harm.split_once('=')?;
+    let (_, cure) = cure.split_once('=')?;
     let side = magnitude(harm).zip(magnitude(cure)).map_or("", |(harm, cure)| if harm < cure { ">" } else { "<" });
-    let (mut scenario, mut assumed) = (scenario.clone(), SortedSet::new());
+    let mut scenario = scenario.clone();
+    let mut assumed = SortedSet::new();
     let (_, varied) = key.split_once('.')?;
     let mut merge = |prefix: &str, own: &mut PropertyMap, users: &PropertyMap| {
         let is_set = |name: &str| {
@@ -70,7 +72,8 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
         merge("topic", &mut topic.properties, &PropertyMap::new());
     }
     for workload in &mut scenario.workloads {
-        let (kind, group) = (workload.kind, workload.properties.get("group.id").cloned());
+        let kind = workload.kind;
+        let group = workload.properties.get("group.id").cloned();
         let mut users = PropertyMap::new();
         for (client, has_role) in base.workloads.iter().zip([kind.produces(), kind.consumes()]) {
             client.properties.iter().filter(|_| has_role).for_each(|(name, value)| users.set(name, value));

@@ -30,7 +30,8 @@ impl Comparison<'_> {
     }
 
     fn resolve(&self, reader_id: TypeId, writer_id: TypeId) -> Result<Reasons> {
-        let (reader, writer) = (&self.reader.types[reader_id], &self.writer.types[writer_id]);
+        let reader = &self.reader.types[reader_id];
+        let writer = &self.writer.types[writer_id];
         let mut reasons = Reasons::default();
         match (&reader.shape, &writer.shape) {
             (_, Shape::Union(branches)) => {
@@ -71,7 +72,8 @@ impl Comparison<'_> {
     /// later branch would fit better. Some readers prefer a branch with that name as an alias.
     fn union(&self, branches: &[TypeId], writer_id: TypeId) -> Result<Reasons> {
         self.budget.spend(branches.len() / 4)?;
-        let (types, writer) = (&self.reader.types, &self.writer.types[writer_id]);
+        let types = &self.reader.types;
+        let writer = &self.writer.types[writer_id];
         let mut candidates = branches.iter().copied().filter(|&branch| shapes_match(&types[branch], writer));
         let exact = candidates.clone().find(|&branch| types[branch].name == writer.name);
         let mut reasons = match exact.or_else(|| candidates.find(|&branch| names_match(&types[branch], writer))) {

@@ -49,7 +49,8 @@ impl Decimal {
             other => other.as_number().map(ToString::to_string),
         };
         let Some(number) = text.and_then(|text| self.unscaled(&text)) else {
-            let (before, after) = (self.precision - self.scale, self.scale);
+            let before = self.precision - self.scale;
+            let after = self.scale;
             let expected = format!("a decimal with at most {before} digits before the point and {after} after it");
             return Err(Failure::expected(expected, value));
         };
@@ -65,7 +66,8 @@ impl Decimal {
         let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let is_number = !whole.is_empty() && whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
-        let (whole, fraction) = (whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+        let whole = whole.trim_start_matches('0');
+        let fraction = fraction.trim_end_matches('0');
         if !is_number || fraction.len() > self.scale || whole.len() + self.scale > self.precision {
             return None;
         }

@@ -118,7 +118,9 @@ impl<'a> Parser<'a> {
     }
 
     fn union(&mut self, branches: &'a [Value], namespace: &str) -> Result<(TypeId, Value)> {
-        let (mut ids, mut printed, mut names) = (Vec::new(), Vec::new(), SortedSet::new());
+        let mut ids = Vec::new();
+        let mut printed = Vec::new();
+        let mut names = SortedSet::new();
         for branch in branches {
             if branch.is_array() {
                 fail!("a union cannot contain a union: list all branches in one");
@@ -173,7 +175,9 @@ impl<'a> Parser<'a> {
 
     fn record(&mut self, json: &'a Value, namespace: &str, printed: &mut Value) -> Result<Shape> {
         let Some(declared) = json["fields"].as_array() else { fail!("a record needs an array `fields`") };
-        let (mut names, mut fields, mut texts) = (Names::default(), Vec::new(), Vec::new());
+        let mut names = Names::default();
+        let mut fields = Vec::new();
+        let mut texts = Vec::new();
         for field in declared {
             let name = string(field, "name")?;
             names.push(name)?;

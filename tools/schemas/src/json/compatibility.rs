@@ -14,7 +14,9 @@ use crate::error::{Result, listed};
 
 impl JsonSchema {
     pub fn incompatibilities(&self, writer: &JsonSchema) -> Result<Reasons> {
-        let (budget, memo, matcher) = (&Budget::new(), &Memo::new(), &PropertyMatcher::default());
+        let budget = &Budget::new();
+        let memo = &Memo::new();
+        let matcher = &PropertyMatcher::default();
         let comparison =
             Comparison { reader: &self.nodes, writer: &writer.nodes, swapped: false, budget, memo, matcher };
         if comparison.same(self.root, writer.root)? {
@@ -165,7 +167,8 @@ impl Comparison<'_> {
     }
 
     fn atoms(&self, reader: Part, writer: Part) -> Result<Reasons> {
-        let (read, written) = (&self.reader[reader.0], &self.writer[writer.0]);
+        let read = &self.reader[reader.0];
+        let written = &self.writer[writer.0];
         self.budget.spend((read.bytes + written.bytes) / 16)?;
         let children = |keyword| (read.child_or_anything(keyword), written.child_or_anything(keyword));
         match (reader.1, writer.1) {
@@ -198,9 +201,11 @@ impl Comparison<'_> {
 
     /// Whether two schemas, with all that they refer to, differ only in annotations.
     pub fn same(&self, reader: NodeId, writer: NodeId) -> Result<bool> {
-        let (mut pending, mut seen) = (vec![(reader, writer)], SortedSet::new());
+        let mut pending = vec![(reader, writer)];
+        let mut seen = SortedSet::new();
         while let Some((reader, writer)) = pending.pop() {
-            let (read, written) = (&self.reader[reader], &self.writer[writer]);
+            let read = &self.reader[reader];
+            let written = &self.writer[writer];
             self.budget.spend(1 + read.bytes / 16)?;
             let same_names = read.children().map(|it| (it.0, it.1)).eq(written.children().map(|it| (it.0, it.1)));
             if (reader == NOTHING) != (writer == NOTHING) || read.assertions != written.assertions || !same_names {

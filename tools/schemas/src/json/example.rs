@@ -27,7 +27,9 @@ const FORMATS: &[(&str, &str)] = &[
 impl JsonSchema {
     /// Optional parts have values in the first `levels` nested objects and arrays.
     pub fn example(&self, levels: usize, budget: &Budget) -> Result<Value> {
-        let (validator, matcher, checks) = (self.validator()?, PropertyMatcher::default(), &Budget::new());
+        let validator = self.validator()?;
+        let matcher = PropertyMatcher::default();
+        let checks = &Budget::new();
         let mut generator =
             Generator { nodes: &self.nodes, validator, matcher, levels, budget, checks, enclosing: Vec::new() };
         let example = generator.value(&[self.root], 0);
@@ -222,7 +224,8 @@ fn count(nodes: &[&Node], keyword: &str) -> usize {
 fn likely_numbers(nodes: &[&Node], variant: usize) -> Vec<Value> {
     let low = values(nodes, "minimum").chain(values(nodes, "exclusiveMinimum")).reduce(f64::max);
     let high = values(nodes, "maximum").chain(values(nodes, "exclusiveMaximum")).reduce(f64::min);
-    let (step, offset) = (values(nodes, "multipleOf").product::<f64>(), variant as f64 + 1.0);
+    let step = values(nodes, "multipleOf").product::<f64>();
+    let offset = variant as f64 + 1.0;
     let above = low.map(|low| ((low / step).floor() + offset) * step);
     let below = high.map(|high| ((high / step).ceil() - offset) * step);
     let middle = low.zip(high).map(|(low, high)| low + (high - low) / (offset + 1.0));

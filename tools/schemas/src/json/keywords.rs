@@ -29,7 +29,8 @@ const BOUNDS: &[(&str, &str, &str, &str)] = &[
 fn bounds(type_name: &str, reader: &Node, writer: &Node) -> Reasons {
     let mut reasons = Reasons::default();
     for &(_, keyword, added, tightened) in BOUNDS.iter().filter(|bound| bound.0 == type_name && reader.has(bound.1)) {
-        let (read, written) = (reader.get(keyword), writer.get(keyword));
+        let read = reader.get(keyword);
+        let written = writer.get(keyword);
         let holds = match read.as_number().zip(written.as_number()) {
             Some((read, written)) if keyword == "multipleOf" => numbers::is_multiple(written, read),
             Some((read, written)) if tightened.ends_with("INCREASED") => numbers::compare(read, written).is_le(),

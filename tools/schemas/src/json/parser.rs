@@ -57,7 +57,8 @@ pub(crate) fn parse(text: &str, references: &References) -> Result<(JsonSchema, 
         documents.push((name, parse_json(text.as_bytes()).map_err(|failure| failure.in_reference(name))?));
     }
     let budget = &Budget::new();
-    let (mut parser, base) = (Parser::default(), Url::parse("schema:///").expect("this is a URL"));
+    let mut parser = Parser::default();
+    let base = Url::parse("schema:///").expect("this is a URL");
     parser.nodes.resize_with(2, Node::default);
     // Draft 7 is Confluent's default.
     let (root, scope) = parser.document("", &document, &Scope { base, draft: Draft::V7, budget })?;
@@ -130,7 +131,8 @@ impl<'a> Parser<'a> {
         if self.parsed.len() >= SUBSCHEMAS_MAX {
             fail!("too large: the limit is {SUBSCHEMAS_MAX} subschemas");
         }
-        let (id, scope) = (self.nodes.len(), self.identify(json, outer)?);
+        let id = self.nodes.len();
+        let scope = self.identify(json, outer)?;
         self.nodes.push(Node::default());
         self.parsed.insert(json, (id, scope.clone()));
         for key in object.keys() {

@@ -47,7 +47,8 @@ pub(super) fn check_syntax(pattern: &str) -> Result<()> {
 
 /// In ECMA-262, `\d` and `\w` are ASCII, and a class has no nested classes or operators.
 fn translate(pattern: &str) -> String {
-    let (mut text, mut in_class) = (String::new(), false);
+    let mut text = String::new();
+    let mut in_class = false;
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
         match character {

@@ -24,7 +24,8 @@ pub(super) struct Validator {
 impl Validator {
     pub fn new(nodes: &[Node]) -> Result<Validator> {
         let budget = Budget::new();
-        let (mut patterns, mut definitions) = (SortedMap::new(), Map::new());
+        let mut patterns = SortedMap::new();
+        let mut definitions = Map::new();
         for (id, node) in nodes.iter().enumerate() {
             // `boon` compiles each link as a schema of its own.
             budget.spend(32 * node.children().count())?;
@@ -33,7 +34,8 @@ impl Validator {
             }
             definitions.insert(id.to_string(), if id == NOTHING { false.into() } else { definition(node, &patterns) });
         }
-        let (mut compiler, mut schemas) = (Compiler::new(), Schemas::new());
+        let mut compiler = Compiler::new();
+        let mut schemas = Schemas::new();
         // The default loader reads files.
         compiler.use_loader(Box::new(SchemeUrlLoader::new()));
         compiler.set_default_draft(Draft::V2020_12);

@@ -17,7 +17,8 @@ impl ProtobufSchema {
         let budget = Budget::new();
         let mut comparison = Comparison::default();
         let mut reasons = Reasons::default();
-        let (package, written_package) = (self.file.package_name(), writer.file.package_name());
+        let package = self.file.package_name();
+        let written_package = writer.file.package_name();
         if package != written_package {
             reasons = Reasons::differ("PACKAGE_CHANGED", format!("`{package}`"), format!("`{written_package}`"));
         }
@@ -48,7 +49,8 @@ struct Field {
 
 fn fields(message: &MessageDescriptor) -> SortedMap<i32, Field> {
     let field = |declared: &FieldDescriptorProto, kind: Kind, syntax: Syntax| {
-        let (name, is_required) = (declared.name().to_owned(), declared.label() == Label::Required);
+        let name = declared.name().to_owned();
+        let is_required = declared.label() == Label::Required;
         (declared.number(), Field { name, kind, label: label(declared, syntax), is_required })
     };
     let own = message.fields().map(|it| field(it.field_descriptor_proto(), it.kind(), it.parent_file().syntax()));

@@ -49,7 +49,8 @@ impl Generator<'_> {
 
     fn fields(&mut self, message: &MessageDescriptor) -> Option<Value> {
         self.budget.spend(message.fields().len()).ok()?;
-        let (mut entries, mut set_oneofs) = (Map::new(), SortedSet::new());
+        let mut entries = Map::new();
+        let mut set_oneofs = SortedSet::new();
         for field in message.fields() {
             let oneof = field.field_descriptor_proto().oneof_index;
             if field.is_required() {

@@ -20,7 +20,8 @@ pub(super) fn check_text(text: &str) -> Result<()> {
     // Each field, enum value and option has a `=`, and the parser keeps several source locations for it.
     Budget::new().spend(32 * code.matches('=').count() + 8 * code.matches([',', '{', '.']).count())?;
     // Options nest with brackets and with dotted names.
-    let (mut depth, mut dots) = (0usize, 0);
+    let mut depth = 0usize;
+    let mut dots = 0;
     for character in code.chars() {
         match character {
             '{' | '<' | '[' => depth += 1,
@@ -92,7 +93,8 @@ pub(super) fn check_file(file: &FileDescriptorProto, budget: &Budget) -> Result<
     if file.public_dependency.len() > file.dependency.len() {
         fail!("the descriptor has more public imports than imports");
     }
-    let (guard, package) = (Guard { budget }, file.package());
+    let guard = Guard { budget };
+    let package = file.package();
     check_name_length(package)?;
     if !package.is_empty() {
         package.split('.').try_for_each(check_identifier)?;

@@ -161,7 +161,8 @@ impl Printer<'_> {
     }
 
     fn field(&mut self, field: &FieldDescriptor, parent: &DescriptorProto, is_declared: &[bool]) {
-        let (written, kind) = (&parent.field[position(field.path())], field.kind());
+        let written = &parent.field[position(field.path())];
+        let kind = field.kind();
         let declared = match kind.as_message().filter(|entry| field.is_map() && !is_declared[position(entry.path())]) {
             Some(entry) => {
                 let written = parent.nested_type[position(entry.path())].field[1].type_name();
@@ -195,7 +196,8 @@ impl Printer<'_> {
         for group in extensions.chunk_by(|one, next| one.containing_message() == next.containing_message()) {
             self.open("extend", &type_name(&Kind::Message(group[0].containing_message())));
             for extension in self.ordered(group, |extension| extension.number()) {
-                let (field, kind) = (extension.field_descriptor_proto(), extension.kind());
+                let field = extension.field_descriptor_proto();
+                let kind = extension.kind();
                 self.declaration(&self.labelled(field, type_name(&kind)), field, &kind, &extension.options());
             }
             self.close();

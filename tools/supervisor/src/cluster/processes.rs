@@ -136,7 +136,8 @@ impl LocalCluster {
             properties.set(&key, &value, PropertyOrigin::File).map_err(|error| failed(error.to_string()))?;
         }
         let config = NodeConfig::parse(properties, "localhost").map_err(|error| failed(error.to_string()))?;
-        let (node, users) = (Node::new(config, |path| Disk::real_unchecked(path)), self.security().scram_users()?);
+        let node = Node::new(config, |path| Disk::real_unchecked(path));
+        let users = self.security().scram_users()?;
         let options = node::FormatOptions { users, ..node::FormatOptions::unless_formatted() };
         Box::pin(node.format(&self.cluster_id, &options)).await.map(drop).map_err(|error| failed(error.to_string()))
     }
@@ -186,7 +187,8 @@ impl LocalCluster {
     }
 
     async fn wait_for_brokers(&self, id: i32, brokers: usize) -> Result<(), SupervisorError> {
-        let (node, log) = (self.node(id)?, self.log_file(id));
+        let node = self.node(id)?;
+        let log = self.log_file(id);
         let (port, options) = match node.is_broker() {
             true => (node.kafka_port, self.client_options()?.connection),
             false => (node.controller_port + node.behind, plaintext_options()),

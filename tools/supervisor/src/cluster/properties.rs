@@ -163,7 +163,8 @@ impl LocalCluster {
             _ => [SecurityFlags { tls: false, ..self.security }, SecurityFlags::default()],
         }
         .map(|flags| flags.protocol().name());
-        let (mut listeners, mut advertised) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
+        let mut advertised = Vec::new();
         if node.is_broker() {
             let replication = |port| format!("REPLICATION://127.0.0.1:{port}");
             advertised.extend([format!("{protocol}://localhost:{kafka_port}"), replication(*replication_port)]);

@@ -50,7 +50,9 @@ fn node_behind_proxy_has_no_tls_and_advertises_ports_of_proxy() {
     let security = SecurityFlags { tls: true, sasl: Some(Mechanism::Plain) };
     let spec = ClusterSpec { brokers: 4, racks: vec!["a".into(), "b".into()], ..ClusterSpec::default() };
     let (_folder, cluster) = create(&ClusterPlan { security, has_proxy: true, ..plan(spec) });
-    let (first, last, port) = (properties(&cluster, 1), properties(&cluster, 4), cluster.nodes[0].controller_port);
+    let first = properties(&cluster, 1);
+    let last = properties(&cluster, 4);
+    let port = cluster.nodes[0].controller_port;
     let protocols = "SASL_PLAINTEXT:SASL_PLAINTEXT,REPLICATION:PLAINTEXT,CONTROLLER:PLAINTEXT";
     assert_eq!(first["listener.security.protocol.map"], protocols);
     assert!(first["advertised.listeners"].ends_with(&format!("CONTROLLER://127.0.0.1:{port}")), "{first:?}");
@@ -61,10 +63,12 @@ fn node_behind_proxy_has_no_tls_and_advertises_ports_of_proxy() {
 
 #[test]
 fn cluster_leaves_no_file_when_port_is_in_use() {
-    let (folder, taken) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let spec = ClusterSpec { brokers: 1, ..ClusterSpec::default() };
-    let (path, plan) = (folder.path(), ClusterPlan { ports: PortChoice::Base(port), ..plan(spec) });
+    let path = folder.path();
+    let plan = ClusterPlan { ports: PortChoice::Base(port), ..plan(spec) };
     let error = block_on_real(LocalCluster::create(path, &plan)).unwrap_err();
     assert!(
         error.message.starts_with(&format!("port {port} of node 1 is in use")) && path.read_dir().unwrap().count() == 0,
@@ -105,8 +109,8 @@ fn cluster_is_not_created_over_directory_that_it_would_delete() {
 #[test]
 fn paths_follow_moved_cluster_and_keep_directory_that_user_chose() {
     let security = SecurityFlags { tls: true, sasl: None };
-    let ((old, cluster), new) =
-        (create(&ClusterPlan { security, ..plan(ClusterSpec::default()) }), tempfile::tempdir());
+    let (old, cluster) = create(&ClusterPlan { security, ..plan(ClusterSpec::default()) });
+    let new = tempfile::tempdir();
     let edited = files::read_text(&cluster.properties_file(2)).unwrap() + "log.dirs=/large/disk\n";
     fs::write(cluster.properties_file(2), edited).unwrap();
     let path = new.as_ref().unwrap().path().canonicalize().unwrap().join("moved");
@@ -121,7 +125,8 @@ fn paths_follow_moved_cluster_and_keep_directory_that_user_chose() {
 
 #[test]
 fn copy_is_refused_while_it_shares_log_directory_with_original() {
-    let ((old, cluster), new) = (create(&plan(ClusterSpec::default())), tempfile::tempdir().unwrap());
+    let (old, cluster) = create(&plan(ClusterSpec::default()));
+    let new = tempfile::tempdir().unwrap();
     cluster.set_properties(&[("log.dirs".to_owned(), "/large/disk".to_owned())].into()).unwrap();
     let copy = new.path().join("copy");
     for name in (1..=3).map(|id| format!("node-{id}/server.properties")).chain([STATE_FILE.to_owned()]) {

@@ -51,7 +51,8 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
 
 fn parse<'de, T: DeserializeOwned>(input: impl Deserializer<'de>, whole: &str) -> Result<T, SupervisorError> {
     serde_path_to_error::deserialize(input).map_err(|error| {
-        let (path, message) = (error.path().to_string(), error.inner().to_string());
+        let path = error.path().to_string();
+        let message = error.inner().to_string();
         // A field that is missing or repeated has no path, but serde's message quotes it.
         let field = if path == "." { message.split('`').nth(1).unwrap_or(whole) } else { &path };
         SupervisorError::invalid(field, &message)

@@ -114,13 +114,17 @@ fn list(ids: &[i32]) -> String {
 impl Player {
     /// Injects a fault into as many of its nodes as possible, and says why not into one of them.
     pub(super) async fn inject(&mut self, step: usize, fault: &StepFault) -> Result<(), String> {
-        let (setup, name, shape) = (&self.setup, fault.spec.name, self.setup.cluster.shape());
+        let setup = &self.setup;
+        let name = fault.spec.name;
+        let shape = self.setup.cluster.shape();
         let effect = ProcessFault::of(fault.spec).ok_or("it needs the simulator")?;
         if let (ProcessFault::Client(effect), NodeSelector::Client(client)) = (effect, &fault.node) {
             return self.strike_client(step, name, *client, effect);
         }
         let selected = fault.eligible(&shape, setup.resolve(&fault.node).await?)?;
-        let (mut nodes, mut stops, mut others) = (selected.clone(), Vec::new(), Vec::new());
+        let mut nodes = selected.clone();
+        let mut stops = Vec::new();
+        let mut others = Vec::new();
         let millis = fault.amount.map(i64::unsigned_abs);
         let ending = match effect {
             ProcessFault::Client(_) => return Err("it names no client".into()),
@@ -155,7 +159,8 @@ impl Player {
                 if of_nodes.iter().any(Vec::is_empty) {
                     return Err("no other node is on the other side".into());
                 }
-                let (proxy, links) = (setup.proxy.clone().ok_or("it needs the proxy")?, of_nodes.concat());
+                let proxy = setup.proxy.clone().ok_or("it needs the proxy")?;
+                let links = of_nodes.concat();
                 let fault = millis.map_or(LinkFault::Block, |millis| LinkFault::Delay(Duration::from_millis(millis)));
                 proxy.network.add(&links, fault);
                 Ending::Reconnect { proxy, links, fault, toggles_left: 2 * flaps + 1 }
@@ -190,7 +195,8 @@ impl Player {
     /// Begins a fault of the user's service.
     pub(super) fn strike_service(&mut self, step: usize, name: &'static str) -> Result<(), String> {
         let started = self.setup.service.as_ref().ok_or("there is no service")?.begin_fault(step)?;
-        let (description, ending) = (started.description.clone(), Ending::Service(started));
+        let description = started.description.clone();
+        let ending = Ending::Service(started);
         self.activate(step, BegunFault { name, nodes: Vec::new(), stops: Vec::new(), ending }, &description);
         Ok(())
     }
@@ -275,7 +281,8 @@ impl PlayerSetup {
 
     /// Shuts a node down cleanly. Like a service manager, it kills a node that takes too long, which is an error.
     fn stop(&self, id: i32) -> JoinHandle<Result<(), String>> {
-        let (cluster, log) = (self.cluster.clone(), self.log.clone());
+        let cluster = self.cluster.clone();
+        let log = self.log.clone();
         task::spawn("node-stop", async move {
             match cluster.stop(id).await {
                 Ok(_) => {

@@ -243,7 +243,8 @@ impl RequestFault {
 
 impl fmt::Display for RequestFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (api, when) = (&self.api, if self.when == When::Before { "before" } else { "after" });
+        let api = &self.api;
+        let when = if self.when == When::Before { "before" } else { "after" };
         let message = if self.when == When::Before { "request" } else { "response" };
         match (self.action, &self.error) {
             (Some(Action::Drop), _) => write!(f, "drop the {api} {message}"),

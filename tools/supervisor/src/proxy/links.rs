@@ -85,7 +85,8 @@ pub fn links(cluster: &ClusterSpec, fault: &str, (id, selected): (i32, &[i32]), 
     let next = others().find(|node| *node > id).or_else(|| others().next());
     let peer = other.or(next).filter(|peer| *peer != id).into_iter();
     let controllers = others().filter(|node| *node > cluster.brokers);
-    let (to, both) = (|node| (id, node), |node| [(id, node), (node, id)]);
+    let to = |node| (id, node);
+    let both = |node| [(id, node), (node, id)];
     match fault {
         "isolate" => others().filter(|node| !selected.contains(node)).flat_map(both).collect(),
         "client-cut" => both(CLIENTS).into(),

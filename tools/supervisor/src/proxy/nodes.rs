@@ -10,8 +10,10 @@ const CLIENT_ID_POSITION: usize = 12;
 
 /// Returns when the node's side has ended. The end of a connection does not cross a blocked link either.
 pub(super) async fn forward(route: &Route, inbound: Stream, outbound: Stream) {
-    let ((mut from_peer, mut to_peer), (mut from_node, mut to_node)) = (inbound.into_split(), outbound.into_split());
-    let (network, sender) = (&route.proxy.network, OnceLock::new());
+    let (mut from_peer, mut to_peer) = inbound.into_split();
+    let (mut from_node, mut to_node) = outbound.into_split();
+    let network = &route.proxy.network;
+    let sender = OnceLock::new();
     let peer = || sender.get().copied().unwrap_or(CLIENTS);
     let requests = async {
         let mut buffer = BytesMut::new();

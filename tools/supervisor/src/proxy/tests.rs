@@ -45,8 +45,10 @@ struct End(Stream, BytesMut);
 
 impl Fixture {
     async fn new() -> Self {
-        let (ports, (stop, stopping)) = (Reservation::any().unwrap(), shutdown());
-        let (kafka_port, replication_port) = (ports.first, ports.first + 1);
+        let ports = Reservation::any().unwrap();
+        let (stop, stopping) = shutdown();
+        let kafka_port = ports.first;
+        let replication_port = ports.first + 1;
         let node = LocalNode {
             id: NODE,
             kafka_port,
@@ -139,7 +141,8 @@ fn results(response: &ProduceResponse) -> Vec<(i32, i16, i64)> {
 fn only_external_client_gets_external_address_and_faults_strike_it() {
     block_on_real(async {
         let fixture = Fixture::new().await;
-        let (local, port) = (fixture.node.kafka_port, fixture.node.external_port.unwrap());
+        let local = fixture.node.kafka_port;
+        let port = fixture.node.external_port.unwrap();
         let naming = |host: &'static str, port: u16| {
             let broker = MetadataResponseBroker::default().with_node_id(NODE.into()).with_host(host.into());
             MetadataResponse::default().with_brokers(vec![broker.with_port(port.into())])
@@ -229,7 +232,8 @@ fn fault_skips_other_clients_and_supervisor() {
 #[test]
 fn fetch_by_topic_id_gets_error_instead_of_records_and_no_session() {
     block_on_real(async {
-        let (fixture, id) = (Fixture::new().await, runtime::rand::uuid());
+        let fixture = Fixture::new().await;
+        let id = runtime::rand::uuid();
         let (mut client, mut node) = fixture.connect(0).await;
         client.request("app", 12, &MetadataRequest::default()).await;
         node.received::<MetadataRequest>().await;
@@ -255,7 +259,8 @@ fn fetch_by_topic_id_gets_error_instead_of_records_and_no_session() {
 #[test]
 fn share_fetch_error_takes_unnamed_partition_out_of_session_for_one_request() {
     block_on_real(async {
-        let (fixture, id) = (Fixture::new().await, runtime::rand::uuid());
+        let fixture = Fixture::new().await;
+        let id = runtime::rand::uuid();
         let (mut client, mut node) = fixture.connect(0).await;
         client.request("app", 12, &MetadataRequest::default()).await;
         node.received::<MetadataRequest>().await;
@@ -358,9 +363,11 @@ fn fault_is_rejected_with_its_field_when_it_cannot_work() {
 #[test]
 fn blocked_link_holds_bytes_of_its_sender_until_every_block_is_removed() {
     block_on_real(async {
-        let (fixture, links) = (Fixture::new().await, [(2, NODE); 2]);
+        let fixture = Fixture::new().await;
+        let links = [(2, NODE); 2];
         fixture.proxy.network.add(&links, LinkFault::Block);
-        let ((mut blocked, mut held), (mut other, mut passed)) = (fixture.connect(1).await, fixture.connect(1).await);
+        let (mut blocked, mut held) = fixture.connect(1).await;
+        let (mut other, mut passed) = fixture.connect(1).await;
         blocked.request("broker-2-fetcher", 4, &HeartbeatRequest::default()).await;
         other.request("broker-3-fetcher", 4, &HeartbeatRequest::default()).await;
         assert!(passed.frame().await.is_some());

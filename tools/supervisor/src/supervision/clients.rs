@@ -31,7 +31,8 @@ impl Drop for AdminClient {
 
 impl Supervisor {
     pub(super) fn admin_client(&self, timeout: Duration) -> Result<AdminClient, SupervisorError> {
-        let (local, connected) = (self.cluster(), self.connected_brokers());
+        let local = self.cluster();
+        let connected = self.connected_brokers();
         let mut options = local.client_options()?;
         let brokers = local.brokers().filter(|node| connected.contains(&node.id));
         options.bootstrap = brokers.map(|node| format!("127.0.0.1:{}", node.kafka_port)).collect();
@@ -48,7 +49,8 @@ impl Supervisor {
     /// # Errors
     /// The topic exists or is invalid, or the cluster does not get ready in time.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<(), SupervisorError> {
-        let (client, name) = (self.admin_client(OPERATION_TIMEOUT)?, topic.name.clone());
+        let client = self.admin_client(OPERATION_TIMEOUT)?;
+        let name = topic.name.clone();
         let result = client.admin.create_topics(&[topic], false).await?.remove(&name).transpose();
         result.map_err(|error| match error.code() {
             Some(ErrorCode::TopicAlreadyExists) => SupervisorError::conflict(error),

@@ -94,7 +94,8 @@ impl Supervisor {
     /// Returns the partitions once a controller is active, and all connected brokers list exactly each other and report
     /// the same partitions.
     pub(super) async fn agreed_partitions(&self, topics: Option<&[String]>) -> Result<Partitions, String> {
-        let (cluster, states) = (self.cluster(), self.states());
+        let cluster = self.cluster();
+        let states = self.states();
         if !self.has_quorum(&states) {
             return Err("no majority of the controllers is running and connected".into());
         }
@@ -117,7 +118,8 @@ impl Supervisor {
     }
 
     pub(super) fn connected_brokers(&self) -> SortedSet<i32> {
-        let (cluster, states) = (self.cluster(), self.states());
+        let cluster = self.cluster();
+        let states = self.states();
         let brokers = cluster.brokers().map(|node| node.id);
         brokers.filter(|id| states.get(id).copied().is_some_and(NodeState::is_connected)).collect()
     }
@@ -160,7 +162,8 @@ impl Supervisor {
         let request = ListOffsetsRequest::default().with_replica_id(WireBrokerId(-1)).with_topics(topics.collect());
         for topic in self.call(id, &request).await?.topics {
             if let Some(failed) = topic.partitions.iter().find(|partition| partition.error_code != 0) {
-                let (name, code) = (topic.name.as_str(), ErrorCode::from_wire(failed.error_code));
+                let name = topic.name.as_str();
+                let code = ErrorCode::from_wire(failed.error_code);
                 return Err(format!("broker {id} does not serve {name}-{}: {code}", failed.partition_index));
             }
         }
@@ -284,7 +287,9 @@ async fn check_lag(
         }
         let records = reader.poll(POLL_TIMEOUT).await.map_err(|error| format!("{tp}: {error}"))?;
         if let Some(record) = records.first() {
-            let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
+            let topic = &record.topic;
+            let partition = record.partition;
+            let offset = record.offset;
             return Err(format!("the group {name} has not committed offset {offset} of {topic}-{partition}"));
         }
     }

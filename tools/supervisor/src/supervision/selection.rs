@@ -41,7 +41,8 @@ impl Supervisor {
         );
         // The metadata names a node for a moment after its death.
         let attempt = || async {
-            let (ids, states) = (self.resolve(&selector, context).await?, self.states());
+            let ids = self.resolve(&selector, context).await?;
+            let states = self.states();
             let is_stale = is_elected && states.get(&ids[0]) == Some(&NodeState::Down) && self.has_quorum(&states);
             Ok(if is_stale { Err(format!("node {} is down, and has no successor", ids[0])) } else { Ok(ids) })
         };
@@ -56,7 +57,8 @@ impl Supervisor {
     }
 
     async fn resolve(&self, selector: &NodeSelector, context: &SelectorContext) -> Result<Vec<i32>, SupervisorError> {
-        let (cluster, mut view) = (self.cluster(), ClusterView::default());
+        let cluster = self.cluster();
+        let mut view = ClusterView::default();
         if let Some(tp) = selector.partition() {
             let topics = [tp.topic.to_string()];
             let Some(broker) = self.connected_brokers().first().copied() else {
@@ -80,7 +82,8 @@ impl Supervisor {
                 view.group_coordinator = Some(self.describe_group(&self.group_of(context).await?).await?.coordinator.0);
             }
             NodeSelector::ShareCoordinator(tp) => {
-                let (group, mut observed) = (self.group_of(context).await?, ObservedCluster::default());
+                let group = self.group_of(context).await?;
+                let mut observed = ObservedCluster::default();
                 self.describe_group(&group).await?;
                 for broker in self.connected_brokers() {
                     if let Ok(response) = self.call(broker, &MetadataRequest::default().with_topics(None)).await {

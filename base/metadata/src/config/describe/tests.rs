@@ -139,7 +139,8 @@ fn client_metrics_config_has_synonym_only_when_set() {
 
 #[test]
 fn broker_description_lists_listener_overrides_and_hides_their_secrets() {
-    let (jaas, store) = ("listener.name.a.plain.sasl.jaas.config", "listener.name.a.ssl.keystore.location");
+    let jaas = "listener.name.a.plain.sasl.jaas.config";
+    let store = "listener.name.a.ssl.keystore.location";
     let properties = Properties::new().with(jaas, "secret").and_then(|all| all.with(store, "old")).unwrap();
     let image = Fixture::default().record(set(ConfigResource::Broker(Some(BrokerId(1))), store, "new")).0;
     let mut configs = broker(&image, &properties, Some(BrokerId(1)));

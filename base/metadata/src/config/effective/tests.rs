@@ -61,7 +61,8 @@ fn synonyms_in_hours_and_minutes_convert_to_milliseconds() {
 
 #[test]
 fn topic_defaults_match_defaults_of_broker_synonyms() {
-    let (image, properties) = (Image::default(), Properties::new());
+    let image = Image::default();
+    let properties = Properties::new();
     let layers = ConfigLayers::for_topic(&image, &properties, "orders");
     for key in keys::all(ConfigScope::Topic) {
         let effective = topic_candidates(&layers, key).into_iter().next().map(|candidate| candidate.value);

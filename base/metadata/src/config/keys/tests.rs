@@ -101,7 +101,9 @@ fn did_you_mean_skips_no_key_within_allowed_distance() {
     for scope in [ConfigScope::Broker, ConfigScope::Topic, ConfigScope::Group, ConfigScope::ClientMetrics] {
         for key in all(scope).filter(|key| !key.internal).map(|key| key.name) {
             assert!(key.is_ascii() && key.len() < 255, "{key}");
-            let (first, second, rest) = (&key[..1], &key[1..2], &key[2..]);
+            let first = &key[..1];
+            let second = &key[1..2];
+            let rest = &key[2..];
             let typos = [rest.to_owned(), format!("{key}ééé"), format!("éé{rest}"), format!("{second}{first}{rest}")];
             for name in typos {
                 let allowed = osa_distance(key, &name);

@@ -74,7 +74,8 @@ fn checks_accept_everything_when_limits_are_relaxed() {
     for (config, _) in REJECTED {
         assert_eq!(check_static(&properties(&format!("{relaxed} {config}"))), Ok(()), "{config}");
     }
-    let (controller, none) = (properties(relaxed), SortedMap::new());
+    let controller = properties(relaxed);
+    let none = SortedMap::new();
     assert_eq!(check_topic_change(&controller, &none, &configs("segment.bytes=1024")), Ok(()));
     assert_eq!(check_broker_change(&controller, &none, &configs("log.segment.bytes=1024")), Ok(()));
 }
@@ -100,7 +101,8 @@ fn thread_count_can_at_most_halve_or_double_its_static_value() {
 
 #[test]
 fn reporter_plug_in_is_rejected_only_in_dynamic_change() {
-    let (config, none) = ("metric.reporters=no.such.Reporter", SortedMap::new());
+    let config = "metric.reporters=no.such.Reporter";
+    let none = SortedMap::new();
     assert_eq!(check_static(&properties(config)), Ok(()));
     assert!(check_broker_change(&Properties::new(), &none, &configs(config)).is_err());
 }

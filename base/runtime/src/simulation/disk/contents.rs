@@ -73,7 +73,8 @@ impl FileContents {
             let covered = self.running.iter().map(|sync| sync.until).fold(self.synced, usize::max);
             let kept = overlap.min(covered);
             if position < kept {
-                let (order, old) = (self.next_order(), self.written[position..kept].to_vec());
+                let order = self.next_order();
+                let old = self.written[position..kept].to_vec();
                 self.undo.push(Undo::Overwrite { order, position, old, dropped: false });
             }
             self.written[position..overlap].copy_from_slice(&data[..overlap - position]);
@@ -209,7 +210,8 @@ impl FileContents {
         mut sector_is_kept: impl FnMut() -> bool,
     ) -> bool {
         let mut truncation = self.undo.iter().filter(|undo| matches!(undo, Undo::Truncate { .. })).count();
-        let (mut reverted, mut ceiling) = (false, usize::MAX);
+        let mut reverted = false;
+        let mut ceiling = usize::MAX;
         for undo in std::mem::take(&mut self.undo).into_iter().rev() {
             match undo {
                 Undo::Truncate { to, old, .. } => {
@@ -291,7 +293,9 @@ mod tests {
     proptest! {
         #[test]
         fn durable_contents_match_last_sync(steps in proptest::collection::vec(step(), 1..40)) {
-            let (mut contents, mut written, mut durable) = (FileContents::default(), Vec::new(), Vec::new());
+            let mut contents = FileContents::default();
+            let mut written = Vec::new();
+            let mut durable = Vec::new();
             for step in &steps {
                 apply(&mut contents, step);
                 match step {
@@ -369,7 +373,8 @@ mod tests {
         contents.end_sync(token, true);
         contents.truncate(10);
         contents.write(10, &[2; 20]);
-        let (mut undone, mut kept) = (contents.clone(), contents);
+        let mut undone = contents.clone();
+        let mut kept = contents;
         undone.power_loss(|| 0);
         assert_eq!(undone.written(), [1; 100]);
         kept.power_loss(|| 1);

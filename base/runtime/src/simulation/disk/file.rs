@@ -175,7 +175,8 @@ impl SyncGuard<'_> {
     /// Completes the sync and returns whether it failed.
     fn end(mut self) -> bool {
         let SimFile { disk, contents, .. } = self.file;
-        let (faults, file) = (disk.faults(), lock(contents).key);
+        let faults = disk.faults();
+        let file = lock(contents).key;
         let failed = faults.offline || disk.should_inject(DiskDraw::Sync, file, faults.sync_error);
         if let Some(token) = self.token.take() {
             lock(contents).end_sync(token, !failed);
@@ -188,7 +189,8 @@ impl Drop for SyncGuard<'_> {
     fn drop(&mut self) {
         let SimFile { disk, contents, .. } = self.file;
         let Some(token) = self.token.take().filter(|_| check_alive().is_ok()) else { return };
-        let (faults, file) = (disk.faults(), lock(contents).key);
+        let faults = disk.faults();
+        let file = lock(contents).key;
         if disk.should_inject(DiskDraw::Sync, file, faults.sync_error) {
             let contents = &mut *lock(contents);
             contents.end_sync(token, false);

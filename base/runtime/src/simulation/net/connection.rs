@@ -175,7 +175,9 @@ impl Connection {
         to: usize,
         data: (usize, u64, Vec<Bytes>),
     ) {
-        let (from, to, connection) = (self.node(1 - to), self.node(to), ctx.id);
+        let from = self.node(1 - to);
+        let to = self.node(to);
+        let connection = ctx.id;
         let (bytes, digest, payload) = data;
         let event = NetworkEvent { kind, from, to, connection, bytes: bytes as u64, digest, payload };
         ctx.effects.events.push((self.node(at), event));
@@ -228,7 +230,9 @@ impl Connection {
             size = between(split, 1, size as u64) as usize;
         }
         let at = self.arrival(ctx, to, size, key);
-        let (mut left, mut digest, mut payload) = (size, 0, Vec::new());
+        let mut left = size;
+        let mut digest = 0;
+        let mut payload = Vec::new();
         while left > 0 {
             let piece = pieces.front_mut().expect("the packet is no larger than the pieces");
             let part = if piece.len() <= left {
@@ -259,7 +263,8 @@ impl Connection {
     /// Returns the arrival time of a packet sent now, which is never before that of an earlier packet. A lost packet is
     /// held until its retransmission, and so are those behind it.
     fn arrival(&mut self, ctx: &mut NetContext<'_>, to: usize, bytes: usize, key: u64) -> u64 {
-        let (sender, receiver) = (self.node(1 - to), self.node(to));
+        let sender = self.node(1 - to);
+        let receiver = self.node(to);
         let flow = &mut self.flows[to];
         if flow.last_at == HELD {
             return HELD;
@@ -377,7 +382,9 @@ impl Connection {
     /// Delivers to an endpoint all segments whose arrival time has passed.
     pub(super) fn deliver(&mut self, ctx: &mut NetContext<'_>, to: usize) {
         let now = ctx.sim.now.get();
-        let (mut bytes, mut finished, mut reset) = (0, false, false);
+        let mut bytes = 0;
+        let mut finished = false;
+        let mut reset = false;
         let flow = &mut self.flows[to];
         while let Some(segment) = flow.segments.get(flow.delivered).filter(|segment| segment.at <= now) {
             match &segment.kind {
@@ -500,7 +507,8 @@ fn hash_of(state: u64, bytes: &[u8]) -> u64 {
     const KEYS: [u64; 3] = [0x8ebc_6af0_9c88_c6e3, 0x5899_65cc_7537_4cc3, 0x1d8e_4e27_c47d_124f];
     let (words, rest) = bytes.as_chunks::<8>();
     let (blocks, words) = words.as_chunks::<4>();
-    let (mut one, mut other) = (state ^ bytes.len() as u64, KEYS[2]);
+    let mut one = state ^ bytes.len() as u64;
+    let mut other = KEYS[2];
     for [a, b, c, d] in blocks {
         one = fold(u64::from_le_bytes(*a) ^ KEYS[0], u64::from_le_bytes(*b) ^ one);
         other = fold(u64::from_le_bytes(*c) ^ KEYS[1], u64::from_le_bytes(*d) ^ other);

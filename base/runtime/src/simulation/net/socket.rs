@@ -94,7 +94,8 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
     // This draw identifies the task's connect call to this target, and keys all later draws of the connection.
     let number = draw("net.connect", sim(|sim| sim.current.get().task), u64::from(target.0));
     sim(|sim| {
-        let (from, kind) = (process.node, NetworkEventKind::Connecting);
+        let from = process.node;
+        let kind = NetworkEventKind::Connecting;
         let event = NetworkEvent { kind, from, to: target, connection: 0, bytes: 0, digest: 0, payload: Vec::new() };
         sim.record_network(process.node, &event);
     });

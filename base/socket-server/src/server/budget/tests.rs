@@ -37,7 +37,8 @@ fn age(share: &mut BudgetShare, age: Duration, waiting_for: WaitingFor) {
 #[test]
 fn budget_sums_all_shares_and_releases_each_on_drop() {
     let budget = budget();
-    let (mut one, two) = (holding(&budget, 200 * MIB, WaitingFor::Peer), holding(&budget, 56 * MIB, WaitingFor::Node));
+    let mut one = holding(&budget, 200 * MIB, WaitingFor::Peer);
+    let two = holding(&budget, 56 * MIB, WaitingFor::Node);
     assert!(budget.is_exhausted());
     one.set(active(MIB), WaitingFor::Peer).unwrap();
     assert_eq!(budget.used(), 57 * MIB);
@@ -48,7 +49,8 @@ fn budget_sums_all_shares_and_releases_each_on_drop() {
 #[test]
 fn larger_requests_lose_their_room_before_smaller_ones() {
     let budget = budget();
-    let (mut full, asking) = (holding(&budget, 100 * MIB, WaitingFor::Node), budget.share(Arc::default()));
+    let mut full = holding(&budget, 100 * MIB, WaitingFor::Node);
+    let asking = budget.share(Arc::default());
     let room = || [SMALL_BYTES, MIB, 30 * MIB].map(|bytes| asking.has_room(demand(bytes)));
     assert_eq!(room(), [true, true, false]);
     full.set(active(256 * MIB), WaitingFor::Node).unwrap();
@@ -60,7 +62,8 @@ fn overdraft_covers_one_request_until_it_has_released_its_memory() {
     runtime::task::block_on_real(async {
         let budget = budget();
         let _full = holding(&budget, 256 * MIB, WaitingFor::Node);
-        let (mut first, mut second) = (budget.share(Arc::default()), budget.share(Arc::default()));
+        let mut first = budget.share(Arc::default());
+        let mut second = budget.share(Arc::default());
         first.wait_for_room(demand(MIB)).await;
         assert!(first.has_room(demand(MIB)) && !first.has_room(demand(3 * MIB)));
         first.start_request();
@@ -92,7 +95,8 @@ fn waiting_request_evicts_only_stalled_holders_and_only_as_many_as_needed() {
 #[test]
 fn trickle_is_no_progress() {
     let mut share = holding(&budget(), 10 * MIB, WaitingFor::Peer);
-    let (start, later) = (share.progress.0, share.progress.0 + PEER_STALL);
+    let start = share.progress.0;
+    let later = share.progress.0 + PEER_STALL;
     share.moved(MIB - 1, later);
     assert_eq!(share.progress.0, start);
     share.moved(1, later);
@@ -127,7 +131,8 @@ fn delayed_requests_take_no_room_and_are_evicted_at_the_ceiling_before_larger_ac
 fn request_that_never_fits_evicts_stalled_holder_of_overdraft_although_usage_is_low() {
     runtime::task::block_on_real(async {
         let budget = budget();
-        let (mut unread, mut next) = (budget.share(Arc::default()), budget.share(Arc::default()));
+        let mut unread = budget.share(Arc::default());
+        let mut next = budget.share(Arc::default());
         unread.wait_for_room(demand(200 * MIB)).await;
         unread.start_request();
         unread.set(active(MIB), WaitingFor::Peer).unwrap();

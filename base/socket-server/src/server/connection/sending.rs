@@ -31,7 +31,8 @@ impl ServerConnection {
         &mut self,
         mut stopped: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<(), CloseReason> {
-        let (mut close, mut now) = (None, None);
+        let mut close = None;
+        let mut now = None;
         while let Some((request, response)) = self.responses.pop_ready() {
             if let Some(request) = request {
                 let elapsed = *now.get_or_insert_with(time::now) - request.started;
@@ -155,7 +156,8 @@ fn next_part(body: &mut VecDeque<BodySlice>) -> Vec<BodySlice> {
     if body.iter().try_fold(PART_BYTES, |room, slice| room.checked_sub(slice.len())).is_some() {
         return std::mem::take(body).into();
     }
-    let (mut part, mut room) = (Vec::new(), PART_BYTES);
+    let mut part = Vec::new();
+    let mut room = PART_BYTES;
     while let Some(slice) = body.front_mut().filter(|_| room > 0) {
         let length = slice.len().min(room);
         room -= length;
@@ -184,7 +186,8 @@ mod tests {
         let whole: Bytes = (0..3_000_000u32).map(|at| (at % 251) as u8).collect();
         let cuts = [0..10, 10..10, 10..2_500_000, 2_500_000..3_000_000];
         let mut body = VecDeque::from(cuts.map(|cut| BodySlice::from(whole.slice(cut))));
-        let (mut joined, mut lengths) = (Vec::new(), Vec::new());
+        let mut joined = Vec::new();
+        let mut lengths = Vec::new();
         while !body.is_empty() {
             let part = next_part(&mut body);
             lengths.push(part.iter().map(BodySlice::len).sum::<u64>());

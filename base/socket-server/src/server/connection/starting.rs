@@ -124,7 +124,8 @@ impl ServerConnection {
     }
 
     async fn start(&mut self, ReceivedRequest { head, cost }: ReceivedRequest) -> Result<(), FrameError> {
-        let (options, started) = (&self.shared.options, time::now());
+        let options = &self.shared.options;
+        let started = time::now();
         let request =
             StartedRequest { api: head.api, started, deadline: started + options.handler.timeout(head.api_key) };
         options.metrics.request(head.api);
@@ -147,7 +148,8 @@ impl ServerConnection {
         );
         let quotas = self.quotas(&security);
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), request.deadline, security);
-        let (context, handler) = (RequestContext { quotas, ..context }, &self.shared.options.handler);
+        let context = RequestContext { quotas, ..context };
+        let handler = &self.shared.options.handler;
         // A follower's fetches are this large by nature. Raft's messages and heartbeats never are.
         let mut outcome = if cost.working_bytes > EXPENSIVE_BYTES && self.info.plane != Plane::InterBroker {
             let work = Box::pin(handle_expensive(handler.clone(), context, head));
@@ -195,7 +197,8 @@ impl ServerConnection {
             None => return Ok(true),
         };
         let ConnectionInfo { peer, listener, principal, .. } = &*self.info;
-        let (listener, principal) = (&**listener, principal.to_string());
+        let listener = &**listener;
+        let principal = principal.to_string();
         tracing::info!(target: "gregor_security", %peer, listener, principal, "closing connection: {refusal}");
         self.close(refusal);
         Ok(false)
@@ -205,7 +208,8 @@ impl ServerConnection {
         if self.info.plane != Plane::Client || !security.has_quotas() {
             self.quotas = None;
         } else if self.quotas.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, security)) {
-            let (user, client_id) = (self.info.principal.name(), self.client_id.as_deref().unwrap_or_default());
+            let user = self.info.principal.name();
+            let client_id = self.client_id.as_deref().unwrap_or_default();
             let quotas = self.shared.options.handler.quotas().for_client(security, user, client_id);
             self.quotas = quotas.map(|quotas| (security.clone(), quotas));
         }

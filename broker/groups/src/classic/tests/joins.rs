@@ -56,7 +56,8 @@ fn join_response_lists_members_only_for_leader() {
     let ann = fixture.join(new_member("ann"));
     let bob = fixture.join(JoinRequest { protocols: vec![("range".to_owned(), "bob's".into())], ..new_member("bob") });
     fixture.advance(2 * DELAY);
-    let (ann, bob) = (fixture.joined(ann), fixture.joined(bob));
+    let ann = fixture.joined(ann);
+    let bob = fixture.joined(bob);
     assert_eq!(ann.leader, ann.member);
     assert_eq!(bob.leader, ann.member);
     assert!(bob.members.is_empty());
@@ -458,7 +459,8 @@ fn join_is_rejected_when_group_metadata_exceeds_record_limit() {
     let config = ClassicGroupConfig { record_bytes_max: 10_000, ..ClassicGroupConfig::default() };
     let large = |name| JoinRequest { protocols: vec![("range".to_owned(), vec![0; 4_000].into())], ..new_member(name) };
     let mut fixture = Fixture::with(config);
-    let (ann, bob) = (fixture.join(large("ann")), fixture.join(large("bob")));
+    let ann = fixture.join(large("ann"));
+    let bob = fixture.join(large("bob"));
     let cid = fixture.join(large("cid"));
     assert_eq!(fixture.join_error(cid), ErrorCode::GroupMaxSizeReached);
     let brief = fixture.join(new_member("dan"));

@@ -254,7 +254,8 @@ impl Run {
 
     /// Simulates a coordinator failover: pending requests fail, and only the recorded state survives.
     fn reload(&mut self) {
-        let (now, wall) = (self.fixture.at(), self.fixture.wall());
+        let now = self.fixture.at();
+        let wall = self.fixture.wall();
         let rejections = self.fixture.group.reject_all_pending(ErrorCode::NotCoordinator, now);
         self.fixture.apply(rejections);
         self.fixture.group = match self.fixture.records.last() {

@@ -217,7 +217,8 @@ impl ConsumerFixture {
         let mut text = format!("{} {}/{}\n", self.group.group_state(), state.target_epoch(), state.group_epoch());
         for member in state.members().keys() {
             let current = state.current(member);
-            let (name, epoch) = (member, current.member_epoch);
+            let name = member;
+            let epoch = current.member_epoch;
             let kind = match current.state {
                 MemberState::Stable => "stable",
                 MemberState::UnrevokedPartitions => "unrevoked",
@@ -272,7 +273,8 @@ impl ConsumerFixture {
             }
         }
         for name in state.members().keys() {
-            let (was, is) = (before.member_epoch(name), state.member_epoch(name));
+            let was = before.member_epoch(name);
+            let is = state.member_epoch(name);
             let stays = before.members().contains_key(name) && !removed.contains(name);
             assert!(
                 !stays || is >= was || is == MemberEpoch::LEAVE_STATIC,

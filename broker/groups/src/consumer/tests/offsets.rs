@@ -7,7 +7,8 @@ use crate::record::{ClassicMemberMetadata, Record};
 use protocol::{error_code::ErrorCode, ids::PartitionIndex};
 
 fn commit(fixture: &ConsumerFixture, member: &str, epoch: i32, version: i16, transactional: bool) -> Option<ErrorCode> {
-    let (member, epoch) = (member.into(), MemberEpoch(epoch));
+    let member = member.into();
+    let epoch = MemberEpoch(epoch);
     fixture.group.validate_commit(&member, epoch, [].into_iter(), version, transactional).err().map(|e| e.code())
 }
 

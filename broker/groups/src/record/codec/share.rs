@@ -34,7 +34,8 @@ pub(super) fn encode(group: &str, record: &ShareRecord) -> (Bytes, Option<Bytes>
 
 #[instrumentation::mutate]
 fn encode_value(group: &str, record: &ShareRecord) -> Option<Bytes> {
-    let (mut writer, mut tagged) = (RecordWriter::new(0, true), None);
+    let mut writer = RecordWriter::new(0, true);
+    let mut tagged = None;
     match record {
         ShareRecord::Member(_, member) => {
             let member = member.as_ref()?;
@@ -155,7 +156,8 @@ fn read_epoch(bytes: &[u8]) -> Decoded<(GroupEpoch, i64)> {
 #[instrumentation::mutate]
 fn read_target_epoch(bytes: &[u8]) -> Decoded<(GroupEpoch, WallMillis)> {
     let (mut reader, _) = value(bytes, 0, 0)?;
-    let (epoch, mut assigned_at) = (GroupEpoch(reader.i32()?), 0);
+    let epoch = GroupEpoch(reader.i32()?);
+    let mut assigned_at = 0;
     read_tag(&mut reader, ASSIGNED_AT_TAG, &mut |field| field.i64().map(|at| assigned_at = at))?;
     Ok((epoch, WallMillis(assigned_at)))
 }
@@ -163,7 +165,8 @@ fn read_target_epoch(bytes: &[u8]) -> Decoded<(GroupEpoch, WallMillis)> {
 #[instrumentation::mutate]
 fn read_current(bytes: &[u8]) -> Decoded<ShareAssignmentValue> {
     let (mut reader, _) = value(bytes, 0, 0)?;
-    let (member_epoch, previous_member_epoch) = (MemberEpoch(reader.i32()?), MemberEpoch(reader.i32()?));
+    let member_epoch = MemberEpoch(reader.i32()?);
+    let previous_member_epoch = MemberEpoch(reader.i32()?);
     let _state = reader.i8()?;
     Ok(ShareAssignmentValue { member_epoch, previous_member_epoch, assigned: reader.topic_partitions()? })
 }

@@ -72,7 +72,8 @@ fn decode_rejects_array_length_beyond_input() {
 /// Decodes a value in hexadecimal under the key of `record`, and asserts that the result is `record` and that every
 /// truncation of the value is rejected.
 fn assert_decodes(value: &str, record: &Record) {
-    let (key, bytes) = (record.encode().0, unhex(value));
+    let key = record.encode().0;
+    let bytes = unhex(value);
     assert_eq!(Record::decode(&key, Some(&bytes)).as_ref(), Ok(record), "{value}");
     for end in 0..bytes.len() {
         assert_eq!(Record::decode(&key, Some(&bytes[..end])), Err(RecordError::TooShort), "{end} bytes of {value}");
@@ -96,7 +97,9 @@ fn offset_value_keeps_leader_epoch_and_topic_id_when_present() {
             Some(TopicId(Uuid::from_u128(9))),
         ),
     ] {
-        let (offset, metadata, committed_at) = (Offset(5), String::new(), WallMillis(1));
+        let offset = Offset(5);
+        let metadata = String::new();
+        let committed_at = WallMillis(1);
         let value = Some(CommittedOffset { offset, leader_epoch, metadata, committed_at, expires_at: None, topic_id });
         assert_layout(
             bytes,
@@ -128,7 +131,8 @@ fn classic_group_value_decodes_fields_of_each_version() {
             subscription: Bytes::new(),
             assignment: Bytes::new(),
         }];
-        let (protocol_type, generation) = ("c".to_owned(), Generation(1));
+        let protocol_type = "c".to_owned();
+        let generation = Generation(1);
         let value = ClassicGroupValue { protocol_type, generation, protocol: None, leader: None, state_since, members };
         assert_decodes(bytes, &Record::ClassicGroup { group: "g".into(), value: Some(value) });
     }

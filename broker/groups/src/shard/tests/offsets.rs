@@ -16,7 +16,8 @@ fn commit_accepts_metadata_of_maximum_size() {
 
 #[test]
 fn commit_error_depends_on_api_version_when_group_does_not_exist() {
-    let (old, new) = (ErrorCode::IllegalGeneration, ErrorCode::GroupIdNotFound);
+    let old = ErrorCode::IllegalGeneration;
+    let new = ErrorCode::GroupIdNotFound;
     for (is_transactional, api_version, error) in [(false, 8, old), (false, 9, new), (true, 5, old), (true, 6, new)] {
         let committer = Committer { generation_or_member_epoch: 0, api_version, is_transactional, ..non_member() };
         assert_eq!(shard().commit(&"g".into(), &committer, vec![commit(0, 7)], None, &Orders, clock(0)).0, Err(error));

@@ -84,7 +84,8 @@ impl Fixture {
     /// Sends a heartbeat one second after the last, and returns the member epoch and the assignment.
     fn heartbeat(&mut self, member: &str, epoch: i32) -> Result<(i32, Option<Vec<i32>>), ErrorCode> {
         self.now += 1_000;
-        let (member_epoch, topics) = (MemberEpoch(epoch), (epoch == 0).then(|| vec!["orders".into()]));
+        let member_epoch = MemberEpoch(epoch);
+        let topics = (epoch == 0).then(|| vec!["orders".into()]);
         let request = HeartbeatRequest { member: member.into(), member_epoch, topics, ..Default::default() };
         let result = self.shard.share_heartbeat(&"g".into(), &request, &CONFIG, &self.topics, clock(self.now));
         let HeartbeatResponse { member_epoch, assignment, .. } = self.write(result).map_err(|error| error.code())?;
@@ -201,7 +202,8 @@ fn member_that_joins_during_deletion_gets_new_state() {
 
 #[test]
 fn empty_group_keeps_its_id_from_other_group_types() {
-    let (mut shard, id) = (Fixture::initialized().shard, GroupId::from("g"));
+    let mut shard = Fixture::initialized().shard;
+    let id = GroupId::from("g");
     let (result, _) = shard.commit(&id, &non_member(), vec![commit(0, 7)], None, &Orders, clock(0));
     assert_eq!(result, Err(ErrorCode::GroupIdNotFound));
     let (result, _) = shard.consumer_heartbeat(&id, &HeartbeatRequest::default(), &Orders, Uuid::nil(), clock(0));

@@ -140,7 +140,8 @@ fn transactional_commit_to_recreated_topic_waits_for_deletion_of_earlier_offset(
 fn consumer_group_validates_transactional_commit_only_when_it_names_a_consumer() {
     let mut shard = shard();
     let check = |shard: &mut GroupShard, member: &str, instance: Option<&str>, generation_or_member_epoch| {
-        let (member, instance) = (member.into(), instance.map(InstanceId::from));
+        let member = member.into();
+        let instance = instance.map(InstanceId::from);
         let committer = Committer { member, instance, generation_or_member_epoch, ..producer() };
         shard.commit(&"g".into(), &committer, vec![], None, &Orders, clock(0)).0.err()
     };
@@ -196,7 +197,8 @@ fn compact(log: &[Entry], end: usize) -> Vec<Entry> {
         Entry::Data(_, record) if outcome(log, index) == Some(Commit) => Some(record.encode().0),
         _ => None,
     };
-    let (mut kept, mut has_records) = (Vec::new(), SortedSet::new());
+    let mut kept = Vec::new();
+    let mut has_records = SortedSet::new();
     for (index, entry) in log[..end].iter().enumerate() {
         let is_kept = match entry {
             Entry::Data(producer, record) => {
@@ -243,7 +245,9 @@ proptest! {
         operations in prop::collection::vec((0..12_u8, 0..3_i64, 0..3_i32), 1..50),
         cleaned in 0..60_usize,
     ) {
-        let (mut shard, mut log, mut now) = (shard(), Vec::new(), 0);
+        let mut shard = shard();
+        let mut log = Vec::new();
+        let mut now = 0;
         for (offset, (operation, id, partition)) in (0..).zip(operations) {
             let plain = match operation {
                 0..=4 => {

@@ -37,8 +37,10 @@ fn show(result: &MetadataResult) -> Vec<String> {
         let name = topic.name.as_ref().map_or("-", |name| name.as_str());
         let partitions = topic.partitions.iter().map(|partition| {
             let error = ErrorCode::from_wire(partition.error_code);
-            let (leader, replicas) = (partition.leader_id.0, ids(&partition.replica_nodes));
-            let (isr, offline) = (ids(&partition.isr_nodes), ids(&partition.offline_replicas));
+            let leader = partition.leader_id.0;
+            let replicas = ids(&partition.replica_nodes);
+            let isr = ids(&partition.isr_nodes);
+            let offline = ids(&partition.offline_replicas);
             format!(" [{leader} {error} replicas {replicas} isr {isr} offline {offline}]")
         });
         format!("{name} {}{}", ErrorCode::from_wire(topic.error_code), partitions.collect::<String>())

@@ -69,7 +69,9 @@ impl Cluster {
         self.logs[local].is_located = true;
         let (_, mut position, mut slots) =
             self.copy.take().unwrap_or((local, CopyPosition::at(Offset(0)), [Absent; 3]));
-        let (own, id, at) = (self.logs[local].describe(), |index| BrokerId(index as i32), position.offset.0 as usize);
+        let own = self.logs[local].describe();
+        let id = |index| BrokerId(index as i32);
+        let at = position.offset.0 as usize;
         let peers = (0..3)
             .filter(|peer| *peer != local)
             .map(|peer| Source::peer(id(peer), &self.logs[peer].describe(), &own, None));
@@ -214,7 +216,8 @@ fn peer_supplies_leader_epochs_that_it_has_compacted_away() {
 #[test]
 fn log_without_leader_epochs_copies_only_one_history() {
     let describe = |slots| Log { slots, ..Log::default() }.describe();
-    let (deposed, latest) = (describe([Intact, Foreign, Foreign]), describe([Intact; 3]));
+    let deposed = describe([Intact, Foreign, Foreign]);
+    let latest = describe([Intact; 3]);
     let own = LogDescription { epochs: Vec::new(), ..latest.clone() };
     let supplied = |lenders: &[&LogDescription], borrowed: &mut Option<LeaderEpoch>| {
         let own = with_history(&own, lenders, borrowed)?;

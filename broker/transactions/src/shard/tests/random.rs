@@ -99,7 +99,9 @@ fn run(steps: Vec<Step>, version: TransactionVersion, epoch: i16) {
             Step::FailOver => fixture.fail_over(),
             Step::Deliver(_) | Step::Complete | Step::Advance(_) => {}
         }
-        let (live, loaded, after) = (&fixture.shard, fixture.loaded(), fixture.stored());
+        let live = &fixture.shard;
+        let loaded = fixture.loaded();
+        let after = fixture.stored();
         assert!(live.iter().eq(loaded.iter()));
         assert_eq!((&live.deadlines, live.counts), (&loaded.deadlines, loaded.counts));
         assert!(after.producer >= before.producer && producer.identity.epoch <= PRODUCER_EPOCH_MAX);

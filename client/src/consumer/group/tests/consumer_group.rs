@@ -177,7 +177,8 @@ fn commit_is_not_retried_after_partition_is_revoked() {
         let (two, _) = member(&cluster, options());
         // Enough errors to outlast the commit timeout.
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch); 200]);
-        let (offsets, one) = (one.consumed(), Arc::new(one));
+        let offsets = one.consumed();
+        let one = Arc::new(one);
         let committing = task::spawn("commit", {
             let one = one.clone();
             async move { one.commit_offsets(offsets, LONG).await }
@@ -196,7 +197,8 @@ fn commit_is_not_retried_after_partition_is_lost_and_assigned_again() {
         let (one, listener) = member(&cluster, options());
         poll_until(&[&one], |read| read.len() == 5).await;
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::StaleMemberEpoch); 200]);
-        let (offsets, one) = (one.consumed(), Arc::new(one));
+        let offsets = one.consumed();
+        let one = Arc::new(one);
         let committing = task::spawn("commit", {
             let one = one.clone();
             async move { one.commit_offsets(offsets, LONG).await }

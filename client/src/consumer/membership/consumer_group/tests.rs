@@ -254,7 +254,8 @@ fn empty_assignment_runs_callback_without_extra_heartbeat() {
     let mut fixture = Fixture::new(None);
     fixture.expect_join();
     fixture.respond(1, Some(&[]));
-    let (incarnation, empty) = (fixture.incarnation(), partitions(&[]));
+    let incarnation = fixture.incarnation();
+    let empty = partitions(&[]);
     let assign =
         RebalanceCallback::Assign { incarnation, assigned: empty.clone(), added: empty.clone(), revoked: empty };
     assert_eq!(fixture.member.next_callback(), Some(assign));

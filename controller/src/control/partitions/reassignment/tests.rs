@@ -23,8 +23,11 @@ fn listed(fixture: &mut Fixture, topics: Option<Vec<ListPartitionReassignmentsTo
     let ids = |ids: &[WireBrokerId]| ids.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",");
     let lines = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
-            let (adding, removing) = (ids(&partition.adding_replicas), ids(&partition.removing_replicas));
-            let (name, index, replicas) = (&topic.name, partition.partition_index, ids(&partition.replicas));
+            let adding = ids(&partition.adding_replicas);
+            let removing = ids(&partition.removing_replicas);
+            let name = &topic.name;
+            let index = partition.partition_index;
+            let replicas = ids(&partition.replicas);
             format!("{}-{index} replicas {replicas} adding {adding} removing {removing}", name.as_str())
         })
     });

@@ -188,7 +188,8 @@ fn recovery_waits_for_log_behind_placeholder_until_operator_forces_election() {
 #[test]
 fn recovery_waits_when_directory_of_most_complete_replica_fails() {
     let mut fixture = crashed(&[], &[1, 2]);
-    let (orders, other) = (fixture.partition("orders").directories[2].0, uuid::Uuid::from_u128(9_999));
+    let orders = fixture.partition("orders").directories[2].0;
+    let other = uuid::Uuid::from_u128(9_999);
     fixture.now = fixture.now.plus(TIMEOUT);
     let request = fixture.registration(3, 3, None).with_log_dirs(vec![orders, other]);
     fixture.decide(request);

@@ -26,7 +26,8 @@ fn with_fenced(replicas: &[i32], fenced: &[i32]) -> Fixture {
 #[test]
 fn unclean_recovery_elects_only_acceptable_replica_and_clears_elr() {
     let fixture = with_fenced(&[1, 2, 3], &[3, 2, 1]);
-    let (state, config) = (fixture.partition("orders"), draft(&fixture).election_config("orders"));
+    let state = fixture.partition("orders");
+    let config = draft(&fixture).election_config("orders");
     let leaderless = "leader none epoch 1  elr 1,2";
     for (chosen, active, expected) in
         [(3, 3, "leader 3 epoch 1  isr 3  recovering"), (2, 3, leaderless), (4, 4, leaderless)]

@@ -73,7 +73,8 @@ impl ClientsFollowMetadata {
     }
 
     fn check_repetitions(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Result<(), String> {
-        let (health, now) = (&ledger.health, ledger.now);
+        let health = &ledger.health;
+        let now = ledger.now;
         for entry in exchange.answers().into_iter().filter(|entry| REDIRECTIONS.contains(&entry.error())) {
             let what = format!("{exchange} has got {} for {entry}", entry.error());
             let (first, last) = self.repetitions.entry((client, what.clone())).or_insert((now, now));
@@ -118,7 +119,8 @@ mod tests {
     #[test]
     fn check_fails_when_one_response_brings_back_deleted_topic() {
         let verdict = |stale_responses| {
-            let (old, new) = (orders().topic_id, TopicId(Uuid::from_u128(8)));
+            let old = orders().topic_id;
+            let new = TopicId(Uuid::from_u128(8));
             let fixture = Fixture::new(INVARIANT).cluster();
             let fixture = fixture.record(Record::RemoveTopic { topic_id: old });
             let fixture = fixture.record(Record::Topic { name: "orders".into(), topic_id: new });

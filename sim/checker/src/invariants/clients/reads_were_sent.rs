@@ -54,7 +54,9 @@ mod tests {
         let reads = |foreign| {
             let mut fixture = Fixture::new(INVARIANT);
             fixture.ledger.untagged_topics = foreign;
-            let (from, offset, reader) = (named_partition(), protocol::ids::Offset(0), 0);
+            let from = named_partition();
+            let offset = protocol::ids::Offset(0);
+            let reader = 0;
             fixture.client(ClientEvent::PolledForeign { from, offset, reader }).verdict
         };
         assert!(reads(Some(["orders".to_owned()].into())).is_ok() && reads(None).is_ok());

@@ -37,7 +37,8 @@ fn coordinating_since(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPart
 
 fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
     let mut later = ledger.sessions.outdated_by(exchange)?;
-    let (group, id) = (exchange.subject().group?, exchange.member()?);
+    let group = exchange.subject().group?;
+    let id = exchange.member()?;
     // A failover loses what a classic group has not logged, and a late join can bring a member back.
     let since = coordinating_since(ledger, exchange, ledger.offsets_partition(group));
     let member = ledger.sessions.member(group, id).filter(|member| member.unanswered_joins == 0)?;
@@ -54,7 +55,8 @@ fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
 }
 
 fn stale_producer(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
-    let (id, sent) = (exchange.subject().transactional_id?, exchange.producer().filter(|sent| sent.id.0 >= 0)?);
+    let id = exchange.subject().transactional_id?;
+    let sent = exchange.producer().filter(|sent| sent.id.0 >= 0)?;
     let explains = |stored: Option<&TransactionMetadata>| {
         let Some(stored) = stored else { return false };
         let result = stored.state.prepared().or(stored.state.completed());

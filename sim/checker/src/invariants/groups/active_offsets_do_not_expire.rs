@@ -46,7 +46,8 @@ impl Check for ActiveOffsetsDoNotExpire {
             return Ok(());
         }
         keeps_pending_offsets(ledger, observed.broker, *partition, *base_offset, records)?;
-        let (log, mut removed) = (*partition, SortedSet::new());
+        let log = *partition;
+        let mut removed = SortedSet::new();
         for record in records.iter() {
             let GroupRecord::Offset { group, topic, partition, value } = record else { continue };
             let key = |commit: &CommittedOffset| {
@@ -82,7 +83,8 @@ fn keeps_pending_offsets(
     base_offset: Offset,
     records: &[GroupRecord],
 ) -> Result<(), String> {
-    let (mut lost, mut deleted_groups) = (Vec::new(), SortedSet::new());
+    let mut lost = Vec::new();
+    let mut deleted_groups = SortedSet::new();
     for record in records {
         match record {
             GroupRecord::Offset { value: None, .. } => lost.push(record),
@@ -113,7 +115,9 @@ fn keeps_pending_offsets(
 
 /// Returns a member that subscribes to the topic, according to the group's records below the offset `below`.
 fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
-    let (mut classic, mut members, mut regexes) = (None, SortedMap::new(), SortedMap::new());
+    let mut classic = None;
+    let mut members = SortedMap::new();
+    let mut regexes = SortedMap::new();
     for (_, record) in ledger.groups.records_of(group).filter(|(end, _)| *end <= below) {
         match record {
             GroupRecord::ClassicGroup { value, .. } => classic = value.as_ref(),

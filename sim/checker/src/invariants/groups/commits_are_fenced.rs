@@ -181,7 +181,8 @@ mod tests {
     };
 
     fn commits(in_generation: i32, generation: i32) -> [MemberEvent; 2] {
-        let (attempt, offsets) = (0, SortedMap::new());
+        let attempt = 0;
+        let offsets = SortedMap::new();
         let event = |action| MemberEvent { member: member(1), action };
         let invoked = MemberAction::CommitInvoked { attempt, id: "a".into(), generation: in_generation, offsets };
         [event(invoked), event(MemberAction::CommitAcknowledged { attempt, generation })]
@@ -278,7 +279,8 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(4)]);
             let [invoked, acknowledged] = commits(4, 4);
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
-            let (commit, next) = (commit(5, &member(1).commit_metadata(0)), generation(5));
+            let commit = commit(5, &member(1).commit_metadata(0));
+            let next = generation(5);
             let records = if is_late { vec![next, commit] } else { vec![commit, next] };
             fixture.groups(1, 1, records).member(acknowledged).verdict
         };

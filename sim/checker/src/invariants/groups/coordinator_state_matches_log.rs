@@ -91,7 +91,8 @@ mod tests {
     fn loads(fixture: Fixture, end: i64, records: Vec<Record>) -> Result<(), String> {
         let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
         records.into_iter().for_each(|record| groups.load(record));
-        let (partition, leader_epoch) = (orders(), LeaderEpoch(2));
+        let partition = orders();
+        let leader_epoch = LeaderEpoch(2);
         let recorded = Arc::new(groups.replayed_state());
         fixture
             .replica(2, ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end: Offset(end), recorded })

@@ -150,7 +150,8 @@ impl<'a> LoggedGroup<'a> {
     /// Says what is wrong with a response to a member of a consumer group, for which nothing was written.
     fn wrong_response(&self, exchange: &Exchange, id: &str, error: ErrorCode) -> Option<&'static str> {
         let own = self.assignments.get(id).filter(|it| it.member_epoch.0 >= 0)?;
-        let (is_revoking, epoch) = (own.state == MemberState::UnrevokedPartitions, exchange.generation());
+        let is_revoking = own.state == MemberState::UnrevokedPartitions;
+        let epoch = exchange.generation();
         let is_heartbeat = exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]);
         match error {
             ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId => {
@@ -187,7 +188,8 @@ impl GroupStateIsValid {
     }
 
     fn wrong_response(&self, ledger: &Ledger, name: &str, exchange: &Exchange) -> Option<String> {
-        let (id, tp) = (exchange.member()?, ledger.offsets_partition(name)?);
+        let id = exchange.member()?;
+        let tp = ledger.offsets_partition(name)?;
         let leads_since = ledger.role_changed_at(exchange.broker, tp);
         ledger.replica(exchange.broker, tp)?.leading.filter(|epoch| ledger.groups.is_latest(tp, *epoch))?;
         self.changed_at.get(name).filter(|at| leads_since.max(**at) < exchange.sent_at)?;

@@ -63,7 +63,9 @@ mod tests {
         let written = |partition| {
             let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![commit(5, "")]);
             let partition = TopicPartition { partition: PartitionIndex(partition), ..orders() };
-            let (leader_epoch, base_offset, end) = (LeaderEpoch(1), Offset(7), Offset(8));
+            let leader_epoch = LeaderEpoch(1);
+            let base_offset = Offset(7);
+            let end = Offset(8);
             let records = vec![commit(6, "")].into();
             let event = ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records };
             fixture.replica(2, event).verdict
@@ -76,8 +78,11 @@ mod tests {
     fn check_allows_other_topic_only_if_restore_has_undone_first_one() {
         let write_to_new_topic = |fixture: Fixture, id| {
             let topic_id = TopicId(uuid::Uuid::from_u128(id));
-            let (partition, records) = (TopicPartition { topic_id, ..orders() }, [commit(6, "")].into());
-            let (leader_epoch, base_offset, end) = (LeaderEpoch(0), Offset(0), Offset(1));
+            let partition = TopicPartition { topic_id, ..orders() };
+            let records = [commit(6, "")].into();
+            let leader_epoch = LeaderEpoch(0);
+            let base_offset = Offset(0);
+            let end = Offset(1);
             let fixture = fixture.record(metadata::record::Record::Topic { name: "offsets".into(), topic_id });
             fixture.replica(1, ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
         };

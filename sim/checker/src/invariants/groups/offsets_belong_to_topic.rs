@@ -136,7 +136,8 @@ mod tests {
         let fixture =
             fixture.record(Record::Topic { name: "__consumer_offsets".into(), topic_id: OFFSETS_TP.topic_id });
         let reads = |fixture: Fixture, offset| {
-            let (tag, reader) = (tag(offset as u64), member(1).reader);
+            let tag = tag(offset as u64);
+            let reader = member(1).reader;
             fixture.client(ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader })
         };
         let assigned = MemberAction::Assigned { id: "a".into(), generation: 1, partitions: vec![orders_name()] };

@@ -338,7 +338,8 @@ mod tests {
     #[test]
     fn check_tells_recreated_topic_from_deleted_one_only_in_consumer_group() {
         use metadata::record::Record::{RemoveTopic, Topic};
-        let (deleted, recreated) = (orders().topic_id, TopicId(uuid::Uuid::from_u128(71)));
+        let deleted = orders().topic_id;
+        let recreated = TopicId(uuid::Uuid::from_u128(71));
         let verdict = |topic: Option<TopicId>| {
             let mut record = assignment("b", 4, &[], &[]);
             if let Record::CurrentAssignment { value: Some(value), .. } = &mut record {

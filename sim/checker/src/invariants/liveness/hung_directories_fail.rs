@@ -85,7 +85,8 @@ mod tests {
             if let Record::RegisterBroker { directories, .. } = &mut registration {
                 directories.extend((1..=count).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
             }
-            let (kind, impairs) = ("directory-hang", crate::event::Impairment::Nodes(vec![3]));
+            let kind = "directory-hang";
+            let impairs = crate::event::Impairment::Nodes(vec![3]);
             let fixture = Fixture::new(INVARIANT).cluster().record(registration);
             let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
             let fixture = fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));

@@ -125,15 +125,16 @@ mod tests {
 
     #[test]
     fn check_fails_when_leader_loses_voter_or_resigns_without_cause() {
-        let (timed_out, resigned) =
-            ([(2, LeaderTimedOut { term: 1 })], [(1, Resigned { term: 1, is_stopping: false })]);
+        let timed_out = [(2, LeaderTimedOut { term: 1 })];
+        let resigned = [(1, Resigned { term: 1, is_stopping: false })];
         assert!(holds(Impairment::Link(1, 2), &timed_out) && !holds(Impairment::Nodes(vec![3]), &timed_out));
         assert!(holds(Impairment::Link(1, 2), &resigned) && !holds(Impairment::Nodes(vec![4]), &resigned));
     }
 
     #[test]
     fn check_fails_when_two_controllers_lead() {
-        let (cut, paused) = (|| Impairment::Cut(vec![1], vec![(1, 2), (1, 3)]), || Impairment::Nodes(vec![1]));
+        let cut = || Impairment::Cut(vec![1], vec![(1, 2), (1, 3)]);
+        let paused = || Impairment::Nodes(vec![1]);
         assert!(holds(cut(), &[(1, Resigned { term: 1, is_stopping: false }), (2, Activated { term: 2 })]));
         assert!(holds(paused(), &[(2, Activated { term: 2 })]) && !holds(cut(), &[(2, Activated { term: 2 })]));
         assert!(!holds(paused(), &[(2, Activated { term: 1 })]));

@@ -117,7 +117,10 @@ mod tests {
     fn check_fails_when_throttled_disk_fails_request_or_shrinks_isr() {
         for (kind, is_allowed) in [("disk-throttled", false), ("disk-hang", true)] {
             let failed = under(kind).exchange(1, list_offsets(ErrorCode::KafkaStorageError, -1));
-            let (partition, leader_epoch, isr, proposed) = (orders(), LeaderEpoch(0), set(&[1, 2, 3]), set(&[1, 2]));
+            let partition = orders();
+            let leader_epoch = LeaderEpoch(0);
+            let isr = set(&[1, 2, 3]);
+            let proposed = set(&[1, 2]);
             let shrunk = under(kind).replica(1, ReplicaEvent::IsrProposed { partition, leader_epoch, isr, proposed });
             assert_eq!([failed.verdict.is_ok(), shrunk.verdict.is_ok()], [is_allowed; 2], "{kind}");
         }

@@ -69,7 +69,8 @@ impl Check for BackgroundWorkIsDone {
 }
 
 fn list_elections(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, due: &mut DueWork) {
-    let (preferred, epoch) = (state.replicas[0], i64::from(state.partition_epoch.0));
+    let preferred = state.replicas[0];
+    let epoch = i64::from(state.partition_epoch.0);
     let mut add =
         |what, timeout| due.push((((preferred, tp), what, epoch), ledger.deciding_since(&[], BrokerId(-1)), timeout));
     if state.is_reassigning() && target_replicas(state).all(|id| state.isr.contains(&id)) {
@@ -124,7 +125,8 @@ fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
     for (id, stored) in
         ledger.transactions.all().filter(|(_, it)| !is_in_progress(it) && !ledger.transactions.is_incomplete)
     {
-        let (tp, timeout_ms) = (ledger.transaction_partition(id), longest("transactional.id.expiration.ms"));
+        let tp = ledger.transaction_partition(id);
+        let timeout_ms = longest("transactional.id.expiration.ms");
         add(tp, "removed an idle transactional id", stored.last_update.0, 0, timeout_ms);
     }
     for (name, group) in &ledger.sessions.groups {

@@ -98,7 +98,8 @@ impl ChangesHaveCauses {
             }
             _ => return None,
         };
-        let (old, new) = (before.partition(tp)?, ledger.image.partition(tp)?);
+        let old = before.partition(tp)?;
+        let new = ledger.image.partition(tp)?;
         if !target_replicas(old).eq(target_replicas(new)) && !is_requested(api::ALTER_PARTITION_REASSIGNMENTS) {
             return Some(format!("{tp} gets other replicas"));
         }

@@ -97,7 +97,8 @@ fn check_deletion(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
             _ => true,
         };
         if !agrees {
-            let (code, low_watermark) = (entry.error(), entry.fields.number("low_watermark"));
+            let code = entry.error();
+            let low_watermark = entry.fields.number("low_watermark");
             return Err(format!(
                 "{exchange} got {code} and low watermark {low_watermark} for {entry}, offset {before}"
             ));
@@ -188,7 +189,8 @@ fn election(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<boo
 }
 
 fn configs(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
-    let (kind, name) = (entry.fields.number("resource_type"), entry.fields.text("resource_name"));
+    let kind = entry.fields.number("resource_type");
+    let name = entry.fields.text("resource_name");
     let mut resources = exchange.request().structs("resources");
     let sent = resources.find(|sent| (sent.number("resource_type"), sent.text("resource_name")) == (kind, name))?;
     if entry.error() == E::InvalidRequest {

@@ -379,7 +379,9 @@ mod tests {
     fn check_fails_when_recovery_discards_only_intact_copy() {
         let opens = |end| {
             let synced = LogEvent::Synced { partition: orders(), up_to: Offset(2) };
-            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(end));
+            let partition = orders();
+            let log_start_offset = Offset(0);
+            let log_end_offset = Offset(end);
             let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
             let lost = ClusterEvent::DiskReplaced { broker: 3 };
             fixture().log(1, synced).inject(lost).log(1, opened).verdict
@@ -391,7 +393,9 @@ mod tests {
     #[test]
     fn recovery_may_discard_only_corrupt_batches_of_reported_gap() {
         let opens = |corrupt, end| {
-            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(end));
+            let partition = orders();
+            let log_start_offset = Offset(0);
+            let log_end_offset = Offset(end);
             fixture()
                 .log(1, LogEvent::Synced { partition, up_to: Offset(2) })
                 .inject(ClusterEvent::DiskReplaced { broker: 3 })

@@ -175,7 +175,8 @@ mod tests {
     }
 
     fn opened() -> LogEvent {
-        let (start, end) = (Offset(0), Offset(0));
+        let start = Offset(0);
+        let end = Offset(0);
         LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, truncated_bytes: 0 }
     }
 

@@ -39,7 +39,8 @@ impl Check for FollowerLogIsLeaderPrefix {
                 let key = (follower, *partition);
                 match leader {
                     Some(leader) => {
-                        let (leader, leader_epoch) = (*leader, *leader_epoch);
+                        let leader = *leader;
+                        let leader_epoch = *leader_epoch;
                         self.following.insert(key, FollowerState { leader, leader_epoch, compared_to: Offset::ZERO });
                     }
                     None => drop(self.following.remove(&key)),
@@ -60,7 +61,8 @@ impl Check for FollowerLogIsLeaderPrefix {
             }
             AnyEvent::Log(LogEvent::Appended { partition, last_offset, origin: AppendOrigin::Follower, .. }) => {
                 let Some(following) = self.following.get_mut(&(follower, *partition)) else { return Ok(()) };
-                let (from, to) = (following.compared_to, last_offset.plus(1));
+                let from = following.compared_to;
+                let to = last_offset.plus(1);
                 // A former leader may have truncated its log since it sent the fetch response.
                 let leader = ledger.replica(following.leader, *partition);
                 let Some(leader) = leader.filter(|leader| leader.leading == Some(following.leader_epoch)) else {

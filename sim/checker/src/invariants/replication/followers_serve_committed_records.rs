@@ -24,7 +24,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     if from == to {
         return Ok(());
     }
-    let (broker, committed) = (observed.broker, ledger.true_high_watermark(partition));
+    let broker = observed.broker;
+    let committed = ledger.true_high_watermark(partition);
     let reason = match ledger.matches_committed(broker, partition, to) {
         _ if to > committed => format!("only offsets below {committed} are committed"),
         // A missing batch is not served.

@@ -59,7 +59,8 @@ impl Check for FollowersServeUnderLease {
                 }
             }
             ReplicaEvent::FollowerServed { partition, leader_epoch, .. } => {
-                let (leadership, broker) = (self.0.entry((partition, leader_epoch)).or_default(), observed.broker);
+                let leadership = self.0.entry((partition, leader_epoch)).or_default();
+                let broker = observed.broker;
                 let end = ledger.replica(broker, partition).map_or(Offset::ZERO, |replica| replica.log_end_offset);
                 let behind = leadership.behind_since(end).map(|since| observed.at - since);
                 let reason = if !leadership.confirmed.contains(&broker) {
@@ -85,8 +86,11 @@ mod tests {
     use storage::event::AppendOrigin;
 
     fn fetched(fixture: Fixture) -> Fixture {
-        let (partition, leader_epoch, follower) = (orders(), LeaderEpoch(0), BrokerId(3));
-        let (broker_epoch, fetch_offset) = (BrokerEpoch(2), Offset(0));
+        let partition = orders();
+        let leader_epoch = LeaderEpoch(0);
+        let follower = BrokerId(3);
+        let broker_epoch = BrokerEpoch(2);
+        let fetch_offset = Offset(0);
         fixture
             .replica(1, ReplicaEvent::FollowerFetched { partition, leader_epoch, follower, broker_epoch, fetch_offset })
     }
@@ -96,7 +100,9 @@ mod tests {
     }
 
     fn may_serve(fixture: Fixture, leader_epoch: i32) -> bool {
-        let (partition, leader_epoch, from) = (orders(), LeaderEpoch(leader_epoch), Offset(0));
+        let partition = orders();
+        let leader_epoch = LeaderEpoch(leader_epoch);
+        let from = Offset(0);
         fixture.replica(3, ReplicaEvent::FollowerServed { partition, leader_epoch, from, to: from }).verdict.is_ok()
     }
 

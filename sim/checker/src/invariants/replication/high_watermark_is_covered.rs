@@ -209,7 +209,8 @@ mod tests {
             let in_sync: SortedSet<_> = if alone { &[1] } else { replicas }.iter().copied().map(BrokerId).collect();
             let other = TopicPartition { topic_id: TopicId(Uuid::from_u128(77)), ..orders() };
             let topic = Record::Topic { name: "other".into(), topic_id: other.topic_id };
-            let (resource, name) = (ConfigResource::Topic("other".into()), "min.insync.replicas".into());
+            let resource = ConfigResource::Topic("other".into());
+            let name = "min.insync.replicas".into();
             let config = Record::Config { resource, name, value: Some(min_isr.into()) };
             let fixture = Fixture::new(INVARIANT).cluster().record(topic).record(config);
             let advanced = ReplicaEvent::HighWatermark {

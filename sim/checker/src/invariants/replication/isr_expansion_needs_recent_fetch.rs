@@ -62,7 +62,8 @@ mod tests {
     use protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
 
     fn joins(after: u64) -> Result<(), String> {
-        let (partition, leader_epoch) = (orders(), LeaderEpoch(0));
+        let partition = orders();
+        let leader_epoch = LeaderEpoch(0);
         let fetched = ReplicaEvent::FollowerFetched {
             partition,
             leader_epoch,

@@ -34,7 +34,8 @@ impl Check for LeaderHasDirectory {
         self.changed_at = None;
         for (tp, state) in ledger.image.partitions() {
             let Some(leader) = state.leader else { continue };
-            let (directory, broker) = (directory_of(state, leader), ledger.image.broker(leader));
+            let directory = directory_of(state, leader);
+            let broker = ledger.image.broker(leader);
             if let (Some(directory), Some(broker)) = (directory, broker)
                 && !broker.directories.contains(&directory)
             {

@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn check_fails_when_image_differs_from_replay() {
         let fixture = || Fixture::new(INVARIANT).cluster();
-        let (next, digest) = (fixture().ledger.image.offset(), fixture().ledger.image.digest());
+        let next = fixture().ledger.image.offset();
+        let digest = fixture().ledger.image.digest();
         assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict.is_ok());
         assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict.is_err());
     }

@@ -28,7 +28,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_unfenced_broker_is_unregistered() {
-        let (broker_id, broker_epoch) = (BrokerId(3), BrokerEpoch(2));
+        let broker_id = BrokerId(3);
+        let broker_epoch = BrokerEpoch(2);
         let fixture = || Fixture::new(INVARIANT).cluster();
         let unregister = || Record::UnregisterBroker { broker_id, broker_epoch };
         assert!(fixture().record(unregister()).verdict.is_err());

@@ -17,7 +17,8 @@ pub const INVARIANT: Invariant = Invariant {
 
 fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
     let set = |brokers: &[BrokerId]| -> SortedSet<BrokerId> { brokers.iter().copied().collect() };
-    let (replicas, isr) = (set(&after.replicas), set(&after.isr));
+    let replicas = set(&after.replicas);
+    let isr = set(&after.isr);
     let target: SortedSet<BrokerId> =
         set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
     let original: SortedSet<BrokerId> =

@@ -51,7 +51,8 @@ impl Check for TruncationConverges {
                 }
                 rounds.1 += 1;
                 if rounds.1 > ROUNDS_MAX {
-                    let (broker, count) = (observed.broker, rounds.1);
+                    let broker = observed.broker;
+                    let count = rounds.1;
                     return Err(format!(
                         "{partition}: broker {broker} truncated its log {count} times in leader epoch \
                          {leader_epoch}, last to {truncated_to}"

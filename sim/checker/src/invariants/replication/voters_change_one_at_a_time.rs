@@ -32,7 +32,8 @@ impl Check for VotersChangeOneAtATime {
             }
             _ => return Ok(()),
         };
-        let (node, voters): (_, SortedSet<_>) = (observed.broker, voters.clone().into_iter().collect());
+        let node = observed.broker;
+        let voters: SortedSet<_> = voters.clone().into_iter().collect();
         let known = self.history.entry(index).or_insert_with(|| voters.clone());
         if *known != voters {
             return Err(format!("Raft entry {index} has the voters {voters:?} on {node}, and {known:?} elsewhere"));

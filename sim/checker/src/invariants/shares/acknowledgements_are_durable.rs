@@ -112,7 +112,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_accept_is_confirmed_before_it_is_stored() {
-        let (from, offsets) = (named_partition(), [(Offset(0), AcknowledgeType::Accept)].into());
+        let from = named_partition();
+        let offsets = [(Offset(0), AcknowledgeType::Accept)].into();
         let confirmed = ShareAction::AcknowledgeCompleted { from, offsets, reply: AcknowledgeReply::Confirmed };
         assert!(held(INVARIANT).accepted("a", 0).share_stored(1).share_client(confirmed.clone()).verdict.is_ok());
         assert!(held(INVARIANT).accepted("a", 0).share_client(confirmed).verdict.is_err());

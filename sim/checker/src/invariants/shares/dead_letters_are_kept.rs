@@ -34,7 +34,8 @@ struct DeadLettersAreKept {
 }
 
 fn usable_topic(ledger: &Ledger, broker: BrokerId, group: &str) -> Option<TopicId> {
-    let (image, properties) = (ledger.image_of(broker), ledger.node_properties.get(&broker)?);
+    let image = ledger.image_of(broker);
+    let properties = ledger.node_properties.get(&broker)?;
     let name = ShareGroupConfig::of(image, properties, group).dead_letter_topic?;
     check_dead_letter_topic(image, properties, &name).ok()?;
     let has_room = TopicConfig::resolve(image, properties, &name).max_message_bytes as u64 >= LETTER_BYTES_MAX;
@@ -97,7 +98,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_final_read_misses_letter() {
-        let (mut check, mut ledger) = (DeadLettersAreKept::default(), held(INVARIANT).ledger);
+        let mut check = DeadLettersAreKept::default();
+        let mut ledger = held(INVARIANT).ledger;
         let end = RunEnd { unsettled: None, drained: true };
         check.unread.insert((key(), Offset(0)), key().tp.topic_id);
         assert!(check.at_end(&mut ledger, &end).is_err());

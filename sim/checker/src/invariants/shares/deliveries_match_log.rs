@@ -38,7 +38,9 @@ mod tests {
     #[test]
     fn check_fails_when_delivered_record_is_not_committed() {
         let delivered = |offset| {
-            let (from, offset, broker) = (named_partition(), protocol::ids::Offset(offset), protocol::ids::BrokerId(1));
+            let from = named_partition();
+            let offset = protocol::ids::Offset(offset);
+            let broker = protocol::ids::BrokerId(1);
             let delivery =
                 ShareDelivery { from, offset, tag: None, delivery_count: 1, broker, is_read_committed: true };
             held(INVARIANT).share_client(ShareAction::Delivered(delivery)).verdict

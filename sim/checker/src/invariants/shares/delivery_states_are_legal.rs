@@ -28,7 +28,8 @@ struct DeliveryStatesAreLegal;
 
 /// Returns the next state and delivery count of a record, or `None` if the change must leave it alone.
 fn expected(record: &SharedRecord, offset: Offset, change: &DeliveryChange) -> Option<(DeliveryState, i16)> {
-    let (count, config) = (record.delivery_count, change.config);
+    let count = record.delivery_count;
+    let config = change.config;
     let given_up = if config.has_dead_letter_topic { Archiving } else { Archived };
     let released = if count < config.delivery_count_limit { Available } else { given_up };
     let state = match (record.state, &change.cause) {

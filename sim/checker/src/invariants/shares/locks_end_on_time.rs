@@ -24,9 +24,11 @@ impl LeaderCheck for LocksEndOnTime {
     fn step(&mut self, LeaderStep { ledger, broker, leader, action, .. }: LeaderStep<'_>) -> Result<(), String> {
         let (Some(leader), DeliveryAction::Changed(change)) = (leader, action) else { return Ok(()) };
         let changed: SortedSet<Offset> = each_offset(&change.batches).map(|(offset, _)| offset).collect();
-        let (slack_ms, running_since) = (ledger.slack() / 1_000_000, ledger.health.running_since(broker));
+        let slack_ms = ledger.slack() / 1_000_000;
+        let running_since = ledger.health.running_since(broker);
         for (offset, lock) in leader.records.iter().filter_map(|(offset, it)| Some((offset, it.lock.as_ref()?))) {
-            let (is_changed, is_due) = (changed.contains(offset), lock.deadline <= change.now);
+            let is_changed = changed.contains(offset);
+            let is_due = lock.deadline <= change.now;
             let is_right = match &change.cause {
                 _ if lock.deadline.plus(slack_ms) < change.now && running_since < lock.since => false,
                 ChangeCause::Expiry => is_changed == is_due,

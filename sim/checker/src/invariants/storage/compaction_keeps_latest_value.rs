@@ -154,7 +154,8 @@ impl CompactionKeepsLatestValue {
 
     /// Returns whether the partition may have lost a record of this key at or after an offset, and counts the exemption.
     fn has_lost(&self, ledger: &Ledger, name: &NamedPartition, key: u32, from: Offset) -> bool {
-        let (tp, partition) = (name.by_id(), &self.partitions[name]);
+        let tp = name.by_id();
+        let partition = &self.partitions[name];
         let known = partition.records.range(from..).map(|(offset, known)| (*offset, known.keyed.key));
         let mut all = known.chain(partition.displaced.range((from, 0)..).copied());
         all.any(|(offset, other)| other == key && ledger.excuses_offset(tp, offset))

@@ -137,7 +137,8 @@ impl CopiesMissNoDeletion {
         skipped: std::ops::Range<Offset>,
     ) -> Result<(), String> {
         let Some(committed) = ledger.committed.get(&tp) else { return Ok(()) };
-        let (log, deleted) = (&self.logs[&(broker, tp, is_future)], ledger.deleted_below(tp));
+        let log = &self.logs[&(broker, tp, is_future)];
+        let deleted = ledger.deleted_below(tp);
         let is_held = |offset: &Offset| *offset >= deleted && log.records.contains(offset);
         let markers = committed.log.between(skipped.start, skipped.end).iter().filter(|batch| batch.marker().is_some());
         let markers = markers.filter_map(|marker| {
@@ -194,7 +195,8 @@ mod tests {
     fn expired_tombstone(safe: bool) -> Fixture {
         let mut fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
         for (offset, key, is_tombstone) in [(0, 5, false), (1, 5, true), (2, 6, false)] {
-            let (tag, keyed) = (tag(offset as u64), Some(RecordKey { key, is_tombstone }));
+            let tag = tag(offset as u64);
+            let keyed = Some(RecordKey { key, is_tombstone });
             fixture = fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag, safe, keyed });
             fixture = fixture.append(1, offset, 0, 7, AppendOrigin::Leader).acknowledged(offset as u64, offset);
         }

@@ -191,7 +191,8 @@ mod tests {
     }
 
     fn rebuilt_with(crc: Option<u32>) -> Fixture {
-        let (mut fixture, partition) = (damaged(&[1]), orders());
+        let mut fixture = damaged(&[1]);
+        let partition = orders();
         if let Some(crc) = crc {
             let event = LogEvent::Appended {
                 partition,

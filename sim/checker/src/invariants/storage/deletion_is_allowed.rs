@@ -141,8 +141,8 @@ impl DeletionIsAllowed {
             return Ok(());
         }
         // Topics without a retention config use the broker default.
-        let (own, (ms, bytes)) =
-            (self.retention.get(&tp.topic_id).copied().unwrap_or_default(), ledger.default_retention);
+        let own = self.retention.get(&tp.topic_id).copied().unwrap_or_default();
+        let (ms, bytes) = ledger.default_retention;
         let lower = |name: &str, own: Option<u64>, default: Option<u64>| {
             own.into_iter().chain(default.filter(|_| !self.overridden.contains(&(tp.topic_id, name.into())))).min()
         };
@@ -463,7 +463,8 @@ mod tests {
             let deleted = requested(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged);
             let restarted =
                 deleted.inject(ClusterEvent::Stopped { broker: 2 }).inject(ClusterEvent::Started { broker: 2 });
-            let (log_start_offset, log_end_offset) = (Offset(offset), Offset(3));
+            let log_start_offset = Offset(offset);
+            let log_end_offset = Offset(3);
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             restarted.log(2, opened).lead(2, 1, 3).verdict
         };

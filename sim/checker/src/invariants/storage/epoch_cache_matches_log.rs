@@ -78,7 +78,8 @@ impl Check for EpochCacheMatchesLog {
         let first_start = cached.first().map_or(replica.log_end_offset, |(_, start)| *start);
         let first = Some(first_start).filter(|start| *start <= deleted);
         let start = replica.log_start_offset.max(first.unwrap_or(Offset::ZERO));
-        let (mut expected, end) = (recomputed(replica, start), replica.log_end_offset);
+        let mut expected = recomputed(replica, start);
+        let end = replica.log_end_offset;
         if let Some(cleaned) = ledger.cleaned(*partition) {
             adjust_for_compaction(&mut expected, &cached, replica, cleaned);
         }

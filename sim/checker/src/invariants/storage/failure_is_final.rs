@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn check_allows_append_after_log_is_reopened() {
-        let (start, end) = (Offset(0), Offset(1));
+        let start = Offset(0);
+        let end = Offset(1);
         let opened =
             LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, truncated_bytes: 0 };
         assert!(failed().log(1, opened).append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_ok());

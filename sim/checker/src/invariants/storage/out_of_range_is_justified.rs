@@ -17,7 +17,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         return Ok(());
     };
     let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
-    let (start, end) = (replica.log_start_offset, replica.log_end_offset);
+    let start = replica.log_start_offset;
+    let end = replica.log_end_offset;
     if *offset < start || (*leading && *offset > end) {
         return Ok(());
     }

@@ -171,7 +171,8 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Follower);
             let fixture = fixture.append(1, 5, 0, 9, AppendOrigin::Follower);
             let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(5) });
-            let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
+            let log_start_offset = Offset::ZERO;
+            let log_end_offset = Offset(end);
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
         };
@@ -182,12 +183,14 @@ mod tests {
     #[test]
     fn check_allows_loss_of_corrupt_tail_only_above_recovery_point() {
         let opens = |corrupt, end| {
-            let (partition, fixture) = (orders(), Fixture::new(INVARIANT));
+            let partition = orders();
+            let fixture = Fixture::new(INVARIANT);
             let fixture = (0..3).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
             let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
             let fixture = fixture.log(1, LogEvent::TailVerified { partition, from: Offset(1) });
-            let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
+            let log_start_offset = Offset::ZERO;
+            let log_end_offset = Offset(end);
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
         assert!(opens(2, 2).is_ok());
@@ -205,7 +208,8 @@ mod tests {
             if deleted {
                 fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
             }
-            let (log_start_offset, log_end_offset) = (Offset(1), Offset(2));
+            let log_start_offset = Offset(1);
+            let log_end_offset = Offset(2);
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
         };
@@ -225,12 +229,14 @@ mod tests {
         let recovers = |later: &[LogEvent], end| {
             let fixture =
                 (0..3).fold(Fixture::new(INVARIANT), |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
-            let (to, from) = (Offset(1), Offset(3));
+            let to = Offset(1);
+            let from = Offset(3);
             let fixture = fixture.log(1, LogEvent::Truncated { partition, to, from });
             let fixture = fixture.log(1, LogEvent::Synced { partition, up_to: to });
             let fixture = later.iter().fold(fixture, |fixture, event| fixture.log(1, event.clone()));
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true });
-            let (log_start_offset, log_end_offset) = (Offset(0), Offset(end));
+            let log_start_offset = Offset(0);
+            let log_end_offset = Offset(end);
             let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.log(1, opened).verdict.is_ok()
         };
@@ -279,7 +285,8 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(3) });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
-            let (start, end) = (Offset(0), Offset(end));
+            let start = Offset(0);
+            let end = Offset(end);
             let opened = LogEvent::Opened {
                 partition: orders(),
                 log_start_offset: start,
@@ -314,7 +321,8 @@ mod tests {
             let fixture = fixture.log(1, LogEvent::Deleted { partition: orders() });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true });
             let fixture = (0..end).fold(fixture, |fixture, at| fixture.log(1, found(at)));
-            let (log_start_offset, log_end_offset) = (Offset(0), Offset(end));
+            let log_start_offset = Offset(0);
+            let log_end_offset = Offset(end);
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.log(1, opened).verdict
         };

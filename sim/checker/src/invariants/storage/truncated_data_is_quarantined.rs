@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn check_allows_truncation_over_batch_that_was_compacted_away() {
-        let (from, to) = (Offset(1), Offset(2));
+        let from = Offset(1);
+        let to = Offset(2);
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
         let compacted = unclean_election().log(3, LogEvent::Cleaned { partition: orders(), from, to, batches });
         assert_eq!(compacted.truncate(3, 2, 1).verdict, Ok(()));

@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_follower_appends_or_fetches_before_sync_of_truncation() {
-        let (partition, leader_epoch) = (orders(), LeaderEpoch(1));
+        let partition = orders();
+        let leader_epoch = LeaderEpoch(1);
         let truncated = || {
             let fixture = Fixture::new(INVARIANT).append(2, 0, 0, 9, AppendOrigin::Leader).truncate(2, 1, 0);
             fixture.replica(2, ReplicaEvent::Diverged { partition, leader_epoch, truncated_to: Offset(0) })

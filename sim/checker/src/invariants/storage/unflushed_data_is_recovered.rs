@@ -45,7 +45,8 @@ impl Check for UnflushedDataIsRecovered {
         };
         // The ledger fills such a gap with the batches that compaction removed from it, on any replica.
         let compacted = |at: Offset| {
-            let (cleaned, batch) = (ledger.cleaned(*partition)?, replica.log.at(at)?);
+            let cleaned = ledger.cleaned(*partition)?;
+            let batch = replica.log.at(at)?;
             cleaned.is_same_batch_removed(batch).then(|| (at, batch.end()))
         };
         let mut at = durable_end;
@@ -116,7 +117,9 @@ mod tests {
                 .into_iter()
                 .fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Follower));
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
-            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(7));
+            let partition = orders();
+            let log_start_offset = Offset(0);
+            let log_end_offset = Offset(7);
             let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
@@ -131,7 +134,9 @@ mod tests {
             let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
             let gone =
                 CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
-            let (partition, from, to) = (orders(), Offset(0), Offset(5));
+            let partition = orders();
+            let from = Offset(0);
+            let to = Offset(5);
             let fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
             let fixture =
                 [0, 3, 4].into_iter().fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Follower));
@@ -150,7 +155,9 @@ mod tests {
         let fixture = Fixture::new(INVARIANT);
         let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
         let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
-        let (partition, from, to) = (orders(), Offset(0), Offset(3));
+        let partition = orders();
+        let from = Offset(0);
+        let to = Offset(3);
         let fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
         let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Follower);
         let fixture = (1..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 1, 9, AppendOrigin::Leader));
@@ -171,7 +178,9 @@ mod tests {
         let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
         let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
         let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
-        let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
+        let partition = orders();
+        let log_start_offset = Offset(0);
+        let log_end_offset = Offset(3);
         let fixture = missing.into_iter().fold(fixture, |fixture, at| {
             fixture.log(1, LogEvent::Damaged { partition, from: Offset(at), to: Offset(at + 1) })
         });
@@ -185,11 +194,14 @@ mod tests {
             let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
             let removed = removed.iter().copied().map(Offset).collect();
             let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
-            let (partition, from, to) = (orders(), Offset(0), Offset(4));
+            let partition = orders();
+            let from = Offset(0);
+            let to = Offset(4);
             let fixture = fixture.log(1, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
             let fixture = [0, 3, 4].into_iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(offset)));
-            let (log_start_offset, log_end_offset) = (Offset(0), Offset(5));
+            let log_start_offset = Offset(0);
+            let log_end_offset = Offset(5);
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
         assert!(recovers(&[1, 2]).is_ok());
@@ -214,7 +226,9 @@ mod tests {
                 .fold(Fixture::new(INVARIANT), |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(3) }).log(1, removal);
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered(2));
-            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
+            let partition = orders();
+            let log_start_offset = Offset(0);
+            let log_end_offset = Offset(3);
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
         };
         let removals = [

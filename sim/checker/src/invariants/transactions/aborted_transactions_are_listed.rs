@@ -27,7 +27,9 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     };
     let Some(committed) = ledger.committed.get(partition).filter(|_| !offsets.is_empty()) else { return Ok(()) };
     let violation = |reason: String| {
-        let (broker, from, to) = (observed.broker, offsets.start, offsets.end);
+        let broker = observed.broker;
+        let from = offsets.start;
+        let to = offsets.end;
         Err(format!("{partition}: broker {broker} serves offsets {from} to {to}, {reason}"))
     };
     let from = committed.log.containing(offsets.start).map_or(offsets.start, |batch| batch.base_offset);

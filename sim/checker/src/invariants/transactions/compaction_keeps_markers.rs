@@ -35,7 +35,8 @@ impl Check for CompactionKeepsMarkers {
         else {
             return Ok(());
         };
-        let (stable, deleted) = (ledger.last_stable_offset_max(*partition), ledger.deleted_below(*partition));
+        let stable = ledger.last_stable_offset_max(*partition);
+        let deleted = ledger.deleted_below(*partition);
         for cleaned in batches.iter().filter(|cleaned| cleaned.crc.is_none() || !cleaned.removed.is_empty()) {
             let offset = cleaned.base_offset;
             let violation =

@@ -29,7 +29,8 @@ impl Check for DecisionsAreStable {
         self.decisions.extend(logs.newly_committed.iter().filter_map(|change| decision(change.after.as_ref()?)));
         for (tp, batch) in &ledger.newly_committed {
             let Some(result) = batch.marker().map(|marker| marker.result) else { continue };
-            let (producer, offset) = (batch.producer(), batch.base_offset);
+            let producer = batch.producer();
+            let offset = batch.base_offset;
             let violation =
                 |reason| Err(format!("{tp}: the {result} marker of {producer} at offset {offset} {reason}"));
             if !self.decisions.contains(&(producer, result)) {

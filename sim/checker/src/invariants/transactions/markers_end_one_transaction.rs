@@ -30,7 +30,8 @@ impl Check for MarkersEndOneTransaction {
             if let Some(transaction) = ledger.committed[tp].transactions.of(batch)
                 && transaction.producer() != batch.producer()
             {
-                let (first, earlier) = (transaction.first_offset(), transaction.producer());
+                let first = transaction.first_offset();
+                let earlier = transaction.producer();
                 return Err(format!(
                     "{tp}: offset {} of {} joins the transaction that {earlier} began at {first}",
                     batch.base_offset,
@@ -84,7 +85,8 @@ mod tests {
 
     /// The client begins a transaction, and its record is acknowledged at `offset`.
     fn writes(fixture: Fixture, number: u32, offset: i64) -> Fixture {
-        let (version, unanswered) = (TransactionVersion::V1, UnansweredRequests::default());
+        let version = TransactionVersion::V1;
+        let unanswered = UnansweredRequests::default();
         let began = TransactionAction::Began { number, producer: producer(1, 0), version, unanswered };
         let fixture = act(fixture, began).invoked(number.into()).data(producer(1, 0));
         fixture.acknowledged(number.into(), offset)

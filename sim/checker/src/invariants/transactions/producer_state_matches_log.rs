@@ -47,7 +47,8 @@ fn difference(
     last: &Batch,
     open: Option<&PartitionTransaction>,
 ) -> Option<String> {
-    let (at, deleted) = (last.base_offset, ledger.deleted_below(tp));
+    let at = last.base_offset;
+    let deleted = ledger.deleted_below(tp);
     let starts_at = |first| open.is_some_and(|open| open.batches.iter().any(|batch| batch.base_offset == first));
     let open_from = open.and_then(|open| ledger.first_offset_max(tp, open));
     match (entry.and_then(|entry| entry.transaction_first_offset), open_from) {
@@ -138,7 +139,8 @@ mod tests {
     fn check_allows_transaction_to_start_later_only_if_it_was_compacted_before_its_marker_was_lost() {
         let late = || Some(ProducerEntry { transaction_first_offset: Some(Offset(1)), ..entry(3) });
         let is_start_wrong = |fixture| leads(fixture, late()).is_err_and(|what| what.contains("it is open from"));
-        let (from, to) = (Offset(0), Offset(1));
+        let from = Offset(0);
+        let to = Offset(1);
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
         let cleaned = LogEvent::Cleaned { partition: orders(), from, to, batches };
         let two = || open().data(producer(1, 3));

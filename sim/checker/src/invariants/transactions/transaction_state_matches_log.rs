@@ -70,7 +70,8 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().stored(Empty, producer(1, 0));
             let fixture = fixture.stored(Ongoing, producer(1, 0)).stored_as("payments", None);
             let stored = state.map(|state| ("payments".into(), Arc::new(transaction(state, producer(1, 0)))));
-            let (partition, leader_epoch) = (STATE_PARTITION, LeaderEpoch(1));
+            let partition = STATE_PARTITION;
+            let leader_epoch = LeaderEpoch(1);
             let stored = Arc::new(stored.into_iter().collect());
             let loaded = TransactionEvent::Loaded { partition, leader_epoch, end: Offset(end), stored };
             fixture.observe(1, AnyEvent::Coordinator(&loaded)).verdict

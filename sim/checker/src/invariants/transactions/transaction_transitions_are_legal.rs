@@ -53,7 +53,8 @@ impl Check for TransactionTransitionsAreLegal {
 
 fn is_legal(before: &TransactionMetadata, after: &TransactionMetadata) -> bool {
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
-    let (has_same_producer, has_same_id) = (after.producer == before.producer, after.producer.id == before.producer.id);
+    let has_same_producer = after.producer == before.producer;
+    let has_same_id = after.producer.id == before.producer.id;
     let keeps_partitions = before
         .partitions
         .iter()

@@ -136,7 +136,8 @@ mod tests {
     fn check_excuses_only_decided_transaction_whose_partition_is_held_under_min_isr_by_corruption() {
         let passes = |state, is_corrupt, min_isr: &str| {
             let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
-            let (resource, name) = (ConfigResource::Topic("orders".into()), "min.insync.replicas".into());
+            let resource = ConfigResource::Topic("orders".into());
+            let name = "min.insync.replicas".into();
             let mut fixture = ongoing().inject(built).stored(state, producer(1, 0)).record(in_sync(&[1]));
             fixture = fixture.record(Record::Config { resource, name, value: Some(min_isr.into()) });
             fixture.ledger.controller_properties = vec![Default::default()];
@@ -155,11 +156,14 @@ mod tests {
     fn check_does_not_count_read_only_follower_towards_min_isr() {
         let passes = |corrupt: &[i32], min_isr: &str| {
             let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
-            let (resource, name) = (ConfigResource::Topic("orders".into()), "min.insync.replicas".into());
+            let resource = ConfigResource::Topic("orders".into());
+            let name = "min.insync.replicas".into();
             let mut fixture = ongoing().inject(built).stored(PrepareAbort, producer(1, 0)).record(in_sync(&[1, 2]));
             fixture = fixture.record(Record::Config { resource, name, value: Some(min_isr.into()) });
             fixture.ledger.controller_properties = vec![Default::default()];
-            let (partition, from, to) = (orders(), Offset(0), Offset(1));
+            let partition = orders();
+            let from = Offset(0);
+            let to = Offset(1);
             for &broker in corrupt {
                 fixture = fixture.inject(ClusterEvent::Corrupted { broker, partition, offset: from });
             }

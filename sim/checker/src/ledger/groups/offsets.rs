@@ -59,7 +59,8 @@ fn latest_first<'a>(
 pub(super) fn taking_effect(batches: &[GroupBatch], producer: ProducerId) -> Vec<Record> {
     let is_marker = |batch: &GroupBatch| matches!(batch.contents, BatchContents::Marker(id, _) if id == producer);
     let start = batches.iter().rposition(is_marker).map_or(0, |previous| previous + 1);
-    let (mut later, mut effective) = (Vec::<&Record>::new(), Vec::new());
+    let mut later = Vec::<&Record>::new();
+    let mut effective = Vec::new();
     for (record, writer, is_open) in latest_first(batches[start..].iter().map(|batch| Some(&batch.contents))).flatten()
     {
         let is_own = writer == Some(producer);

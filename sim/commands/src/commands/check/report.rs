@@ -44,7 +44,8 @@ impl LiveTable {
 
     /// Returns the line of a failure, if it has one.
     pub fn row(&self, row: &CheckedFailure) -> Option<String> {
-        let (worst, goals) = (row.worst(), row.goals());
+        let worst = row.worst();
+        let goals = row.goals();
         let cell = |column: OutcomeName| worst.get(column).map_or("-".into(), |value| column.format(value));
         let is_notable = |name: &OutcomeName| {
             (name.is_harm() && worst.get(*name) > Some(0)) || goals.iter().any(|(goal, _)| goal == name)
@@ -127,7 +128,8 @@ impl FailureSection {
         }
         let caveats: SortedSet<&String> = row.runs.iter().flat_map(|(_, run)| &run.caveats).collect();
         paragraphs.extend(caveats.into_iter().cloned());
-        let (heading, advice) = (format!("{name}: {}.", scenario.title), advice::items(trials, false));
+        let heading = format!("{name}: {}.", scenario.title);
+        let advice = advice::items(trials, false);
         let has_helped = trials.iter().any(|trial| !trial.gains.is_empty() || trial.error.is_some());
         (has_helped || !paragraphs.is_empty()).then_some(Self { heading, paragraphs, advice })
     }
@@ -250,7 +252,8 @@ impl CheckReport<'_> {
     /// Returns one entry for each run, with the fields of `gregor sim run`, the failures that did not run, and the
     /// changes that help most.
     pub fn document(&self, notes: &[String]) -> Value {
-        let (mut runs, mut not_run) = (Vec::new(), Vec::new());
+        let mut runs = Vec::new();
+        let mut not_run = Vec::new();
         for (row, trials) in self.rows.iter().zip(self.trials) {
             let StandardFailure { name, scenario, incident } = &row.failure;
             match scenario {

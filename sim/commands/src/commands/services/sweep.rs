@@ -29,7 +29,8 @@ pub fn run(
     if batch.hashes {
         return Err(CliError::usage("the runs of a service differ in their hashes: remove --hashes; -o json has them"));
     }
-    let (files, started_at) = (batch.open_files()?, time::now());
+    let files = batch.open_files()?;
+    let started_at = time::now();
     batch.print_status(&scenario.title);
     let options = SearchOptions {
         parallel: if takes_turns { Some(1) } else { batch.jobs.map(|jobs| jobs.max(1)) },

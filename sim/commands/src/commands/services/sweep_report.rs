@@ -53,7 +53,8 @@ pub fn explanation(run: &SearchedRun) -> String {
     text += &results::wrap(&results::verdict(outcome), "");
     text += &results::service_explanation(outcome.service.as_ref(), "");
     if let Some(path) = &run.folder {
-        let (report, quoted) = (path.join(folder::REPORT), results::quoted(&path.to_string_lossy()));
+        let report = path.join(folder::REPORT);
+        let quoted = results::quoted(&path.to_string_lossy());
         text += &format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
         text += &format!("shrink: gregor sim shrink {quoted}\nrerun:  gregor sim run {quoted} --repeat 5\n");
     }
@@ -69,7 +70,8 @@ pub fn heading() -> String {
 pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Duration) -> String {
     let inputs = scenario.input_count();
     let of_topic = |(topic, counts): (&String, &SortedMap<String, u32>)| {
-        let (outputs, place) = (counted(counts.values().sum::<u32>(), "output"), place(topic));
+        let outputs = counted(counts.values().sum::<u32>(), "output");
+        let place = place(topic);
         match inputs.checked_sub(counts.len()) {
             _ if counts.keys().any(|id| service_testing::is_made_up(id)) => {
                 format!("it writes {outputs} of its own to {place}")
@@ -138,7 +140,8 @@ fn verdict(search: &ServiceSearchReport, problems: &[String], took: Duration) ->
         false if problems.is_empty() => "Passed",
         false => "Inconclusive",
     };
-    let (stages, runs) = (Vec::from_iter(search.coverage().into_iter().map(of_stage)), search.conclusive().count());
+    let stages = Vec::from_iter(search.coverage().into_iter().map(of_stage));
+    let runs = search.conclusive().count();
     let combinations = search.conclusive().filter(|run| run.stage == Some(Stage::Combinations)).count();
     let tried = match stages.join(", ") {
         kinds if kinds.is_empty() => "no fault".into(),

@@ -16,7 +16,8 @@ pub fn read_request(journal: &mut Journal, request: Message<'_>) -> Vec<Part> {
         let Some(acquired) = journal.partitions.get(&tp).map(|progress| &progress.acquired) else { continue };
         let mut all = Vec::new();
         for batch in partition.structs("acknowledgement_batches") {
-            let (first, last) = (batch.number("first_offset"), batch.number("last_offset"));
+            let first = batch.number("first_offset");
+            let last = batch.number("last_offset");
             let types: Vec<i64> = batch.numbers("acknowledge_types").collect();
             for (offset, id) in acquired.range(first..).take_while(|(offset, _)| **offset <= last) {
                 // A single type is that of the whole batch.

@@ -29,7 +29,8 @@ fn cluster(bootstrap: &str, brokers: &[(i32, &str, bool)]) -> ClusterHealth {
 }
 
 fn local(states: [NodeState; 3]) -> LocalNodes {
-    let (ports, dir_option) = (SortedMap::from([(1, 1), (2, 2), (3, 3)]), " --dir other".to_owned());
+    let ports = SortedMap::from([(1, 1), (2, 2), (3, 3)]);
+    let dir_option = " --dir other".to_owned();
     LocalNodes { states: (1..).zip(states).collect(), ports, voters: vec![1, 2, 3], dir_option, lacks_proxy: false }
 }
 
@@ -126,7 +127,8 @@ fn scope(keys: &[&str], needs_min_isr: bool) -> SurveyScope {
 #[test]
 fn offline_partition_is_obstacle_only_for_its_own_groups() {
     let obstacles = |group: &str| {
-        let (mut health, mut offsets) = (cluster("localhost:1", &[(1, "localhost:1", true)]), topic(&[1], &[1]));
+        let mut health = cluster("localhost:1", &[(1, "localhost:1", true)]);
+        let mut offsets = topic(&[1], &[1]);
         offsets.partitions[0].leader = None;
         health.add_topics(SortedMap::from([("one".to_owned(), Ok(offsets))]), &scope(&[group], true), placement);
         health.obstacles(&scope(&[group], true)).len()

@@ -33,7 +33,8 @@ pub fn resize(
         scope: PlanScope::Drained,
     };
     for (partition, (tp, from)) in assignment.iter().enumerate() {
-        let (stays, needed) = (from.len() == factor, from.len().min(factor));
+        let stays = from.len() == factor;
+        let needed = from.len().min(factor);
         let mut kept: Vec<usize> =
             from.iter().filter(|id| stays || is_in_sync(tp, **id)).filter_map(position).collect();
         if !stays && kept.len() < needed {

@@ -46,7 +46,8 @@ fn scopes() -> impl Strategy<Value = PlanScope> {
 
 /// Returns the assignment after the plan, and the number of replicas that it copies.
 fn apply(racks: &Racks, before: &ReplicaAssignment, scope: PlanScope) -> (ReplicaAssignment, usize) {
-    let (mut after, mut copies) = (before.clone(), 0);
+    let mut after = before.clone();
+    let mut copies = 0;
     for change in plan(racks, before, scope).unwrap() {
         copies += change.adding().count();
         assert_eq!(after.insert(change.tp, change.to), Some(change.from));
@@ -148,7 +149,8 @@ proptest! {
     #[test]
     fn rebalance_without_racks_is_even_with_fewest_copies((racks, before) in clusters(1..=9, 1, 0, 60)) {
         let (after, copies) = apply(&racks, &before, PlanScope::All);
-        let (old, new) = (counts(&racks, &before, usize::MAX), counts(&racks, &after, usize::MAX));
+        let old = counts(&racks, &before, usize::MAX);
+        let new = counts(&racks, &after, usize::MAX);
         prop_assert!(spread(&new) <= 1);
         prop_assert_eq!(copies, old.iter().zip(&new).map(|(old, new)| old.saturating_sub(*new)).sum::<usize>());
     }
@@ -241,7 +243,8 @@ fn resize_leaves_topic_even() {
 
 #[test]
 fn resize_keeps_only_replicas_in_sync() {
-    let (racks, before) = (racks(&[1, 2, 2, 3]), striped("orders", 1, 3, 3));
+    let racks = racks(&[1, 2, 2, 3]);
+    let before = striped("orders", 1, 3, 3);
     let resized = |first_in_sync, factor| resize(&listed(&racks), &before, |_, id| id.0 >= first_in_sync, factor);
     assert_eq!(resized(1, 2).unwrap()[0].to, [1, 2].map(BrokerId));
     assert!(resized(1, 3).unwrap().is_empty());

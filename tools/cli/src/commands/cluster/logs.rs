@@ -88,7 +88,9 @@ impl LogReader {
         let known = if self.position <= length { self.position } else { 0 };
         self.position = known.max(length.saturating_sub((last as u64).saturating_mul(LINE_BYTES_MAX)));
         file.seek(SeekFrom::Start(self.position))?;
-        let (mut lines, mut bytes, mut is_partial) = (Vec::new(), Vec::new(), self.position > known);
+        let mut lines = Vec::new();
+        let mut bytes = Vec::new();
+        let mut is_partial = self.position > known;
         while file.read_until(b'\n', &mut bytes)? > 0 && bytes.ends_with(b"\n") {
             self.position += bytes.len() as u64;
             let line = String::from_utf8_lossy(&std::mem::take(&mut bytes)).trim_end().to_owned();

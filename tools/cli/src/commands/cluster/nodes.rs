@@ -138,7 +138,8 @@ pub(super) async fn rolling_restart(cluster: &LocalCluster, selector: &SelectorA
         return Err(CliError::new(format!("node {id} is {}, and {advice}", state.name())));
     }
     ids.sort_by_key(|id| cluster.node(*id).is_ok_and(|node| node.is_broker()));
-    let (supervisor, started_at) = (detached::ensure_running(cluster).await?, time::now());
+    let supervisor = detached::ensure_running(cluster).await?;
+    let started_at = time::now();
     waiting_for("all replicas to be in sync", supervisor.wait_until_in_sync()).await?;
     for (index, id) in ids.iter().enumerate() {
         restart_together(cluster, &[*id]).await?;

@@ -61,9 +61,11 @@ impl ShapeArgs {
     /// A property is invalid.
     pub fn plan(&self, defaults: &[(&str, &str)], ports: PortChoice, has_proxy: bool) -> Result<ClusterPlan, CliError> {
         let brokers = self.nodes.unwrap_or(NODES_DEFAULT);
-        let (controllers, combined) = (self.controllers.unwrap_or(brokers), self.controllers.is_none());
+        let controllers = self.controllers.unwrap_or(brokers);
+        let combined = self.controllers.is_none();
         let mut spec = ClusterSpec { brokers, controllers, combined, racks: self.racks.clone(), ..Default::default() };
-        let (replicas, min_isr) = (brokers.min(3), if brokers > 2 { 2 } else { 1 });
+        let replicas = brokers.min(3);
+        let min_isr = if brokers > 2 { 2 } else { 1 };
         for (key, value) in [
             ("default.replication.factor", replicas),
             ("min.insync.replicas", min_isr),
@@ -118,7 +120,8 @@ impl ShapeArgs {
 
     /// Checks that the options that were given describe an existing cluster.
     fn check_against(&self, cluster: &LocalCluster, dir: &Path) -> Result<(), CliError> {
-        let (shape, security) = (cluster.shape(), self.security.flags());
+        let shape = cluster.shape();
+        let security = self.security.flags();
         let racks = ClusterSpec { racks: self.racks.clone(), ..ClusterSpec::default() };
         let (has, option) = if self.nodes.is_some_and(|count| count != shape.brokers) {
             (format!("of {} brokers", shape.brokers), "-n")

@@ -34,7 +34,8 @@ impl<'a> RecordPrinter<'a> {
         filter: Option<&'a RecordFilter>,
     ) -> Result<Self, CliError> {
         let location = (!arguments.raw).then(|| arguments.registry.locate(session.target())).transpose()?;
-        let (decoder, out) = (RecordDecoder::new(location, session.cluster_id()), BufWriter::new(io::stdout().lock()));
+        let decoder = RecordDecoder::new(location, session.cluster_id());
+        let out = BufWriter::new(io::stdout().lock());
         Ok(Self { arguments, filter, decoder, undecoded: UndecodedRecords::default(), warnings: 0, out })
     }
 
@@ -87,7 +88,8 @@ impl<'a> RecordPrinter<'a> {
     }
 
     fn write(&mut self, record: &DecodedRecord<'_>, delivery_count: Option<i16>) -> io::Result<()> {
-        let (arguments, out) = (self.arguments, &mut self.out);
+        let arguments = self.arguments;
+        let out = &mut self.out;
         if arguments.output == OutputFormat::Json {
             return records::write_json(record, delivery_count, out);
         }

@@ -57,9 +57,12 @@ impl ConsumeArgs {
         let mut printer = RecordPrinter::new(self, session, None)?;
         let options = ShareReader::options(group, self.max_records.is_some());
         let reader = ShareReader::new(session.cluster.clone(), options, &self.topic, kind);
-        let (joining, fetching, loading) = (Activity::default(), Activity::default(), Activity::default());
+        let joining = Activity::default();
+        let fetching = Activity::default();
+        let loading = Activity::default();
         let work = async {
-            let (mut is_member, mut is_served) = (Condition::new(&joining), Condition::new(&fetching));
+            let mut is_member = Condition::new(&joining);
+            let mut is_served = Condition::new(&fetching);
             let mut has_delivered = Condition::new(&loading);
             let mut remaining = self.max_records.unwrap_or(u64::MAX);
             while remaining > 0 {
@@ -77,7 +80,8 @@ impl ConsumeArgs {
             }
             Ok(())
         };
-        let (leaders, coordinator) = (self.dependency(), Dependency::Groups(vec![group.to_owned()], Access::Read));
+        let leaders = self.dependency();
+        let coordinator = Dependency::Groups(vec![group.to_owned()], Access::Read);
         let work = session.watch_stream(&leaders, &fetching, session.watch_stream(&state, &loading, work));
         let result = runtime::select! {
             result = session.watch_stream(&coordinator, &joining, work) => result,

@@ -59,7 +59,8 @@ impl DescribeGroupsArgs {
     /// Prints the groups that could be described, and fails if any could not.
     pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
         let names = if self.all { groups.group_ids(None).await? } else { self.names.into_iter().collect() };
-        let (mut described, mut failures) = (GroupDescriptions::new(), Vec::new());
+        let mut described = GroupDescriptions::new();
+        let mut failures = Vec::new();
         for (group, outcome) in groups.admin.describe_groups(&names).await {
             match outcome {
                 Ok(description) => drop(described.insert(group, description)),
@@ -83,7 +84,8 @@ async fn print_lags(
     described: &GroupDescriptions,
     format: OutputFormat,
 ) -> Result<(), CliError> {
-    let (mut rows, mut lagging) = (Vec::new(), SortedSet::new());
+    let mut rows = Vec::new();
+    let mut lagging = SortedSet::new();
     for (group, mut lags) in groups.lags(described).await? {
         lags.sort_by(|one, other| one.partition.cmp(&other.partition));
         let ages = groups.unread_ages(&lags).await;

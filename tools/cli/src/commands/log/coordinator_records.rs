@@ -63,7 +63,8 @@ pub fn share_state_text(record: &Record) -> String {
 
 /// Like [`data`], for `ShareSnapshotValue` and `ShareUpdateValue`.
 fn share_data(value: &ShareStateValue) -> Value {
-    let (state, times) = (&value.state, value.snapshot_times);
+    let state = &value.state;
+    let times = value.snapshot_times;
     let batches = state.batches.iter().map(|batch| {
         json!({
             "firstOffset": batch.first_offset.0,

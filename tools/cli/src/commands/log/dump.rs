@@ -112,8 +112,10 @@ impl DumpArgs {
         writeln!(out, "Log starting offset: {}", segment.base_offset)?;
         let file = segment.open("log")?;
         let length = file.len()?.min(self.max_bytes.unwrap_or(u64::MAX));
-        let (mut position, mut last) = (0, None);
-        let (mut gaps, mut is_ascending) = (DumpProblems::new(), true);
+        let mut position = 0;
+        let mut last = None;
+        let mut gaps = DumpProblems::new();
+        let mut is_ascending = true;
         while let Some(batch) = batch_at(&file, position, length)? {
             let header = BatchHeader::parse(&batch).map_err(io::Error::other)?;
             let is_valid = check_crc(&header, &batch).is_ok();

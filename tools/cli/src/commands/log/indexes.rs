@@ -77,7 +77,9 @@ pub fn dump_time_index(
     }
     let log = segment.open("log")?;
     let mut cursor = BatchCursor::new(&log)?;
-    let (mut missing, mut mismatched, mut unordered) = (DumpProblems::new(), DumpProblems::new(), DumpProblems::new());
+    let mut missing = DumpProblems::new();
+    let mut mismatched = DumpProblems::new();
+    let mut unordered = DumpProblems::new();
     let mut previous = -1;
     for (number, entry) in entries.iter().enumerate() {
         let timestamp = i64::from_be_bytes(entry[..8].try_into().expect("the slice has 8 bytes"));

@@ -158,7 +158,9 @@ pub async fn check(
 fn judge(moves: &[&PartitionMove], min_isr: usize, may_interrupt: bool) -> Result<Option<String>, String> {
     let mut warning = None;
     for change in moves {
-        let (topic, before, after) = (&change.tp.topic, change.from.len(), change.to.len());
+        let topic = &change.tp.topic;
+        let before = change.from.len();
+        let after = change.to.len();
         let setting = format!("topic {topic} has {KEY}={min_isr}");
         let lower = format!("first run `gregor config set {KEY}={} --topic {topic}`", before.min(after));
         if after < before.min(min_isr) {

@@ -105,7 +105,8 @@ impl PlacementReport<'_> {
         let mut moves: Vec<&PartitionMove> = self.moves.iter().collect();
         moves.sort_by(|one, other| one.tp.cmp(&other.tp));
         let row = |change: &PartitionMove| {
-            let (tp, bytes) = (&change.tp, self.survey.bytes_to_copy(change));
+            let tp = &change.tp;
+            let bytes = self.survey.bytes_to_copy(change);
             vec![json!(&*tp.topic), json!(tp.partition.0), json!(change.from), json!(change.to), json!(bytes)]
         };
         moves.into_iter().map(row).collect()

@@ -121,7 +121,8 @@ impl TransactionWriter<'_> {
                 time::sleep(SIGNAL_WAIT).await;
                 return Ok(false);
             };
-            let (record, pending) = (self.arguments.record(self.sent + 1, &line?)?, self.state.activity.begin());
+            let record = self.arguments.record(self.sent + 1, &line?)?;
+            let pending = self.state.activity.begin();
             let delivery = self.producer.enqueue(topic, partition.map(PartitionIndex), record).await?;
             deadline.get_or_insert_with(|| time::now() + timeout);
             self.sent += 1;

@@ -51,10 +51,12 @@ pub fn load(overrides: &[String]) -> Result<(Properties, Option<ZooKeeperBroker>
     if properties.get("log.dir").is_none() {
         properties.set("log.dirs", &default_directory(&mounts()), PropertyOrigin::DevelopmentMode)?;
     }
-    let (host_name, mut converted) = (node_process::host_name(), None);
+    let host_name = node_process::host_name();
+    let mut converted = None;
     if has_zookeeper {
         zookeeper::derive_listeners(&mut properties, is_bitnami)?;
-        let (user, password) = (format!("broker-{}", random_text()), random_text());
+        let user = format!("broker-{}", random_text());
+        let password = random_text();
         let access = ControllerAccess { port: free_port(&properties)?, user, password };
         converted = Some(zookeeper::add_controller(&mut properties, &host_name, &access)?);
     }
@@ -115,7 +117,8 @@ fn volume_of(directory: &Path, mounts: &str) -> Option<PathBuf> {
     let entries = mounts.lines().filter_map(|line| {
         let (mount, device) = line.split_once(" - ")?;
         let mut fields = mount.split(' ').skip(3);
-        let (source, point) = (fields.next()?, PathBuf::from(fields.next()?.replace("\\040", " ")));
+        let source = fields.next()?;
+        let point = PathBuf::from(fields.next()?.replace("\\040", " "));
         Some((point, device.starts_with("tmpfs ") || is_temporary_volume(source)))
     });
     let above = entries.filter(|(point, _)| directory.starts_with(point));

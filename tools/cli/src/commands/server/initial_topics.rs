@@ -77,7 +77,8 @@ fn parse_topic(entry: &str) -> Option<CreatableTopic> {
     let mut fields = entry.split(':');
     let name = fields.next().filter(|name| protocol::topic_name::validate(name).is_ok())?;
     let mut count = || fields.next().map_or(Some(-1), |text| text.parse::<i32>().ok().filter(|count| *count > 0));
-    let (partitions, replicas) = (count()?, i16::try_from(count()?).ok()?);
+    let partitions = count()?;
+    let replicas = i16::try_from(count()?).ok()?;
     let policy = fields.next().filter(|policy| !policy.is_empty()).map(|policy| {
         CreatableTopicConfig::default().with_name("cleanup.policy".into()).with_value(Some(policy.to_owned().into()))
     });

@@ -113,8 +113,10 @@ pub fn derive_listeners(properties: &mut Properties, is_bitnami: bool) -> Result
     let listener = |host: Option<&str>, port: Option<u16>| {
         format!("PLAINTEXT://{}", host_and_port(host.unwrap_or_default(), port.unwrap_or(9092)))
     };
-    let (host, port) = (given(properties, "host.name"), port_of("port")?);
-    let (advertised_host, advertised_port) = (given(properties, "advertised.host.name"), port_of("advertised.port")?);
+    let host = given(properties, "host.name");
+    let port = port_of("port")?;
+    let advertised_host = given(properties, "advertised.host.name");
+    let advertised_port = port_of("advertised.port")?;
     let advertised = given(properties, ADVERTISED);
     let mut derived = Vec::new();
     if given(properties, "listeners").is_none() {
@@ -159,7 +161,8 @@ pub fn add_controller(
     let ControllerAccess { port, user, password } = access;
     let id = properties.node_id().map_or(GENERATED_ID, |id| id.0);
     let topics = InitialTopics::parse(properties, local_address(properties))?;
-    let (connect, lines) = (name(properties, CONNECT), kraft_settings(properties, id, host_name));
+    let connect = name(properties, CONNECT);
+    let lines = kraft_settings(properties, id, host_name);
     if let Some(sign) = sign_of_several_brokers(properties, id, topics.as_ref()) {
         return Err(CliError::new(format!(
             "{sign}, as in a cluster of several brokers, which gregor cannot form through ZooKeeper: if this is the \

@@ -112,8 +112,11 @@ fn why_undescribed(health: &ClusterHealth, topic: Option<&str>) -> String {
 /// Waits until no replica is damaged, and accepts the loss once the leader has found no intact copy. Fails if no
 /// replica rebuilds its log for as long as the session's timeout.
 async fn repair(session: &Session, first: &PartitionDamage) -> Result<ChangeReport, CliError> {
-    let (topic, partition) = (&*first.tp.topic, first.tp.partition);
-    let (mut consent, mut notice, mut active_at) = (LossConsent::new(first), WaitNotice::default(), time::now());
+    let topic = &*first.tp.topic;
+    let partition = first.tp.partition;
+    let mut consent = LossConsent::new(first);
+    let mut notice = WaitNotice::default();
+    let mut active_at = time::now();
     let plan = ProbePlan::new(&session.options(), REPORT_TIMEOUT);
     loop {
         let health = survey(session, topic, Some(partition)).await;

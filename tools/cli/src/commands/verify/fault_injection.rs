@@ -57,7 +57,8 @@ impl VerifyArgs {
         let Some((cluster, (fault, _, interval))) = target.local.as_ref().zip(self.faults.selected()) else {
             return Ok(0);
         };
-        let (setup, mut count) = (PlayerSetup::watch(Arc::new(cluster.clone()))?, 0);
+        let setup = PlayerSetup::watch(Arc::new(cluster.clone()))?;
+        let mut count = 0;
         while time::timeout(interval / 2, stopping.requested()).await.is_err() {
             ledger.lock().gap_since_fault = Duration::ZERO;
             let (step, description) = target.plan(&setup, fault, count, interval / 4).await;
@@ -96,7 +97,8 @@ impl Target {
         let chosen = controller.filter(|_| fault == NodeFault::Kill && count % 4 == 3).or(leader);
         let victim = chosen.unwrap_or_else(|| brokers[count as usize % brokers.len()]);
         let role = if controller == Some(victim) { " (the active controller)" } else { "" };
-        let (one, all) = (victim.to_string(), comma_list(&self.nodes));
+        let one = victim.to_string();
+        let all = comma_list(&self.nodes);
         let (name, node, duration, description) = match fault {
             NodeFault::Kill => ("kill", one, Some(downtime), format!("killed node {victim}{role}")),
             NodeFault::Pause => {
@@ -105,7 +107,9 @@ impl Target {
             NodeFault::Blackout => ("kill", all, Some(downtime), "killed all nodes".into()),
             NodeFault::RollingRestart => ("rolling-restart", all, None, "restarted all nodes one at a time".into()),
         };
-        let (fault, node, duration) = (Some(name.into()), Some(node), duration.map(TimeSpan));
+        let fault = Some(name.into());
+        let node = Some(node);
+        let duration = duration.map(TimeSpan);
         let mut step = TimelineStep { fault, node, duration, ..TimelineStep::default() };
         // In a rolling restart, each node starts again at once.
         step.set_amount(Some(1));

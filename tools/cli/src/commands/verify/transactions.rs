@@ -159,7 +159,8 @@ fn record_history(ledger: Arc<Lock<Ledger>>) -> Arc<Lock<TransactionHistory>> {
 
 /// Describes the clients of one kind whose stop timeout expired, if there are any.
 fn stuck_clients(kind: &str, expired: &[bool]) -> Option<String> {
-    let (stuck, seconds) = (expired.iter().filter(|has_expired| **has_expired).count(), STOP_TIMEOUT.as_secs());
+    let stuck = expired.iter().filter(|has_expired| **has_expired).count();
+    let seconds = STOP_TIMEOUT.as_secs();
     (stuck > 0).then(|| format!("{stuck} of {} {kind} did not finish within {seconds} s", expired.len()))
 }
 
@@ -167,7 +168,8 @@ impl VerifyArgs {
     pub(super) async fn verify_transactions(&self, target: &Target) -> Result<TransactionReport, CliError> {
         let ledger = Arc::new(Lock::new(LockRank::Verification, Ledger::default()));
         let history = record_history(ledger.clone());
-        let (cluster, topics) = (&target.session.cluster, &target.topics);
+        let cluster = &target.session.cluster;
+        let topics = &target.topics;
         let partitions: Vec<_> =
             topics.iter().flat_map(|topic| partitions_of(cluster, topic, self.partitions)).collect();
         let [(stop_producers, stopping), (stop_members, input_done), (stop_readers, output_done)] =
@@ -175,7 +177,10 @@ impl VerifyArgs {
         // Each client has its own connections, as separate applications would.
         let connect = || Cluster::new(target.session.options());
         let producer = |client| self.producer(connect(), &target.group, client, &stopping);
-        let (mut clients, mut producers, mut members, mut readers) = (1.., Vec::new(), Vec::new(), Vec::new());
+        let mut clients = 1..;
+        let mut producers = Vec::new();
+        let mut members = Vec::new();
+        let mut readers = Vec::new();
         for client in clients.by_ref().take(self.transactions.producers as usize) {
             let running = transact::run(producer(client), self.transact(&topics[0]), stopping.clone());
             producers.push(task::spawn("transactional-producer", running));
@@ -193,7 +198,8 @@ impl VerifyArgs {
             while started_at.elapsed() < self.length {
                 time::sleep(PROGRESS_INTERVAL.min(self.length.saturating_sub(started_at.elapsed()))).await;
                 progress(|| {
-                    let (seconds, history) = (started_at.elapsed().as_secs(), history.lock());
+                    let seconds = started_at.elapsed().as_secs();
+                    let history = history.lock();
                     format!("t+{seconds}s  {}  anomalies {}", history.stats(), history.anomalies().len())
                 });
             }
@@ -256,7 +262,8 @@ impl VerifyArgs {
     }
 
     fn pipeline(&self, target: &Target) -> PipelineOptions {
-        let (input, output) = (&target.topics[0], &target.topics[1]);
+        let input = &target.topics[0];
+        let output = &target.topics[1];
         // Every Kafka has the classic protocol.
         let classic = ClassicProtocol {
             session_timeout: Duration::from_secs(10),

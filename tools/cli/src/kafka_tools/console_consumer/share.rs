@@ -76,7 +76,8 @@ fn configure(options: &ToolOptions, is_limited: bool) -> Result<(ToolClientConfi
 }
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let (topic, mut printer) = (options.required("--topic")?, ConsolePrinter::new(options)?);
+    let topic = options.required("--topic")?;
+    let mut printer = ConsolePrinter::new(options)?;
     let kind = match (options.has("--reject"), options.has("--release")) {
         (true, true) => return Err(CliError::new("At most one of --reject and --release may be specified.")),
         (true, false) => AcknowledgeType::Reject,

@@ -71,7 +71,8 @@ impl LineReader {
     /// The property is unknown, or a separator is empty.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), LineReaderError> {
         let is_true = value.trim().eq_ignore_ascii_case("true");
-        let (is_empty, text) = (value.is_empty(), value.to_owned());
+        let is_empty = value.is_empty();
+        let text = value.to_owned();
         match key {
             "parse.key" => self.parse_key = is_true,
             "parse.headers" => self.parse_headers = is_true,

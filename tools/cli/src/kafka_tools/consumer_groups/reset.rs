@@ -30,14 +30,16 @@ const NO_EXECUTE: &str = "WARN: No action will be performed as the --execute opt
 const UNQUOTED_LEN_MAX: usize = 24;
 
 pub(super) async fn run(groups: &ConsumerGroupService, kind: GroupKind, options: &ToolOptions) -> Result<(), CliError> {
-    let (scope, option) = (scope(options)?, target_option(options)?);
+    let scope = scope(options)?;
+    let option = target_option(options)?;
     if options.has("--dry-run") && options.has("--execute") {
         return Err(CliError::new("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));
     }
     if !options.has("--dry-run") && !options.has("--execute") {
         eprintln!("{NO_EXECUTE}");
     }
-    let (mut resets, mut errors) = (Vec::new(), Vec::new());
+    let mut resets = Vec::new();
+    let mut errors = Vec::new();
     for group in selected_groups(groups, kind, options).await? {
         let target = target(options, option, kind, &group)?;
         if matches!(&target, ResetTarget::Plan(plan) if plan.is_empty()) {
@@ -165,7 +167,8 @@ fn reset_error(kind: GroupKind, error: &ResetError) -> CliError {
 
 /// Prints Kafka's warning if the new offset differs from the requested one.
 fn print_warning(reset: &PartitionReset) {
-    let (partition, to) = (&reset.partition, reset.new_offset);
+    let partition = &reset.partition;
+    let to = reset.new_offset;
     match reset.adjustment {
         Some(OffsetAdjustment::AboveEnd { requested }) => eprintln!(
             "WARN New offset ({requested}) is higher than latest offset for topic partition {partition}. Value will be set to {to}."

@@ -51,8 +51,8 @@ pub(super) async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -
 
 pub(super) async fn describe(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
     let failed = |error| client_error(GroupKind::Share, &error);
-    let (described, is_verbose) =
-        (described_groups(groups, GroupKind::Share, options).await?, options.has("--verbose"));
+    let described = described_groups(groups, GroupKind::Share, options).await?;
+    let is_verbose = options.has("--verbose");
     if !options.has("--members") && !options.has("--state") {
         for (group, rows) in groups.lags(&described).await.map_err(failed)? {
             print!("{}", offsets(&group, &rows, is_verbose));

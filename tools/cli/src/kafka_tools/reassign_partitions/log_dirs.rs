@@ -21,7 +21,9 @@ pub(super) struct ReplicaLocations {
 impl ReplicaLocations {
     /// Returns the line of `--verify` for a replica, and whether its move has ended (`replicaMoveStatesToString`).
     pub(super) fn status(&self, replica: &(BrokerId, PartitionName), target: &str) -> (String, bool) {
-        let ((id, tp), current, future) = (replica, self.current.get(replica), self.future.get(replica));
+        let (id, tp) = replica;
+        let current = self.current.get(replica);
+        let future = self.future.get(replica);
         let line = match (current, future) {
             (None, _) => format!(
                 "Partition {tp} is not found in any live log dir on broker {id}. There is likely an offline log \
@@ -45,8 +47,8 @@ impl ReplicaLocations {
 impl Invocation<'_> {
     /// Asks those of the brokers that are live where their replicas are.
     pub(super) async fn locate(&self, ids: SortedSet<BrokerId>) -> Result<ReplicaLocations, CliError> {
-        let (mut found, brokers) =
-            (ReplicaLocations::default(), ProbePlan::new(&self.config.cluster, self.config.timeout));
+        let mut found = ReplicaLocations::default();
+        let brokers = ProbePlan::new(&self.config.cluster, self.config.timeout);
         let request = DescribeLogDirsRequest::default().with_topics(None);
         for broker in self.admin.describe_cluster().await?.brokers.iter().filter(|it| ids.contains(&it.broker_id)) {
             let response = brokers.call(&administration::text::endpoint(broker), &request).await?;

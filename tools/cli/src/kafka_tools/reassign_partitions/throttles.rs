@@ -56,7 +56,8 @@ impl Invocation<'_> {
             return Ok(());
         }
         let ids: SortedSet<BrokerId> = self.admin.list_brokers().await?.iter().map(|it| it.broker_id).collect();
-        let (names, topics) = (comma_list(&Vec::from_iter(&ids)), file.topics());
+        let names = comma_list(&Vec::from_iter(&ids));
+        let topics = file.topics();
         println!("Clearing broker-level throttles on broker{} {names}", plural(ids.len(), "", "s"));
         self.alter_brokers(&ids, &[RATE_KEYS[0], RATE_KEYS[1], LOG_DIR_RATE_KEY], AlterConfigOp::Delete).await?;
         println!("Clearing topic-level throttles on topic{} {}", plural(topics.len(), "", "s"), comma_list(&topics));

@@ -36,7 +36,8 @@ impl Connection {
     /// Closes an endpoint that its process no longer owns: sends a reset if there are unread bytes, and a FIN
     /// otherwise. Data sent earlier may arrive late.
     pub(in crate::simulation::net) fn close(&mut self, ctx: &mut NetContext<'_>, end: usize) {
-        let (to, unread) = (1 - end, self.flows[end].unread > 0);
+        let to = 1 - end;
+        let unread = self.flows[end].unread > 0;
         let side = &mut self.ends[end];
         if !side.is_owned() {
             return; // already closed
@@ -64,7 +65,8 @@ impl Connection {
     fn delay_late_bytes(&mut self, ctx: &mut NetContext<'_>, to: usize) {
         let now = ctx.sim.now.get();
         let random = |part| prf(ctx.sim.seed, &[name_hash("net.late"), self.key, to as u64, part]);
-        let (chance, extra) = (random(0), random(1));
+        let chance = random(0);
+        let extra = random(1);
         let flow = &mut self.flows[to];
         if !chance.is_multiple_of(5) || flow.in_flight == 0 || flow.last_at == HELD {
             return;

@@ -154,7 +154,8 @@ fn upgrade_follows_migration_policy() {
     ] {
         let mut fixture = MigrationFixture::with(policy);
         let [one, _] = fixture.stable([join_request("", &[]), join_request("", &[])]);
-        let (generation, before) = (fixture.classic().generation().0, fixture.log.len());
+        let generation = fixture.classic().generation().0;
+        let before = fixture.log.len();
         let result = fixture.send(&heartbeat("new", 0));
         assert_eq!(result.as_ref().map_err(|error| *error).is_ok(), allowed, "{policy:?}");
         if !allowed {

@@ -228,7 +228,8 @@ impl<'a> ErrorResponse<'a> {
 
     /// A coordinator is loading as soon as the broker has the image that elects it, before its replica leads.
     fn loads_any(&self) -> bool {
-        let (ledger, broker) = (self.ledger, self.exchange.broker);
+        let ledger = self.ledger;
+        let broker = self.exchange.broker;
         let is_unready = |tp| ledger.has_coordinator(tp) && ledger.leading_since(broker, tp) >= self.from;
         let elects = |image: &Image| image.partitions().any(|(tp, it)| it.leader == Some(broker) && is_unready(tp));
         let mut replicas = ledger.nodes.get(&broker).into_iter().flat_map(|node| &node.replicas);
@@ -238,7 +239,8 @@ impl<'a> ErrorResponse<'a> {
     }
 
     fn lacks_leader(&self) -> bool {
-        let (ledger, request) = (self.ledger, self.exchange.request());
+        let ledger = self.ledger;
+        let request = self.exchange.request();
         let key = self.entry.fields.find_text(&["key"]).or(request.find_text(&["key"]));
         let tp = key.map_or_else(|| self.entry.partition_in(&ledger.image), |key| ledger.coordinated_by(request, key));
         let leader = tp.and_then(|tp| ledger.image.partition(tp)?.leader);
@@ -286,7 +288,8 @@ impl<'a> ErrorResponse<'a> {
     /// Like [`Ledger::leading_since`]. A Produce request does not depend on the leader epoch, and after an
     /// error a producer without idempotence would write it twice or out of order.
     fn leading_since(&self, tp: TopicPartition) -> u64 {
-        let (ledger, broker) = (self.ledger, self.exchange.broker);
+        let ledger = self.ledger;
+        let broker = self.exchange.broker;
         let is_produce = self.exchange.is(&[api::PRODUCE]);
         let is_leader = ledger.image.partition(tp).is_some_and(|state| state.leader == Some(broker));
         match ledger.replica(broker, tp).filter(|it| it.leading.is_some() && is_produce && is_leader) {
@@ -346,8 +349,11 @@ impl<'a> ErrorResponse<'a> {
     /// Returns whether the request's member epoch is not current and, for a commit, the member has not had all of the
     /// partitions ever since (KIP-1251). Returns `None` for a classic member, and for one that may have rejoined.
     fn has_stale_epoch(&self) -> Option<bool> {
-        let (ledger, exchange) = (self.ledger, self.exchange);
-        let (group, id, sent) = (self.entry.group?, exchange.member()?, exchange.generation()?);
+        let ledger = self.ledger;
+        let exchange = self.exchange;
+        let group = self.entry.group?;
+        let id = exchange.member()?;
+        let sent = exchange.generation()?;
         if exchange.is(&[api::SHARE_GROUP_HEARTBEAT]) {
             return ledger.groups.records_of(group).rev().find_map(|(_, record)| match record {
                 Record::Share { record: ShareRecord::CurrentAssignment(member, value), .. } if **member == *id => {

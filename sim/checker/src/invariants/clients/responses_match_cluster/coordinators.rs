@@ -125,7 +125,8 @@ pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Ent
 /// Checks a ListTransactions or DescribeTransactions response: it has only states that were committed meanwhile, and a
 /// list has each transactional id that the broker has stored all the time.
 pub(super) fn check_transactions(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
-    let (logs, fields) = (&ledger.transactions, entry.fields);
+    let logs = &ledger.transactions;
+    let fields = entry.fields;
     let is_excused = |id: &str| ledger.excuses_answer(exchange, AnswerSource::Transaction(id));
     // A new coordinator takes what it has loaded as committed.
     let is_settled = |id: &str| {
@@ -136,7 +137,8 @@ pub(super) fn check_transactions(ledger: &Ledger, exchange: &Exchange, entry: &E
             })
     };
     if let Some(id) = entry.transactional_id.filter(|id| fields.has("transaction_state") && is_settled(id)) {
-        let (state, producer_id) = (fields.text("transaction_state"), fields.number("producer_id"));
+        let state = fields.text("transaction_state");
+        let producer_id = fields.number("producer_id");
         let mut states = logs.states_since(id, exchange.sent_at).flatten();
         let was_stored = states.any(|it| it.state.name() == state && it.producer.id.0 == producer_id);
         return require(was_stored || is_excused(id), || {

@@ -83,7 +83,8 @@ impl<'a> LogBounds<'a> {
         let Some(log) = self.ledger.committed.get(&self.tp).map(|committed| &committed.log).filter(|_| end >= 0) else {
             return Ok(());
         };
-        let (end, is_later) = (Offset(end), |batch: &&Batch| i64::from(batch.leader_epoch.0) > epoch);
+        let end = Offset(end);
+        let is_later = |batch: &&Batch| i64::from(batch.leader_epoch.0) > epoch;
         // Compaction may have removed the batches at the boundary before the leader copied the log.
         let is_exact = |_: &&Batch| !self.ledger.health.compacts && !self.is_replaced;
         let after = log.containing(end).filter(|batch| batch.end() <= self.high_watermark_min && !is_later(batch));

@@ -31,7 +31,8 @@ pub(super) fn check_partition(ledger: &Ledger, exchange: &Exchange, entry: &Entr
     if !fields.has("leader_id") {
         return Ok(());
     }
-    let (leader, epoch) = (fields.number("leader_id"), fields.number("leader_epoch"));
+    let leader = fields.number("leader_id");
+    let epoch = fields.number("leader_epoch");
     let matches = |image: &Image| {
         entry.partition_in(image).and_then(|tp| image.partition(tp)).is_some_and(|state| {
             state.leader.as_ref().map_or(-1, id) == leader
@@ -61,7 +62,8 @@ pub(super) fn check_leader_hint(ledger: &Ledger, entry: &Entry<'_>) -> Result<()
     let hint = entry.fields.has("current_leader").then(|| entry.fields.structs("current_leader").next()).flatten();
     // The share APIs have no null for it. Kafka sends zeros, and no broker of a run has that id.
     let Some(hint) = hint.filter(|hint| hint.number("leader_id") > 0) else { return Ok(()) };
-    let (leader, epoch) = (hint.number("leader_id"), hint.number("leader_epoch"));
+    let leader = hint.number("leader_id");
+    let epoch = hint.number("leader_epoch");
     let led = |image: &Image| {
         let state = entry.partition_in(image).and_then(|tp| image.partition(tp));
         state.is_some_and(|it| it.leader.as_ref().map(id) == Some(leader) && i64::from(it.leader_epoch.0) == epoch)

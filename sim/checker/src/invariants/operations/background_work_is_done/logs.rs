@@ -123,8 +123,8 @@ impl OpenLogs {
             }
             if config.cleanup_policy.delete && !ledger.has_service() {
                 let interval = nanos(properties.unsigned("log.retention.check.interval.ms")) + TICK;
-                let (start, age) =
-                    (replica.log_start_offset, nanos(config.retention_ms.unwrap_or(u64::MAX)) + interval);
+                let start = replica.log_start_offset;
+                let age = nanos(config.retention_ms.unwrap_or(u64::MAX)) + interval;
                 if replica.high_watermark == replica.log_end_offset {
                     add("emptied its idle log by retention.ms", replica.log_end_offset, 0, age);
                 }

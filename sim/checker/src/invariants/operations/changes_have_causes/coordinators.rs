@@ -118,7 +118,8 @@ impl CoordinatorCauses {
 
     fn released(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Option<String> {
         let reported = self.owned.remove(&client);
-        let (group, id) = (exchange.subject().group?, exchange.member().filter(|_| exchange.generation() > Some(0))?);
+        let group = exchange.subject().group?;
+        let id = exchange.member().filter(|_| exchange.generation() > Some(0))?;
         let (.., current) = ledger.groups.assignments(group).rev().find(|(_, member, _)| ***member == *id)?;
         let CurrentAssignmentValue { assigned, pending_revocation, .. } = current?;
         let has = |tp: &TopicPartition| {
@@ -153,6 +154,7 @@ fn rebalanced(ledger: &Ledger, records: &[Record]) -> Option<String> {
         Record::ConsumerGroup { value, .. } => Some(value.as_ref()),
         _ => None,
     });
-    let (new, old) = (values.next()??, values.next()??);
+    let new = values.next()??;
+    let old = values.next()??;
     (new.epoch != old.epoch && new.metadata_hash == old.metadata_hash).then(|| format!("{group} rebalances"))
 }
