@@ -111,10 +111,9 @@ fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
 
 fn failure(RunFailure { kind, name, what, at_seconds, .. }: &RunFailure) -> Value {
     let invariant = invariants::all().into_iter().find(|invariant| invariant.name == name.as_str());
-    let description = invariant.map(|invariant| invariant.description);
-    // The page shows the description separately, and without the number that precedes it.
-    let what = description.and_then(|text| what.strip_suffix(&format!(" (invariant {text})"))).unwrap_or(what);
-    let guarantee = description.map(|text| text.split_once(": ").map_or(text, |(_, statement)| statement));
+    let guarantee = invariant.map(|invariant| invariant.description);
+    // The page shows the guarantee separately.
+    let what = guarantee.and_then(|text| what.strip_suffix(&format!(" (invariant: {text})"))).unwrap_or(what);
     json!({ "kind": kind, "name": name, "what": what, "at": micros(*at_seconds), "guarantee": guarantee })
 }
 

@@ -31,7 +31,7 @@ use exemption_scope::ExemptionScope;
 pub struct Invariant {
     /// The invariant's file name, which identifies it in reports and mutants.
     pub name: &'static str,
-    /// A one-line statement of the invariant, prefixed with its number in `docs/invariants.md`.
+    /// A one-line statement of the invariant, which a report shows beside a violation.
     pub description: &'static str,
     /// The data whose loss excuses a failed check.
     exempts: ExemptionScope,

@@ -27,7 +27,7 @@ pub const ALL: &[Mutant] = &[
     },
     Mutant {
         name: "serves-before-loaded",
-        source: "invariant 60, CoordinatorLoaderImpl",
+        source: "CoordinatorLoaderImpl",
         about: "a coordinator serves requests before it has loaded its groups",
         expected: &[
             "offset_commits_are_durable",
@@ -60,7 +60,7 @@ pub const ALL: &[Mutant] = &[
     },
     Mutant {
         name: "generation-is-forgotten",
-        source: "invariant 56",
+        source: "GroupMetadataManager.replay",
         about: "a new coordinator restarts the generation count of a group",
         expected: &["generations_advance", "commits_are_fenced", "one_owner"],
         seeds_max: 200,

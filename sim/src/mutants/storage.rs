@@ -127,7 +127,7 @@ pub const ALL: &[Mutant] = &[
     },
     Mutant {
         name: "lost-data-as-compaction-gap",
-        source: "invariant 66",
+        source: "LogSegment.recover",
         about: "recovery of a compacted log mistakes records that never reached the disk for a compaction gap",
         expected: &[
             "unflushed_data_is_recovered",

@@ -25,7 +25,7 @@ impl RunOutcome {
         let missed = if is_complete { scenario.missed_expectations(&measured.outcomes) } else { Vec::new() };
         let end_seconds = seconds(ledger.now);
         let violation = (checker.violation.as_ref())
-            .map(|it| (it.invariant, format!("{} (invariant {})", it.message, it.description), seconds(it.at)))
+            .map(|it| (it.invariant, format!("{} (invariant: {})", it.message, it.description), seconds(it.at)))
             .or_else(|| Some(("accounting", ledger.check_accounting(measured).err()?, end_seconds)));
         let evidence = RunEvidence { violation, missed: &missed, end_seconds, ..*evidence };
         let failure = evidence.verdict(scenario);

@@ -10,7 +10,7 @@ use protocol::ids::Offset;
 /// Detects acknowledged records that the final drain did not read.
 pub const INVARIANT: Invariant = Invariant {
     name: "acked_records_are_durable",
-    description: "25: a record acknowledged with acks=all is never lost",
+    description: "a record acknowledged with acks=all is never lost",
     in_history: InHistory::WithoutRemoval,
     ..Invariant::at_end(at_end)
 };

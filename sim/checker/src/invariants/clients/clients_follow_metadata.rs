@@ -32,7 +32,7 @@ const BACKOFF_MAX: u64 = 3 * SECOND;
 /// Detects clients that act on stale metadata.
 pub const INVARIANT: Invariant = Invariant {
     name: "clients_follow_metadata",
-    description: "142: a client neither returns to a deleted topic after one stale response, nor keeps asking a \
+    description: "a client neither returns to a deleted topic after one stale response, nor keeps asking a \
                   former leader",
     ..Invariant::stateful::<ClientsFollowMetadata>(&[EventKind::Exchange, EventKind::Simulator])
 };

@@ -20,7 +20,7 @@ use protocol::{
 /// Detects error codes that nothing justifies.
 pub const INVARIANT: Invariant = Invariant {
     name: "errors_are_justified",
-    description: "140: every error code that a well-behaved client receives has a cause",
+    description: "every error code that a well-behaved client receives has a cause",
     ..Invariant::stateful::<ErrorsAreJustified>(&[EventKind::Exchange])
 };
 

@@ -6,7 +6,7 @@ use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, Obser
 /// Detects records from idempotent producers that clients see at two offsets.
 pub const INVARIANT: Invariant = Invariant {
     name: "one_offset_per_value",
-    description: "27: a record from an idempotent producer is never duplicated",
+    description: "a record from an idempotent producer is never duplicated",
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

@@ -9,7 +9,7 @@ use protocol::ids::Offset;
 /// Detects offsets at which clients see two different records.
 pub const INVARIANT: Invariant = Invariant {
     name: "one_value_per_offset",
-    description: "26: all clients see the same record at a given offset",
+    description: "all clients see the same record at a given offset",
     in_history: InHistory::Always,
     ..Invariant::stateful::<OneValuePerOffset>(&[EventKind::Client, EventKind::Member])
 };

@@ -11,7 +11,7 @@ use protocol::ids::Offset;
 /// Detects skipped, repeated and reordered records in the polls of standalone consumers.
 pub const INVARIANT: Invariant = Invariant {
     name: "polls_in_order",
-    description: "29: a consumer receives every record once and in order, except for deleted records",
+    description: "a consumer receives every record once and in order, except for deleted records",
     in_history: InHistory::WithoutRemoval,
     ..Invariant::stateful::<PollsInOrder>(&[EventKind::Client])
 };

@@ -8,7 +8,7 @@ use protocol::ids::Offset;
 /// Detects reads of uncommitted records.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_are_committed",
-    description: "34: consumers read only committed records",
+    description: "consumers read only committed records",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

@@ -7,7 +7,7 @@ use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invarian
 /// Detects consumed records that no producer sent to that partition.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_were_sent",
-    description: "68: every consumed record was produced to the partition that it was read from",
+    description: "every consumed record was produced to the partition that it was read from",
     exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)

@@ -8,7 +8,7 @@ use protocol::ids::{Offset, TopicId};
 /// Detects acknowledged offsets that contradict the real-time order of sends.
 pub const INVARIANT: Invariant = Invariant {
     name: "real_time_order",
-    description: "33: a record acknowledged before another is sent has the lower offset",
+    description: "a record acknowledged before another is sent has the lower offset",
     in_history: InHistory::Always,
     ..Invariant::stateful::<RealTimeOrder>(&[EventKind::Client])
 };

@@ -7,7 +7,7 @@ use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invarian
 /// Detects reads of records whose send failed definitively.
 pub const INVARIANT: Invariant = Invariant {
     name: "rejected_records_are_never_read",
-    description: "36: a rejected record is never read",
+    description: "a rejected record is never read",
     exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)

@@ -15,7 +15,7 @@ use protocol::api;
 /// Detects responses whose contents the ledger contradicts.
 pub const INVARIANT: Invariant = Invariant {
     name: "responses_match_cluster",
-    description: "141: the leaders, offsets, assignments and listings in a response were true while its request was \
+    description: "the leaders, offsets, assignments and listings in a response were true while its request was \
                   pending",
     ..Invariant::stateful::<ResponsesMatchCluster>(&[EventKind::Exchange])
 };

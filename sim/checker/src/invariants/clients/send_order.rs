@@ -9,7 +9,7 @@ use protocol::ids::Offset;
 /// Detects reordered records from idempotent producers.
 pub const INVARIANT: Invariant = Invariant {
     name: "send_order",
-    description: "31: an idempotent producer's records appear in send order",
+    description: "an idempotent producer's records appear in send order",
     in_history: InHistory::Always,
     ..Invariant::stateful::<SendOrder>(&[EventKind::Client])
 };

@@ -14,7 +14,7 @@ use transactions::metadata::{TransactionMetadata, TransactionState};
 /// Detects requests that succeed with an outdated identity.
 pub const INVARIANT: Invariant = Invariant {
     name: "stale_requests_are_rejected",
-    description: "147: a coordinator rejects a member id, generation, member epoch or producer epoch that it has \
+    description: "a coordinator rejects a member id, generation, member epoch or producer epoch that it has \
                   replaced",
     ..Invariant::stateless(&[EventKind::Exchange], check)
 };

@@ -22,7 +22,7 @@ type CommitKey = (GroupId, TopicName, PartitionIndex, Offset, WallMillis, Option
 /// Detects offset tombstones for topics that the group still subscribes to.
 pub const INVARIANT: Invariant = Invariant {
     name: "active_offsets_do_not_expire",
-    description: "58: a group's offsets are retained while a member subscribes to the topic, or a transaction has one \
+    description: "a group's offsets are retained while a member subscribes to the topic, or a transaction has one \
                   pending",
     exempts: ExemptionScope::Group,
     ..Invariant::stateful::<ActiveOffsetsDoNotExpire>(&[EventKind::Replica])

@@ -16,7 +16,7 @@ use storage::event::LogEvent;
 /// Compares the state that a coordinator loads with a replay of the uncompacted log.
 pub const INVARIANT: Invariant = Invariant {
     name: "coordinator_state_matches_log",
-    description: "59: a coordinator loads the group state that was written, with or without compaction",
+    description: "a coordinator loads the group state that was written, with or without compaction",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<CoordinatorStateMatchesLog>(&[EventKind::Replica, EventKind::Log])
 };

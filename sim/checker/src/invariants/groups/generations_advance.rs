@@ -11,7 +11,7 @@ use protocol::ids::Offset;
 /// Detects generations and epochs that decrease, or that reach a member before they are committed.
 pub const INVARIANT: Invariant = Invariant {
     name: "generations_advance",
-    description: "56: a group's generation or epoch never decreases, and is committed before a member receives it",
+    description: "a group's generation or epoch never decreases, and is committed before a member receives it",
     exempts: ExemptionScope::Group,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Member], check)
 };

@@ -18,7 +18,7 @@ use storage::event::LogEvent;
 /// Checks each batch that changes a group, and each response to a member during which the group has not changed.
 pub const INVARIANT: Invariant = Invariant {
     name: "group_state_is_valid",
-    description: "56: a group's records form a valid state, and its members get the responses that follow from it",
+    description: "a group's records form a valid state, and its members get the responses that follow from it",
     ..Invariant::stateful::<GroupStateIsValid>(&[EventKind::Replica, EventKind::Log, EventKind::Exchange])
 };
 

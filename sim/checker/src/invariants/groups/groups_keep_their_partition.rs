@@ -14,7 +14,7 @@ use protocol::ids::TopicPartition;
 /// Detects groups whose records are written to more than one partition.
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_keep_their_partition",
-    description: "60: a group stays in one partition of __consumer_offsets, with its members and offsets",
+    description: "a group stays in one partition of __consumer_offsets, with its members and offsets",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<GroupsKeepTheirPartition>(&[EventKind::Replica])
 };

@@ -27,7 +27,7 @@ use storage::event::{AppendOrigin, LogEvent};
 /// Detects records that a consumer group commits past, or never reads.
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_skip_nothing",
-    description: "71: a group commits only offsets that it has read up to, and eventually reads every record",
+    description: "a group commits only offsets that it has read up to, and eventually reads every record",
     exempts: ExemptionScope::Group,
     ..Invariant::stateful::<GroupsSkipNothing>(&[
         EventKind::Replica,

@@ -10,7 +10,7 @@ use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, 
 /// Detects group members that a coordinator rejects without cause.
 pub const INVARIANT: Invariant = Invariant {
     name: "members_are_admitted",
-    description: "91: a coordinator admits every member that follows the group protocol",
+    description: "a coordinator admits every member that follows the group protocol",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Member], check)
 };

@@ -15,7 +15,7 @@ use protocol::ids::Offset;
 /// Detects lost offset commits, and offset fetches that return stale or uncommitted offsets.
 pub const INVARIANT: Invariant = Invariant {
     name: "offset_commits_are_durable",
-    description: "57: an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one",
+    description: "an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one",
     exempts: ExemptionScope::Group,
     ..Invariant::stateful::<OffsetCommitsAreDurable>(&[EventKind::Member])
 };

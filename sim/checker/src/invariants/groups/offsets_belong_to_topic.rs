@@ -19,7 +19,7 @@ use protocol::{api, ids::BrokerId};
 /// Detects offset fetches that return an offset of a deleted topic of the same name.
 pub const INVARIANT: Invariant = Invariant {
     name: "offsets_belong_to_topic",
-    description: "58: fetched offsets belong to the topic that currently has the name",
+    description: "fetched offsets belong to the topic that currently has the name",
     exempts: ExemptionScope::Group,
     ..Invariant::stateful::<OffsetsBelongToTopic>(&[EventKind::Member, EventKind::Exchange])
 };

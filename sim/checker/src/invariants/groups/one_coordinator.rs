@@ -10,7 +10,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 /// Detects coordinators that load incompletely, or that write without loading.
 pub const INVARIANT: Invariant = Invariant {
     name: "one_coordinator",
-    description: "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch",
+    description: "a coordinator writes only after it has loaded its whole partition in the current leader epoch",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<OneCoordinator>(&[EventKind::Replica, EventKind::Simulator])
 };

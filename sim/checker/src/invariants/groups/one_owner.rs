@@ -16,7 +16,7 @@ use protocol::ids::TopicId;
 /// Detects partitions that two members of a group own at the same time.
 pub const INVARIANT: Invariant = Invariant {
     name: "one_owner",
-    description: "54: within a generation, each partition is consumed by at most one member",
+    description: "within a generation, each partition is consumed by at most one member",
     exempts: ExemptionScope::Group,
     ..Invariant::stateful::<OneOwner>(&[EventKind::Replica, EventKind::Member, EventKind::Client])
 };

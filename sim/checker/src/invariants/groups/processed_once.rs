@@ -20,7 +20,7 @@ type OffsetKey = (String, String, PartitionIndex);
 /// Detects records that an at-most-once group processes twice.
 pub const INVARIANT: Invariant = Invariant {
     name: "processed_once",
-    description: "71: a group that commits before it processes never processes a record twice",
+    description: "a group that commits before it processes never processes a record twice",
     exempts: ExemptionScope::Group,
     ..Invariant::stateful::<ProcessedOnce>(&[EventKind::Replica, EventKind::Client, EventKind::Member])
 };

@@ -13,7 +13,7 @@ use protocol::ids::Offset;
 /// Detects a coordinator that serves a replaced, aborted or pending offset, or loses a committed one.
 pub const INVARIANT: Invariant = Invariant {
     name: "served_offsets_match_log",
-    description: "57: a group's offset is the last one in the log that is neither aborted nor pending",
+    description: "a group's offset is the last one in the log that is neither aborted nor pending",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -12,7 +12,7 @@ use protocol::ids::Offset;
 /// Detects a stable offset fetch that succeeds for a partition with a pending offset.
 pub const INVARIANT: Invariant = Invariant {
     name: "stable_offsets_are_decided",
-    description: "61: an offset fetch with require_stable returns no offset that an open transaction can still change",
+    description: "an offset fetch with require_stable returns no offset that an open transaction can still change",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -14,7 +14,7 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 /// Detects failed brokers and followers that the cluster keeps waiting for.
 pub const INVARIANT: Invariant = Invariant {
     name: "failures_are_detected",
-    description: "143: a silent broker is fenced within its session timeout, and a stalled follower leaves the ISR in \
+    description: "a silent broker is fenced within its session timeout, and a stalled follower leaves the ISR in \
                   time",
     ..Invariant::stateful::<FailuresAreDetected>(&[EventKind::Fetch, EventKind::Exchange])
 };

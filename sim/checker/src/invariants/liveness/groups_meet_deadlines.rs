@@ -17,7 +17,7 @@ use protocol::{api, ids::BrokerId};
 /// Detects members and rebalances that outlast their timeouts.
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_meet_deadlines",
-    description: "145: a silent member is removed within its session timeout, and a rebalance ends within its timeout",
+    description: "a silent member is removed within its session timeout, and a rebalance ends within its timeout",
     ..Invariant::stateful::<GroupsMeetDeadlines>(&[EventKind::Exchange])
 };
 

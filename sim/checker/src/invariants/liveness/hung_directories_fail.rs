@@ -11,7 +11,7 @@ use protocol::ids::BrokerId;
 /// Detects brokers that stay in service with a hung log directory.
 pub const INVARIANT: Invariant = Invariant {
     name: "hung_directories_fail",
-    description: "146: a log directory that hangs fails within its timeout",
+    description: "a log directory that hangs fails within its timeout",
     ..Invariant::stateful::<HungDirectoriesFail>(&[EventKind::Simulator, EventKind::Fetch, EventKind::Exchange])
 };
 

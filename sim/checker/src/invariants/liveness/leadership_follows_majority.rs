@@ -17,7 +17,7 @@ use protocol::ids::BrokerId;
 /// Detects leaders without followers, and elections without a cause.
 pub const INVARIANT: Invariant = Invariant {
     name: "leadership_follows_majority",
-    description: "161: a term has one leader, which keeps its undisturbed voters and resigns once it is replaced",
+    description: "a term has one leader, which keeps its undisturbed voters and resigns once it is replaced",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<LeadershipFollowsMajority>(&[
         EventKind::Controller,

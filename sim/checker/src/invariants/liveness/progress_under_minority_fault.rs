@@ -28,7 +28,7 @@ type Flow = (TopicPartition, u32);
 /// Detects produce stalls that the active faults do not explain.
 pub const INVARIANT: Invariant = Invariant {
     name: "progress_under_minority_fault",
-    description: "75: a partition keeps serving its clients while it has a healthy core",
+    description: "a partition keeps serving its clients while it has a healthy core",
     precheck_kinds: &[EventKind::Replica, EventKind::Client, EventKind::Simulator],
     ..Invariant::stateful::<ProgressUnderMinorityFault>(&[EventKind::Client, EventKind::Simulator])
 };

@@ -6,7 +6,7 @@ use crate::invariants::{ExemptionScope, InHistory, Invariant, Ledger, RunEnd};
 /// Reports a cluster that did not recover before the deadline.
 pub const INVARIANT: Invariant = Invariant {
     name: "settles",
-    description: "70: after all faults are healed, the cluster recovers before the deadline",
+    description: "after all faults are healed, the cluster recovers before the deadline",
     exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::at_end(at_end)

@@ -16,7 +16,7 @@ use protocol::{error_code::ErrorCode, ids::BrokerId};
 /// Detects brokers that take a slow disk for a hung one.
 pub const INVARIANT: Invariant = Invariant {
     name: "slow_disks_stay_in_service",
-    description: "170: a slow disk fails no request and no log directory, and keeps no follower from its turn",
+    description: "a slow disk fails no request and no log directory, and keeps no follower from its turn",
     ..Invariant::stateful::<SlowDisksStayInService>(&[
         EventKind::Simulator,
         EventKind::Replica,

@@ -26,7 +26,7 @@ struct Phase {
 /// Detects transactions that stay in a state for longer than the parties that they need can explain.
 pub const INVARIANT: Invariant = Invariant {
     name: "transactions_meet_deadlines",
-    description: "144: an abandoned transaction is aborted within its timeout, and a decided one is complete soon",
+    description: "an abandoned transaction is aborted within its timeout, and a decided one is complete soon",
     ..Invariant::stateful::<TransactionsMeetDeadlines>(&[EventKind::Replica, EventKind::Exchange])
 };
 

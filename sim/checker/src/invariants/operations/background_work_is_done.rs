@@ -17,7 +17,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 /// Detects periodic jobs and timers that skip their work.
 pub const INVARIANT: Invariant = Invariant {
     name: "background_work_is_done",
-    description: "151: background work that is due is done while its parties are undisturbed",
+    description: "background work that is due is done while its parties are undisturbed",
     ..Invariant::stateful::<BackgroundWorkIsDone>(&[
         EventKind::Log,
         EventKind::Replica,

@@ -29,7 +29,7 @@ use protocol::{
 /// Detects changes of the cluster that nothing has asked for.
 pub const INVARIANT: Invariant = Invariant {
     name: "changes_have_causes",
-    description: "152: nothing is reconfigured, fenced, removed, aborted or duplicated without a request, a timeout or \
+    description: "nothing is reconfigured, fenced, removed, aborted or duplicated without a request, a timeout or \
                   a fault",
     ..Invariant::stateful::<ChangesHaveCauses>(&[
         EventKind::Replica,

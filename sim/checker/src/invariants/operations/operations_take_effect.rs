@@ -23,7 +23,7 @@ use protocol::{
 /// Detects admin requests that wait, are refused or have no effect, all without a reason.
 pub const INVARIANT: Invariant = Invariant {
     name: "operations_take_effect",
-    description: "150: an admin request gets a response, is refused only for a reason, and is in effect if it succeeds",
+    description: "an admin request gets a response, is refused only for a reason, and is in effect if it succeeds",
     ..Invariant::stateless(&[EventKind::Exchange], check)
 };
 

@@ -11,7 +11,7 @@ use protocol::ids::BrokerId;
 /// Detects produce acknowledgements that are sent before the batch is replicated.
 pub const INVARIANT: Invariant = Invariant {
     name: "acknowledged_is_replicated",
-    description: "20: a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas \
+    description: "a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas \
                   replicas",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)

@@ -33,7 +33,7 @@ enum Loss {
 /// Detects truncations, recoveries and log deletions that destroy a surviving copy of a committed record.
 pub const INVARIANT: Invariant = Invariant {
     name: "committed_copies_survive",
-    description: "78: no surviving copy of a committed record is destroyed",
+    description: "no surviving copy of a committed record is destroyed",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log, EventKind::Simulator],
     ..Invariant::stateful::<CommittedCopiesSurvive>(&[

@@ -13,7 +13,7 @@ use storage::event::LogEvent;
 /// Tracks the replicas that must catch up after a crash, and checks that the controller excludes them.
 pub const INVARIANT: Invariant = Invariant {
     name: "crashed_replica_is_ineligible",
-    description: "21: a broker that restarts after a crash cannot be elected until it has caught up",
+    description: "a broker that restarts after a crash cannot be elected until it has caught up",
     exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     precheck_kinds: &EventKind::ALL,

@@ -23,7 +23,7 @@ type Wait = (u64, BrokerId, TopicPartition, Offset, u64);
 /// Tracks delayed produce requests and checks their deadlines.
 pub const INVARIANT: Invariant = Invariant {
     name: "delayed_produces_complete",
-    description: "73: a produce request that waits for the ISR gets a response by its timeout",
+    description: "a produce request that waits for the ISR gets a response by its timeout",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::ALL,
     ..Invariant::stateful::<DelayedProducesComplete>(&[EventKind::Replica, EventKind::Simulator])

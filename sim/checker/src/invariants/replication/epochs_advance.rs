@@ -12,7 +12,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 /// Checks leader epochs and partition epochs in metadata records and in replica state changes.
 pub const INVARIANT: Invariant = Invariant {
     name: "epochs_advance",
-    description: "6: the partition epoch increases by one with each change, and the leader epoch with each new leader",
+    description: "the partition epoch increases by one with each change, and the leader epoch with each new leader",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<EpochsAdvance>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };

@@ -10,7 +10,7 @@ use protocol::ids::BrokerId;
 /// Detects fenced or shutting-down brokers that are still leaders or ISR members.
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_broker_is_not_leader",
-    description: "8: a broker that is fenced or shutting down is neither a leader nor in an ISR",
+    description: "a broker that is fenced or shutting down is neither a leader nor in an ISR",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::ALL,
     ..Invariant::stateful::<FencedBrokerIsNotLeader>(&[EventKind::Replica, EventKind::Controller])

@@ -8,7 +8,7 @@ use protocol::ids::Offset;
 /// Detects follower high watermarks that cover uncommitted or divergent records.
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_high_watermark_is_committed",
-    description: "23: a follower has only committed records below its high watermark",
+    description: "a follower has only committed records below its high watermark",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

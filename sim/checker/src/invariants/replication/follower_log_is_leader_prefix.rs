@@ -21,7 +21,7 @@ struct FollowerState {
 /// Compares a follower's log with its leader's on every follower append.
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_log_is_leader_prefix",
-    description: "18: when a follower appends, its log is a prefix of its leader's log",
+    description: "when a follower appends, its log is a prefix of its leader's log",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<FollowerLogIsLeaderPrefix>(&[EventKind::Log, EventKind::Replica])
 };

@@ -13,7 +13,7 @@ use broker_events::ReplicaEvent;
 /// Detects followers that serve uncommitted or divergent records.
 pub const INVARIANT: Invariant = Invariant {
     name: "followers_serve_committed_records",
-    description: "23: no follower serves an uncommitted record",
+    description: "no follower serves an uncommitted record",
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -11,7 +11,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 /// Detects followers that keep consumers without the consent of their leader.
 pub const INVARIANT: Invariant = Invariant {
     name: "followers_serve_under_lease",
-    description: "23: a follower serves consumers only while its leader confirms that it has the committed records",
+    description: "a follower serves consumers only while its leader confirms that it has the committed records",
     ..Invariant::stateful::<FollowersServeUnderLease>(&[EventKind::Replica, EventKind::Fetch])
 };
 

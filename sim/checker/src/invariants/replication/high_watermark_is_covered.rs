@@ -10,7 +10,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 /// Checks every high watermark update against the replicas' logs and the ISR size.
 pub const INVARIANT: Invariant = Invariant {
     name: "high_watermark_is_covered",
-    description: "15: all ISR members have the records below the high watermark, which does not advance under min ISR",
+    description: "all ISR members have the records below the high watermark, which does not advance under min ISR",
     ..Invariant::stateful::<HighWatermarkIsCovered>(&[EventKind::Replica])
 };
 

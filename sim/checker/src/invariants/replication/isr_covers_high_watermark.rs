@@ -9,7 +9,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 /// Detects ISR and ELR members that are missing committed records.
 pub const INVARIANT: Invariant = Invariant {
     name: "isr_covers_high_watermark",
-    description: "11: every replica in the ISR or ELR has all records below the high watermark",
+    description: "every replica in the ISR or ELR has all records below the high watermark",
     holds_after_quorum_restore: false,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };

@@ -15,7 +15,7 @@ const SLACK: u64 = 1_000_000_000;
 /// Detects ISR expansions for followers that have stopped fetching.
 pub const INVARIANT: Invariant = Invariant {
     name: "isr_expansion_needs_recent_fetch",
-    description: "15: a follower is added to the ISR only if it has fetched recently",
+    description: "a follower is added to the ISR only if it has fetched recently",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<IsrExpansionNeedsRecentFetch>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
 };

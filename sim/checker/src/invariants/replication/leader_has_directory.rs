@@ -9,7 +9,7 @@ use protocol::ids::{BrokerId, DirectoryId};
 /// Detects leaders whose log directory is not in their broker's registration.
 pub const INVARIANT: Invariant = Invariant {
     name: "leader_has_directory",
-    description: "85: a replica in a failed log directory is never the leader",
+    description: "a replica in a failed log directory is never the leader",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::ALL,
     ..Invariant::stateful::<LeaderHasDirectory>(&[EventKind::Replica, EventKind::Controller])

@@ -7,7 +7,7 @@ use broker_events::ReplicaEvent;
 /// Compares each new leader's log with the committed log.
 pub const INVARIANT: Invariant = Invariant {
     name: "leader_is_complete",
-    description: "12: a new leader has all committed records",
+    description: "a new leader has all committed records",
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -7,7 +7,7 @@ use broker_events::ReplicaEvent;
 /// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.
 pub const INVARIANT: Invariant = Invariant {
     name: "maximal_isr_is_superset",
-    description: "14: a leader's maximal ISR includes every replica that the controller could elect",
+    description: "a leader's maximal ISR includes every replica that the controller could elect",
     exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     ..Invariant::stateless(&[EventKind::Replica], check)

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Compares the metadata records and images of all nodes.
 pub const INVARIANT: Invariant = Invariant {
     name: "metadata_prefixes_agree",
-    description: "5: all nodes apply the same metadata records in the same order",
+    description: "all nodes apply the same metadata records in the same order",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<MetadataPrefixesAgree>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };

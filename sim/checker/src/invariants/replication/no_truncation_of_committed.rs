@@ -15,7 +15,7 @@ use storage::event::LogEvent;
 /// Detects truncations that remove committed batches.
 pub const INVARIANT: Invariant = Invariant {
     name: "no_truncation_of_committed",
-    description: "17: no replica truncates a committed batch",
+    description: "no replica truncates a committed batch",
     exempts: ExemptionScope::Replica,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<NoTruncationOfCommitted>(&[EventKind::Log, EventKind::Replica])

@@ -10,7 +10,7 @@ use protocol::ids::{BrokerEpoch, BrokerId};
 /// Detects broker epochs that are reused or that decrease.
 pub const INVARIANT: Invariant = Invariant {
     name: "one_broker_epoch",
-    description: "7: a broker epoch identifies one incarnation of one broker",
+    description: "a broker epoch identifies one incarnation of one broker",
     exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     ..Invariant::stateful::<OneBrokerEpoch>(&[EventKind::Replica, EventKind::Simulator])

@@ -9,7 +9,7 @@ use storage::event::{AppendOrigin, LogEvent};
 /// Detects split brain: two leaders, or two different batches at one offset, in the same leader epoch.
 pub const INVARIANT: Invariant = Invariant {
     name: "one_leader_per_epoch",
-    description: "16: one broker appends per leader epoch, and an offset in that epoch holds the same batch on all \
+    description: "one broker appends per leader epoch, and an offset in that epoch holds the same batch on all \
                   replicas",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<OneLeaderPerEpoch>(&[EventKind::Log])

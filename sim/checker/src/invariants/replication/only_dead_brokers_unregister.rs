@@ -6,7 +6,7 @@ use metadata::record::Record;
 /// Checks that a broker is fenced before each `UnregisterBroker` record.
 pub const INVARIANT: Invariant = Invariant {
     name: "only_dead_brokers_unregister",
-    description: "86: only a fenced broker is unregistered",
+    description: "only a fenced broker is unregistered",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };

@@ -7,7 +7,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 /// Checks a partition after each metadata record that changes it.
 pub const INVARIANT: Invariant = Invariant {
     name: "partition_state_is_valid",
-    description: "9: the leader is in the ISR, and no broker has two roles in a partition, or one without a replica",
+    description: "the leader is in the ISR, and no broker has two roles in a partition, or one without a replica",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };

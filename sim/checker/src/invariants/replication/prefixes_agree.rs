@@ -7,7 +7,7 @@ use broker_events::ReplicaEvent;
 /// Compares a replica's log with the committed log on every high watermark update.
 pub const INVARIANT: Invariant = Invariant {
     name: "prefixes_agree",
-    description: "13: below the high watermark all replicas hold the same batches",
+    description: "below the high watermark all replicas hold the same batches",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

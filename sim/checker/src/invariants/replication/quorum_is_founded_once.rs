@@ -9,7 +9,7 @@ use metadata::event::ControllerEvent;
 /// Detects a second founding, and two quorums that mix.
 pub const INVARIANT: Invariant = Invariant {
     name: "quorum_is_founded_once",
-    description: "160: only an operator founds a second quorum, and no broker of the first one joins it",
+    description: "only an operator founds a second quorum, and no broker of the first one joins it",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Controller, EventKind::Simulator], check)
 };

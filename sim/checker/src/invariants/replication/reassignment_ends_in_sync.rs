@@ -10,7 +10,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 /// Checks the replicas and the ISR in each metadata record that ends a reassignment.
 pub const INVARIANT: Invariant = Invariant {
     name: "reassignment_ends_in_sync",
-    description: "22: a reassignment completes only when all target replicas are in the ISR",
+    description: "a reassignment completes only when all target replicas are in the ISR",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };

@@ -9,7 +9,7 @@ use protocol::ids::MetadataOffset;
 /// Detects brokers and controllers that use metadata before a controller has applied it.
 pub const INVARIANT: Invariant = Invariant {
     name: "served_metadata_is_committed",
-    description: "4: no response or image reflects metadata that is not committed and applied",
+    description: "no response or image reflects metadata that is not committed and applied",
     exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     ..Invariant::stateful::<ServedMetadataIsCommitted>(&[EventKind::Replica, EventKind::Controller])

@@ -15,7 +15,7 @@ const ROUNDS_MAX: u32 = 4;
 /// Detects followers that are stuck in a truncation loop.
 pub const INVARIANT: Invariant = Invariant {
     name: "truncation_converges",
-    description: "74: a follower finds the divergence point within four truncation rounds",
+    description: "a follower finds the divergence point within four truncation rounds",
     ..Invariant::stateful::<TruncationConverges>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };
 

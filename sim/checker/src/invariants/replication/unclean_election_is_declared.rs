@@ -9,7 +9,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 /// Checks every leader election against the partition's previous ISR and ELR.
 pub const INVARIANT: Invariant = Invariant {
     name: "unclean_election_is_declared",
-    description: "10: an elected leader is active, and is in the ISR or ELR unless the election is declared unclean",
+    description: "an elected leader is active, and is in the ISR or ELR unless the election is declared unclean",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };

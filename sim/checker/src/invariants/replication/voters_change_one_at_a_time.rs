@@ -11,7 +11,7 @@ use protocol::ids::{BrokerId, DirectoryId};
 /// Compares each committed voter set with its neighbour in the log.
 pub const INVARIANT: Invariant = Invariant {
     name: "voters_change_one_at_a_time",
-    description: "5: all controllers commit the same voter changes, and each adds or removes one voter",
+    description: "all controllers commit the same voter changes, and each adds or removes one voter",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<VotersChangeOneAtATime>(&[EventKind::Controller, EventKind::Simulator])
 };

@@ -17,7 +17,7 @@ use metadata::record::Record;
 /// Compares each response that a tenant gets, and each change that it causes, with the reference model.
 pub const INVARIANT: Invariant = Invariant {
     name: "access_needs_permission",
-    description: "93: a client without a permission receives no record and changes nothing",
+    description: "a client without a permission receives no record and changes nothing",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<AccessNeedsPermission>(&[EventKind::Tenant, EventKind::Controller, EventKind::Replica])
 };

@@ -11,7 +11,7 @@ use protocol::error_code::ErrorCode;
 /// Checks the broker's responses to the raw protocol client.
 pub const INVARIANT: Invariant = Invariant {
     name: "bad_requests_are_rejected",
-    description: "80: malformed batches and client writes to internal topics are rejected, and large requests are \
+    description: "malformed batches and client writes to internal topics are rejected, and large requests are \
                   served",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Client], check)

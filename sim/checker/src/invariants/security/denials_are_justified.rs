@@ -10,7 +10,7 @@ use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, 
 /// Compares each denial that a tenant gets with the reference model.
 pub const INVARIANT: Invariant = Invariant {
     name: "denials_are_justified",
-    description: "94: a client that has the permission is not denied",
+    description: "a client that has the permission is not denied",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Tenant], check)
 };

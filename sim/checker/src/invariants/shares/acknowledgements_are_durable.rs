@@ -17,7 +17,7 @@ use shares::partition::StateWrite;
 
 pub const INVARIANT: Invariant = Invariant {
     name: "acknowledgements_are_durable",
-    description: "181: after a confirmed accept or reject, no current leader delivers the record again",
+    description: "after a confirmed accept or reject, no current leader delivers the record again",
     ..Invariant::of_share_leaders::<AcknowledgementsAreDurable>()
 };
 

@@ -17,7 +17,7 @@ use protocol::{
 
 pub const INVARIANT: Invariant = Invariant {
     name: "dead_letters_are_kept",
-    description: "188: a record that a share group has given up is in its dead-letter topic",
+    description: "a record that a share group has given up is in its dead-letter topic",
     holds_after_quorum_restore: false,
     ..Invariant::stateful::<DeadLettersAreKept>(&[EventKind::Share, EventKind::Member, EventKind::Client])
 };

@@ -7,7 +7,7 @@ use crate::ledger::Visibility;
 
 pub const INVARIANT: Invariant = Invariant {
     name: "deliveries_match_log",
-    description: "184: share consumers get only committed records that their isolation level admits",
+    description: "share consumers get only committed records that their isolation level admits",
     ..Invariant::stateless(&[EventKind::Member], check)
 };
 

@@ -18,7 +18,7 @@ use protocol::{
 
 pub const INVARIANT: Invariant = Invariant {
     name: "delivery_states_are_legal",
-    description: "183: each delivery counts once, and a record is given up exactly when it is rejected or at the limit",
+    description: "each delivery counts once, and a record is given up exactly when it is rejected or at the limit",
     exempts: ExemptionScope::Nothing,
     ..Invariant::of_share_leaders::<DeliveryStatesAreLegal>()
 };

@@ -12,7 +12,7 @@ use protocol::ids::Offset;
 
 pub const INVARIANT: Invariant = Invariant {
     name: "locks_end_on_time",
-    description: "187: a record lock lasts until its deadline or the end of its holder's session, and their number is bounded",
+    description: "a record lock lasts until its deadline or the end of its holder's session, and their number is bounded",
     exempts: ExemptionScope::Nothing,
     ..Invariant::of_share_leaders::<LocksEndOnTime>()
 };

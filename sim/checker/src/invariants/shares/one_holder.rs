@@ -11,7 +11,7 @@ use protocol::{ids::Offset, share::DeliveryState};
 
 pub const INVARIANT: Invariant = Invariant {
     name: "one_holder",
-    description: "180: a shared record has at most one holder on a leader, and only that member acknowledges it",
+    description: "a shared record has at most one holder on a leader, and only that member acknowledges it",
     exempts: ExemptionScope::Nothing,
     ..Invariant::of_share_leaders::<OneHolder>()
 };

@@ -17,7 +17,7 @@ use shares::partition::StateWrite;
 
 pub const INVARIANT: Invariant = Invariant {
     name: "share_groups_skip_nothing",
-    description: "182: a share group passes only records that were accepted, given up, aborted or removed",
+    description: "a share group passes only records that were accepted, given up, aborted or removed",
     ..Invariant::of_share_leaders::<ShareGroupsSkipNothing>()
 };
 

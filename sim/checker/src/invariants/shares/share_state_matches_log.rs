@@ -17,7 +17,7 @@ use storage::event::LogEvent;
 
 pub const INVARIANT: Invariant = Invariant {
     name: "share_state_matches_log",
-    description: "186: the pruned log of a share coordinator yields the same state as the whole log",
+    description: "the pruned log of a share coordinator yields the same state as the whole log",
     exempts: ExemptionScope::Partition,
     ..Invariant::stateful::<ShareStateMatchesLog>(&[EventKind::Share, EventKind::Log])
 };

@@ -12,7 +12,7 @@ use protocol::{
 
 pub const INVARIANT: Invariant = Invariant {
     name: "stale_share_leaders_are_fenced",
-    description: "185: once a leader has loaded a share partition, earlier leader and state epochs store nothing",
+    description: "once a leader has loaded a share partition, earlier leader and state epochs store nothing",
     holds_after_quorum_restore: false,
     ..Invariant::of_share_leaders::<StaleLeadersAreFenced>()
 };

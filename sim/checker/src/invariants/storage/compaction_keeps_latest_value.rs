@@ -75,7 +75,7 @@ impl PartitionHistory {
 /// Checks each compaction pass, and the final drain, against the keyed records in the client history.
 pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_latest_value",
-    description: "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value",
+    description: "compaction keeps each key's latest record and unexpired tombstones, and resurrects no value",
     exempts: ExemptionScope::Replica,
     in_history: InHistory::WithoutDeletion,
     ..Invariant::stateful::<CompactionKeepsLatestValue>(&[

@@ -34,7 +34,7 @@ struct KeyHistory {
 /// Checks the offsets that each copy of a compacted log skips.
 pub const INVARIANT: Invariant = Invariant {
     name: "copies_miss_no_deletion",
-    description: "132: a copy of a compacted log gets the tombstone or marker of each record that it has",
+    description: "a copy of a compacted log gets the tombstone or marker of each record that it has",
     exempts: ExemptionScope::Partition,
     ..Invariant::stateful::<CopiesMissNoDeletion>(&[
         EventKind::Log,

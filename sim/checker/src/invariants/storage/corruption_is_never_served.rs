@@ -12,7 +12,7 @@ use broker_events::ReplicaEvent;
 /// Detects corrupt batches that reach a consumer or a follower.
 pub const INVARIANT: Invariant = Invariant {
     name: "corruption_is_never_served",
-    description: "68: a broker detects on-disk corruption and never sends it to a client or follower",
+    description: "a broker detects on-disk corruption and never sends it to a client or follower",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Client], check)
 };

@@ -22,7 +22,7 @@ const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// Detects logs that are not rebuilt, or rebuilt with other batches.
 pub const INVARIANT: Invariant = Invariant {
     name: "damage_is_repaired",
-    description: "133: a damaged or outdated log is rebuilt without an operator, and with the same batches",
+    description: "a damaged or outdated log is rebuilt without an operator, and with the same batches",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Replica],
     ..Invariant::stateful::<DamageIsRepaired>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])

@@ -23,7 +23,7 @@ const IN_FLIGHT_MAX: u64 = 40_000_000_000;
 /// Checks every change of a log start offset against retention and DeleteRecords requests.
 pub const INVARIANT: Invariant = Invariant {
     name: "deletion_is_allowed",
-    description: "62: only committed records are deleted, by retention or on request, and they stay deleted",
+    description: "only committed records are deleted, by retention or on request, and they stay deleted",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<DeletionIsAllowed>(&[
         EventKind::Log,

@@ -11,7 +11,7 @@ use storage::event::LogEvent;
 /// Compares each log's leader epoch cache with its batches.
 pub const INVARIANT: Invariant = Invariant {
     name: "epoch_cache_matches_log",
-    description: "19: a log's leader epoch cache matches its batches",
+    description: "a log's leader epoch cache matches its batches",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<EpochCacheMatchesLog>(&[EventKind::Log])
 };

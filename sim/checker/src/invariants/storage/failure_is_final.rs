@@ -11,7 +11,7 @@ use storage::event::LogEvent;
 /// Detects appends and fsyncs on a log that has had an I/O error.
 pub const INVARIANT: Invariant = Invariant {
     name: "failure_is_final",
-    description: "69: after a failed write or sync, a log accepts no appends or syncs until it is reopened",
+    description: "after a failed write or sync, a log accepts no appends or syncs until it is reopened",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<FailureIsFinal>(&[EventKind::Log])
 };

@@ -11,7 +11,7 @@ use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 /// Detects reads of unsynced records from topics with `flush.messages=1`.
 pub const INVARIANT: Invariant = Invariant {
     name: "flushed_before_visible",
-    description: "79: with flush.messages=1, consumers read only records that are synced to disk",
+    description: "with flush.messages=1, consumers read only records that are synced to disk",
     ..Invariant::stateful::<FlushedBeforeVisible>(&[EventKind::Replica, EventKind::Controller, EventKind::Client])
 };
 

@@ -9,7 +9,7 @@ use storage::event::LogEvent;
 /// Detects logs that are opened with records of another topic.
 pub const INVARIANT: Invariant = Invariant {
     name: "log_matches_topic_id",
-    description: "24: a log holds only records of its topic id, never those of an earlier topic of the same name",
+    description: "a log holds only records of its topic id, never those of an earlier topic of the same name",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<LogMatchesTopicId>(&[EventKind::Log])
 };

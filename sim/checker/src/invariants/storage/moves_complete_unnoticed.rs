@@ -27,7 +27,7 @@ const THROTTLE_WINDOWS: [&str; 2] =
 /// Detects moves that are given up, do not end, or fail Produce requests.
 pub const INVARIANT: Invariant = Invariant {
     name: "moves_complete_unnoticed",
-    description: "130: a move between log directories completes, and fails no Produce request",
+    description: "a move between log directories completes, and fails no Produce request",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<MovesCompleteUnnoticed>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };

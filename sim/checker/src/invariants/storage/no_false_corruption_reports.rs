@@ -9,7 +9,7 @@ use storage::event::LogEvent;
 /// Detects false reports of log corruption.
 pub const INVARIANT: Invariant = Invariant {
     name: "no_false_corruption_reports",
-    description: "68: a replica is reported as corrupt only if its data was corrupted",
+    description: "a replica is reported as corrupt only if its data was corrupted",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Log], check)
 };

@@ -7,7 +7,7 @@ use broker_events::ReplicaEvent;
 /// Detects spurious `OFFSET_OUT_OF_RANGE` errors.
 pub const INVARIANT: Invariant = Invariant {
     name: "out_of_range_is_justified",
-    description: "37: OFFSET_OUT_OF_RANGE is never returned for an offset that exists",
+    description: "OFFSET_OUT_OF_RANGE is never returned for an offset that exists",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -19,7 +19,7 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 /// Detects data that is quarantined without a cause.
 pub const INVARIANT: Invariant = Invariant {
     name: "quarantine_has_cause",
-    description: "131: a broker quarantines records only with a cause",
+    description: "a broker quarantines records only with a cause",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<QuarantineHasCause>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };

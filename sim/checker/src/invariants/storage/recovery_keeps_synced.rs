@@ -11,7 +11,7 @@ use storage::event::LogEvent;
 /// Compares each recovered log with its contents before the crash.
 pub const INVARIANT: Invariant = Invariant {
     name: "recovery_keeps_synced",
-    description: "66: log recovery keeps all synced records and adds none that were not written",
+    description: "log recovery keeps all synced records and adds none that were not written",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<RecoveryKeepsSynced>(&[EventKind::Log, EventKind::Simulator])

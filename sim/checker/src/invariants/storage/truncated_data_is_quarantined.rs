@@ -16,7 +16,7 @@ type BatchIdentity = (Offset, LeaderEpoch, u32);
 /// Detects committed records that are removed after an unclean election without a quarantined copy.
 pub const INVARIANT: Invariant = Invariant {
     name: "truncated_data_is_quarantined",
-    description: "87: a follower quarantines committed records that its leader is missing before it removes them",
+    description: "a follower quarantines committed records that its leader is missing before it removes them",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Replica, EventKind::Log],
     ..Invariant::stateful::<TruncatedDataIsQuarantined>(&[EventKind::Replica, EventKind::Log])

@@ -11,7 +11,7 @@ use storage::event::LogEvent;
 /// Detects a replica that acts on a truncation which a power loss could undo.
 pub const INVARIANT: Invariant = Invariant {
     name: "truncation_is_durable",
-    description: "66: a replica neither appends nor fetches until its truncation is durable",
+    description: "a replica neither appends nor fetches until its truncation is durable",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<TruncationIsDurable>(&[EventKind::Log, EventKind::Replica, EventKind::Fetch])
 };

@@ -12,7 +12,7 @@ use storage::event::LogEvent;
 /// Checks that log recovery scans every batch that may not have been durable at a crash.
 pub const INVARIANT: Invariant = Invariant {
     name: "unflushed_data_is_recovered",
-    description: "67: after an unclean shutdown, log recovery scans every batch that may not be durable",
+    description: "after an unclean shutdown, log recovery scans every batch that may not be durable",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<UnflushedDataIsRecovered>(&[EventKind::Log, EventKind::Simulator])

@@ -16,7 +16,7 @@ use protocol::{
 /// Compares the aborted transactions of each `read_committed` fetch with those of the committed log.
 pub const INVARIANT: Invariant = Invariant {
     name: "aborted_transactions_are_listed",
-    description: "49: a read_committed fetch lists exactly the aborted transactions in its batches",
+    description: "a read_committed fetch lists exactly the aborted transactions in its batches",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -8,7 +8,7 @@ use history::transactions::AnomalyKind;
 /// Detects records that only some `read_committed` consumers receive.
 pub const INVARIANT: Invariant = Invariant {
     name: "committed_records_are_not_skipped",
-    description: "29: all consumers with read_committed receive the same records",
+    description: "all consumers with read_committed receive the same records",
     in_history: InHistory::WithoutRemoval,
     ..Invariant::forbidding(&[AnomalyKind::SkippedRecord])
 };

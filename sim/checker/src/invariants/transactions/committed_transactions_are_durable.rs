@@ -7,7 +7,7 @@ use history::transactions::AnomalyKind;
 /// Detects records of committed transactions that the final read does not return.
 pub const INVARIANT: Invariant = Invariant {
     name: "committed_transactions_are_durable",
-    description: "44: all records of a transaction whose commit succeeded become visible",
+    description: "all records of a transaction whose commit succeeded become visible",
     in_history: InHistory::WithoutRemoval,
     ..Invariant::forbidding(&[AnomalyKind::LostCommit])
 };

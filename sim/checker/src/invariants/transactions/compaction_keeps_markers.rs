@@ -14,7 +14,7 @@ use storage::event::LogEvent;
 /// Checks each compaction pass against the transactions in the committed log.
 pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_markers",
-    description: "64: compaction stays below the last stable offset, and a marker outlives the records of its \
+    description: "compaction stays below the last stable offset, and a marker outlives the records of its \
                   transaction",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<CompactionKeepsMarkers>(&[EventKind::Replica, EventKind::Log])

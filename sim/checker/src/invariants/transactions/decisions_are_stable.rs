@@ -12,7 +12,7 @@ use transactions::metadata::TransactionMetadata;
 /// Compares each committed marker with the decisions in `__transaction_state`.
 pub const INVARIANT: Invariant = Invariant {
     name: "decisions_are_stable",
-    description: "47: a transaction ends in every partition as its coordinator decided, and only after the decision",
+    description: "a transaction ends in every partition as its coordinator decided, and only after the decision",
     exempts: ExemptionScope::CoordinatorState,
     ..Invariant::stateful::<DecisionsAreStable>(&[EventKind::Replica])
 };

@@ -12,7 +12,7 @@ use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 /// Detects committed batches with a fenced producer epoch.
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_epochs_do_not_append",
-    description: "42: a partition accepts nothing from a producer epoch after it has stored a higher one",
+    description: "a partition accepts nothing from a producer epoch after it has stored a higher one",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<FencedEpochsDoNotAppend>(&[EventKind::Replica])
 };

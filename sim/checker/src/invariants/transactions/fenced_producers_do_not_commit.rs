@@ -9,7 +9,7 @@ use history::transactions::AnomalyKind;
 /// Detects commits that were invoked after the producer was fenced, and took effect.
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_producers_do_not_commit",
-    description: "50: a producer commits nothing after a later one was initialized with its transactional id",
+    description: "a producer commits nothing after a later one was initialized with its transactional id",
     in_history: InHistory::Always,
     ..Invariant::forbidding(&[AnomalyKind::FencedCommit])
 };

@@ -11,7 +11,7 @@ use history::transactions::AnomalyKind;
 /// Detects offset fetches that return less than a committed offset.
 pub const INVARIANT: Invariant = Invariant {
     name: "group_offsets_advance",
-    description: "43, 57: a group offset that was committed in or during a transaction is never older later",
+    description: "a group offset that was committed in or during a transaction is never older later",
     in_history: InHistory::Always,
     ..Invariant::forbidding(&[AnomalyKind::StaleOffset])
 };

@@ -10,7 +10,7 @@ use history::transactions::AnomalyKind;
 /// Detects fatal errors that neither another producer nor a delayed request explains.
 pub const INVARIANT: Invariant = Invariant {
     name: "lone_producer_never_fails",
-    description: "92: a producer that is alone with its transactional id gets no fatal error",
+    description: "a producer that is alone with its transactional id gets no fatal error",
     in_history: InHistory::Always,
     ..Invariant::forbidding(&[AnomalyKind::FatalError])
 };

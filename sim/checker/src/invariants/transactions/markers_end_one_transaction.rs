@@ -13,7 +13,7 @@ use protocol::ids::{Offset, TopicPartition};
 /// Detects transactions in a partition that mix the records of several application transactions.
 pub const INVARIANT: Invariant = Invariant {
     name: "markers_end_one_transaction",
-    description: "46: a marker decides the records of exactly one application transaction",
+    description: "a marker decides the records of exactly one application transaction",
     exempts: ExemptionScope::Transaction,
     ..Invariant::stateful::<MarkersEndOneTransaction>(&[EventKind::Replica, EventKind::Client])
 };

@@ -8,7 +8,7 @@ use history::transactions::AnomalyKind;
 /// Detects cycles of transactions that read from each other.
 pub const INVARIANT: Invariant = Invariant {
     name: "no_circular_information_flow",
-    description: "51: transactions do not read from each other in a cycle",
+    description: "transactions do not read from each other in a cycle",
     in_history: InHistory::Always,
     ..Invariant::forbidding(&[AnomalyKind::CircularInformationFlow])
 };

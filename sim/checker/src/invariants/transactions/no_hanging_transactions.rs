@@ -14,7 +14,7 @@ use transactions::metadata::TransactionState;
 /// Detects open transactions that no coordinator will end.
 pub const INVARIANT: Invariant = Invariant {
     name: "no_hanging_transactions",
-    description: "53: every open transaction in a partition is in progress at its coordinator",
+    description: "every open transaction in a partition is in progress at its coordinator",
     exempts: ExemptionScope::CoordinatorState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -8,7 +8,7 @@ use history::transactions::AnomalyKind;
 /// Detects reads of aborted and of open transactions.
 pub const INVARIANT: Invariant = Invariant {
     name: "only_committed_transactions_are_read",
-    description: "44, 45: read_committed never returns a record or offset of an aborted or open transaction",
+    description: "read_committed never returns a record or offset of an aborted or open transaction",
     in_history: InHistory::Always,
     ..Invariant::forbidding(&[AnomalyKind::AbortedRead, AnomalyKind::UndecidedRead])
 };

@@ -10,7 +10,7 @@ use history::transactions::AnomalyKind;
 /// Detects input records that a pipeline processes twice or never.
 pub const INVARIANT: Invariant = Invariant {
     name: "pipeline_is_exactly_once",
-    description: "52: a pipeline processes each committed input record exactly once",
+    description: "a pipeline processes each committed input record exactly once",
     in_history: InHistory::WithoutRemoval,
     ..Invariant::forbidding(&[AnomalyKind::ProcessedTwice, AnomalyKind::NotProcessed])
 };

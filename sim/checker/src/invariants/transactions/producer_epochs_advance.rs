@@ -9,7 +9,7 @@ use history::transactions::AnomalyKind;
 /// Detects producer ids and epochs that are reused, negative or decreasing.
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_epochs_advance",
-    description: "41: no two producers get the same id and epoch, and an epoch is never negative and never decreases",
+    description: "no two producers get the same id and epoch, and an epoch is never negative and never decreases",
     in_history: InHistory::Always,
     ..Invariant::forbidding(&[AnomalyKind::InvalidProducerEpoch])
 };

@@ -12,7 +12,7 @@ use storage::event::{AppendOrigin, BatchKind, LogEvent};
 /// Detects producer state that grows without a limit.
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_ids_are_bounded",
-    description: "171: a leader admits no new producer to a partition that has reached gregor.producer.ids.max",
+    description: "a leader admits no new producer to a partition that has reached gregor.producer.ids.max",
     ..Invariant::stateless(&[EventKind::Log], check)
 };
 

@@ -14,7 +14,7 @@ use transactions::{metadata::TransactionState, record::TransactionalId};
 /// Detects producer ids that are used twice, and epochs that fall or overflow.
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_ids_are_unique",
-    description: "41: no producer id is given out twice, and its epoch never falls or overflows",
+    description: "no producer id is given out twice, and its epoch never falls or overflows",
     exempts: ExemptionScope::Transaction,
     ..Invariant::stateful::<ProducerIdsAreUnique>(&[EventKind::Replica])
 };

@@ -22,7 +22,7 @@ use transactions::metadata::TransactionState;
 /// Detects gaps and duplicates in the sequence numbers of committed batches.
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_sequence",
-    description: "38: a producer's committed batches have contiguous sequence numbers without duplicates",
+    description: "a producer's committed batches have contiguous sequence numbers without duplicates",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<ProducerSequence>(&[EventKind::Replica, EventKind::Exchange])
 };

@@ -15,7 +15,7 @@ use storage::{event::BatchKind, producer_state::ProducerEntry};
 /// Compares the producer state of each new leader with its log.
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_state_matches_log",
-    description: "39: a leader's producer epochs, sequence numbers and open transactions equal a replay of its log",
+    description: "a leader's producer epochs, sequence numbers and open transactions equal a replay of its log",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

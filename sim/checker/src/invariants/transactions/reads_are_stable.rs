@@ -10,7 +10,7 @@ use broker_events::ReplicaEvent;
 /// Compares the last stable offset of each `read_committed` fetch with the one of the committed log.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_are_stable",
-    description: "34, 49: a read_committed fetch ends at the last stable offset, which is that of the committed log",
+    description: "a read_committed fetch ends at the last stable offset, which is that of the committed log",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -15,7 +15,7 @@ use transactions::record::TransactionRecord;
 /// Compares the state that a transaction coordinator loads with the uncompacted log.
 pub const INVARIANT: Invariant = Invariant {
     name: "transaction_state_matches_log",
-    description: "59: a transaction coordinator loads the state that was written, with or without compaction",
+    description: "a transaction coordinator loads the state that was written, with or without compaction",
     exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

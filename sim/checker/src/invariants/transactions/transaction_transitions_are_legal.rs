@@ -17,7 +17,7 @@ use transactions::{
 /// Checks each committed record of `__transaction_state` against the previous one of its id.
 pub const INVARIANT: Invariant = Invariant {
     name: "transaction_transitions_are_legal",
-    description: "48: a transactional id stays in one partition of __transaction_state, and changes only by legal \
+    description: "a transactional id stays in one partition of __transaction_state, and changes only by legal \
                   transitions",
     exempts: ExemptionScope::CoordinatorState,
     ..Invariant::stateful::<TransactionTransitionsAreLegal>(&[EventKind::Replica])

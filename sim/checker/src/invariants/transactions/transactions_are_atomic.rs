@@ -8,7 +8,7 @@ use history::transactions::AnomalyKind;
 /// Detects transactions of which only a part is visible.
 pub const INVARIANT: Invariant = Invariant {
     name: "transactions_are_atomic",
-    description: "43: a consumer with read_committed sees all records and offsets of a transaction, or none",
+    description: "a consumer with read_committed sees all records and offsets of a transaction, or none",
     in_history: InHistory::WithoutRemoval,
     ..Invariant::forbidding(&[AnomalyKind::TornTransaction])
 };

@@ -14,7 +14,7 @@ const SLACK: u64 = 30_000_000_000;
 /// Detects transactions that stay in progress after the faults have ended.
 pub const INVARIANT: Invariant = Invariant {
     name: "transactions_end",
-    description: "72: after the faults end, every transaction ends within its timeout, and no partition stays blocked",
+    description: "after the faults end, every transaction ends within its timeout, and no partition stays blocked",
     ..Invariant::stateful::<TransactionsEnd>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
 };
 
