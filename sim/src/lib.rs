@@ -6,6 +6,7 @@
 
 pub mod batch;
 pub mod built_in;
+mod clock;
 pub mod external;
 pub mod loading;
 pub mod mutants;
@@ -19,5 +20,5 @@ pub mod service;
 pub mod workloads;
 pub mod world;
 
-pub use checker::{access, event, invariants, ledger};
+pub use checker::{access, event, invariants, ledger, time};
 pub use scenario;

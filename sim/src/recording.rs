@@ -21,6 +21,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
+    time::SimTime,
 };
 use broker::event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -40,8 +41,8 @@ pub const SIMULATOR: i32 = 0;
 /// One recorded event, with its time and node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecordingEntry {
-    /// The virtual time since the start of the run, in nanoseconds.
-    pub at: u64,
+    /// When it happened.
+    pub at: SimTime,
     /// The subject: a node id, a client id from [`crate::event::FIRST_CLIENT`], or [`SIMULATOR`].
     pub node: i32,
     /// The event.
@@ -67,7 +68,7 @@ pub enum RecordedEvent {
         bytes: u64,
         /// The time at which the last byte arrived, or `None` if it never did.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        arrives: Option<u64>,
+        arrives: Option<SimTime>,
     },
     /// A fault started.
     Fault {
@@ -222,13 +223,13 @@ impl Recording {
     }
 
     /// Records a log line of a node.
-    pub fn log(&mut self, at: u64, node: NodeId, line: RecordedEvent) {
+    pub fn log(&mut self, at: SimTime, node: NodeId, line: RecordedEvent) {
         let node = self.id_of(node);
         self.add(at, node, line);
     }
 
     /// Records the failure of the run, unless a violation is already recorded.
-    pub fn record_failure(&mut self, at: u64, invariant: &str, message: &str) {
+    pub fn record_failure(&mut self, at: SimTime, invariant: &str, message: &str) {
         if !self.entries.iter().any(|entry| matches!(entry.what, RecordedEvent::Violation { .. })) {
             self.record_violation(at, invariant, message);
         }
@@ -253,17 +254,17 @@ impl Recording {
         entries
     }
 
-    fn add(&mut self, at: u64, node: i32, what: RecordedEvent) {
+    fn add(&mut self, at: SimTime, node: i32, what: RecordedEvent) {
         self.entries.push(RecordingEntry { at, node, what });
     }
 
     /// Records the start of a phase.
-    pub fn phase(&mut self, at: u64, phase: RunPhase) {
+    pub fn phase(&mut self, at: SimTime, phase: RunPhase) {
         self.add(at, SIMULATOR, RecordedEvent::Phase { phase });
     }
 
     /// Records an invariant violation.
-    pub fn record_violation(&mut self, at: u64, invariant: &str, message: &str) {
+    pub fn record_violation(&mut self, at: SimTime, invariant: &str, message: &str) {
         self.add(at, SIMULATOR, RecordedEvent::Violation { invariant: invariant.into(), message: message.into() });
     }
 
@@ -315,7 +316,7 @@ impl Recording {
         }
     }
 
-    fn simulator_event(&mut self, at: u64, event: &ClusterEvent, ledger: &Ledger) {
+    fn simulator_event(&mut self, at: SimTime, event: &ClusterEvent, ledger: &Ledger) {
         match event {
             ClusterEvent::Built { .. } | ClusterEvent::ClockSet { .. } | ClusterEvent::Stalled { .. } => {}
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
@@ -378,7 +379,7 @@ impl Recording {
     }
 
     /// Records a newly committed metadata record, if it changes a partition or the fencing of a broker.
-    fn record(&mut self, at: u64, record: &Record, ledger: &Ledger) {
+    fn record(&mut self, at: SimTime, record: &Record, ledger: &Ledger) {
         let mut fenced = |broker_id: &BrokerId, event: &str, text: &str| {
             let what = RecordedEvent::Observed {
                 event: event.into(),
@@ -407,7 +408,7 @@ impl Recording {
     }
 
     /// Records a network event.
-    pub fn network(&mut self, at: u64, event: &net::NetworkEvent) {
+    pub fn network(&mut self, at: SimTime, event: &net::NetworkEvent) {
         let direction =
             messages::FlowId { connection: event.connection, from: self.id_of(event.from), to: self.id_of(event.to) };
         match event.kind {
@@ -439,10 +440,13 @@ mod tests {
             description: "truncates".into(),
             notable: true,
         };
-        for what in
-            [message(Some(7)), message(None), described, RecordedEvent::Process { state: ProcessState::LostPower }]
-        {
-            let entry = RecordingEntry { at: 5, node: 1, what };
+        for what in [
+            message(Some(SimTime::from_nanos(7))),
+            message(None),
+            described,
+            RecordedEvent::Process { state: ProcessState::LostPower },
+        ] {
+            let entry = RecordingEntry { at: SimTime::from_nanos(5), node: 1, what };
             let line = serde_json::to_string(&entry).expect("the entry serializes");
             assert!(!line.contains('\n') && line.contains("\"kind\":"), "{line}");
             assert_eq!(serde_json::from_str::<RecordingEntry>(&line).expect("the entry deserializes"), entry);
@@ -454,10 +458,10 @@ mod tests {
         let mut recording = Recording::default();
         recording.register_node(NodeId(7), 101);
         let line = RecordedEvent::Log { level: "warn".into(), target: "broker".into(), message: "disk is full".into() };
-        recording.log(15, NodeId(7), line.clone());
-        recording.log(16, NodeId(8), line);
-        recording.record_violation(17, "settles", "no leader");
-        recording.record_failure(18, "settles", "no leader");
+        recording.log(SimTime::from_nanos(15), NodeId(7), line.clone());
+        recording.log(SimTime::from_nanos(16), NodeId(8), line);
+        recording.record_violation(SimTime::from_nanos(17), "settles", "no leader");
+        recording.record_failure(SimTime::from_nanos(18), "settles", "no leader");
         assert_eq!(recording.entries.iter().map(|entry| entry.node).collect::<Vec<_>>(), [101, SIMULATOR, SIMULATOR]);
     }
 }

@@ -13,6 +13,7 @@ use crate::{
     recording::{RecordedEvent, RecordingEntry, RunPhase},
     report::summary::RunSummary,
     run::{Finding, RunFailure, RunOutcome},
+    time::SimTime,
 };
 use collections::{SortedMap, SortedSet};
 use history::outcomes::{DelaySeries, OutcomeName};
@@ -166,7 +167,7 @@ fn host(scenario: &Scenario, id: i32, fetches: bool) -> Value {
 
 /// Returns a recording as `timeline.js` reads it. Frequent entries are arrays, to keep the file small.
 fn timeline(scenario: &Scenario, entries: &[RecordingEntry], setup_micros: i64) -> Value {
-    let clock = |nanos: u64| ((nanos + 500) / 1_000) as i64 - setup_micros;
+    let clock = |at: SimTime| ((at.as_nanos() + 500) / 1_000) as i64 - setup_micros;
     let mut apis: Vec<&str> = Vec::new();
     let mut messages = Vec::new();
     let mut events = Vec::<Value>::new();
@@ -220,7 +221,7 @@ fn timeline(scenario: &Scenario, entries: &[RecordingEntry], setup_micros: i64) 
     }
     let hosts = fetches.into_iter().filter(|(id, _)| *id > 0).map(|(id, fetches)| host(scenario, id, fetches));
     json!({
-        "start": clock(0), "end": clock(entries.last().map_or(0, |entry| entry.at)),
+        "start": clock(SimTime::START), "end": clock(entries.last().map_or(SimTime::START, |entry| entry.at)),
         "hosts": hosts.collect::<Vec<_>>(), "apis": apis, "messages": messages, "events": events, "logs": logs,
         "partition_states": states, "processes": processes, "phases": phases, "watermarks": watermarks,
         "faults": faults.into_values().collect::<Vec<_>>(), "violating_event": violating_event,
@@ -278,10 +279,14 @@ mod tests {
             arrives,
         };
         let entries = [
-            RecordingEntry { at: 1_000, node: 1, what: message(Some(5_000)) },
-            RecordingEntry { at: 3_000, node: 0, what: fault },
-            RecordingEntry { at: 4_000, node: 1_005, what: message(None) },
-            RecordingEntry { at: 9_000, node: 0, what: RecordedEvent::FaultEnd { id: 4, fault: "kill".into() } },
+            RecordingEntry { at: SimTime::from_nanos(1_000), node: 1, what: message(Some(SimTime::from_nanos(5_000))) },
+            RecordingEntry { at: SimTime::from_nanos(3_000), node: 0, what: fault },
+            RecordingEntry { at: SimTime::from_nanos(4_000), node: 1_005, what: message(None) },
+            RecordingEntry {
+                at: SimTime::from_nanos(9_000),
+                node: 0,
+                what: RecordedEvent::FaultEnd { id: 4, fault: "kill".into() },
+            },
         ];
         let data = timeline(&scenario(), &entries, 2);
         assert_eq!((&data["faults"][0]["from"], &data["faults"][0]["to"]), (&json!(1), &json!(7)));

@@ -4,9 +4,11 @@
 //! checks liveness: it ends all faults, and the cluster must recover within a deadline.
 
 use crate::{
+    clock,
     event::{Budget, ClusterEvent},
     invariants::RunEnd,
     recording::{Recorder, Recording, RunPhase, logs, traffic::TrafficMeter},
+    time::{SimTime, in_seconds},
     workloads::{self, ProgramUnderTest, RunningClients, SetupError},
     world::SimCluster,
 };
@@ -14,12 +16,9 @@ use collections::SortedMap;
 use protocol::api::{self, Api, ApiKey};
 use runtime::{
     observe,
-    simulation::{self, now_ns, sleep_until_ns},
+    simulation::{self, now_ns},
 };
-use scenario::{
-    Scenario,
-    schedule::{Schedule, TICK_NS},
-};
+use scenario::{Scenario, schedule::Schedule};
 use std::{
     ops::Range,
     sync::{Arc, OnceLock},
@@ -45,7 +44,7 @@ pub use result::{Finding, RecordTimes, RunOutcome};
 pub use scenario::{FailureKind, RunFailure};
 
 /// How long the cluster may take to start, and then the groups to form, in addition to the scenario's timeouts.
-const START_NS: u64 = 60_000_000_000;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// A run is stuck if its thread polls no task for this long in real time.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -106,15 +105,16 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
             play(scenario, options, service, recorder, began_at)
         }
     });
-    let began_at = began_at.get().copied().unwrap_or(0);
+    let began_at = began_at.get().copied().unwrap_or(SimTime::START);
+    let ended_at = SimTime::from_nanos(run.virtual_ns);
     let outcome = run.result.unwrap_or_else(|failure| RunOutcome {
-        failure: Some(runtime_failure(&failure, run.virtual_ns - began_at)),
+        failure: Some(runtime_failure(&failure, ended_at - began_at)),
         ..RunOutcome::default()
     });
     let recorded = recorder.map(|recorder| {
         let mut recording = recorder.lock();
         if let Some(failure) = outcome.failure.as_ref().filter(|failure| failure.kind == FailureKind::Violation) {
-            recording.record_failure(run.virtual_ns, &failure.name, &failure.what);
+            recording.record_failure(ended_at, &failure.name, &failure.what);
         }
         recording.take_entries()
     });
@@ -125,8 +125,8 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         hash: format!("{:032x}", run.hash),
         checkpoints: run.checkpoints.iter().map(|hash| format!("{hash:032x}")).collect(),
         events: run.events,
-        virtual_seconds: run.virtual_ns as f64 / 1e9,
-        setup_seconds: began_at as f64 / 1e9,
+        virtual_seconds: in_seconds(ended_at.since_start()),
+        setup_seconds: in_seconds(began_at.since_start()),
         reached: run.reached.into_iter().map(owned).chain(outcome.reached).collect(),
         diverged: run.diverged.into_iter().map(owned).collect(),
         kept: run.lines,
@@ -134,7 +134,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
     }
 }
 
-fn runtime_failure(failure: &simulation::SimFailure, at: u64) -> RunFailure {
+fn runtime_failure(failure: &simulation::SimFailure, at: Duration) -> RunFailure {
     let name = match failure {
         simulation::SimFailure::Panicked { .. } => "panic",
         simulation::SimFailure::Deadlocked { .. } => "deadlock",
@@ -143,14 +143,14 @@ fn runtime_failure(failure: &simulation::SimFailure, at: u64) -> RunFailure {
     };
     let kind = FailureKind::Violation;
     let what = failure.to_string();
-    RunFailure { kind, name: name.into(), what, at_seconds: at as f64 / 1e9, after_faults: 0 }
+    RunFailure { kind, name: name.into(), what, at_seconds: in_seconds(at), after_faults: 0 }
 }
 
 struct Runner {
     cluster: SimCluster,
     scenario: Scenario,
     /// The start of the timeline.
-    began_at: u64,
+    began_at: SimTime,
     schedule: Schedule<timeline::BegunFault>,
     operations: Vec<timeline::SentOperation>,
     /// Why the cluster rejected the scenario.
@@ -173,7 +173,7 @@ async fn play(
     options: RunOptions,
     service: Option<ProgramUnderTest>,
     recorder: Option<Recorder>,
-    began_at: Arc<OnceLock<u64>>,
+    began_at: Arc<OnceLock<SimTime>>,
 ) -> RunOutcome {
     let _logs = recorder.clone().map(logs::capture);
     let mut cluster = SimCluster::new(&scenario, recorder);
@@ -190,7 +190,7 @@ async fn play(
         cluster,
         schedule: Schedule::new(Vec::new(), 0, scenario.duration),
         scenario,
-        began_at: 0,
+        began_at: SimTime::START,
         operations: Vec::new(),
         setup_error: None,
         program_error: None,
@@ -209,7 +209,7 @@ async fn play(
         }
     };
     let periods = runner.cluster.shared().borrow_mut().traffic.take().map(TrafficMeter::finish).unwrap_or_default();
-    let timeline = runner.began_at..runner.began_at + runner.scenario.duration.nanos();
+    let timeline = runner.began_at..runner.began_at + runner.scenario.duration.0;
     let states = runner.cluster.shared().borrow_mut().states.take();
     let states = states.map(|states| states.finish(&simulation::first_reached(), timeline)).unwrap_or_default();
     RunOutcome { reached: message_points(), periods, states, ..runner.verdict(&end) }
@@ -234,11 +234,11 @@ impl Runner {
     async fn run_phases(
         &mut self,
         service: Option<ProgramUnderTest>,
-        began_at: &OnceLock<u64>,
+        began_at: &OnceLock<SimTime>,
     ) -> Result<RunEnd, SetupError> {
-        let limit = START_NS + self.allowance_ns();
+        let limit = START_TIMEOUT + self.allowance();
         self.cluster.nodes().into_iter().for_each(|id| self.cluster.start(id));
-        workloads::prepare(&mut self.cluster, &self.scenario, now_ns() + limit).await?;
+        workloads::prepare(&mut self.cluster, &self.scenario, clock::now() + limit).await?;
         if self.scenario.service().is_some() {
             return Box::pin(self.run_with_service(began_at)).await;
         }
@@ -246,7 +246,7 @@ impl Runner {
         // The groups that exist when the timeline starts must have formed.
         runtime::select! {
             () = running.groups_ready() => self.begin_timeline(began_at),
-            () = sleep_until_ns(now_ns() + limit) => {
+            () = clock::sleep(limit) => {
                 let why = "a group did not form, or did not commit an offset for each partition";
                 return Err(SetupError::Rejected(why.into()));
             }
@@ -258,13 +258,13 @@ impl Runner {
         Ok(self.run_with_clients(running).await)
     }
 
-    /// Returns how much longer than with short timeouts each wait for a client may take, in nanoseconds.
-    fn allowance_ns(&self) -> u64 {
+    /// Returns how much longer than with short timeouts each wait for a client may take.
+    fn allowance(&self) -> Duration {
         self.cluster.ledger().failover_allowance
     }
 
-    fn begin_timeline(&mut self, began_at: &OnceLock<u64>) {
-        self.began_at = *began_at.get_or_init(now_ns);
+    fn begin_timeline(&mut self, began_at: &OnceLock<SimTime>) {
+        self.began_at = *began_at.get_or_init(clock::now);
         let shared = self.cluster.shared();
         let shared = &mut *shared.borrow_mut();
         shared.timeline.begin(self.began_at, &shared.checker.ledger);
@@ -302,17 +302,17 @@ impl Runner {
     /// # Errors
     /// Names a fault that does not end in time, for example because a node does not shut down.
     async fn heal(&mut self) -> Result<(), String> {
-        let deadline = self.schedule.healing_deadline(now_ns()) + self.allowance_ns();
+        let deadline = SimTime::from_nanos(self.schedule.healing_deadline(now_ns())) + self.allowance();
         if self.scenario.budget() == Budget::Edge && !self.scenario.changes_replicas() {
             self.cluster.reap_exited();
             let impaired: Vec<i32> = self.schedule.active().flat_map(|begun| begun.fault.impairs.hosts()).collect();
             self.cluster.lose_nodes(&impaired);
         }
         while let Some(kind) = self.end_all_faults().filter(|_| !self.has_violation()) {
-            if now_ns() >= deadline {
+            if clock::now() >= deadline {
                 return Err(format!("fault {kind} did not end in time"));
             }
-            sleep_until_ns(now_ns() + TICK_NS).await;
+            clock::sleep(clock::TICK).await;
         }
         self.cluster.reap_exited();
         for id in self.cluster.down() {

@@ -25,7 +25,6 @@ use protocol::{
 };
 use runtime::{
     observe,
-    simulation::{now_ns, sleep_until_ns},
     sync::{self, Lock, LockRank, Shutdown, ShutdownTrigger, oneshot},
     time,
 };
@@ -67,7 +66,7 @@ pub use login::login;
 pub use one_off::{drain, drain_with, operate, probe_brokers};
 pub use setup::{SetupError, create_topics, prepare};
 
-const TICK_NS: u64 = 100_000_000;
+const TICK: Duration = Duration::from_millis(100);
 /// How long a consumer may take to catch up after the producers have stopped, in addition to the scenario's timeouts.
 /// What it has not read by then is `unread`: it may be corrupt, or behind a transaction that never ends.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(40);
@@ -136,7 +135,7 @@ impl RunningClients {
     /// group that has been running for a while.
     pub async fn groups_ready(&self) {
         while !self.steady_groups.iter().all(|group| group.is_ready()) {
-            time::sleep(Duration::from_nanos(TICK_NS)).await;
+            time::sleep(TICK).await;
         }
     }
 

@@ -4,6 +4,7 @@
 //! Nodes are identified by their cluster ids: brokers from 1, dedicated controllers from 101, and clients from 1001.
 
 use crate::{
+    clock,
     event::{ClusterEvent, FIRST_CLIENT},
     external::ExternalService,
     ledger::Ledger,
@@ -145,7 +146,7 @@ impl SimCluster {
         {
             let ledger = &mut world.shared.borrow_mut().checker.ledger;
             ledger.configure(scenario);
-            ledger.start_date_ms = runtime::time::wall_now() - (simulation::now_ns() / 1_000_000) as i64;
+            ledger.start_date_ms = runtime::time::wall_now() - clock::now().since_start().as_millis() as i64;
             ledger.node_properties = world.properties.iter().map(|(id, all)| (BrokerId(*id), all.clone())).collect();
             ledger.controller_properties = voters.iter().map(|id| world.properties[id].clone()).collect();
         }

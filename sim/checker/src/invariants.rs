@@ -5,6 +5,7 @@
 use crate::{
     event::observed::{AnyEvent, EventKind, ObservedEvent},
     ledger::Ledger,
+    time::{SimTime, in_seconds},
 };
 use history::{outcomes::RecordRemoval, transactions::AnomalyKind};
 use std::fmt;
@@ -111,15 +112,15 @@ pub struct Violation {
     pub description: &'static str,
     /// The violation message, which names the conflicting facts.
     pub message: String,
-    /// Virtual nanoseconds since the start of the run.
-    pub at: u64,
+    /// When it happened.
+    pub at: SimTime,
     /// The ordinal of the event that caused the violation.
     pub ordinal: u64,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = self.at as f64 / 1e9;
+        let seconds = in_seconds(self.at.since_start());
         write!(f, "{} at {seconds:.3} s: {} ({})", self.invariant, self.message, self.description)
     }
 }
@@ -245,7 +246,7 @@ impl InvariantChecker {
     }
 }
 
-fn violation(invariant: &Invariant, message: &str, ledger: &Ledger, (at, ordinal): (u64, u64)) -> Violation {
+fn violation(invariant: &Invariant, message: &str, ledger: &Ledger, (at, ordinal): (SimTime, u64)) -> Violation {
     // Replace topic ids with topic names, which are easier to read.
     let topics = ledger.image.topics();
     let message = topics.fold(message.to_owned(), |message, topic| message.replace(&topic.id.to_string(), &topic.name));
@@ -275,7 +276,7 @@ mod tests {
             (0..).zip([AnyEvent::Simulator(&built), AnyEvent::Client(&sent), AnyEvent::Client(&polled)])
         {
             assert!(checker.violation.is_none());
-            checker.observe(&ObservedEvent { at: ordinal, ordinal, broker: BrokerId(-1), event });
+            checker.observe(&ObservedEvent { at: SimTime::from_nanos(ordinal), ordinal, broker: BrokerId(-1), event });
         }
         assert_eq!(checker.violation.map(|violation| violation.invariant), Some("reads_are_committed"));
     }

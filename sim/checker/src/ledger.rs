@@ -3,9 +3,12 @@
 //!
 //! All invariants share one ledger, so that each event is applied once.
 
-use crate::event::{
-    Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName,
-    observed::{AnyEvent, ObservedEvent},
+use crate::{
+    event::{
+        Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName,
+        observed::{AnyEvent, ObservedEvent},
+    },
+    time::SimTime,
 };
 use collections::{SortedMap, SortedSet};
 use history::transactions::TransactionHistory;
@@ -19,7 +22,7 @@ use protocol::ids::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 use scenario::AdminOperation;
-use std::cell::RefCell;
+use std::{cell::RefCell, time::Duration};
 
 mod access;
 mod agreement;
@@ -59,7 +62,7 @@ pub use compaction::CompactionHistory;
 pub use coordinators::{TransactionLogs, TransactionTransition, is_in_progress};
 pub use exemptions::Exemption;
 pub use groups::{BatchContents, GroupLogs, LoggedOffset};
-pub use health::{AFTERMATH_MAX, Health, NEVER, SECOND};
+pub use health::{AFTERMATH_MAX, Health};
 pub use healthy_core::{BACKOFF, CoreStatus, LastingFaults};
 pub use locations::{LogLocations, RoutedEvent};
 pub use reads::GroupReads;
@@ -83,8 +86,8 @@ pub struct Replica {
     pub high_watermark: Offset,
     /// The leader epoch, while this replica is the leader.
     pub leading: Option<LeaderEpoch>,
-    /// When it last became the leader, in nanoseconds. A new leader epoch with the same leader does not count.
-    pub elected_at: u64,
+    /// When it last became the leader. A new leader epoch with the same leader does not count.
+    pub elected_at: SimTime,
     /// The leader's view of the committed ISR, while this replica is the leader.
     pub isr: SortedSet<BrokerId>,
     /// The maximal ISR in the replica's latest high watermark event.
@@ -169,14 +172,14 @@ pub struct Ledger {
     pub node_properties: SortedMap<BrokerId, Properties>,
     /// Whether the clients write so much that requests may queue behind their records.
     pub has_heavy_load: bool,
-    /// When `buggify!` last injected an error, in nanoseconds.
-    pub injected_at: Option<u64>,
-    /// How much longer than with short timeouts a client may have to wait for a failover, in nanoseconds.
-    pub failover_allowance: u64,
+    /// When `buggify!` last injected an error.
+    pub injected_at: Option<SimTime>,
+    /// How much longer than with short timeouts a client may have to wait for a failover.
+    pub failover_allowance: Duration,
     /// The hosts of the consumers that take time for each record.
     pub slow_clients: SortedSet<BrokerId>,
-    /// The longest time that a member of each such group takes for one record, in nanoseconds.
-    pub slow_groups: SortedMap<String, u64>,
+    /// The longest time that a member of each such group takes for one record.
+    pub slow_groups: SortedMap<String, Duration>,
     /// The partitions that have been exposed at any time.
     unguaranteed: SortedSet<TopicPartition>,
     /// The partitions that may lose committed records now.
@@ -195,21 +198,21 @@ pub struct Ledger {
     pub default_retention: (Option<u64>, Option<u64>),
     /// The lowest `delete.retention.ms` that any broker sets for topics without their own.
     pub default_delete_retention_ms: Option<u64>,
-    /// The lowest `producer.id.expiration.ms` that any broker sets, in nanoseconds.
-    pub producer_expiration: Option<u64>,
+    /// The lowest `producer.id.expiration.ms` that any broker sets.
+    pub producer_expiration: Option<Duration>,
     /// The offsets of the retries that were appended again because their producer's state had expired.
     pub expired_retries: SortedMap<TopicPartition, SortedSet<Offset>>,
     /// What an exact wall clock reads at the virtual time 0, in milliseconds since the Unix epoch.
     pub start_date_ms: i64,
-    /// The virtual time of the latest event, in nanoseconds.
-    pub now: u64,
+    /// The virtual time of the latest event.
+    pub now: SimTime,
     /// The lowest `min.insync.replicas` ever configured for each topic that was created with that config.
     pub lowest_configured_min_isr: SortedMap<TopicId, usize>,
     /// The lowest replication factor that each partition has had.
     lowest_replica_count: SortedMap<TopicPartition, usize>,
     /// The partitions for which an operator requested, or the configuration permits, an unclean election, until
     /// they are no longer exposed. Each has the time of the request.
-    unclean_requests: SortedMap<TopicPartition, u64>,
+    unclean_requests: SortedMap<TopicPartition, SimTime>,
     /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
     pub untagged_topics: Option<SortedSet<String>>,
     /// The nodes, by id.

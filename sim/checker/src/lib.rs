@@ -7,3 +7,4 @@ pub mod access;
 pub mod event;
 pub mod invariants;
 pub mod ledger;
+pub mod time;

@@ -1,5 +1,5 @@
 //! Pure. The events of the cluster that can explain what clients experienced: faults, acknowledgements, elections, and
-//! the removal of records from a replica. All times are virtual nanoseconds.
+//! the removal of records from a replica.
 
 use super::shares::ShareGroupTrace;
 use crate::{
@@ -8,6 +8,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
+    time::SimTime,
 };
 use broker::event::ReplicaEvent;
 use collections::SortedMap;
@@ -30,16 +31,16 @@ pub struct FaultSpan {
     /// The nodes that it affects.
     pub nodes: Vec<i32>,
     /// Its start.
-    pub from: u64,
-    /// Its end, or `u64::MAX` while it lasts.
-    pub to: u64,
+    pub from: SimTime,
+    /// Its end, or [`SimTime::NEVER`] while it lasts.
+    pub to: SimTime,
 }
 
 /// A leader's successful response to a produce request.
 #[derive(Clone, Debug)]
 pub struct Acknowledgement {
     /// The time of the response.
-    pub at: u64,
+    pub at: SimTime,
     /// The leader.
     pub broker: BrokerId,
     /// The size of the leader's ISR.
@@ -67,7 +68,7 @@ pub enum RemovalCause {
 #[derive(Clone, Copy, Debug)]
 pub struct Removal {
     /// The time of the loss.
-    pub at: u64,
+    pub at: SimTime,
     /// The replica.
     pub broker: BrokerId,
     /// How it lost the records.
@@ -79,7 +80,7 @@ pub struct Removal {
 #[derive(Clone, Copy, Debug)]
 pub struct Leadership {
     /// The time of the change.
-    pub at: u64,
+    pub at: SimTime,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
     /// The size of the ISR.
@@ -92,9 +93,9 @@ pub struct Leadership {
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionSpan {
     /// When a leader appended its first record.
-    pub from: u64,
+    pub from: SimTime,
     /// When a leader appended its marker, and what that said.
-    pub end: Option<(u64, TransactionResult)>,
+    pub end: Option<(SimTime, TransactionResult)>,
 }
 
 /// What happened to one partition, each list in order of time.
@@ -103,7 +104,7 @@ pub struct PartitionCauses {
     acknowledgements: Vec<Acknowledgement>,
     removals: Vec<Removal>,
     /// The highest log start offset of any replica, each time that one has advanced.
-    starts: Vec<(u64, Offset)>,
+    starts: Vec<(SimTime, Offset)>,
     /// The changes of the leader and the ISR.
     pub leaderships: Vec<Leadership>,
     /// The transactions that have written to it.
@@ -113,7 +114,7 @@ pub struct PartitionCauses {
 }
 
 impl PartitionCauses {
-    fn appended(&mut self, at: u64, producer: ProducerId, kind: BatchKind) {
+    fn appended(&mut self, at: SimTime, producer: ProducerId, kind: BatchKind) {
         match kind {
             BatchKind::Transactional if !self.open.contains_key(&producer) => {
                 self.open.insert(producer, self.transactions.len());
@@ -131,6 +132,7 @@ impl PartitionCauses {
     /// Returns the response that acknowledged a record. There is none with `acks=0`.
     pub fn acknowledgement_of(&self, record: &MeasuredRecord) -> Option<&Acknowledgement> {
         let (offset, at) = record.offset.zip(record.acknowledged_at)?;
+        let at = SimTime::from_nanos(at);
         let earlier = &self.acknowledgements[..self.acknowledgements.partition_point(|one| one.at <= at)];
         earlier.iter().rev().find(|one| one.offsets.contains(&offset))
     }
@@ -150,13 +152,13 @@ pub struct Causes {
     /// The events of each partition.
     pub partitions: SortedMap<TopicPartition, PartitionCauses>,
     /// The times at which a member of each group learned that it had lost its partitions.
-    pub lost_assignments: SortedMap<String, Vec<u64>>,
+    pub lost_assignments: SortedMap<String, Vec<SimTime>>,
     /// What the members of each share group have seen.
     pub share_groups: SortedMap<Arc<str>, ShareGroupTrace>,
     /// The sends that were rejected for their size: the time, the partition and the error of each.
-    pub too_large: Vec<(u64, String, String)>,
+    pub too_large: Vec<(SimTime, String, String)>,
     /// The time of each node's latest power loss.
-    power_losses: SortedMap<BrokerId, u64>,
+    power_losses: SortedMap<BrokerId, SimTime>,
 }
 
 impl Causes {
@@ -225,12 +227,12 @@ impl Causes {
         removals.insert(removals.partition_point(|earlier| earlier.at <= removal.at), removal);
     }
 
-    fn fault_event(&mut self, at: u64, event: &ClusterEvent, ledger: &Ledger) {
+    fn fault_event(&mut self, at: SimTime, event: &ClusterEvent, ledger: &Ledger) {
         let hosted = |id: &i32| ledger.nodes.get(&BrokerId(*id)).into_iter().flat_map(|node| node.replicas.keys());
         let (broker, cause, from, partitions): (_, _, _, Vec<TopicPartition>) = match event {
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
                 let nodes = impairs.hosts();
-                self.faults.insert(*id, FaultSpan { kind, what: what.clone(), nodes, from: at, to: u64::MAX });
+                self.faults.insert(*id, FaultSpan { kind, what: what.clone(), nodes, from: at, to: SimTime::NEVER });
                 return;
             }
             ClusterEvent::FaultEnded { id, .. } => {
@@ -263,7 +265,7 @@ impl Causes {
     }
 
     /// Returns when the log start offset first passed a record.
-    pub fn deleted_at(&self, ledger: &Ledger, record: &MeasuredRecord) -> Option<u64> {
+    pub fn deleted_at(&self, ledger: &Ledger, record: &MeasuredRecord) -> Option<SimTime> {
         let starts = &self.partitions.get(&ledger.resolve_topic_id(&record.partition).by_id())?.starts;
         let offset = record.known_offset()?;
         starts.get(starts.partition_point(|(_, start)| *start <= offset)).map(|(at, _)| *at)

@@ -2,8 +2,11 @@
 //!
 //! The level is `debug` for gregor's own crates and `warn` for all others.
 
-use crate::recording::{RecordedEvent, Recorder};
-use runtime::simulation::{current_process, now_ns};
+use crate::{
+    clock,
+    recording::{RecordedEvent, Recorder},
+};
+use runtime::simulation::current_process;
 use std::fmt;
 use tracing::{
     Level, Metadata, Subscriber,
@@ -48,7 +51,7 @@ impl Subscriber for LogCapture {
         let level = metadata.level().as_str().to_ascii_lowercase();
         let target = metadata.target().to_owned();
         let what = RecordedEvent::Log { level, target, message: line.finish() };
-        self.0.lock().log(now_ns(), here.node, what);
+        self.0.lock().log(clock::now(), here.node, what);
     }
 
     fn enter(&self, _: &span::Id) {}

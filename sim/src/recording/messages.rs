@@ -2,6 +2,7 @@
 //! sent and when it arrived.
 
 use super::{RecordedEvent, RecordingEntry};
+use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::api::{self, ApiKey};
 use std::collections::VecDeque;
@@ -133,7 +134,7 @@ impl MessageTracker {
     }
 
     /// Consumes sent bytes, and adds an entry for each message whose header is complete.
-    pub fn sent(&mut self, at: u64, flow_id: FlowId, pieces: &[bytes::Bytes], entries: &mut Vec<RecordingEntry>) {
+    pub fn sent(&mut self, at: SimTime, flow_id: FlowId, pieces: &[bytes::Bytes], entries: &mut Vec<RecordingEntry>) {
         let deliveries = self.deliveries.entry(flow_id).or_default();
         self.parser.sent(flow_id, pieces, |MessageHeader { key, version, is_request: request, bytes, end }| {
             deliveries.in_flight.push_back((end, entries.len()));
@@ -145,7 +146,7 @@ impl MessageTracker {
     }
 
     /// Counts delivered bytes, and sets the arrival time of each message that is now complete.
-    pub fn delivered(&mut self, at: u64, flow_id: FlowId, bytes: u64, entries: &mut [RecordingEntry]) {
+    pub fn delivered(&mut self, at: SimTime, flow_id: FlowId, bytes: u64, entries: &mut [RecordingEntry]) {
         let Some(deliveries) = self.deliveries.get_mut(&flow_id) else { return };
         deliveries.bytes += bytes;
         while deliveries.in_flight.front().is_some_and(|(end, _)| *end <= deliveries.bytes) {
@@ -182,7 +183,7 @@ mod tests {
     }
 
     /// Returns the API, request flag, size and arrival time of each message.
-    fn summarize(entries: &[RecordingEntry]) -> Vec<(String, bool, u64, Option<u64>)> {
+    fn summarize(entries: &[RecordingEntry]) -> Vec<(String, bool, u64, Option<SimTime>)> {
         let message = |entry: &RecordingEntry| match &entry.what {
             RecordedEvent::Message { api, request, bytes, arrives, .. } => (api.clone(), *request, *bytes, *arrives),
             other => panic!("{other:?}"),
@@ -198,7 +199,12 @@ mod tests {
             let mut entries = Vec::new();
             messages.connected(OUTBOUND);
             for (at, piece) in all.chunks(size).enumerate() {
-                messages.sent(at as u64, OUTBOUND, &[Bytes::copy_from_slice(piece)], &mut entries);
+                messages.sent(
+                    SimTime::from_millis(at as u64),
+                    OUTBOUND,
+                    &[Bytes::copy_from_slice(piece)],
+                    &mut entries,
+                );
             }
             let expected = [("Produce", 112), ("Fetch", 12), ("ApiVersions", 17)]
                 .map(|(api, bytes)| (api.into(), true, bytes, None));
@@ -212,16 +218,17 @@ mod tests {
         let mut entries = Vec::new();
         messages.connected(OUTBOUND);
         let requests = [Bytes::from(request(1, 9, 30)), Bytes::from(request(0, 10, 1))];
-        messages.sent(5, OUTBOUND, &requests, &mut entries);
-        messages.sent(7, INBOUND, &[Bytes::from(response(10, 0)), Bytes::from(response(9, 50))], &mut entries);
-        messages.delivered(8, INBOUND, 8, &mut entries);
-        messages.delivered(9, INBOUND, 57, &mut entries);
+        let at = SimTime::from_millis;
+        messages.sent(at(5), OUTBOUND, &requests, &mut entries);
+        messages.sent(at(7), INBOUND, &[Bytes::from(response(10, 0)), Bytes::from(response(9, 50))], &mut entries);
+        messages.delivered(at(8), INBOUND, 8, &mut entries);
+        messages.delivered(at(9), INBOUND, 57, &mut entries);
         let fetch_in_flight = summarize(&entries)[3].clone();
-        messages.delivered(11, INBOUND, 1, &mut entries);
+        messages.delivered(at(11), INBOUND, 1, &mut entries);
         assert_eq!(fetch_in_flight, ("Fetch".into(), false, 58, None));
         assert_eq!(
             summarize(&entries)[2..],
-            [("Produce".into(), false, 8, Some(8)), ("Fetch".into(), false, 58, Some(11))]
+            [("Produce".into(), false, 8, Some(at(8))), ("Fetch".into(), false, 58, Some(at(11)))]
         );
     }
 }

@@ -8,6 +8,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
+    time::SimTime,
 };
 use collections::SortedMap;
 use metadata::config::TopicConfig;
@@ -38,7 +39,7 @@ pub struct Rejections {
     /// The writer on each client host that had a record rejected.
     writers: SortedMap<BrokerId, u32>,
     /// When and why a host's latest batch for a partition was rejected. It stays `None` after one valid batch.
-    latest: SortedMap<(BrokerId, TopicPartition), Option<(u64, String)>>,
+    latest: SortedMap<(BrokerId, TopicPartition), Option<(SimTime, String)>>,
 }
 
 impl Rejections {
@@ -62,7 +63,7 @@ impl Rejections {
     }
 
     /// Returns the writers that have sent only invalid batches to some partition, the latest after the time `since`.
-    pub fn invalid_writers(&self, since: u64) -> impl Iterator<Item = InvalidWriter<'_>> {
+    pub fn invalid_writers(&self, since: SimTime) -> impl Iterator<Item = InvalidWriter<'_>> {
         self.latest.iter().filter_map(move |((host, tp), latest)| {
             let (_, why) = latest.as_ref().filter(|(at, _)| *at >= since)?;
             Some(InvalidWriter { writer: *self.writers.get(host)?, tp: *tp, why })

@@ -8,6 +8,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
+    time::{SimTime, whole_millis},
 };
 use broker::event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -74,7 +75,7 @@ pub struct ReachedState {
 #[derive(Default)]
 pub struct StateRecorder {
     /// The virtual time at which each state was first reached.
-    reached: SortedMap<(StateKind, u32), u64>,
+    reached: SortedMap<(StateKind, u32), SimTime>,
     features: SortedSet<String>,
     changes: SortedMap<(BrokerId, TopicPartition), [u32; 3]>,
     responses: SortedMap<BrokerId, u32>,
@@ -133,20 +134,20 @@ impl StateRecorder {
     }
 
     /// Returns the states, including these coverage points with their times. A branch can start within `timeline`.
-    pub fn finish(mut self, points: &SortedMap<&str, u64>, timeline: Range<u64>) -> Vec<ReachedState> {
-        points.iter().for_each(|(name, at)| self.reach(StateKind::CoveragePoint, name, *at));
-        let at_ms = |at| timeline.contains(&at).then(|| (at - timeline.start) / 1_000_000 + 1);
+    pub fn finish(mut self, points: &SortedMap<&str, u64>, timeline: Range<SimTime>) -> Vec<ReachedState> {
+        points.iter().for_each(|(name, at)| self.reach(StateKind::CoveragePoint, name, SimTime::from_nanos(*at)));
+        let at_ms = |at| timeline.contains(&at).then(|| whole_millis(at - timeline.start) + 1);
         self.reached.into_iter().map(|((kind, id), at)| ReachedState { kind, id, at_ms: at_ms(at) }).collect()
     }
 
-    fn reach(&mut self, kind: StateKind, state: impl Hash, at: u64) {
+    fn reach(&mut self, kind: StateKind, state: impl Hash, at: SimTime) {
         self.reached.entry((kind, hash(state))).or_insert(at);
     }
 
     fn feature(&mut self, name: &str) {
         if !self.features.contains(name) {
             for other in self.features.clone() {
-                self.reach(StateKind::FeaturePair, (name.min(&other), name.max(&other)), 0);
+                self.reach(StateKind::FeaturePair, (name.min(&other), name.max(&other)), SimTime::START);
             }
             self.features.insert(name.to_owned());
         }

@@ -9,6 +9,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
+    time::SimTime,
 };
 use broker::event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -30,14 +31,14 @@ pub struct Timeline {
     lines: Vec<String>,
     logged: SortedMap<TopicPartition, LoggedState>,
     active: Option<(i32, u64)>,
-    began_at: Option<u64>,
+    began_at: Option<SimTime>,
     has_ended: bool,
 }
 
 impl Timeline {
     /// Starts the timeline at `now`. Discards the lines from cluster setup, and logs the current state of each
     /// partition.
-    pub fn begin(&mut self, now: u64, ledger: &Ledger) {
+    pub fn begin(&mut self, now: SimTime, ledger: &Ledger) {
         self.lines.clear();
         self.began_at = Some(now);
         let partitions: SortedSet<TopicPartition> = ledger.image.partitions().map(|(tp, _)| tp).collect();
@@ -60,9 +61,9 @@ impl Timeline {
         self.active.map(|(id, _)| id)
     }
 
-    /// Appends a line. `at` is the virtual time in nanoseconds.
-    pub fn log(&mut self, at: u64, what: &str, detail: &str) {
-        let seconds = at.saturating_sub(self.began_at.unwrap_or(at)) / 1_000_000_000;
+    /// Appends a line.
+    pub fn log(&mut self, at: SimTime, what: &str, detail: &str) {
+        let seconds = at.saturating_since(self.began_at.unwrap_or(at)).as_secs();
         self.lines.push(format!("{seconds:>4}s  {what:<11} {detail}").trim_end().to_string());
     }
 
@@ -113,7 +114,7 @@ impl Timeline {
         }
     }
 
-    fn partition(&mut self, at: u64, partition: TopicPartition, ledger: &Ledger) {
+    fn partition(&mut self, at: SimTime, partition: TopicPartition, ledger: &Ledger) {
         let (Some(topic), Some(state)) = (ledger.image.topic(partition.topic_id), ledger.image.partition(partition))
         else {
             return;

@@ -11,6 +11,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
+    time::SimTime,
 };
 use broker::event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -76,7 +77,7 @@ struct Period {
 /// Collects a [`PeriodTraffic`] for each period from the events of a run.
 pub struct TrafficMeter {
     periods: Vec<Period>,
-    began_at: Option<u64>,
+    began_at: Option<SimTime>,
     parser: MessageParser,
     /// The highest Raft term in which a controller became active, and that controller.
     active: Option<(u64, i32)>,
@@ -85,8 +86,8 @@ pub struct TrafficMeter {
 }
 
 /// Returns the period that contains the virtual time `at`, and the seconds since its start.
-fn period_at(periods: &mut [Period], began_at: Option<u64>, at: u64) -> Option<(&mut Period, f64)> {
-    let since = Duration::from_nanos(at - began_at?);
+fn period_at(periods: &mut [Period], began_at: Option<SimTime>, at: SimTime) -> Option<(&mut Period, f64)> {
+    let since = at - began_at?;
     let period = periods.iter_mut().find(|period| period.range.contains(&since))?;
     let seconds = (since - period.range.start).as_secs_f64();
     Some((period, seconds))
@@ -105,8 +106,8 @@ impl TrafficMeter {
         Self { periods, began_at: None, parser: MessageParser::default(), active: None, faults: SortedMap::new() }
     }
 
-    /// Starts the timeline at the virtual time `now`, in nanoseconds.
-    pub fn begin(&mut self, now: u64) {
+    /// Starts the timeline at the virtual time `now`.
+    pub fn begin(&mut self, now: SimTime) {
         self.began_at = Some(now);
     }
 
@@ -122,7 +123,7 @@ impl TrafficMeter {
     }
 
     /// Counts the messages that begin in these bytes.
-    pub fn sent(&mut self, at: u64, flow_id: FlowId, pieces: &[bytes::Bytes]) {
+    pub fn sent(&mut self, at: SimTime, flow_id: FlowId, pieces: &[bytes::Bytes]) {
         if flow_id.from.max(flow_id.to) >= FIRST_CLIENT {
             return;
         }

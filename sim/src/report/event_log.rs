@@ -4,6 +4,7 @@
 use crate::{
     event::FIRST_CLIENT,
     recording::{ProcessState, RecordedEvent, RecordingEntry, RunPhase, SIMULATOR},
+    time::{SimTime, in_seconds},
 };
 use collections::{SortedMap, SortedSet};
 use std::fmt::Write;
@@ -28,7 +29,7 @@ const COLUMN_WIDTH_MIN: usize = 24;
 pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> String {
     let is_start = |entry: &RecordingEntry| entry.what == RecordedEvent::Phase { phase: RunPhase::Timeline };
     let begin = entries.iter().position(is_start).unwrap_or(0);
-    let began_at = entries.get(begin).map_or(0, |entry| entry.at);
+    let began_at = entries.get(begin).map_or(SimTime::START, |entry| entry.at);
     let nodes: SortedSet<i32> = entries
         .iter()
         .filter(|entry| matches!(entry.what, RecordedEvent::Process { .. }))
@@ -44,7 +45,7 @@ pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> 
     let mut text = row(&format!("{:>TIME_WIDTH$}", "seconds"), &headers.collect::<Vec<_>>(), width);
     for entry in initial_states(&entries[..begin]).into_iter().chain(&entries[begin..]) {
         let Some(description) = description(entry, filter) else { continue };
-        let at = entry.at.saturating_sub(began_at) as f64 / 1e9;
+        let at = in_seconds(entry.at.saturating_since(began_at));
         let time = format!("{at:>TIME_WIDTH$.3}");
         if let RecordedEvent::Violation { .. } = entry.what {
             let _ = writeln!(text, "{time}  {description}");
@@ -137,12 +138,15 @@ mod tests {
         let partition = partition.map(str::to_owned);
         let what =
             RecordedEvent::Observed { event: "observed".into(), partition, description: text.into(), notable: true };
-        RecordingEntry { at: at_ms * 1_000_000, node, what }
+        RecordingEntry { at: SimTime::from_millis(at_ms), node, what }
     }
 
     fn entries() -> Vec<RecordingEntry> {
-        let started =
-            |node| RecordingEntry { at: 0, node, what: RecordedEvent::Process { state: ProcessState::Started } };
+        let started = |node| RecordingEntry {
+            at: SimTime::START,
+            node,
+            what: RecordedEvent::Process { state: ProcessState::Started },
+        };
         let nodes = vec![1, 2];
         let fault =
             RecordedEvent::Fault { id: 1, fault: "partition".into(), description: "cut 1 from 2".into(), nodes };
@@ -158,14 +162,14 @@ mod tests {
             started(1),
             started(2),
             event(900, 1, None, "precedes the timeline"),
-            RecordingEntry { at: 950_000_000, node: SIMULATOR, what: committed },
+            RecordingEntry { at: SimTime::from_millis(950), node: SIMULATOR, what: committed },
             RecordingEntry {
-                at: 1_000_000_000,
+                at: SimTime::from_millis(1_000),
                 node: SIMULATOR,
                 what: RecordedEvent::Phase { phase: RunPhase::Timeline },
             },
-            RecordingEntry { at: 2_000_000_000, node: SIMULATOR, what: fault },
-            RecordingEntry { at: 2_500_000_000, node: 2, what: killed },
+            RecordingEntry { at: SimTime::from_millis(2_000), node: SIMULATOR, what: fault },
+            RecordingEntry { at: SimTime::from_millis(2_500), node: 2, what: killed },
             event(
                 2_600,
                 1,
@@ -175,7 +179,7 @@ mod tests {
             event(2_700, 1, Some("orders-1"), "leads"),
             event(2_800, 1_002, None, "deletes all records"),
         ];
-        entries.push(RecordingEntry { at: 3_000_000_000, node: SIMULATOR, what: violation });
+        entries.push(RecordingEntry { at: SimTime::from_millis(3_000), node: SIMULATOR, what: violation });
         entries
     }
 

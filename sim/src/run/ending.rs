@@ -5,8 +5,10 @@
 
 use super::*;
 use crate::{
+    clock,
     ledger::Ledger,
     recording::{liveness::ClientLiveness, rejections::InvalidWriter},
+    time::SimTime,
 };
 use client::{IsolationLevel, PartitionName};
 use collections::SortedSet;
@@ -20,22 +22,22 @@ use scenario::{AdminOperation, TopicSpec, Workload, WorkloadKind};
 
 /// How long a client may take to make progress once the cluster has recovered. It exceeds the sum of a session timeout,
 /// a rebalance and the longest retry backoff.
-pub(super) const PROGRESS_TIMEOUT_NS: u64 = 40_000_000_000;
+pub(super) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long the operator waits before electing leaders uncleanly.
-const OPERATOR_DELAY_NS: u64 = 5_000_000_000;
+const OPERATOR_DELAY: Duration = Duration::from_secs(5);
 /// How long a partition may stay without a leader in an otherwise healthy cluster before it counts as offline.
-const OFFLINE_AFTER_NS: u64 = 15_000_000_000;
+const OFFLINE_AFTER: Duration = Duration::from_secs(15);
 /// How long after the network has healed a request may still arrive from a sender that has exited.
-pub(crate) const MAX_REQUEST_DELAY_NS: u64 = 11_000_000_000;
+pub(crate) const MAX_REQUEST_DELAY: Duration = Duration::from_secs(11);
 /// How long clients may take to stop once the cluster has recovered. It exceeds every producer timeout.
-const CLIENT_STOP_TIMEOUT_NS: u64 = 120_000_000_000;
+const CLIENT_STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How much longer they may take if pipelines have to finish in between.
-const PIPELINE_STOP_TIMEOUT_NS: u64 = crate::workloads::PIPELINE_STOP_TIMEOUT.as_nanos() as u64;
+const PIPELINE_STOP_TIMEOUT: Duration = crate::workloads::PIPELINE_STOP_TIMEOUT;
 /// How long the final drain may go without progress.
-const DRAIN_STALL_TIMEOUT_NS: u64 = 15_000_000_000;
+const DRAIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to stop. It exceeds the sum of a controlled shutdown and the longest request that a node
 /// serves.
-const NODE_STOP_TIMEOUT_NS: u64 = 90_000_000_000;
+const NODE_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// About what a record adds to its value if it is alone in its batch.
 const RECORD_OVERHEAD_BYTES: f64 = 80.0;
 
@@ -71,10 +73,10 @@ impl Runner {
         self.heal().await?;
         self.check_liveness(&mut running).await?;
         // The consumers stop last, when no open transaction holds them back any more.
-        let limit = CLIENT_STOP_TIMEOUT_NS + self.allowance_ns();
+        let limit = CLIENT_STOP_TIMEOUT + self.allowance();
         let why = "the clients did not stop in time";
-        let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
-        self.within(limit + pipelines_ns, why, running.stop_writers()).await?;
+        let of_pipelines = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT } else { Duration::ZERO };
+        self.within(limit + of_pipelines, why, running.stop_writers()).await?;
         self.await_transactions().await?;
         self.begin_share_progress_check();
         self.program_error = self.within(limit, why, running.stop()).await?.err();
@@ -92,16 +94,16 @@ impl Runner {
         }
     }
 
-    /// Like [`Self::unless_violated`], but fails with `why` after `limit` nanoseconds.
-    async fn within<T>(&self, limit: u64, why: &str, awaited: impl Future<Output = T>) -> Result<T, AbortReason> {
+    /// Like [`Self::unless_violated`], but fails with `why` after `limit`.
+    async fn within<T>(&self, limit: Duration, why: &str, awaited: impl Future<Output = T>) -> Result<T, AbortReason> {
         runtime::select! {
             output = self.unless_violated(awaited) => output,
-            () = sleep_until_ns(now_ns() + limit) => Err(Some(why.into())),
+            () = clock::sleep(limit) => Err(Some(why.into())),
         }
     }
 
     async fn check_liveness(&mut self, running: &mut RunningClients) -> Result<(), AbortReason> {
-        let sessions_end_at = now_ns() + self.cluster.ledger().health.fencing_time();
+        let sessions_end_at = clock::now() + self.cluster.ledger().health.fencing_time();
         // Without a loss of data, the cluster must recover on its own.
         let has_lost_data = |ledger: &Ledger| {
             let mut replicas = ledger.nodes.values().flat_map(|node| node.replicas.values());
@@ -109,14 +111,14 @@ impl Runner {
         };
         let has_operator =
             self.scenario.stress && self.scenario.budget() == Budget::Beyond && has_lost_data(&self.cluster.ledger());
-        self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY_NS } else { 0 }).await?;
-        self.within(PROGRESS_TIMEOUT_NS, "an admin operation did not complete", running.operators_stopped()).await?;
+        self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY } else { Duration::ZERO }).await?;
+        self.within(PROGRESS_TIMEOUT, "an admin operation did not complete", running.operators_stopped()).await?;
         if self.scenario.budget() == Budget::Edge && self.scenario.changes_replicas() {
             // Nodes are removed only now, because an in-flight request, such as a reassignment, may need them.
-            self.unless_violated(sleep_until_ns(now_ns() + MAX_REQUEST_DELAY_NS)).await?;
+            self.unless_violated(clock::sleep(MAX_REQUEST_DELAY)).await?;
             self.cluster.lose_nodes(&[]);
         }
-        self.await_recovery(0).await?;
+        self.await_recovery(Duration::ZERO).await?;
         self.await_progress(running, "").await?;
         self.leader_changes = Some(self.count_leader_changes());
         if !self.scenario.stress {
@@ -124,9 +126,9 @@ impl Runner {
         }
         // Until then, the last fault can still get a broker fenced, which would make the kill a second failure.
         let undisturbed_at = self.cluster.ledger().health.all_undisturbed_since().min(sessions_end_at);
-        if now_ns() < undisturbed_at {
-            self.unless_violated(sleep_until_ns(undisturbed_at)).await?;
-            self.await_recovery(0).await?;
+        if clock::now() < undisturbed_at {
+            self.unless_violated(clock::sleep_until(undisturbed_at)).await?;
+            self.await_recovery(Duration::ZERO).await?;
         }
         let Some(spare) = self.cluster.spare_node() else { return Ok(()) };
         emit(|| ClusterEvent::Operation { what: format!("kill {spare}") });
@@ -140,7 +142,7 @@ impl Runner {
             without_spare?;
         }
         self.cluster.start(spare);
-        self.await_recovery(0).await?;
+        self.await_recovery(Duration::ZERO).await?;
         if must_repeat { self.await_progress(running, &format!(" after {spare} returned")).await } else { Ok(()) }
     }
 
@@ -149,22 +151,22 @@ impl Runner {
     }
 
     /// Waits until the cluster has recovered, and returns how long that took.
-    pub(super) async fn await_recovery(&mut self, operator_delay: u64) -> Result<Duration, AbortReason> {
-        let settles_within = self.scenario.settles_within().as_nanos() as u64;
-        let began_at = now_ns();
+    pub(super) async fn await_recovery(&mut self, operator_delay: Duration) -> Result<Duration, AbortReason> {
+        let settles_within = self.scenario.settles_within();
+        let began_at = clock::now();
         let mut operator_acted = false;
-        let mut elects_at = (operator_delay > 0).then_some(began_at + operator_delay);
+        let mut elects_at = (operator_delay > Duration::ZERO).then_some(began_at + operator_delay);
         let mut checks_throttles_at = Some(began_at + settles_within / 3);
         while let Some(why) = self.unhealthy_reason() {
-            if checks_throttles_at.take_if(|at| now_ns() >= *at).is_some() {
+            if checks_throttles_at.take_if(|at| clock::now() >= *at).is_some() {
                 self.remove_late_throttles();
             }
-            if elects_at.is_some_and(|at| now_ns() >= at) {
+            if elects_at.is_some_and(|at| clock::now() >= at) {
                 self.elect_unclean_leaders(operator_acted);
-                (elects_at, operator_acted) = (Some(now_ns() + operator_delay), true);
+                (elects_at, operator_acted) = (Some(clock::now() + operator_delay), true);
             }
             let deadline = began_at + operator_delay + settles_within;
-            if now_ns() >= deadline
+            if clock::now() >= deadline
                 && let Some(overload) = self.scenario.topics.iter().find_map(|topic| self.overload(topic))
             {
                 self.setup_error = Some(format!("{why}, and {overload}"));
@@ -172,10 +174,12 @@ impl Runner {
             }
             self.tick_or_fail(deadline, || why).await?;
         }
-        let took = Duration::from_nanos(now_ns() - began_at);
-        let deadline = now_ns() + OFFLINE_AFTER_NS;
-        while now_ns() < deadline && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none()) {
-            self.tick_or_fail(u64::MAX, String::new).await?;
+        let took = clock::now() - began_at;
+        let deadline = clock::now() + OFFLINE_AFTER;
+        while clock::now() < deadline
+            && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none())
+        {
+            self.tick_or_fail(SimTime::NEVER, String::new).await?;
         }
         Ok(took)
     }
@@ -210,25 +214,25 @@ impl Runner {
     /// processed a new record from each, every transactional client has committed a new record, and every running node
     /// responds to a new client.
     async fn await_progress(&mut self, running: &mut RunningClients, suffix: &str) -> Result<(), AbortReason> {
-        let began_at = now_ns();
+        let began_at = clock::now();
         let written = self.begin_progress_check();
         let stalled = |runner: &Self, invalid: &[InvalidWriter<'_>]| {
             runner.stalled_client(running, &written, invalid).or_else(|| runner.stalled_transaction(running, invalid))
         };
         while stalled(self, &[]).is_some() {
-            let deadline = began_at + PROGRESS_TIMEOUT_NS + self.allowance_ns().max(self.discovery_ns());
-            if now_ns() >= deadline {
+            let deadline = began_at + PROGRESS_TIMEOUT + self.allowance().max(self.discovery_time());
+            if clock::now() >= deadline {
                 return Err(self.blame_stall(stalled).map(|why| format!("{why}{suffix}")));
             }
-            self.tick_or_fail(u64::MAX, String::new).await?;
+            self.tick_or_fail(SimTime::NEVER, String::new).await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
         self.unless_violated(serving).await?.map_err(|why| Some(format!("{why}{suffix}")))
     }
 
-    /// Returns how long clients may overlook added partitions, in nanoseconds. No error makes them refresh their
+    /// Returns how long clients may overlook added partitions. No error makes them refresh their
     /// metadata for that, so it takes the `metadata.max.age.ms` that the scenario sets, as in Kafka.
-    fn discovery_ns(&self) -> u64 {
+    fn discovery_time(&self) -> Duration {
         let ledger = self.cluster.ledger();
         let grown = self.scenario.topics.iter().filter(|topic| {
             ledger
@@ -238,16 +242,16 @@ impl Runner {
         });
         let loads = grown.flat_map(|topic| self.scenario.workloads.iter().filter(|load| load.topic == topic.name));
         let ages_ms = loads.filter_map(|load| load.properties.get("metadata.max.age.ms")?.trim().parse::<u32>().ok());
-        u64::from(ages_ms.max().unwrap_or(0)) * 1_000_000
+        Duration::from_millis(ages_ms.max().unwrap_or(0).into())
     }
 
     /// Sleeps for one tick. Fails if an invariant is violated or the deadline has passed.
-    async fn tick_or_fail(&mut self, deadline: u64, why: impl FnOnce() -> String) -> Result<(), AbortReason> {
+    async fn tick_or_fail(&mut self, deadline: SimTime, why: impl FnOnce() -> String) -> Result<(), AbortReason> {
         self.cluster.reap_exited();
-        if now_ns() >= deadline {
+        if clock::now() >= deadline {
             return Err(Some(why()));
         }
-        self.unless_violated(sleep_until_ns(now_ns() + TICK_NS)).await
+        self.unless_violated(clock::sleep(clock::TICK)).await
     }
 
     /// Counts only new records as progress, and returns the end offset of each partition's committed log.
@@ -277,7 +281,7 @@ impl Runner {
         stalled: impl Fn(&Self, &[InvalidWriter<'_>]) -> Option<String>,
     ) -> AbortReason {
         let rejections = self.cluster.shared().borrow().liveness.rejections.clone().unwrap_or_default();
-        let invalid = rejections.invalid_writers(now_ns().saturating_sub(PROGRESS_TIMEOUT_NS / 2));
+        let invalid = rejections.invalid_writers(clock::now().saturating_sub(PROGRESS_TIMEOUT / 2));
         let invalid: Vec<_> = invalid.filter(|it| !self.has_oversized_records(it.writer)).collect();
         let unexplained = stalled(self, &invalid);
         if unexplained.is_none() {
@@ -408,20 +412,20 @@ impl Runner {
         let have_ended = self.expects_transactions_to_end();
         let mut reading = workloads::drain(&mut self.cluster, &self.scenario, names, have_ended);
         let mut read = 0;
-        let mut since = now_ns();
+        let mut since = clock::now();
         loop {
             runtime::select! {
                 // If the drain's task has panicked, that fails the run.
                 ended = self.unless_violated(&mut reading) => {
                     return ended?.map_err(|_| None)?.map(|()| offline).map_err(Some);
                 }
-                () = sleep_until_ns(now_ns() + TICK_NS) => {}
+                () = clock::sleep(clock::TICK) => {}
             }
             self.cluster.reap_exited();
             let polled = self.cluster.shared().borrow().meter.records_polled();
             if polled > read {
-                (read, since) = (polled, now_ns());
-            } else if now_ns() >= since + DRAIN_STALL_TIMEOUT_NS + self.allowance_ns() {
+                (read, since) = (polled, clock::now());
+            } else if clock::now() >= since + DRAIN_STALL_TIMEOUT + self.allowance() {
                 // The stall is a failure only if the set of offline partitions is the same as when the drain started.
                 return Err((self.offline_partitions() == offline).then(|| "the final drain makes no progress".into()));
             }
@@ -434,10 +438,10 @@ impl Runner {
         if !self.scenario.has_transactions() {
             return Ok(());
         }
-        let arrived_at = now_ns() + MAX_REQUEST_DELAY_NS;
-        let deadline = now_ns() + CLIENT_STOP_TIMEOUT_NS + self.allowance_ns();
-        while now_ns() < arrived_at || self.cluster.ledger().has_transactions_in_progress() {
-            if now_ns() >= deadline && !self.expects_transactions_to_end() {
+        let arrived_at = clock::now() + MAX_REQUEST_DELAY;
+        let deadline = clock::now() + CLIENT_STOP_TIMEOUT + self.allowance();
+        while clock::now() < arrived_at || self.cluster.ledger().has_transactions_in_progress() {
+            if clock::now() >= deadline && !self.expects_transactions_to_end() {
                 break;
             }
             self.tick_or_fail(deadline, || "a transaction is still in progress".to_owned()).await?;
@@ -450,12 +454,11 @@ impl Runner {
         emit(|| ClusterEvent::Operation { what: "stop every node in turn".into() });
         self.cluster.shared().borrow_mut().timeline.end();
         for id in self.cluster.nodes() {
-            let began_at = now_ns();
+            let began_at = clock::now();
             self.cluster.reap_exited();
             self.cluster.stop(id);
             while self.cluster.is_stopping(id) {
-                self.tick_or_fail(began_at + NODE_STOP_TIMEOUT_NS, || format!("node {id} did not stop in time"))
-                    .await?;
+                self.tick_or_fail(began_at + NODE_STOP_TIMEOUT, || format!("node {id} did not stop in time")).await?;
             }
             // The node is already down, so this call only reports the stop to the ledger.
             self.cluster.crash(id, false);

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::{
+    clock,
     external::{ExternalService, ServiceProgress, ServiceSummary, UNUSABLE},
+    time::SimTime,
     workloads::ClientHosts,
 };
 use history::outcomes::{Fates, Outcomes};
@@ -63,7 +65,7 @@ impl ServiceResult {
 
 impl Runner {
     /// Starts the service, plays the timeline, and waits for the service's result.
-    pub(super) async fn run_with_service(&mut self, began_at: &OnceLock<u64>) -> Result<RunEnd, SetupError> {
+    pub(super) async fn run_with_service(&mut self, began_at: &OnceLock<SimTime>) -> Result<RunEnd, SetupError> {
         let missing = || SetupError::Rejected("a service runs only in `gregor sim run`, `sweep` and `replay`".into());
         let service = self.harness.clone().ok_or_else(missing)?;
         service.start(&mut self.cluster);
@@ -73,9 +75,9 @@ impl Runner {
         self.run_timeline().await;
         let mut unsettled = self.heal().await.err();
         if unsettled.is_none() && !self.has_violation() && service.progress() != ServiceProgress::Ended {
-            let healed_at = now_ns();
-            unsettled = self.await_recovery(0).await.err().flatten();
-            if now_ns() > healed_at {
+            let healed_at = clock::now();
+            unsettled = self.await_recovery(Duration::ZERO).await.err().flatten();
+            if clock::now() > healed_at {
                 service.allow_time();
             }
         }

@@ -8,6 +8,7 @@ use super::{Finding, ending::OfflinePartition};
 use crate::{
     ledger::Ledger,
     recording::causes::{Acknowledgement, Causes, FaultSpan, Leadership, PartitionCauses, Removal, RemovalCause},
+    time::{SimTime, in_seconds, whole_millis},
 };
 use OutcomeName::{
     AbortedReads, DeadLettered, Duplicated, Expired, GivenUp, Lost, Redelivered, Reordered, Skipped, Torn, Unread,
@@ -23,12 +24,12 @@ use protocol::{
     wording::plural,
 };
 use scenario::{DeliverySemantics, Scenario};
-use std::cmp::Reverse;
+use std::{cmp::Reverse, time::Duration};
 
-/// Shorter outages, in nanoseconds, need no explanation.
-const NOTABLE_OUTAGE_NS: u64 = 1_000_000_000;
-/// An outage that ends this soon after an event, in nanoseconds, was ended by it.
-const REACTION_NS: u64 = 2_500_000_000;
+/// Shorter outages need no explanation.
+const NOTABLE_OUTAGE: Duration = Duration::from_secs(1);
+/// An outage that ends this soon after an event was ended by it.
+const REACTION_TIME: Duration = Duration::from_millis(2_500);
 
 /// What a run's findings are made from.
 pub(super) struct Explainer<'a> {
@@ -36,7 +37,7 @@ pub(super) struct Explainer<'a> {
     pub ledger: &'a Ledger,
     pub causes: &'a Causes,
     /// The start of the timeline.
-    pub began_at: u64,
+    pub began_at: SimTime,
 }
 
 /// The records of an outcome in the partition that has most of them.
@@ -92,21 +93,21 @@ impl Explainer<'_> {
     }
 
     /// Returns a finding about one moment, without a partition or a node.
-    fn finding(&self, outcome: OutcomeName, at: u64, summary: String, cause: String) -> Finding {
+    fn finding(&self, outcome: OutcomeName, at: SimTime, summary: String, cause: String) -> Finding {
         let at_seconds = self.seconds(at);
         Finding { outcome, summary, cause, partition: String::new(), node: None, from_seconds: at_seconds, at_seconds }
     }
 
     /// Converts a virtual time to seconds since the start of the timeline.
-    pub fn seconds(&self, at: u64) -> f64 {
-        at.saturating_sub(self.began_at) as f64 / 1e9
+    pub fn seconds(&self, at: SimTime) -> f64 {
+        in_seconds(at.saturating_since(self.began_at))
     }
 
-    fn time(&self, at: u64) -> String {
+    fn time(&self, at: SimTime) -> String {
         format!("{:.1} s", self.seconds(at))
     }
 
-    fn period(&self, from: u64, to: u64) -> String {
+    fn period(&self, from: SimTime, to: SimTime) -> String {
         match (self.time(from), self.time(to)) {
             (from, to) if from == to => format!("at {from}"),
             (from, to) => format!("between {from} and {to}"),
@@ -159,8 +160,8 @@ impl Explainer<'_> {
         let finding = Finding {
             summary: summary(&format!(" of {}", affected.place)),
             partition: affected.name.to_string(),
-            from_seconds: self.seconds(first.sent_at),
-            at_seconds: self.seconds(first.acknowledged_at.unwrap_or(first.sent_at)),
+            from_seconds: self.seconds(SimTime::from_nanos(first.sent_at)),
+            at_seconds: self.seconds(SimTime::from_nanos(first.acknowledged_at.unwrap_or(first.sent_at))),
             ..finding
         };
         if let Some(finding) = self.of_share_group(&affected, &measured.affected[&outcome], &finding) {
@@ -285,7 +286,9 @@ impl Explainer<'_> {
             losses.entry((response.broker, removal.map(|removal| removal.at))).or_default().push((record, response));
         }
         let Some(((broker, _), acknowledged)) = losses.into_iter().max_by_key(|(_, all)| all.len()) else {
-            let period = self.period(lost.records[0].sent_at, lost.records[lost.records.len() - 1].sent_at);
+            let first_sent_at = SimTime::from_nanos(lost.records[0].sent_at);
+            let last_sent_at = SimTime::from_nanos(lost.records[lost.records.len() - 1].sent_at);
+            let period = self.period(first_sent_at, last_sent_at);
             // Without offsets, only the number of lost records is known, but not which were removed on purpose.
             let is_ambiguous = self.ledger.deleted_below(lost.tp) > Offset::ZERO
                 || self.ledger.is_any_removed(&self.ledger.resolve_topic_id(&lost.records[0].partition));
@@ -389,28 +392,30 @@ impl Explainer<'_> {
     }
 
     fn outage(&self, outcome: OutcomeName, outage: &Outage) -> Option<Finding> {
-        let Outage { partition, from, to } = outage;
-        let length = Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE_NS)?;
+        let partition = &outage.partition;
+        let from = SimTime::from_nanos(outage.from);
+        let to = SimTime::from_nanos(outage.to);
+        let length = Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE)?;
         let tp = self.ledger.resolve_name(partition)?;
         let is_write = outcome == OutcomeName::WriteOutage;
         let waited = if is_write { "A producer got no acknowledgement from" } else { "A consumer got no record from" };
-        let length = outcome.format(length / 1_000_000);
-        let summary = format!("{waited} {partition} for {length}, from {} to {}.", self.time(*from), self.time(*to));
+        let length = outcome.format(whole_millis(length));
+        let summary = format!("{waited} {partition} for {length}, from {} to {}.", self.time(from), self.time(to));
         let changes = &self.causes.partitions.get(&tp)?.leaderships;
-        let first = changes.partition_point(|change| change.at <= *from).saturating_sub(1);
-        let changes = &changes[first..changes.partition_point(|change| change.at <= *to).max(first + 1)];
-        let faults = self.causes.faults.values().filter(|fault| fault.from <= *to && fault.to >= *from);
-        let distance = |fault: &FaultSpan| fault.from.abs_diff(*from);
+        let first = changes.partition_point(|change| change.at <= from).saturating_sub(1);
+        let changes = &changes[first..changes.partition_point(|change| change.at <= to).max(first + 1)];
+        let faults = self.causes.faults.values().filter(|fault| fault.from <= to && fault.to >= from);
+        let distance = |fault: &FaultSpan| fault.from.abs_diff(from);
         // A fault that starts well into an outage has not caused it.
-        let trigger = faults
-            .filter(|fault| fault.from <= *from + REACTION_NS)
-            .min_by_key(|fault| (distance(fault) / REACTION_NS, fault.from > *from, distance(fault)));
+        let trigger = faults.filter(|fault| fault.from <= from + REACTION_TIME).min_by_key(|fault| {
+            (distance(fault).as_nanos() / REACTION_TIME.as_nanos(), fault.from > from, distance(fault))
+        });
         let mut sentences = Vec::from_iter(trigger.map(|fault| self.describe_trigger(fault)));
         let held_back = self.open_transaction(tp, outage, trigger).filter(|_| !is_write);
-        sentences.extend(self.why_unavailable(tp, changes, (is_write, *to), trigger, held_back));
-        let finding = self.finding(outcome, *from, summary, sentences.join(" "));
+        sentences.extend(self.why_unavailable(tp, changes, (is_write, to), trigger, held_back));
+        let finding = self.finding(outcome, from, summary, sentences.join(" "));
         let node = changes[0].leader.map(|id| id.0);
-        Some(Finding { partition: partition.to_string(), node, at_seconds: self.seconds(*to), ..finding })
+        Some(Finding { partition: partition.to_string(), node, at_seconds: self.seconds(to), ..finding })
     }
 
     /// Names a fault, and those that started with it on other nodes.
@@ -427,19 +432,19 @@ impl Explainer<'_> {
         &self,
         tp: TopicPartition,
         changes: &[Leadership],
-        (is_write, to): (bool, u64),
+        (is_write, to): (bool, SimTime),
         trigger: Option<&FaultSpan>,
         held_back: Option<String>,
     ) -> Option<String> {
         let last = changes.last()?;
         let min_isr = self.ledger.effective_min_isr(tp);
         let ends = changes.iter().skip(1).map(|next| next.at).chain([to]);
-        let spans: Vec<(&Leadership, u64)> = changes.iter().zip(ends).collect();
+        let spans: Vec<(&Leadership, SimTime)> = changes.iter().zip(ends).collect();
         // Only a state that lasted until shortly before the end of the outage explains its length.
         let until_end = |is_match: &dyn Fn(&Leadership) -> bool| {
             spans
                 .iter()
-                .find(|(state, end)| is_match(state) && end + REACTION_NS >= to && *end >= state.at + NOTABLE_OUTAGE_NS)
+                .find(|(state, end)| is_match(state) && *end + REACTION_TIME >= to && *end >= state.at + NOTABLE_OUTAGE)
         };
         if let Some((state, _)) = until_end(&|state| state.leader.is_none()) {
             return Some(format!(
@@ -457,13 +462,13 @@ impl Explainer<'_> {
         }
         let outlasted = trigger
             .filter(|fault| fault.kind != "node-loss")
-            .is_some_and(|fault| fault.to <= to && fault.to.saturating_add(REACTION_NS) >= to);
+            .is_some_and(|fault| fault.to <= to && fault.to + REACTION_TIME >= to);
         let elected = changes.windows(2).rfind(|pair| pair[0].leader != pair[1].leader).map(|pair| pair[1]);
         let shrunk = changes.windows(2).rfind(|pair| pair[1].in_sync < pair[0].in_sync).map(|pair| pair[1]);
         match (elected, shrunk) {
             (Some(Leadership { at, leader: Some(leader), .. }), _) => {
                 let but = match is_write {
-                    _ if at + REACTION_NS >= to => "",
+                    _ if at + REACTION_TIME >= to => "",
                     _ if held_back.is_some() => return held_back,
                     true if outlasted => ", but the producer waited for the old one until the fault ended",
                     true => ", but the producer waited for the old one until its request timed out",
@@ -472,7 +477,7 @@ impl Explainer<'_> {
                 Some(format!("Broker {leader} became the leader at {}{but}.", self.time(at)))
             }
             _ if held_back.is_some() => held_back,
-            (_, Some(change)) if change.at + REACTION_NS >= to && last.in_sync < changes[0].in_sync => {
+            (_, Some(change)) if change.at + REACTION_TIME >= to && last.in_sync < changes[0].in_sync => {
                 Some(format!("The leader waited for a follower, which left the ISR at {}.", self.time(change.at)))
             }
             _ => outlasted.then(|| "The outage lasted until that fault ended.".to_owned()),

@@ -9,6 +9,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     invariants::InvariantChecker,
+    time::SimTime,
 };
 use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
@@ -56,7 +57,7 @@ enum OwnedEvent {
 
 #[derive(Clone, Debug)]
 struct HistoryEntry {
-    at: u64,
+    at: SimTime,
     broker: BrokerId,
     event: OwnedEvent,
 }
@@ -83,7 +84,7 @@ fn to_entry(envelope: &EventEnvelope, event: &dyn observe::Event) -> Option<Hist
         OwnedEvent::Simulator(any.downcast_ref::<ClusterEvent>()?.clone())
     };
     // Nodes are numbered in the order in which they are added, and brokers come first.
-    Some(HistoryEntry { at: envelope.at, broker: BrokerId(envelope.node.0 as i32), event })
+    Some(HistoryEntry { at: SimTime::from_nanos(envelope.at), broker: BrokerId(envelope.node.0 as i32), event })
 }
 
 /// Runs a scenario that passes, and returns its events.

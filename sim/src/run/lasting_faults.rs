@@ -5,21 +5,17 @@
 //! Roles move meanwhile, so the core is chosen again on each tick, and the check starts again if another fault has to
 //! end. Admin clients go on, because they assume a healed network when they stop.
 
-use super::{Runner, ending::PROGRESS_TIMEOUT_NS, timeline::BegunFault};
+use super::{Runner, ending::PROGRESS_TIMEOUT, timeline::BegunFault};
 use crate::{
-    event::ClusterEvent,
-    ledger::{LastingFaults, NEVER, SECOND},
-    recording::rejections::InvalidWriter,
+    clock, event::ClusterEvent, ledger::LastingFaults, recording::rejections::InvalidWriter, time::SimTime,
     workloads::RunningClients,
 };
-use runtime::{
-    observe::emit,
-    simulation::{now_ns, sleep_until_ns},
-};
-use scenario::schedule::{ActiveFault, TICK_NS};
+use runtime::{observe::emit, simulation::now_ns};
+use scenario::schedule::ActiveFault;
+use std::time::Duration;
 
 /// How long a fault of the core may take to end. It may be waiting for one of the others, which must then end too.
-const HEALING_MAX_NS: u64 = 5 * SECOND;
+const HEALING_MAX: Duration = Duration::from_secs(5);
 
 impl Runner {
     /// Checks the clients' progress under the faults that can stay, and leaves these for [`Self::heal`].
@@ -41,8 +37,8 @@ impl Runner {
         let (election, detection) = self.cluster.ledger().health.detection_times();
         // Clients with one transactional id may fence each other for ever.
         let has_rivals = self.scenario.workloads.iter().any(|load| load.transactions.shares_id);
-        let mut healed_at = now_ns();
-        let mut all_unfenced_at = 0;
+        let mut healed_at = clock::now();
+        let mut all_unfenced_at = SimTime::START;
         let mut written = None;
         while !self.has_violation() {
             self.cluster.reap_exited();
@@ -52,20 +48,21 @@ impl Runner {
             }
             for active in kept.extract_if(.., |it| !lasting.ids.contains(&it.fault.id)) {
                 self.schedule.retry(active, now_ns());
-                (healed_at, written) = (now_ns(), None);
+                (healed_at, written) = (clock::now(), None);
             }
             let is_healing = self.end_all_faults().is_some() || self.has_other_node_down(kept);
-            if is_healing && now_ns() > healed_at + HEALING_MAX_NS {
+            if is_healing && clock::now() > healed_at + HEALING_MAX {
                 break;
             }
-            let active_since = self.cluster.ledger().health.active_controller.map_or(NEVER, |(_, since)| since);
-            if written.is_none() && now_ns() >= active_since.max(lasting.since + election) + detection {
+            let active_since =
+                self.cluster.ledger().health.active_controller.map_or(SimTime::NEVER, |(_, since)| since);
+            if written.is_none() && clock::now() >= active_since.max(lasting.since + election) + detection {
                 emit(|| ClusterEvent::Operation { what: "check progress with the remaining faults".into() });
                 written = Some(self.begin_progress_check());
             }
             let fenced = lasting.healthy_brokers.iter().find(|id| !self.cluster.ledger().image.is_active(**id));
             if fenced.is_none() || is_healing {
-                all_unfenced_at = now_ns();
+                all_unfenced_at = clock::now();
             }
             let stalled_client = |runner: &Self, invalid: &[InvalidWriter<'_>]| {
                 runner
@@ -80,12 +77,12 @@ impl Runner {
             // A broker has to find the controller, and after a restart to wait for the end of its last session.
             let of_brokers = all_unfenced_at.max(healed_at).max(active_since) + self.cluster.ledger().slack();
             // A client may first wait for a silent broker until its request times out.
-            let of_clients = healed_at + 2 * PROGRESS_TIMEOUT_NS + self.allowance_ns();
-            if now_ns() > of_brokers.min(of_clients) + election + detection {
+            let of_clients = healed_at + 2 * PROGRESS_TIMEOUT + self.allowance();
+            if clock::now() > of_brokers.min(of_clients) + election + detection {
                 let is_of_clients = written.is_some() && fenced.is_none();
                 return if is_of_clients { self.blame_stall(stalled_client) } else { Some(stalled) };
             }
-            sleep_until_ns(now_ns() + TICK_NS).await;
+            clock::sleep(clock::TICK).await;
         }
         None
     }

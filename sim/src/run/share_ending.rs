@@ -1,14 +1,16 @@
 //! The liveness of share groups: after the faults they get new records, and in the end their lag is zero.
 
-use super::{Runner, ending::PROGRESS_TIMEOUT_NS, now_ns};
+use super::{Runner, ending::PROGRESS_TIMEOUT};
+use crate::{clock, time::in_seconds};
 use protocol::{
     ids::TopicPartition,
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
 };
 use scenario::Workload;
+use std::time::Duration;
 
 /// How long a group with lag may go without progress, in addition to its timeouts: half of its time to catch up.
-const IDLE_NS_MAX: u64 = 20_000_000_000;
+const IDLE_MAX: Duration = Duration::from_secs(20);
 
 impl Runner {
     /// Counts only later deliveries as progress.
@@ -16,12 +18,12 @@ impl Runner {
         let shared = self.cluster.shared();
         let traces = &mut shared.borrow_mut().causes.share_groups;
         for load in self.scenario.share_workloads() {
-            traces.entry(load.group().into()).or_default().begin_progress_check(now_ns());
+            traces.entry(load.group().into()).or_default().begin_progress_check(clock::now());
         }
     }
 
     /// Describes a share group that has received no new record from a partition of a topic that `is_written`, unless it
-    /// is still working off that partition's backlog after half of [`PROGRESS_TIMEOUT_NS`]. One that is slow or keeps
+    /// is still working off that partition's backlog after half of [`PROGRESS_TIMEOUT`]. One that is slow or keeps
     /// crashing may spend all the time on one poll, and is left to [`Self::unfinished_share_group`].
     pub(super) fn stalled_share_group(&self, is_written: &dyn Fn(&str) -> bool) -> Option<String> {
         let shared = self.cluster.shared();
@@ -37,7 +39,7 @@ impl Runner {
             let trace = shared.causes.share_groups.get(group.as_str());
             let tp = self.partitions(&load.topic).into_iter().find(|tp| {
                 !shared.liveness.has_processed(&group, *tp)
-                    && trace.is_none_or(|trace| trace.worked_for(*tp) < PROGRESS_TIMEOUT_NS / 2)
+                    && trace.is_none_or(|trace| trace.worked_for(*tp) < PROGRESS_TIMEOUT / 2)
             })?;
             Some(format!("share group {group} has received no new record from {}-{}", load.topic, tp.partition))
         })
@@ -47,14 +49,14 @@ impl Runner {
     pub(super) fn unfinished_share_group(&self) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
-        let slowest = self.scenario.share_workloads().map(|load| load.processing_time.nanos()).max()?;
+        let slowest = self.scenario.share_workloads().map(|load| load.processing_time.0).max()?;
         self.scenario.share_workloads().filter(|load| self.must_serve(load)).find_map(|load| {
             let group = load.group();
             let topic = &load.topic;
-            let (lag, idle_ns) = *shared.causes.share_groups.get(group.as_str())?.endings.get(topic)?;
-            let is_stuck = lag != Some(0) && idle_ns > IDLE_NS_MAX + self.allowance_ns() / 2 + slowest;
+            let (lag, idle) = *shared.causes.share_groups.get(group.as_str())?.endings.get(topic)?;
+            let is_stuck = lag != Some(0) && idle > IDLE_MAX + self.allowance() / 2 + slowest;
             let lag = lag.map_or("an unknown lag".into(), |lag| format!("lag {lag}"));
-            let idle_s = idle_ns as f64 / 1e9;
+            let idle_s = in_seconds(idle);
             is_stuck.then(|| format!("share group {group} has {lag} in {topic}, after {idle_s:.0} s without progress"))
         })
     }

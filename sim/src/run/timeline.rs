@@ -2,7 +2,9 @@
 
 use super::Runner;
 use crate::{
+    clock,
     event::{ClusterEvent, FIRST_CLIENT},
+    time::SimTime,
     workloads,
     world::faults::{self, EndResult, Fault, FaultTarget},
 };
@@ -34,7 +36,7 @@ impl PlayedFault for BegunFault {
 /// An admin operation that has been sent.
 pub(super) struct SentOperation {
     step: usize,
-    at: u64,
+    at: SimTime,
     result: oneshot::Receiver<Result<(), String>>,
 }
 
@@ -46,7 +48,7 @@ impl Runner {
         let changed = self.cluster.changed();
         let service = self.harness.clone();
         let of_service = service.as_ref().map(|service| service.changed()).unwrap_or_default();
-        self.schedule = Schedule::new(self.scenario.steps(), self.began_at, self.scenario.duration);
+        self.schedule = Schedule::new(self.scenario.steps(), self.began_at.as_nanos(), self.scenario.duration);
         loop {
             let now = now_ns();
             self.cluster.reap_exited();
@@ -83,7 +85,7 @@ impl Runner {
     pub(super) fn omit_failed_operations(&mut self) {
         for SentOperation { step, at, mut result } in self.operations.drain(..) {
             if let Err(reason) = result.try_recv().unwrap_or_else(|_| Err("it got no response".into())) {
-                self.schedule.omit(step, at, &reason);
+                self.schedule.omit(step, at.as_nanos(), &reason);
             }
         }
     }
@@ -98,7 +100,7 @@ impl Runner {
             }
             StepAction::Operation(operation) => {
                 let result = workloads::operate(&mut self.cluster, operation.clone());
-                self.operations.push(SentOperation { step: number, at: now_ns(), result });
+                self.operations.push(SentOperation { step: number, at: clock::now(), result });
             }
             StepAction::Restart(selector) => {
                 let down = self.cluster.down();

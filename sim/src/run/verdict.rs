@@ -2,12 +2,13 @@
 
 use super::{RecordTimes, RunOutcome, Runner, findings::Explainer};
 use crate::{
+    clock,
     invariants::{InvariantChecker, RunEnd},
+    time::{SimTime, in_seconds},
     world::{OVER_BUDGET, RunObservers},
 };
 use collections::SortedMap;
 use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeMeter, OutcomeName};
-use runtime::simulation::now_ns;
 use scenario::{RunEvidence, Scenario, schedule::OmittedStep};
 
 impl RunOutcome {
@@ -16,11 +17,11 @@ impl RunOutcome {
     pub fn judged(
         scenario: &Scenario,
         (checker, meter, measured): (&InvariantChecker, &OutcomeMeter, &Measurements),
-        began_at: u64,
+        began_at: SimTime,
         evidence: &RunEvidence<'_>,
     ) -> Self {
         let ledger = &checker.ledger;
-        let seconds = |at: u64| at.saturating_sub(began_at) as f64 / 1e9;
+        let seconds = |at: SimTime| in_seconds(at.saturating_since(began_at));
         let is_complete = checker.violation.is_none() && evidence.setup_error.is_none() && scenario.service().is_none();
         let missed = if is_complete { scenario.missed_expectations(&measured.outcomes) } else { Vec::new() };
         let end_seconds = seconds(ledger.now);
@@ -51,8 +52,8 @@ impl Runner {
         }
         let timeline = &mut shared.borrow_mut().timeline;
         match &outcome.failure {
-            Some(failure) => timeline.log(now_ns(), "FAILED", &failure.name),
-            None => timeline.log(now_ns(), "SETTLED", ""),
+            Some(failure) => timeline.log(clock::now(), "FAILED", &failure.name),
+            None => timeline.log(clock::now(), "SETTLED", ""),
         }
         outcome.event_log = timeline.lines().to_vec();
         outcome
@@ -70,7 +71,7 @@ impl Runner {
         let ledger = &shared.checker.ledger;
         let final_log = FinalLog {
             removal: &|record| shared.causes.removal(ledger, record),
-            deleted_at: &|record| shared.causes.deleted_at(ledger, record),
+            deleted_at: &|record| shared.causes.deleted_at(ledger, record).map(SimTime::as_nanos),
             is_stored: &|record| shared.causes.is_stored(ledger, record, |id| !self.cluster.is_lost(id.0)),
         };
         let mut measured = shared.meter.finish(self.offline.as_ref().map(|_| &final_log));
@@ -107,7 +108,7 @@ impl Runner {
         let mut findings = explainer.findings(&measured, self.offline.as_deref().unwrap_or_default());
         findings.sort_by_key(|finding| judged.missed.iter().all(|missed| missed.name != finding.outcome));
         let seconds = |times: &mut dyn Iterator<Item = u64>| {
-            let mut all: Vec<f64> = times.map(|at| explainer.seconds(at)).collect();
+            let mut all: Vec<f64> = times.map(|at| explainer.seconds(SimTime::from_nanos(at))).collect();
             all.sort_by(f64::total_cmp);
             all
         };

@@ -1,6 +1,7 @@
 //! Creates a scenario's topics, ACLs and share groups before its clients start.
 
 use super::*;
+use crate::{clock, time::SimTime};
 use client::admin::ConfigResource;
 use protocol::ids::Offset;
 
@@ -17,19 +18,19 @@ pub enum SetupError {
 ///
 /// # Errors
 /// Fails if a topic is rejected, or the topics are not healthy by `deadline`.
-pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64) -> Result<(), SetupError> {
+pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: SimTime) -> Result<(), SetupError> {
     let wanted = scenario.clone();
     let created = one_off::run_client(world, |cluster| async move { create_topics(cluster, &wanted).await });
     runtime::select! {
         // A client that panicked has already failed the run.
         result = created => result.unwrap_or(Ok(())).map_err(SetupError::Rejected)?,
-        () = sleep_until_ns(deadline) => return Err(SetupError::TimedOut("the topics were not created")),
+        () = clock::sleep_until(deadline) => return Err(SetupError::TimedOut("the topics were not created")),
     }
     while !is_ready(world, scenario) {
-        if now_ns() >= deadline {
+        if clock::now() >= deadline {
             return Err(SetupError::TimedOut("the topics did not get a leader and a full ISR for every partition"));
         }
-        sleep_until_ns(now_ns() + TICK_NS).await;
+        clock::sleep(TICK).await;
     }
     Ok(())
 }

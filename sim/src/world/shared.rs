@@ -9,6 +9,7 @@ use crate::{
     invariants::InvariantChecker,
     ledger::{LogLocations, RoutedEvent},
     recording::{Recorder, messages::FlowId, states::StateRecorder, traffic::TrafficMeter},
+    time::SimTime,
 };
 use collections::SortedMap;
 use metadata::{event::ControllerEvent, record::Record};
@@ -66,7 +67,7 @@ impl RunObservers {
         let any: &dyn Any = event;
         self.meter.observe(envelope.at, any);
         let broker = BrokerId(self.ids.get(&envelope.node).copied().unwrap_or(-1));
-        let exchange = any.downcast_ref().map(|event| Exchange::new(event, envelope.at));
+        let exchange = any.downcast_ref().map(|event| Exchange::new(event, SimTime::from_nanos(envelope.at)));
         let fact = if let Some(exchange) = &exchange {
             AnyEvent::Exchange(exchange)
         } else if let Some(event) = any.downcast_ref() {
@@ -105,7 +106,7 @@ impl RunObservers {
             AnyEvent::Tenant(event)
         } else {
             if let Some(event) = any.downcast_ref() {
-                self.observe_network(envelope.at, event);
+                self.observe_network(SimTime::from_nanos(envelope.at), event);
             }
             return EventEffects::default();
         };
@@ -129,7 +130,7 @@ impl RunObservers {
         EventEffects::default()
     }
 
-    fn observe_network(&mut self, at: u64, event: &NetworkEvent) {
+    fn observe_network(&mut self, at: SimTime, event: &NetworkEvent) {
         if let Some(recorder) = &self.recorder {
             recorder.lock().network(at, event);
         }
@@ -152,7 +153,8 @@ impl RunObservers {
     }
 
     fn dispatch(&mut self, envelope: &EventEnvelope, broker: BrokerId, fact: AnyEvent<'_>) -> EventEffects {
-        let observed = ObservedEvent { at: envelope.at, ordinal: envelope.ordinal, broker, event: fact };
+        let observed =
+            ObservedEvent { at: SimTime::from_nanos(envelope.at), ordinal: envelope.ordinal, broker, event: fact };
         self.liveness.observe(&fact);
         let held = self.checker.violation.is_none();
         self.checker.observe(&observed);
@@ -172,7 +174,7 @@ impl RunObservers {
             let mut recording = recorder.lock();
             recording.observe(envelope.node, &observed, &self.checker.ledger, held);
             if let Some(violation) = violation {
-                recording.record_violation(envelope.at, violation.invariant, &violation.message);
+                recording.record_violation(observed.at, violation.invariant, &violation.message);
             }
         }
         let is_change = self.checker.ledger.new_record.is_some() || matches!(fact, AnyEvent::Coordinator(_));

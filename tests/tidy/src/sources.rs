@@ -233,11 +233,13 @@ const SIM_LAYERS: &[(&str, u32)] = &[
     ("recording", 5),
     ("operations", 2),
     ("built_in", 0),
+    ("clock", 0),
     ("external", 0),
 ];
 
 /// The layers of `checker`, with the same rule.
-const CHECKER_LAYERS: &[(&str, u32)] = &[("lib", 4), ("invariants", 3), ("ledger", 2), ("event", 1), ("access", 0)];
+const CHECKER_LAYERS: &[(&str, u32)] =
+    &[("lib", 4), ("invariants", 3), ("ledger", 2), ("event", 1), ("access", 0), ("time", 0)];
 
 /// The names and keywords that a file starting with `//! Pure.` must not use.
 const IMPURE: &[&str] = &[

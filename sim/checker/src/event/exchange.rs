@@ -1,5 +1,6 @@
 //! Pure. A request of a well-behaved client together with its response, as they were on the wire.
 
+use crate::time::SimTime;
 use bytes::Buf;
 use client::connection::{RequestEvent, RequestStage};
 use protocol::{
@@ -20,8 +21,8 @@ pub struct Exchange {
     pub api: &'static Api,
     /// The broker that the client has addressed.
     pub broker: BrokerId,
-    /// When the client submitted the request, in nanoseconds. The broker has handled it between then and now.
-    pub sent_at: u64,
+    /// When the client submitted the request. The broker has handled it between then and now.
+    pub sent_at: SimTime,
     event: RequestEvent,
     version: i16,
     request: OnceCell<Struct>,
@@ -47,7 +48,7 @@ pub struct Entry<'a> {
 
 impl Exchange {
     /// Describes a client's event at the time `now`.
-    pub fn new(event: &RequestEvent, now: u64) -> Self {
+    pub fn new(event: &RequestEvent, now: SimTime) -> Self {
         let mut head = &event.request[4..];
         let api = api::find(ApiKey(head.get_i16())).expect("the API is in the table");
         let version = head.get_i16();
@@ -56,7 +57,7 @@ impl Exchange {
         Self {
             api,
             broker: BrokerId(id),
-            sent_at: now.saturating_sub(event.elapsed.as_nanos() as u64),
+            sent_at: now.saturating_sub(event.elapsed),
             event: event.clone(),
             version,
             request: OnceCell::new(),

@@ -1,6 +1,9 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
-use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, ShareClientEvent, TenantEvent, TransactionEvent};
+use crate::{
+    event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, ShareClientEvent, TenantEvent, TransactionEvent},
+    time::SimTime,
+};
 use broker_events::{ReplicaEvent, ShareEvent, TransactionEvent as CoordinatorEvent};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -38,8 +41,8 @@ pub enum AnyEvent<'a> {
 /// An event together with when and where it happened.
 #[derive(Clone, Copy, Debug)]
 pub struct ObservedEvent<'a> {
-    /// The virtual time since the start of the run, in nanoseconds.
-    pub at: u64,
+    /// When it happened.
+    pub at: SimTime,
     /// The event's sequence number in the run.
     pub ordinal: u64,
     /// The node or client host that emitted the event. It has no meaning for simulator events.

@@ -108,7 +108,10 @@ fn has_lost_transaction(ledger: &Ledger, observed: Option<&ObservedEvent<'_>>) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer};
+    use crate::{
+        invariants::fixture::{Fixture, orders, producer},
+        time::SimTime,
+    };
     use protocol::ids::{BrokerId, Offset, ProducerId};
     use storage::event::LogEvent;
 
@@ -123,7 +126,8 @@ mod tests {
         let ledger = ledger();
         let event = LogEvent::Deleted { partition: orders() };
         let is_excused = |name: &str, id| {
-            let observed = ObservedEvent { at: 0, ordinal: 0, broker: BrokerId(id), event: AnyEvent::Log(&event) };
+            let observed =
+                ObservedEvent { at: SimTime::START, ordinal: 0, broker: BrokerId(id), event: AnyEvent::Log(&event) };
             let invariant = crate::invariants::all().into_iter().find(|invariant| invariant.name == name).unwrap();
             is_excused(&invariant, &ledger, Some(&observed))
         };

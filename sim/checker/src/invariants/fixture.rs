@@ -7,6 +7,7 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
+    time::SimTime,
 };
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
@@ -20,7 +21,7 @@ use groups::{
 use metadata::event::ControllerEvent;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::*;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
 
@@ -45,7 +46,7 @@ pub struct Fixture {
     check: Box<dyn Check>,
     /// The cluster state that results from the events so far.
     pub ledger: Ledger,
-    at: u64,
+    at: SimTime,
     /// The first violation, or `Ok` if there has been none.
     pub verdict: Result<(), String>,
 }
@@ -69,13 +70,19 @@ pub fn set(ids: &[i32]) -> SortedSet<BrokerId> {
 
 impl Fixture {
     pub fn new(invariant: Invariant) -> Self {
-        Self { invariant, check: invariant.source.start(), ledger: Ledger::default(), at: 0, verdict: Ok(()) }
+        Self {
+            invariant,
+            check: invariant.source.start(),
+            ledger: Ledger::default(),
+            at: SimTime::START,
+            verdict: Ok(()),
+        }
     }
 
     /// Advances time by 1 ms, and applies and checks one event from a node.
     pub fn observe(mut self, broker: i32, event: AnyEvent<'_>) -> Self {
-        self.at += 1_000_000;
-        let observed = ObservedEvent { at: self.at, ordinal: self.at, broker: BrokerId(broker), event };
+        self.at += Duration::from_millis(1);
+        let observed = ObservedEvent { at: self.at, ordinal: self.at.as_nanos(), broker: BrokerId(broker), event };
         let kind = event.kind();
         if self.verdict.is_ok() {
             if self.invariant.precheck_kinds.contains(&kind) {
@@ -91,7 +98,7 @@ impl Fixture {
 
     /// Advances virtual time.
     pub fn wait(mut self, seconds: u64) -> Self {
-        self.at += seconds * 1_000_000_000;
+        self.at += Duration::from_secs(seconds);
         self
     }
 

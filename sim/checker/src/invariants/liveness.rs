@@ -1,7 +1,11 @@
 //! Pure. Invariants of progress: the cluster serves clients during tolerable faults, and recovers after all others.
 
 use super::Invariant;
-use crate::ledger::{Ledger, SECOND};
+use crate::{
+    ledger::Ledger,
+    time::{SimTime, in_seconds},
+};
+use std::time::Duration;
 
 mod failures_are_detected;
 mod groups_meet_deadlines;
@@ -12,8 +16,8 @@ mod settles;
 mod slow_disks_stay_in_service;
 mod transactions_meet_deadlines;
 
-/// The interval at which deadlines are checked, in nanoseconds.
-const CHECK_INTERVAL: u64 = SECOND / 4;
+/// The interval at which deadlines are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) const ALL: &[Invariant] = &[
     settles::INVARIANT,
@@ -29,7 +33,7 @@ pub(super) const ALL: &[Invariant] = &[
 /// Spaces the checks of an invariant's deadlines.
 #[derive(Default)]
 struct Schedule {
-    next_at: u64,
+    next_at: SimTime,
 }
 
 impl Schedule {
@@ -42,15 +46,15 @@ impl Schedule {
     }
 }
 
-/// Describes a wait that began at `since` and has outlasted `timeout` and the run's slack. Both are in nanoseconds.
-pub(super) fn overdue(ledger: &Ledger, since: u64, timeout: u64) -> Option<String> {
+/// Describes a wait that began at `since` and has outlasted `timeout` and the run's slack.
+pub(super) fn overdue(ledger: &Ledger, since: SimTime, timeout: Duration) -> Option<String> {
     let limit = timeout + ledger.slack();
-    let seconds = |nanos| nanos as f64 / SECOND as f64;
+
     (ledger.now > since + limit).then(|| {
         format!(
             "for {:.1} s without a disturbance, where {:.1} s are allowed",
-            seconds(ledger.now - since),
-            seconds(limit)
+            in_seconds(ledger.now - since),
+            in_seconds(limit)
         )
     })
 }

@@ -1,9 +1,10 @@
 //! Pure. Invariants of cause and effect: what is requested or due happens, and nothing else does.
 
 use super::Invariant;
-use crate::ledger::NEVER;
+use crate::time::SimTime;
 use metadata::image::PartitionImage;
 use protocol::ids::BrokerId;
+use std::time::Duration;
 
 mod background_work_is_done;
 mod changes_have_causes;
@@ -12,9 +13,9 @@ mod operations_take_effect;
 pub(super) const ALL: &[Invariant] =
     &[operations_take_effect::INVARIANT, background_work_is_done::INVARIANT, changes_have_causes::INVARIANT];
 
-/// Converts a config in milliseconds, whose highest values mean never, to nanoseconds.
-fn nanos(ms: u64) -> u64 {
-    ms.saturating_mul(1_000_000).min(NEVER / 4)
+/// Converts a config in milliseconds, whose highest values mean never, to a span that can be added to any time.
+fn config_span(ms: u64) -> Duration {
+    Duration::from_millis(ms).min(SimTime::NEVER.since_start() / 4)
 }
 
 /// Returns the replicas that a partition has once its reassignment is complete.

@@ -1,7 +1,7 @@
 //! Pure. Which wrong answers to a client a loss of records or a restore of the quorum can explain, and for how long.
 
-use super::{Exemption, Ledger, SECOND};
-use crate::event::Exchange;
+use super::{Exemption, Ledger};
+use crate::{event::Exchange, time::SECOND};
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
 
 /// The state from which a broker has answered a client.

@@ -2,13 +2,14 @@
 //! old.
 
 use super::Ledger;
+use crate::time::SimTime;
 use protocol::ids::BrokerId;
 
 /// A setting of one node's clocks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClockSetting {
-    /// When it took effect, in nanoseconds.
-    pub at: u64,
+    /// When it took effect.
+    pub at: SimTime,
     pub offset_ms: i64,
     pub rate_ppm: i64,
 }
@@ -30,15 +31,16 @@ impl Ledger {
         self.clocks.values().flatten().all(|setting| (setting.offset_ms, setting.rate_ppm) == (0, 0))
     }
 
-    /// Returns the largest errors of a node's clock since a time, in nanoseconds.
-    pub fn clock_error(&self, node: BrokerId, since: u64) -> ClockError {
+    /// Returns the largest errors of a node's clock since a time.
+    pub fn clock_error(&self, node: BrokerId, since: SimTime) -> ClockError {
         let settings = self.clocks.get(&node).map_or(&[][..], Vec::as_slice);
         let ends = settings.iter().skip(1).map(|next| next.at).chain([self.now]);
         let mut ahead = 0;
         let mut behind = 0;
         let mut drift_ms = 0;
         for (setting, end) in settings.iter().zip(ends) {
-            drift_ms += ((end - setting.at).div_ceil(1_000_000) * setting.rate_ppm.unsigned_abs()).div_ceil(1_000_000);
+            let lasted_ms = (end - setting.at).as_nanos().div_ceil(1_000_000) as u64;
+            drift_ms += (lasted_ms * setting.rate_ppm.unsigned_abs()).div_ceil(1_000_000);
             if end >= since {
                 (ahead, behind) = (setting.offset_ms.max(ahead), setting.offset_ms.min(behind));
             }
@@ -47,14 +49,14 @@ impl Ledger {
     }
 
     /// Returns by how many milliseconds a timestamp that any node took since a time can be too early.
-    pub fn timestamp_error_ms(&self, since: u64) -> u64 {
+    pub fn timestamp_error_ms(&self, since: SimTime) -> u64 {
         self.clocks.keys().map(|node| self.clock_error(*node, since).behind_ms).max().unwrap_or(0)
     }
 
     /// Returns by how many milliseconds a node can overestimate the age of a delete horizon. A broker distrusts a jump
     /// of its clock, also the one that corrects it, so an error can outlast its fault.
     pub fn age_error_ms(&self, node: BrokerId) -> u64 {
-        self.clock_error(node, 0).ahead_ms + self.timestamp_error_ms(0)
+        self.clock_error(node, SimTime::START).ahead_ms + self.timestamp_error_ms(SimTime::START)
     }
 }
 
@@ -68,8 +70,11 @@ mod tests {
         let set = |offset_ms, rate_ppm| ClusterEvent::ClockSet { broker: 1, offset_ms, rate_ppm };
         let fixture = Fixture::default().inject(set(5_000, 10_000)).wait(10).inject(set(0, 0));
         let ledger = fixture.wait(10).inject(ClusterEvent::Healed).ledger;
-        assert_eq!(ledger.clock_error(BrokerId(1), 0), ClockError { ahead_ms: 5_101, behind_ms: 101, drift_ms: 101 });
-        assert_eq!(ledger.clock_error(BrokerId(1), 15_000_000_000).ahead_ms, 101);
-        assert_eq!(ledger.clock_error(BrokerId(2), 0), ClockError::default());
+        assert_eq!(
+            ledger.clock_error(BrokerId(1), SimTime::START),
+            ClockError { ahead_ms: 5_101, behind_ms: 101, drift_ms: 101 }
+        );
+        assert_eq!(ledger.clock_error(BrokerId(1), SimTime::from_millis(15_000)).ahead_ms, 101);
+        assert_eq!(ledger.clock_error(BrokerId(2), SimTime::START), ClockError::default());
     }
 }

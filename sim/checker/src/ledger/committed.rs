@@ -1,8 +1,10 @@
 //! Pure. The committed log of each partition.
 
 use super::{Batches, Ledger, PartitionTransactions};
+use crate::time::SimTime;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::time::Duration;
 use storage::event::BatchKind;
 
 /// The batches of a partition that have been below the high watermark of a legitimate leader.
@@ -18,18 +20,18 @@ pub struct CommittedLog {
     pub highest_high_watermark: Offset,
     /// The leader with the highest leader epoch that has started.
     pub leader: Option<(BrokerId, LeaderEpoch)>,
-    /// The time of the latest unclean election, in nanoseconds, and the highest high watermark of any leader since
+    /// The time of the latest unclean election, and the highest high watermark of any leader since
     /// then.
-    since_unclean: Option<(u64, Offset)>,
+    since_unclean: Option<(SimTime, Offset)>,
 }
 
 impl CommittedLog {
-    /// Returns the offset below which consumers may read at `now`, in nanoseconds. Records that an unclean election
+    /// Returns the offset below which consumers may read at `now`. Records that an unclean election
     /// discarded may still reach consumers for a minute.
-    pub fn readable_end(&self, now: u64) -> Offset {
-        const STALE_READ_WINDOW_NS: u64 = 60_000_000_000;
+    pub fn readable_end(&self, now: SimTime) -> Offset {
+        const STALE_READ_WINDOW: Duration = Duration::from_secs(60);
         match self.since_unclean {
-            Some((at, high_watermark)) if now > at + STALE_READ_WINDOW_NS => high_watermark,
+            Some((at, high_watermark)) if now > at + STALE_READ_WINDOW => high_watermark,
             _ => self.highest_high_watermark,
         }
     }

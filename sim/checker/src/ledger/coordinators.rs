@@ -2,6 +2,7 @@
 //! of each transactional id according to the committed ones.
 
 use super::{Batch, CommittedLog, Ledger};
+use crate::time::SimTime;
 use broker_events::TransactionEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
@@ -49,11 +50,11 @@ pub struct TransactionLogs {
     pub(super) failed: SortedSet<TopicPartition>,
     stored: SortedMap<TransactionalId, Arc<TransactionMetadata>>,
     /// When a coordinator last appended a record of each transactional id, and its state.
-    last_written: SortedMap<TransactionalId, (u64, Option<TransactionState>)>,
+    last_written: SortedMap<TransactionalId, (SimTime, Option<TransactionState>)>,
     /// Since when all those records of an id have had that state.
-    state_written_at: SortedMap<TransactionalId, u64>,
+    state_written_at: SortedMap<TransactionalId, SimTime>,
     /// The committed states of each transactional id, each with the time of its commit.
-    states: SortedMap<TransactionalId, Vec<(u64, StoredState)>>,
+    states: SortedMap<TransactionalId, Vec<(SimTime, StoredState)>>,
     /// The transactional id that last had each producer id.
     owners: SortedMap<ProducerId, TransactionalId>,
 }
@@ -81,8 +82,8 @@ impl TransactionLogs {
         self.stored.iter().map(|(id, metadata)| (&**id, &**metadata))
     }
 
-    /// Returns when a coordinator last appended a record of a transactional id, in nanoseconds, and its state.
-    pub fn last_written(&self, id: &str) -> Option<(u64, Option<TransactionState>)> {
+    /// Returns when a coordinator last appended a record of a transactional id, and its state.
+    pub fn last_written(&self, id: &str) -> Option<(SimTime, Option<TransactionState>)> {
         self.last_written.get(id).copied()
     }
 
@@ -96,13 +97,13 @@ impl TransactionLogs {
             && self.state_written_at.get(id).is_some_and(|written_at| written_at <= committed_at)
     }
 
-    /// Returns when a coordinator last appended any record, in nanoseconds.
-    pub fn written_at(&self) -> u64 {
-        self.last_written.values().map(|(at, _)| *at).max().unwrap_or(0)
+    /// Returns when a coordinator last appended any record.
+    pub fn written_at(&self) -> SimTime {
+        self.last_written.values().map(|(at, _)| *at).max().unwrap_or(SimTime::START)
     }
 
     /// Returns the committed states that a transactional id has had since the time `at`. `None` is no state.
-    pub fn states_since(&self, id: &str, at: u64) -> impl Iterator<Item = Option<&TransactionMetadata>> {
+    pub fn states_since(&self, id: &str, at: SimTime) -> impl Iterator<Item = Option<&TransactionMetadata>> {
         let states = self.states.get(id).map(Vec::as_slice).unwrap_or_default();
         let first = states.partition_point(|(since, _)| *since < at).checked_sub(1);
         let known = states[first.unwrap_or(0)..].iter().map(|(_, state)| state.as_deref());
@@ -110,7 +111,7 @@ impl TransactionLogs {
     }
 
     /// Records the time of the transitions that the latest event has committed.
-    pub(super) fn date_transitions(&mut self, now: u64) {
+    pub(super) fn date_transitions(&mut self, now: SimTime) {
         for change in &self.newly_committed {
             self.states.entry(change.id.clone()).or_default().push((now, change.after.clone()));
         }

@@ -14,9 +14,10 @@ use metadata::{
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use protocol::topic_name::OFFSETS_TOPIC;
+use std::time::Duration;
 
-/// How long after it was sent an operator's request may still reach the controller, in nanoseconds.
-const REQUEST_DELAY_MAX: u64 = 21_000_000_000;
+/// How long after it was sent an operator's request may still reach the controller.
+const REQUEST_DELAY_MAX: Duration = Duration::from_secs(21);
 
 impl Ledger {
     /// Returns whether an exposed partition has no leader, and so may wait for an operator.
@@ -94,7 +95,7 @@ impl Ledger {
             // A request for a partition that has kept its leader since was rejected.
             Record::PartitionChange { topic_id, partition, leader: Some(None), .. } => {
                 let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-                let is_old = self.unclean_requests.get(&tp).is_some_and(|at| self.now > at + REQUEST_DELAY_MAX);
+                let is_old = self.unclean_requests.get(&tp).is_some_and(|at| self.now > *at + REQUEST_DELAY_MAX);
                 if is_old && !self.is_exposed(tp) {
                     self.unclean_requests.remove(&tp);
                 }

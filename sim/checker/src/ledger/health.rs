@@ -1,12 +1,15 @@
 //! Pure. Since when each node and partition has been undisturbed, and what each broker knew at an earlier time.
 //!
 //! A deadline counts from its cause, or from the end of the last disturbance of the parties that it needs, whichever
-//! is later. Faults on other nodes and links do not extend it. All times are in nanoseconds.
+//! is later. Faults on other nodes and links do not extend it.
 
 use super::Ledger;
-use crate::event::{
-    ClusterEvent, Impairment,
-    observed::{AnyEvent, ObservedEvent},
+use crate::{
+    event::{
+        ClusterEvent, Impairment,
+        observed::{AnyEvent, ObservedEvent},
+    },
+    time::SimTime,
 };
 use broker_events::{ReplicaEvent, ShareEvent, TransactionEvent};
 use collections::{SortedMap, SortedSet};
@@ -21,21 +24,18 @@ use protocol::{
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use scenario::{ClusterSpec, Scenario};
+use std::time::Duration;
 
-/// One second.
-pub const SECOND: u64 = 1_000_000_000;
-/// The end of a disturbance that still lasts. Adding timeouts to it does not overflow.
-pub const NEVER: u64 = u64::MAX / 4;
 /// How long after a fault has ended a message that it delayed may still arrive.
-pub const AFTERMATH_MAX: u64 = 11 * SECOND;
+pub const AFTERMATH_MAX: Duration = Duration::from_secs(11);
 /// How long a process takes to replace a wrong DNS answer, and to try the new address.
-const DNS_AFTERMATH: u64 = 3 * SECOND / 2;
+const DNS_AFTERMATH: Duration = Duration::from_millis(1_500);
 /// The time for the delays that every run has: scheduling, disks, retry backoffs and `buggify!`.
-const SLACK: u64 = 3 * SECOND / 2;
+const SLACK: Duration = Duration::from_millis(1_500);
 /// The waits that are part of ordinary operation, by which a deadline is extended as well.
 const WAITS: [&str; 3] = ["replica.fetch.wait.max.ms", "replica.fetch.backoff.ms", "group.initial.rebalance.delay.ms"];
 /// The number of network delays by which a deadline is extended as well.
-const DELAYS_MAX: u64 = 20;
+const DELAYS_MAX: u32 = 20;
 /// The timeouts of failure detection. A delay impairs no link if [`DELAYS_MAX`] of them fit into each.
 const TIMEOUTS: [&str; 3] =
     ["controller.quorum.election.timeout.ms", "broker.session.timeout.ms", "replica.lag.time.max.ms"];
@@ -58,9 +58,9 @@ struct Disturbance {
     id: Option<u32>,
     kind: &'static str,
     impairs: Impairment,
-    began_at: u64,
+    began_at: SimTime,
     /// When its last effect ends.
-    until: u64,
+    until: SimTime,
 }
 
 impl Disturbance {
@@ -75,10 +75,10 @@ impl Disturbance {
     }
 
     /// TCP's backoff doubles, so a retransmission can follow the end of a fault by as long as the fault has lasted.
-    fn end(&mut self, now: u64, allowance: u64) {
+    fn end(&mut self, now: SimTime, allowance: Duration) {
         let delays_messages = self.kind.starts_with("hold-") || self.kind.starts_with("late-");
         let aftermath = if delays_messages { AFTERMATH_MAX } else { (now - self.began_at).min(AFTERMATH_MAX) };
-        let cached = if matches!(self.impairs, Impairment::Connecting(..)) { DNS_AFTERMATH } else { 0 };
+        let cached = if matches!(self.impairs, Impairment::Connecting(..)) { DNS_AFTERMATH } else { Duration::ZERO };
         self.until = now + aftermath + cached + allowance;
     }
 }
@@ -89,17 +89,17 @@ pub struct Health {
     disturbances: Vec<Disturbance>,
     cluster: ClusterSpec,
     /// The sum of [`WAITS`] and of the network's delays.
-    waits: u64,
+    waits: Duration,
     /// The longest delay that impairs no link.
-    slight_delay_max: u64,
+    slight_delay_max: Duration,
     /// The longest such delay that a fault has added.
-    added_delay: u64,
+    added_delay: Duration,
     /// How much longer than usual the run's timeouts can make the effects of a fault last.
-    allowance: u64,
+    allowance: Duration,
     /// The time until which `buggify!` injects errors.
-    pub injects_until: u64,
+    pub injects_until: SimTime,
     /// When the metadata last changed.
-    pub metadata_changed_at: u64,
+    pub metadata_changed_at: SimTime,
     /// Whether a fault has damaged a file.
     pub has_corruption: bool,
     /// Whether a quota has been set.
@@ -109,31 +109,31 @@ pub struct Health {
     /// The lowest limit on the size of a batch that any node or any of the scenario's topics has had, in bytes.
     pub batch_limit_min: u64,
     /// When a config last changed.
-    configured_at: u64,
+    configured_at: SimTime,
     /// The active controller, and since when it has been.
-    pub active_controller: Option<(BrokerId, u64)>,
+    pub active_controller: Option<(BrokerId, SimTime)>,
     /// The nodes that have acted as controllers.
     pub voters: SortedSet<BrokerId>,
     /// When the metadata of each partition, or its leader's view of the ISR, last changed.
-    changed_at: SortedMap<TopicPartition, u64>,
+    changed_at: SortedMap<TopicPartition, SimTime>,
     /// The leader's log end offset at each follower's last fetch, and when a fetch last reached the one before.
-    fetches: SortedMap<(BrokerId, TopicPartition), (Offset, u64)>,
+    fetches: SortedMap<(BrokerId, TopicPartition), (Offset, SimTime)>,
     /// `replica.lag.time.max.ms`.
-    replica_lag_max: u64,
+    replica_lag_max: Duration,
     /// When each replica last changed its role, or loaded a coordinator.
-    role_changed_at: SortedMap<(BrokerId, TopicPartition), u64>,
+    role_changed_at: SortedMap<(BrokerId, TopicPartition), SimTime>,
     /// When each replica last ceased to be corrupt.
-    pub(super) repaired_at: SortedMap<(BrokerId, TopicPartition), u64>,
+    pub(super) repaired_at: SortedMap<(BrokerId, TopicPartition), SimTime>,
     /// The leader epoch in which each replica last loaded a coordinator.
     loaded: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// The next offset of each image that a broker has published, with its time.
-    published: SortedMap<BrokerId, Vec<(u64, MetadataOffset)>>,
+    published: SortedMap<BrokerId, Vec<(SimTime, MetadataOffset)>>,
     /// Each high watermark that a replica has set as a leader, with its time.
-    high_watermarks: SortedMap<(BrokerId, TopicPartition), Vec<(u64, Offset)>>,
+    high_watermarks: SortedMap<(BrokerId, TopicPartition), Vec<(SimTime, Offset)>>,
 }
 
 /// Returns the last value of a history before the time `at`.
-fn value_at<T: Copy>(history: Option<&Vec<(u64, T)>>, at: u64) -> Option<T> {
+fn value_at<T: Copy>(history: Option<&Vec<(SimTime, T)>>, at: SimTime) -> Option<T> {
     let history = history?;
     history[..history.partition_point(|(time, _)| *time < at)].last().map(|(_, value)| *value)
 }
@@ -142,31 +142,32 @@ impl Health {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         self.cluster = scenario.cluster.clone();
         let delays = DELAYS_MAX * self.delay_max();
-        self.waits = delays + WAITS.iter().map(|name| self.timeout(name)).sum::<u64>();
-        self.slight_delay_max = TIMEOUTS.iter().map(|name| self.timeout(name) / DELAYS_MAX).min().unwrap_or(0);
+        self.waits = delays + WAITS.iter().map(|name| self.timeout(name)).sum::<Duration>();
+        self.slight_delay_max =
+            TIMEOUTS.iter().map(|name| self.timeout(name) / DELAYS_MAX).min().unwrap_or(Duration::ZERO);
         self.replica_lag_max = self.timeout("replica.lag.time.max.ms");
-        self.allowance = scenario.failover_allowance().as_nanos() as u64;
+        self.allowance = scenario.failover_allowance();
         let of_nodes = self.cluster.nodes().into_iter().map(|id| self.cluster.properties_of(id));
         let limits =
             of_nodes.flat_map(|all| BATCH_LIMITS.map(|name| all.get(name)?.trim().parse::<u64>().ok())).flatten();
         self.batch_limit_min = limits.fold(self.cluster.longest("message.max.bytes"), u64::min);
-        self.injects_until = if scenario.stress { NEVER } else { 0 };
+        self.injects_until = if scenario.stress { SimTime::NEVER } else { SimTime::START };
     }
 
     /// Returns the longest one-way delay of a link that is not impaired.
-    pub fn delay_max(&self) -> u64 {
+    pub fn delay_max(&self) -> Duration {
         let ClusterSpec { delay_us, rack_delay, link_delay_max, .. } = &self.cluster;
-        delay_us.1 * 1_000 + rack_delay.nanos() + link_delay_max.nanos() + self.added_delay
+        Duration::from_micros(delay_us.1) + rack_delay.0 + link_delay_max.0 + self.added_delay
     }
 
     /// Returns the highest value that a server property in milliseconds has on any node. This is slow: keep the result.
-    pub fn timeout(&self, property: &str) -> u64 {
-        self.cluster.longest(property) * 1_000_000
+    pub fn timeout(&self, property: &str) -> Duration {
+        Duration::from_millis(self.cluster.longest(property))
     }
 
-    /// Returns how long a broker may be silent before it is fenced, in nanoseconds. Without fast failover, the
+    /// Returns how long a broker may be silent before it is fenced. Without fast failover, the
     /// controller looks for expired sessions eight times in each, as Kafka does.
-    pub fn fencing_time(&self) -> u64 {
+    pub fn fencing_time(&self) -> Duration {
         let session = self.timeout("broker.session.timeout.ms");
         if self.has_fast_failover() { session } else { session + session / 8 }
     }
@@ -178,44 +179,45 @@ impl Health {
     }
 
     /// Returns how long it takes to notice the failure of the active controller, and that of a broker or a follower.
-    pub fn detection_times(&self) -> (u64, u64) {
+    pub fn detection_times(&self) -> (Duration, Duration) {
         let of_broker = self.fencing_time().max(self.replica_lag_max * 3 / 2);
         (self.timeout("controller.quorum.fetch.timeout.ms"), of_broker + self.timeout("broker.heartbeat.interval.ms"))
     }
 
     /// Returns the delay that a fault adds to a link, if it is too small against the timeouts to impair it.
-    pub(super) fn slight_delay(&self, impairs: &Impairment) -> Option<u64> {
+    pub(super) fn slight_delay(&self, impairs: &Impairment) -> Option<Duration> {
         let Impairment::Delay(_, _, delay_ms) = impairs else { return None };
-        Some(delay_ms * 1_000_000).filter(|delay| *delay <= self.slight_delay_max)
+        Some(Duration::from_millis(*delay_ms)).filter(|delay| *delay <= self.slight_delay_max)
     }
 
     /// Returns the time since which nothing has disturbed these nodes or the links between them. It may be ahead.
-    pub fn undisturbed_since(&self, nodes: &[BrokerId]) -> u64 {
-        self.disturbances.iter().filter(|it| it.affects(nodes)).map(|it| it.until).max().unwrap_or(0)
+    pub fn undisturbed_since(&self, nodes: &[BrokerId]) -> SimTime {
+        self.disturbances.iter().filter(|it| it.affects(nodes)).map(|it| it.until).max().unwrap_or(SimTime::START)
     }
 
     /// Like [`Self::undisturbed_since`], for all nodes and clients.
-    pub fn all_undisturbed_since(&self) -> u64 {
-        self.disturbances.iter().map(|it| it.until).max().unwrap_or(0)
+    pub fn all_undisturbed_since(&self) -> SimTime {
+        self.disturbances.iter().map(|it| it.until).max().unwrap_or(SimTime::START)
     }
 
     /// Like [`Self::undisturbed_since`], for one node and whatever happens to its links.
-    pub fn running_since(&self, node: BrokerId) -> u64 {
+    pub fn running_since(&self, node: BrokerId) -> SimTime {
         let on_nodes = self.disturbances.iter().filter(|it| matches!(it.impairs, Impairment::Nodes(_)));
-        on_nodes.filter(|it| it.affects(&[node])).map(|it| it.until).max().unwrap_or(0)
+        on_nodes.filter(|it| it.affects(&[node])).map(|it| it.until).max().unwrap_or(SimTime::START)
     }
 
-    /// Returns the time since which no message of a node can have reached the others, or [`NEVER`].
-    pub fn silent_since(&self, node: BrokerId) -> u64 {
+    /// Returns the time since which no message of a node can have reached the others, or [`SimTime::NEVER`].
+    pub fn silent_since(&self, node: BrokerId) -> SimTime {
         let of_node = || self.disturbances.iter().filter(|it| it.affects(&[node]));
         // An isolation can also cut off a group of nodes, which may include the controller.
         let is_alone = |it: &Disturbance| self.voters.iter().all(|id| *id == node || !it.affects(&[*id]));
         // A restart ends a pause early.
         let may_end = |pause: &Disturbance, other: &Disturbance| other.kind == DOWN && other.until > pause.began_at;
-        let lasts =
-            |it: &Disturbance| it.until == NEVER && (it.kind != "pause" || !of_node().any(|other| may_end(it, other)));
+        let lasts = |it: &Disturbance| {
+            it.until == SimTime::NEVER && (it.kind != "pause" || !of_node().any(|other| may_end(it, other)))
+        };
         let silences = of_node().filter(|it| lasts(it) && SILENCING.contains(&it.kind) && is_alone(it));
-        let began_at = silences.map(|it| it.began_at).min().unwrap_or(NEVER);
+        let began_at = silences.map(|it| it.began_at).min().unwrap_or(SimTime::NEVER);
         // A faulty link to a controller may still deliver what the node has sent before.
         let delays = |it: &&Disturbance| {
             it.affects(&[node])
@@ -226,24 +228,24 @@ impl Health {
             .filter(|it| it.began_at < began_at)
             .filter(delays)
             .map(|it| it.until)
-            .fold(began_at, u64::max)
+            .fold(began_at, SimTime::max)
     }
 
     /// Returns the high watermark that a replica had last set as a leader before the time `at`.
-    pub fn high_watermark_at(&self, broker: BrokerId, tp: TopicPartition, at: u64) -> Option<Offset> {
+    pub fn high_watermark_at(&self, broker: BrokerId, tp: TopicPartition, at: SimTime) -> Option<Offset> {
         value_at(self.high_watermarks.get(&(broker, tp)), at)
     }
 
-    fn begin(&mut self, id: Option<u32>, kind: &'static str, impairs: Impairment, now: u64) {
-        self.disturbances.push(Disturbance { id, kind, impairs, began_at: now, until: NEVER });
+    fn begin(&mut self, id: Option<u32>, kind: &'static str, impairs: Impairment, now: SimTime) {
+        self.disturbances.push(Disturbance { id, kind, impairs, began_at: now, until: SimTime::NEVER });
     }
 
-    fn end_all(&mut self, kind: &str, node: BrokerId, now: u64) {
-        let lasts = |it: &&mut Disturbance| it.kind == kind && it.until == NEVER && it.affects(&[node]);
+    fn end_all(&mut self, kind: &str, node: BrokerId, now: SimTime) {
+        let lasts = |it: &&mut Disturbance| it.kind == kind && it.until == SimTime::NEVER && it.affects(&[node]);
         self.disturbances.iter_mut().filter(lasts).for_each(|it| it.until = now);
     }
 
-    fn cluster_event(&mut self, event: &ClusterEvent, now: u64) {
+    fn cluster_event(&mut self, event: &ClusterEvent, now: SimTime) {
         match event {
             ClusterEvent::FaultBegan { id, kind, impairs, .. } if !CLIENT_ENDS.contains(kind) => {
                 match self.slight_delay(impairs) {
@@ -277,7 +279,7 @@ impl Health {
         }
     }
 
-    fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent, now: u64) {
+    fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent, now: SimTime) {
         match event {
             ReplicaEvent::MetadataImage { next, .. } | ReplicaEvent::MetadataSnapshot { next, .. } => {
                 self.published.entry(broker).or_default().push((now, *next));
@@ -308,15 +310,15 @@ impl Health {
         follower: (BrokerId, TopicPartition),
         fetch_offset: Offset,
         leader_end: Offset,
-        now: u64,
+        now: SimTime,
     ) {
-        let (end, caught_up_at) = self.fetches.entry(follower).or_insert((leader_end, 0));
+        let (end, caught_up_at) = self.fetches.entry(follower).or_insert((leader_end, SimTime::START));
         if fetch_offset >= std::mem::replace(end, leader_end).min(leader_end) {
             *caught_up_at = now;
         }
     }
 
-    fn coordinator_loaded(&mut self, replica: (BrokerId, TopicPartition), leader_epoch: LeaderEpoch, now: u64) {
+    fn coordinator_loaded(&mut self, replica: (BrokerId, TopicPartition), leader_epoch: LeaderEpoch, now: SimTime) {
         self.loaded.insert(replica, leader_epoch);
         self.role_changed_at.insert(replica, now);
     }
@@ -350,7 +352,7 @@ impl Ledger {
                         (ConfigResource::Group(group), "consumer.session.timeout.ms") => {
                             let timeout_ms = value.and_then(|value| value.parse::<u64>().ok());
                             let group = self.sessions.groups.entry(group.clone()).or_default();
-                            timeout_ms.into_iter().for_each(|ms| group.add_session_timeout(ms * 1_000_000));
+                            timeout_ms.into_iter().for_each(|ms| group.add_session_timeout(Duration::from_millis(ms)));
                         }
                         _ => {}
                     }
@@ -375,12 +377,12 @@ impl Ledger {
     }
 
     /// Returns the time by which every deadline is extended.
-    pub fn slack(&self) -> u64 {
+    pub fn slack(&self) -> Duration {
         SLACK + self.health.waits + DELAYS_MAX * self.health.added_delay
     }
 
     /// Returns the image that a broker had published at the time `at`, if it had one that is still kept.
-    pub fn image_when(&self, broker: BrokerId, at: u64) -> Option<&Image> {
+    pub fn image_when(&self, broker: BrokerId, at: SimTime) -> Option<&Image> {
         self.image_at(value_at(self.health.published.get(&broker), at)?)
     }
 
@@ -410,82 +412,83 @@ impl Ledger {
     }
 
     /// Returns when a replica last became a leader or a follower, stopped, or loaded its coordinator.
-    pub fn role_changed_at(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
-        self.health.role_changed_at.get(&(broker, tp)).copied().unwrap_or(0)
+    pub fn role_changed_at(&self, broker: BrokerId, tp: TopicPartition) -> SimTime {
+        self.health.role_changed_at.get(&(broker, tp)).copied().unwrap_or(SimTime::START)
     }
 
     /// Returns the time since which an undisturbed broker has led a partition in its current leader epoch, with its
-    /// coordinator loaded if it has one, or [`NEVER`].
-    pub fn leading_since(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
+    /// coordinator loaded if it has one, or [`SimTime::NEVER`].
+    pub fn leading_since(&self, broker: BrokerId, tp: TopicPartition) -> SimTime {
         let leads = self.image.partition(tp).is_some_and(|state| {
             state.leader == Some(broker)
                 && state.leader_recovery_state == LeaderRecoveryState::Recovered
                 && self.replica(broker, tp).is_some_and(|replica| replica.leading == Some(state.leader_epoch))
                 && !self.is_coordinator_loading(tp)
         });
-        if leads { self.role_changed_at(broker, tp).max(self.intact_since(broker, tp)) } else { NEVER }
+        if leads { self.role_changed_at(broker, tp).max(self.intact_since(broker, tp)) } else { SimTime::NEVER }
     }
 
-    /// Returns the time since which a replica has had no damage and its broker no disturbance, or [`NEVER`].
-    pub fn intact_since(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
+    /// Returns the time since which a replica has had no damage and its broker no disturbance, or [`SimTime::NEVER`].
+    pub fn intact_since(&self, broker: BrokerId, tp: TopicPartition) -> SimTime {
         if self.is_corrupt(broker, tp) || self.has_permanent_loss(tp) {
-            return NEVER;
+            return SimTime::NEVER;
         }
-        let repaired_at = self.health.repaired_at.get(&(broker, tp)).copied().unwrap_or(0);
+        let repaired_at = self.health.repaired_at.get(&(broker, tp)).copied().unwrap_or(SimTime::START);
         repaired_at.max(self.health.undisturbed_since(&[broker]))
     }
 
-    /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`NEVER`].
-    pub fn committing_since(&self, tp: TopicPartition) -> u64 {
+    /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`SimTime::NEVER`].
+    pub fn committing_since(&self, tp: TopicPartition) -> SimTime {
         let isr = self.image.partition(tp).map(|state| &state.isr[..]).unwrap_or_default();
         // A follower whose log is read-only holds back the high watermark, until it is repaired or leaves the ISR.
         let appends_since = |id: &BrokerId| match self.replica(*id, tp) {
-            Some(replica) if !replica.damaged.is_empty() => NEVER,
-            _ => self.health.repaired_at.get(&(*id, tp)).copied().unwrap_or(0),
+            Some(replica) if !replica.damaged.is_empty() => SimTime::NEVER,
+            _ => self.health.repaired_at.get(&(*id, tp)).copied().unwrap_or(SimTime::START),
         };
-        let since = isr.iter().map(appends_since).fold(self.writable_since(tp), u64::max);
+        let since = isr.iter().map(appends_since).fold(self.writable_since(tp), SimTime::max);
         since.max(self.health.undisturbed_since(isr)).max(self.waits_for_joining_until(tp))
     }
 
     /// Returns the time until which a disturbed or throttled follower outside the ISR may hold back the high watermark.
     /// A leader waits for an unfenced one that has recently caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
-    fn waits_for_joining_until(&self, tp: TopicPartition) -> u64 {
+    fn waits_for_joining_until(&self, tp: TopicPartition) -> SimTime {
         let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
-            return 0;
+            return SimTime::START;
         };
         let until = |id: &BrokerId| {
             let (_, caught_up_at) = self.health.fetches.get(&(*id, tp))?;
             // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
-            let changed_at = self.health.changed_at.get(&tp).unwrap_or(&0);
-            let recent_until = caught_up_at.max(changed_at) + self.health.replica_lag_max;
+            let changed_at = self.health.changed_at.get(&tp).unwrap_or(&SimTime::START);
+            let recent_until = *caught_up_at.max(changed_at) + self.health.replica_lag_max;
             // After a crash, its first flush covers all segments that it has recovered.
             let is_slow = self.is_throttled() || self.replica(*id, tp).is_some_and(|replica| replica.unclean);
-            let slowed_until = if is_slow { NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
+            let slowed_until = if is_slow { SimTime::NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
             Some(recent_until.min(slowed_until))
         };
         let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
-        joining.filter_map(until).max().unwrap_or(0)
+        joining.filter_map(until).max().unwrap_or(SimTime::START)
     }
 
-    /// Returns the time since which a partition's leader has accepted records with `acks=all`, or [`NEVER`].
-    pub fn writable_since(&self, tp: TopicPartition) -> u64 {
+    /// Returns the time since which a partition's leader has accepted records with `acks=all`, or [`SimTime::NEVER`].
+    pub fn writable_since(&self, tp: TopicPartition) -> SimTime {
         let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
-            return NEVER;
+            return SimTime::NEVER;
         };
         let min_isr = self.effective_min_isr(tp).max(self.min_isr.get(&tp).copied().unwrap_or(1));
         let is_agreed = self.replica(leader, tp).is_some_and(|replica| {
             replica.maximal_isr.len() == state.isr.len() && state.isr.iter().all(|id| replica.isr.contains(id))
         });
         if !is_agreed || state.isr.len() < min_isr {
-            return NEVER;
+            return SimTime::NEVER;
         }
-        let changed_at = self.health.changed_at.get(&tp).copied().unwrap_or(0).max(self.health.configured_at);
+        let changed_at =
+            self.health.changed_at.get(&tp).copied().unwrap_or(SimTime::START).max(self.health.configured_at);
         self.leading_since(leader, tp).max(changed_at)
     }
 
     /// Returns whether a partition's leader has failed, and `controller` has not been active for long enough at the time
     /// `at` for that leader's session to expire.
-    pub fn waits_for_session_expiry(&self, tp: TopicPartition, controller: BrokerId, at: u64) -> bool {
+    pub fn waits_for_session_expiry(&self, tp: TopicPartition, controller: BrokerId, at: SimTime) -> bool {
         let Some((_, since)) = self.health.active_controller.filter(|(id, _)| *id == controller) else { return false };
         let Some(leader) = self.image.partition(tp).and_then(|state| state.leader) else { return false };
         // Only a probe shows earlier that the registered process has been replaced.
@@ -495,13 +498,13 @@ impl Ledger {
     }
 
     /// Returns the time since which the quorum has been able to decide for `parties` without the node `without`.
-    pub fn deciding_since(&self, parties: &[BrokerId], without: BrokerId) -> u64 {
+    pub fn deciding_since(&self, parties: &[BrokerId], without: BrokerId) -> SimTime {
         let Some((_, since)) = self.health.active_controller.filter(|(active, _)| *active != without) else {
-            return NEVER;
+            return SimTime::NEVER;
         };
         let mut nodes: Vec<BrokerId> = self.health.voters.iter().copied().filter(|id| *id != without).collect();
         if 2 * nodes.len() <= self.controllers || !self.catching_up.is_empty() {
-            return NEVER;
+            return SimTime::NEVER;
         }
         nodes.extend(parties);
         since.max(self.health.undisturbed_since(&nodes))
@@ -511,7 +514,10 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, in_sync, orders};
+    use crate::{
+        invariants::fixture::{Fixture, in_sync, orders},
+        time::SECOND,
+    };
     use protocol::ids::BrokerEpoch;
     use storage::event::AppendOrigin;
 

@@ -6,17 +6,21 @@
 //! both while they keep their roles, and a client needs one to the leader. A leader also keeps its role without new
 //! metadata (`BrokerHeartbeatManager.calculateNextBrokerState`), and then serves only with the replicas that it knows.
 
-use super::{Ledger, NEVER, SECOND};
-use crate::event::{ClusterEvent, FIRST_CLIENT, Impairment};
+use super::Ledger;
+use crate::{
+    event::{ClusterEvent, FIRST_CLIENT, Impairment},
+    time::SimTime,
+};
 use metadata::{config::RecoveryStrategy, image::PartitionImage};
 use protocol::{
     api::{self, ApiKey},
     ids::{BrokerId, TopicPartition},
 };
+use std::time::Duration;
 
-/// The longest client backoff before a retry, in nanoseconds: `reconnect.backoff.max.ms` plus `retry.backoff.max.ms`,
+/// The longest client backoff before a retry: `reconnect.backoff.max.ms` plus `retry.backoff.max.ms`,
 /// each with its jitter. A node that is back for less time may never receive a request.
-pub const BACKOFF: u64 = 5 * SECOND / 2;
+pub const BACKOFF: Duration = Duration::from_millis(2_500);
 /// The faults that make a log directory fail, whose partitions a running broker then gives up.
 const FAILING: [&str; 4] = ["directory-offline", "directory-unreadable", "directory-left-out", "disk-offline"];
 
@@ -33,8 +37,8 @@ pub(super) struct Obstacle {
     is_cut: bool,
     /// The API whose requests or responses it delays for its node.
     delayed_api: Option<ApiKey>,
-    began_at: u64,
-    ended_at: u64,
+    began_at: SimTime,
+    ended_at: SimTime,
 }
 
 /// How soon a partition can serve a client.
@@ -53,8 +57,8 @@ pub enum CoreStatus {
 pub struct LastingFaults {
     /// Their ids. There are none unless one of them impairs a node or a link.
     pub ids: Vec<u32>,
-    /// When the last of them began, in nanoseconds.
-    pub since: u64,
+    /// When the last of them began.
+    pub since: SimTime,
     /// The brokers that they neither impair nor keep from the active controller.
     pub healthy_brokers: Vec<BrokerId>,
 }
@@ -257,12 +261,12 @@ impl Ledger {
             is_cut: matches!(impairs, Impairment::Cut(..)) || ["partition", "one-way-cut", "clog"].contains(&kind),
             delayed_api: if let Impairment::Messages(_, key) = impairs { Some(*key) } else { None },
             began_at: now,
-            ended_at: if kind == "reset" { now } else { NEVER },
+            ended_at: if kind == "reset" { now } else { SimTime::NEVER },
         });
     }
 
     /// Returns how soon a partition can serve a client at the time `at`. A fault counts for [`BACKOFF`] after its end.
-    pub fn core_status(&self, tp: TopicPartition, client: BrokerId, at: u64) -> CoreStatus {
+    pub fn core_status(&self, tp: TopicPartition, client: BrokerId, at: SimTime) -> CoreStatus {
         let obstacles = self.obstacles.iter().filter(|it| at <= it.ended_at + BACKOFF).collect();
         Faulted { ledger: self, obstacles }.status(tp, client)
     }

@@ -6,7 +6,7 @@
 //! batches, and to the groups and transactional ids that have a record in them.
 
 use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransaction, PartitionTransactions};
-use crate::event::RecordTag;
+use crate::{event::RecordTag, time::SimTime};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Sequence, TopicPartition};
 use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
@@ -18,8 +18,8 @@ use transactions::record::TransactionRecord;
 pub(super) struct PartitionLoss {
     /// The lost batches, by base offset and leader epoch.
     batches: SortedMap<(Offset, LeaderEpoch), Batch>,
-    /// When the latest of them was lost, in nanoseconds.
-    at: u64,
+    /// When the latest of them was lost.
+    at: SimTime,
     /// At how many different times batches were lost.
     times: u32,
     /// Those that were given up without an operator's request or a config that permits it.
@@ -29,7 +29,7 @@ pub(super) struct PartitionLoss {
 }
 
 impl PartitionLoss {
-    fn happened_at(&mut self, now: u64) {
+    fn happened_at(&mut self, now: SimTime) {
         self.times += u32::from(self.times == 0 || self.at != now);
         self.at = now;
     }
@@ -134,8 +134,8 @@ impl Ledger {
         self.losses.get(&tp).map_or(0, |loss| loss.times)
     }
 
-    /// Returns when the partition last lost a batch, in nanoseconds.
-    fn lost_at(&self, tp: TopicPartition) -> Option<u64> {
+    /// Returns when the partition last lost a batch.
+    fn lost_at(&self, tp: TopicPartition) -> Option<SimTime> {
         self.losses.get(&tp).map(|loss| loss.at)
     }
 

@@ -1,20 +1,24 @@
 //! Pure. The metadata quorum in the ledger: each node's metadata offset, the voters that are catching up, and the
 //! images that a restore rolled back.
 
-use super::{Ledger, NEVER, SECOND};
-use crate::event::{
-    ClusterEvent,
-    observed::{AnyEvent, ObservedEvent},
+use super::Ledger;
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, ObservedEvent},
+    },
+    time::SimTime,
 };
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{image::Image, record::Record};
 use protocol::ids::{BrokerId, MetadataOffset, TopicId};
+use std::time::Duration;
 
-/// How long the removal of a voter may still take effect once nothing is disturbed, in nanoseconds. The operator may be
+/// How long the removal of a voter may still take effect once nothing is disturbed. The operator may be
 /// in a round of three requests, each with a timeout of 3 s.
-const REMOVAL_MAX_NS: u64 = 10 * SECOND;
+const REMOVAL_MAX: Duration = Duration::from_secs(10);
 
 /// What the restores of the quorum have undone.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +30,7 @@ pub(super) struct Rollback {
     /// The next offset of the last backup.
     offset: Option<MetadataOffset>,
     /// Since when each broker has published only images that came after the last restore.
-    known_since: SortedMap<BrokerId, u64>,
+    known_since: SortedMap<BrokerId, SimTime>,
 }
 
 impl Ledger {
@@ -72,7 +76,7 @@ impl Ledger {
 
     pub(super) fn forget_abandoned_removals(&mut self) {
         if !self.leaving_voters.is_empty()
-            && self.now.saturating_sub(self.health.all_undisturbed_since()) > REMOVAL_MAX_NS
+            && self.now.saturating_since(self.health.all_undisturbed_since()) > REMOVAL_MAX
         {
             self.leaving_voters.clear();
         }
@@ -128,12 +132,16 @@ impl Ledger {
     }
 
     /// Returns the time since which this broker, and each other one that runs, has had none of the metadata that a
-    /// restore rolled back: 0 if there was no restore, and [`NEVER`] if one of them still may.
-    pub(super) fn restore_known_since(&self, broker: BrokerId) -> u64 {
-        let Some(rollback) = &self.rollback else { return 0 };
+    /// restore rolled back: the start if there was no restore, and [`SimTime::NEVER`] if one of them still may.
+    pub(super) fn restore_known_since(&self, broker: BrokerId) -> SimTime {
+        let Some(rollback) = &self.rollback else { return SimTime::START };
         let running =
             self.image.brokers().map(|(id, _)| id).filter(|id| self.nodes.get(id).is_some_and(|it| it.running));
-        running.chain([broker]).map(|id| rollback.known_since.get(&id).copied().unwrap_or(NEVER)).max().unwrap_or(0)
+        running
+            .chain([broker])
+            .map(|id| rollback.known_since.get(&id).copied().unwrap_or(SimTime::NEVER))
+            .max()
+            .unwrap_or(SimTime::START)
     }
 
     /// Returns whether a restore undid the creation, the deletion or an expansion of a topic of this one's name.

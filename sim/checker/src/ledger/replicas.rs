@@ -1,6 +1,7 @@
 //! Pure. Applies the events of brokers to the replicas in the ledger: roles, ISRs and high watermarks.
 
 use super::{Ledger, Replica};
+use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::image::PartitionImage;
@@ -136,7 +137,7 @@ impl Ledger {
 }
 
 impl Replica {
-    fn lead(&mut self, leader_epoch: LeaderEpoch, now: u64) {
+    fn lead(&mut self, leader_epoch: LeaderEpoch, now: SimTime) {
         if self.leading.is_none() {
             self.elected_at = now;
         }

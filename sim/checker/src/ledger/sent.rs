@@ -1,7 +1,10 @@
 //! Pure. The client history of every produced record: whether it was acknowledged, rejected or read, and at which
 //! offset.
 
-use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use crate::{
+    event::{ClientEvent, NamedPartition, RecordTag},
+    time::SimTime,
+};
 use collections::SortedMap;
 use protocol::ids::Offset;
 
@@ -10,8 +13,8 @@ use protocol::ids::Offset;
 pub struct SentRecord {
     /// The destination partition.
     pub to: NamedPartition,
-    /// When it was sent, in nanoseconds.
-    pub sent_at: u64,
+    /// When it was sent.
+    pub sent_at: SimTime,
     /// The record's offset, as first reported to a producer or a consumer.
     pub offset: Option<Offset>,
     /// Whether an idempotent producer sent it with acks=all, which is the strongest guarantee.
@@ -54,7 +57,7 @@ impl SentRecords {
         })
     }
 
-    pub(super) fn observe(&mut self, event: &ClientEvent, now: u64) {
+    pub(super) fn observe(&mut self, event: &ClientEvent, now: SimTime) {
         match event {
             ClientEvent::SendInvoked { to, tag, safe, .. } => {
                 let sent = self.entry(*tag, to);
@@ -90,7 +93,7 @@ impl SentRecords {
     fn entry(&mut self, tag: RecordTag, to: &NamedPartition) -> &mut SentRecord {
         self.writers.entry(tag.writer).or_default().entry(tag.operation).or_insert_with(|| SentRecord {
             to: to.clone(),
-            sent_at: 0,
+            sent_at: SimTime::START,
             offset: None,
             safe: false,
             acked: false,
@@ -111,9 +114,9 @@ mod tests {
         let to = named_partition();
         let tag = tag(1);
         let mut sent = SentRecords::default();
-        sent.observe(&ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed: None }, 0);
-        sent.observe(&ClientEvent::Polled { from: to.clone(), offset: Offset(3), tag, reader: 1 }, 0);
-        sent.observe(&ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(5)), safe }, 0);
+        sent.observe(&ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed: None }, SimTime::START);
+        sent.observe(&ClientEvent::Polled { from: to.clone(), offset: Offset(3), tag, reader: 1 }, SimTime::START);
+        sent.observe(&ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(5)), safe }, SimTime::START);
         sent.get(tag).and_then(|sent| sent.offset)
     }
 

@@ -1,8 +1,11 @@
 //! Pure. What the requests of well-behaved clients say about them: how many of each API they have sent, and when each
-//! group member last spoke. All times are in nanoseconds.
+//! group member last spoke.
 
-use super::{Ledger, NEVER};
-use crate::event::{Entry, Exchange};
+use super::Ledger;
+use crate::{
+    event::{Entry, Exchange},
+    time::SimTime,
+};
 use client::connection::RequestStage;
 use collections::SortedMap;
 use groups::record::TopicPartitions;
@@ -15,6 +18,7 @@ use protocol::{
     transaction::TRANSACTION_STATE_TOPIC,
     tree::Struct,
 };
+use std::time::Duration;
 
 /// The APIs that name a member of a group, and may extend its session.
 const MEMBER_APIS: [ApiKey; 7] = [
@@ -42,13 +46,13 @@ pub struct MemberSession {
     /// The host of its client.
     pub client: Option<BrokerId>,
     /// When a request or a response first named it.
-    pub appeared_at: u64,
+    pub appeared_at: SimTime,
     /// When it last sent a request, or got the response to a JoinGroup or SyncGroup.
-    pub spoke_at: u64,
+    pub spoke_at: SimTime,
     /// Whether its last JoinGroup or SyncGroup has no response yet. Its session does not expire meanwhile.
     pub is_waiting: bool,
     /// When it sent the last heartbeat that got no error.
-    pub confirmed_at: Option<u64>,
+    pub confirmed_at: Option<SimTime>,
     /// The broker that answered it. A deposed coordinator renews no session at its successor.
     pub confirmed_by: Option<protocol::ids::BrokerId>,
     /// Whether it has asked to leave.
@@ -58,13 +62,13 @@ pub struct MemberSession {
     /// The number of heartbeats with member epoch 0 that have got no response.
     pub unanswered_joins: u32,
     /// When the last such heartbeat was answered, and the member epoch in the response, unless it had an error.
-    pub joined: Option<(u64, i32)>,
-    /// When it last finished joining with member epoch 0, or [`NEVER`] while it has not.
-    pub joining_until: u64,
+    pub joined: Option<(SimTime, i32)>,
+    /// When it last finished joining with member epoch 0, or [`SimTime::NEVER`] while it has not.
+    pub joining_until: SimTime,
     /// The broker that last answered its JoinGroup, and when that request was sent.
-    pub last_join: Option<(BrokerId, u64)>,
+    pub last_join: Option<(BrokerId, SimTime)>,
     /// When it sent the first JoinGroup that no successful SyncGroup has followed.
-    pub unsynced_since: Option<u64>,
+    pub unsynced_since: Option<SimTime>,
     /// Whether a SyncGroup has ever succeeded. Until then, a classic member may be only in its coordinator's memory.
     pub has_synced: bool,
     /// The last assignment that a ConsumerGroupHeartbeat response has told it.
@@ -84,10 +88,10 @@ pub struct ReceivedEpoch {
     /// The number, or `i32::MAX` if the response confirms that the member has left.
     pub epoch: i32,
     /// When the member sent the request.
-    pub sent_at: u64,
+    pub sent_at: SimTime,
     /// The broker that answered, which may be a deposed coordinator.
     pub broker: BrokerId,
-    received_at: u64,
+    received_at: SimTime,
 }
 
 /// The members of a group, and their timeouts.
@@ -96,15 +100,15 @@ pub struct GroupSessions {
     /// Every member that the group has had, by member id.
     pub members: SortedMap<String, MemberSession>,
     /// When a member last asked to join or to leave.
-    pub changed_at: u64,
+    pub changed_at: SimTime,
     /// When a member last got the response to a JoinGroup or SyncGroup.
-    pub rebalanced_at: u64,
+    pub rebalanced_at: SimTime,
     /// The shortest session or rebalance timeout of any member.
-    pub timeout_min: Option<u64>,
+    pub timeout_min: Option<Duration>,
     /// The longest session timeout of any member.
-    pub session_timeout: u64,
+    pub session_timeout: Duration,
     /// The longest rebalance timeout of any member.
-    pub rebalance_timeout: u64,
+    pub rebalance_timeout: Duration,
 }
 
 /// The state that the requests of clients imply.
@@ -134,13 +138,13 @@ impl ClientSessions {
 }
 
 impl GroupSessions {
-    pub(super) fn add_session_timeout(&mut self, timeout: u64) {
+    pub(super) fn add_session_timeout(&mut self, timeout: Duration) {
         self.session_timeout = self.session_timeout.max(timeout);
-        self.timeout_min = Some(self.timeout_min.unwrap_or(u64::MAX).min(timeout));
+        self.timeout_min = Some(self.timeout_min.unwrap_or(Duration::MAX).min(timeout));
     }
 
-    fn on_join(&mut self, session_timeout: u64, exchange: &Exchange) {
-        let rebalance_timeout = exchange.request().number("rebalance_timeout_ms").unsigned_abs() * 1_000_000;
+    fn on_join(&mut self, session_timeout: Duration, exchange: &Exchange) {
+        let rebalance_timeout = Duration::from_millis(exchange.request().number("rebalance_timeout_ms").unsigned_abs());
         self.add_session_timeout(session_timeout);
         self.rebalance_timeout = self.rebalance_timeout.max(rebalance_timeout);
         self.timeout_min = self.timeout_min.min(Some(rebalance_timeout));
@@ -148,7 +152,7 @@ impl GroupSessions {
 }
 
 impl MemberSession {
-    fn track_epoch(&mut self, exchange: &Exchange, now: u64) {
+    fn track_epoch(&mut self, exchange: &Exchange, now: SimTime) {
         if exchange.generation() == Some(0) {
             self.epochs.clear();
         }
@@ -169,7 +173,7 @@ impl MemberSession {
         }
     }
 
-    fn observe(&mut self, exchange: &Exchange, now: u64) {
+    fn observe(&mut self, exchange: &Exchange, now: SimTime) {
         let is_heartbeat = exchange.is(&[api::HEARTBEAT, api::CONSUMER_GROUP_HEARTBEAT]);
         let is_delayed = exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]);
         let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
@@ -197,7 +201,7 @@ impl MemberSession {
                 self.is_waiting |= is_delayed;
                 self.has_left |= exchange.is(&[api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch < 0);
                 if epoch == Some(0) {
-                    (self.unanswered_joins, self.joining_until) = (self.unanswered_joins + 1, NEVER);
+                    (self.unanswered_joins, self.joining_until) = (self.unanswered_joins + 1, SimTime::NEVER);
                 }
             }
             Some(_) if is_delayed => (self.spoke_at, self.is_waiting) = (now, false),
@@ -235,11 +239,14 @@ impl Ledger {
         let group = self.sessions.groups.entry(exchange.request().text("group_id").to_owned()).or_default();
         let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
         if exchange.is(&[api::JOIN_GROUP]) {
-            group.on_join(exchange.request().number("session_timeout_ms").unsigned_abs() * 1_000_000, exchange);
+            let timeout_ms = exchange.request().number("session_timeout_ms").unsigned_abs();
+            group.on_join(Duration::from_millis(timeout_ms), exchange);
         } else if epoch == Some(0) {
             group.on_join(self.health.timeout("group.consumer.session.timeout.ms"), exchange);
             // The brokers may have different values.
-            session_timeouts.into_iter().for_each(|(least_ms, _)| group.add_session_timeout(least_ms * 1_000_000));
+            session_timeouts
+                .into_iter()
+                .for_each(|(least_ms, _)| group.add_session_timeout(Duration::from_millis(least_ms)));
         }
         if exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch <= 0) {
             group.changed_at = self.now;

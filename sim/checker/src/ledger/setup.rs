@@ -10,6 +10,7 @@ use protocol::{
     topic_name::OFFSETS_TOPIC,
 };
 use scenario::{Scenario, WorkloadKind};
+use std::time::Duration;
 
 impl Ledger {
     /// Takes the properties and timeouts of a run from its scenario.
@@ -19,7 +20,7 @@ impl Ledger {
         self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
         self.server_properties = scenario.cluster.property_names();
         self.access.allows_unprotected = scenario.cluster.allows_unprotected();
-        self.failover_allowance = scenario.failover_allowance().as_nanos() as u64;
+        self.failover_allowance = scenario.failover_allowance();
         let lowest = |name: &str, unit: u64| {
             let of_node = |id| scenario.cluster.properties_of(id).get(name)?.parse::<u64>().ok();
             scenario.cluster.nodes().into_iter().filter_map(of_node).min().map(|value| value.saturating_mul(unit))
@@ -31,11 +32,11 @@ impl Ledger {
             self.slow_clients.insert(BrokerId(host));
             if workload.kind.joins_group() {
                 let longest = self.slow_groups.entry(workload.group()).or_default();
-                *longest = workload.processing_time.nanos().max(*longest);
+                *longest = workload.processing_time.0.max(*longest);
             }
         }
         self.default_delete_retention_ms = lowest("log.cleaner.delete.retention.ms", 1);
-        self.producer_expiration = lowest("producer.id.expiration.ms", 1_000_000);
+        self.producer_expiration = lowest("producer.id.expiration.ms", 1).map(Duration::from_millis);
         // A group also has no valid position before its first commit.
         let may_reset = scenario.may_invalidate_positions();
         for workload in scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group) {

@@ -1,7 +1,10 @@
 //! Pure. The share partitions, record by record: what each leader holds in memory, and what it has stored.
 
 use super::Ledger;
-use crate::event::{ShareAction, ShareClientEvent};
+use crate::{
+    event::{ShareAction, ShareClientEvent},
+    time::SimTime,
+};
 use broker_events::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::{
@@ -20,8 +23,8 @@ pub struct HeldLock {
     pub member_id: Arc<str>,
     /// When the lock ends, on the leader's clock.
     pub deadline: MonotonicMillis,
-    /// When it was acquired or renewed, in nanoseconds of the run.
-    pub since: u64,
+    /// When it was acquired or renewed.
+    pub since: SimTime,
 }
 
 /// One record on one leader.
@@ -87,7 +90,7 @@ impl ShareLeader {
         self.records.get(&offset).unwrap_or(&UNDELIVERED)
     }
 
-    fn change(&mut self, change: &DeliveryChange, since: u64) {
+    fn change(&mut self, change: &DeliveryChange, since: SimTime) {
         let deadline = change.now.plus(change.config.lock_duration_ms);
         for (offset, batch) in each_offset(&change.batches) {
             let record = self.records.entry(offset).or_insert_with(|| UNDELIVERED.clone());
@@ -121,7 +124,7 @@ impl ShareHistory {
         self.loads.get(key).is_some_and(|latest| *latest > epochs)
     }
 
-    pub(super) fn observe(&mut self, broker: BrokerId, event: &ShareEvent, now: u64) {
+    pub(super) fn observe(&mut self, broker: BrokerId, event: &ShareEvent, now: SimTime) {
         let ShareEvent::Leader(key, leader_epoch, action) = event else { return };
         let leaders = self.leaders.entry(key.clone()).or_default();
         match (action, leaders.get_mut(&broker)) {

@@ -18,6 +18,7 @@ use sim::{
     invariants::{InvariantChecker, RunEnd},
     run::RunOutcome,
     scenario::{AdminOperation, RunEvidence, Scenario, StepAction},
+    time::SimTime,
 };
 use std::{any::Any, sync::Arc};
 
@@ -72,7 +73,8 @@ pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: Playe
     let omitted = &played.timeline.omitted;
     let recovery_time = played.recovery_time;
     let evidence = RunEvidence { omitted, recovery_time, ..RunEvidence::default() };
-    let judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), played.began_at, &evidence);
+    let began_at = SimTime::from_nanos(played.began_at);
+    let judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), began_at, &evidence);
     RunOutcome { faults: played.timeline.faults, ..judged }
 }
 
@@ -105,7 +107,7 @@ fn check(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRu
         else {
             continue;
         };
-        checker.observe(&ObservedEvent { at: *at, ordinal, broker: BrokerId(-1), event });
+        checker.observe(&ObservedEvent { at: SimTime::from_nanos(*at), ordinal, broker: BrokerId(-1), event });
     }
     checker.end(&RunEnd { drained: played.unsettled.is_none(), unsettled: played.unsettled.clone() });
     checker

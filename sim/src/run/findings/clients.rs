@@ -1,7 +1,10 @@
 //! Pure. Explains what the clients themselves cause: large records, slow processing and open transactions.
 
-use super::{Explainer, Finding, REACTION_NS};
-use crate::recording::causes::{FaultSpan, TransactionSpan};
+use super::{Explainer, Finding, REACTION_TIME};
+use crate::{
+    recording::causes::{FaultSpan, TransactionSpan},
+    time::SimTime,
+};
 use client::IsolationLevel;
 use history::outcomes::{Outage, OutcomeName};
 use protocol::{
@@ -58,6 +61,8 @@ impl Explainer<'_> {
         outage: &Outage,
         trigger: Option<&FaultSpan>,
     ) -> Option<String> {
+        let from = SimTime::from_nanos(outage.from);
+        let to = SimTime::from_nanos(outage.to);
         let reads_committed = |load: &Workload| {
             let level = load.options(self.scenario.cluster.defaults).consumer().isolation_level;
             *load.topic == *outage.partition.topic
@@ -66,19 +71,20 @@ impl Explainer<'_> {
         let partition =
             self.causes.partitions.get(&tp).filter(|_| self.scenario.workloads.iter().any(reads_committed))?;
         // A fault that keeps the consumer from its leader keeps the producer's transaction open as well.
-        let leader = partition.leaderships.iter().rfind(|state| state.at <= outage.to)?.leader?;
-        if trigger
-            .is_some_and(|fault| fault.nodes.contains(&leader.0) && fault.to.saturating_add(REACTION_NS) >= outage.to)
-        {
+        let leader = partition.leaderships.iter().rfind(|state| state.at <= to)?.leader?;
+        if trigger.is_some_and(|fault| fault.nodes.contains(&leader.0) && fault.to + REACTION_TIME >= to) {
             return None;
         }
         let is_cause = |span: &&TransactionSpan| {
-            span.from <= outage.from && span.end.is_none_or(|(at, _)| at <= outage.to && at + REACTION_NS >= outage.to)
+            span.from <= from && span.end.is_none_or(|(at, _)| at <= to && at + REACTION_TIME >= to)
         };
-        let span =
-            partition.transactions.iter().filter(is_cause).max_by_key(|span| span.end.map_or(u64::MAX, |it| it.0))?;
+        let span = partition
+            .transactions
+            .iter()
+            .filter(is_cause)
+            .max_by_key(|span| span.end.map_or(SimTime::NEVER, |it| it.0))?;
         let end = match span.end {
-            Some((at, _)) if at <= outage.from => return None,
+            Some((at, _)) if at <= from => return None,
             Some((at, TransactionResult::Commit)) => format!("until it committed at {}", self.time(at)),
             Some((at, TransactionResult::Abort)) => format!("until it was aborted at {}", self.time(at)),
             None => "and never ended".to_owned(),

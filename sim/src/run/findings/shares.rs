@@ -1,7 +1,10 @@
 //! Pure. Explains why a share group has given up records, skipped them, or received them again.
 
 use super::{Affected, Explainer, Finding};
-use crate::recording::shares::ShareGroupTrace;
+use crate::{
+    recording::shares::ShareGroupTrace,
+    time::{SimTime, in_seconds},
+};
 use history::outcomes::{MeasuredRecord, OutcomeName};
 use metadata::config::share::check_dead_letter_topic;
 use protocol::wording::{counted, counted_as, plural};
@@ -63,11 +66,12 @@ impl Explainer<'_> {
     }
 
     fn why_redelivered(&self, group: &str, trace: &ShareGroupTrace) -> Vec<String> {
-        let times =
-            |all: &[u64]| Some(format!("{}, {}", counted(all.len(), "time"), self.period(*all.first()?, *all.last()?)));
+        let times = |all: &[SimTime]| {
+            Some(format!("{}, {}", counted(all.len(), "time"), self.period(*all.first()?, *all.last()?)))
+        };
         let lock = TimeSpan::millis(self.scenario.share_limit(group, LOCK_DURATION));
         let mut members = self.scenario.share_workloads().filter(|load| load.group() == group);
-        let slow = members.find(|load| load.is_slow() && !load.renews).filter(|_| trace.longest_hold > lock.nanos());
+        let slow = members.find(|load| load.is_slow() && !load.renews).filter(|_| trace.longest_hold > lock.0);
         let released = trace.poison.values().filter(|is_rejected| !**is_rejected).count();
         let all = [
             times(&trace.crashes)
@@ -79,7 +83,7 @@ impl Explainer<'_> {
                 format!(
                     "At {} for each record, one poll took up to {:.1} s, but {LOCK_DURATION} allows {lock}.",
                     load.processing_time,
-                    trace.longest_hold as f64 / 1e9
+                    in_seconds(trace.longest_hold)
                 )
             }),
             trace.reset_at.map(|at| format!("At {} an operator reset or deleted the group's offsets.", self.time(at))),

@@ -6,7 +6,7 @@
 
 use crate::event::{ClusterEvent, Exchange, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
-use crate::ledger::SECOND;
+use crate::time::SimTime;
 use client::connection::RequestStage;
 use collections::SortedMap;
 use protocol::{
@@ -14,6 +14,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, TopicId},
 };
+use std::time::Duration;
 
 /// The errors after which a client must look up the leader, the coordinator or the topic again.
 const REDIRECTIONS: [ErrorCode; 4] = [
@@ -24,10 +25,10 @@ const REDIRECTIONS: [ErrorCode; 4] = [
 ];
 /// The number of responses that a client needs to believe in an earlier topic id.
 const VOTES_MIN: u32 = 3;
-/// How long a client may repeat such a request in an undisturbed cluster, in nanoseconds.
-const REPEATS_MAX: u64 = 10 * SECOND;
-/// The pause after which a request no longer counts as a repetition, in nanoseconds.
-const BACKOFF_MAX: u64 = 3 * SECOND;
+/// How long a client may repeat such a request in an undisturbed cluster.
+const REPEATS_MAX: Duration = Duration::from_secs(10);
+/// The pause after which a request no longer counts as a repetition.
+const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
 /// Detects clients that act on stale metadata.
 pub const INVARIANT: Invariant = Invariant {
@@ -44,7 +45,7 @@ struct ClientsFollowMetadata {
     /// For each client process and topic name: the latest incarnation in a Metadata response, and in a request.
     latest: SortedMap<(BrokerId, String), (usize, usize)>,
     /// When a client first and last got an error for the same request.
-    repetitions: SortedMap<(BrokerId, String), (u64, u64)>,
+    repetitions: SortedMap<(BrokerId, String), (SimTime, SimTime)>,
 }
 
 impl ClientsFollowMetadata {
@@ -86,7 +87,7 @@ impl ClientsFollowMetadata {
             *first = if now > *last + BACKOFF_MAX || !has_leaders { now } else { *first };
             *last = now;
             if now > quiet_since.max(*first) + REPEATS_MAX + ledger.failover_allowance {
-                return Err(format!("{what} for {} s, although nothing has changed", (now - *first) / SECOND));
+                return Err(format!("{what} for {} s, although nothing has changed", (now - *first).as_secs()));
             }
         }
         Ok(())

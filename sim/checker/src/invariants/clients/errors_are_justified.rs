@@ -8,6 +8,7 @@ mod table;
 
 use crate::event::{Entry, Exchange};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::time::SimTime;
 use causes::ErrorResponse;
 use collections::SortedMap;
 use protocol::{
@@ -27,7 +28,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct ErrorsAreJustified {
     /// The last sequence number that each producer has seen acknowledged in each partition, and when.
-    acknowledged: SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+    acknowledged: SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, SimTime)>,
 }
 
 /// Returns the header of the batch that an entry of a Produce response answers, and its producer.
@@ -78,6 +79,7 @@ mod tests {
             Fixture, assignment, classic_heartbeat, classic_join, classic_sync, consumer_join, elected, in_sync,
             init_producer_id, list_groups, list_offsets, orders, producer, transaction, unknown_member,
         },
+        time::SECOND,
     };
     use broker_events::{DirectoryAction, ReplicaEvent};
     use groups::record::Record;
@@ -164,7 +166,7 @@ mod tests {
         let joined =
             |broker| Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).wait(5).exchange(broker, classic_join());
         let verdict = |mut fixture: Fixture, broker| {
-            fixture.ledger.sessions.groups.get_mut("readers").unwrap().timeout_min = Some(60 * crate::ledger::SECOND);
+            fixture.ledger.sessions.groups.get_mut("readers").unwrap().timeout_min = Some(60 * SECOND);
             let confirmed = fixture.exchange(broker, classic_heartbeat(ErrorCode::None));
             confirmed.exchange(1, classic_heartbeat(ErrorCode::UnknownMemberId)).verdict
         };

@@ -3,6 +3,7 @@
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::time::SimTime;
 use protocol::ids::Offset;
 
 /// Detects reads of uncommitted records.
@@ -22,9 +23,9 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     };
     // The final drain is a new client and all brokers have current metadata by then, so it gets no grace period.
     let at = match *reader {
-        ClientEvent::DRAIN => u64::MAX,
+        ClientEvent::DRAIN => SimTime::NEVER,
         // A slow consumer may have fetched the record long before it processes it.
-        _ if ledger.slow_clients.contains(&observed.broker) => 0,
+        _ if ledger.slow_clients.contains(&observed.broker) => SimTime::START,
         _ => ledger.now,
     };
     let committed = ledger.committed.get(&from.by_id()).map_or(Offset::ZERO, |committed| committed.readable_end(at));

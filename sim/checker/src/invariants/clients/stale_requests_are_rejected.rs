@@ -7,7 +7,8 @@
 
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
-use crate::ledger::{AnswerSource, NEVER};
+use crate::ledger::AnswerSource;
+use crate::time::SimTime;
 use protocol::{api, ids::TopicPartition};
 use transactions::metadata::{TransactionMetadata, TransactionState};
 
@@ -31,8 +32,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     stale.map_or(Ok(()), |what| Err(format!("{exchange} succeeded with {what}")))
 }
 
-fn coordinating_since(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> u64 {
-    tp.map_or(NEVER, |tp| ledger.leading_since(exchange.broker, tp))
+fn coordinating_since(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> SimTime {
+    tp.map_or(SimTime::NEVER, |tp| ledger.leading_since(exchange.broker, tp))
 }
 
 fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {

@@ -5,6 +5,7 @@
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
+use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{ClassicGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
@@ -13,6 +14,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition},
 };
+use std::time::Duration;
 use storage::event::LogEvent;
 
 /// Checks each batch that changes a group, and each response to a member during which the group has not changed.
@@ -25,11 +27,11 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct GroupStateIsValid {
     /// When a record other than an offset was last written for each group.
-    changed_at: SortedMap<String, u64>,
+    changed_at: SortedMap<String, SimTime>,
     /// The partitions that have had a failed write.
     failed: SortedSet<TopicPartition>,
     /// When each coordinator last finished loading.
-    loaded_at: SortedMap<(BrokerId, TopicPartition), u64>,
+    loaded_at: SortedMap<(BrokerId, TopicPartition), SimTime>,
 }
 
 /// A group as its records describe it.
@@ -210,8 +212,8 @@ impl GroupStateIsValid {
             // A classic group writes no record when it removes a member. But each has new timeouts after a failover.
             let member = group.classic?.members.iter().find(|it| *it.member == *id && it.instance.is_none())?;
             let timeout = u64::from(member.session_timeout_ms.min(member.rebalance_timeout_ms).unsigned_abs());
-            let is_kept =
-                ledger.now < leads_since + timeout * 1_000_000 / 2 && !ledger.sessions.member(name, id)?.has_left;
+            let is_kept = ledger.now < leads_since + Duration::from_millis(timeout) / 2
+                && !ledger.sessions.member(name, id)?.has_left;
             (is_kept && error == ErrorCode::UnknownMemberId).then_some("its new coordinator has just loaded it")
         })?;
         Some(format!("{exchange} returned {error} to {id}, but {what}"))

@@ -17,11 +17,12 @@
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd};
 use crate::ledger::{Exemption, PartitionTransaction};
+use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::Record;
 use protocol::ids::{Offset, TopicPartition};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use storage::event::{AppendOrigin, LogEvent};
 
 /// Detects records that a consumer group commits past, or never reads.
@@ -50,15 +51,15 @@ struct GroupsSkipNothing {
     /// The first offset that was appended to a partition after it lost its owner.
     first_late: SortedMap<TopicPartition, Offset>,
     /// When a record was last acknowledged, and when each slow group last processed one.
-    acknowledged_at: u64,
-    processed_at: SortedMap<String, u64>,
+    acknowledged_at: SimTime,
+    processed_at: SortedMap<String, SimTime>,
     /// The slow groups that were still working when a member stopped.
     busy: SortedSet<String>,
 }
 
 /// The longest time between two records of a group with a backlog, beyond that for processing one: a rebalance. It is
 /// less than the time to catch up after the last acknowledgement.
-const IDLE_MAX_NS: u64 = 30_000_000_000;
+const IDLE_MAX: Duration = Duration::from_secs(30);
 
 impl GroupsSkipNothing {
     fn track_work(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) {
@@ -71,8 +72,8 @@ impl GroupsSkipNothing {
                 member: GroupMember { group, .. },
                 action: MemberAction::StoppedPolling,
             }) => {
-                let since = self.processed_at.get(group).copied().unwrap_or(0).max(self.acknowledged_at);
-                if ledger.slow_groups.get(group).is_some_and(|time| observed.at <= since + time + IDLE_MAX_NS) {
+                let since = self.processed_at.get(group).copied().unwrap_or(SimTime::START).max(self.acknowledged_at);
+                if ledger.slow_groups.get(group).is_some_and(|time| observed.at <= since + *time + IDLE_MAX) {
                     self.busy.insert(group.clone());
                 }
             }
@@ -183,8 +184,11 @@ fn partitions_of(ledger: &Ledger, topic: &str) -> Vec<NamedPartition> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{
-        Fixture, commit, member, named_partition, orders, orders_name, partition_of, producer, tag,
+    use crate::{
+        invariants::fixture::{
+            Fixture, commit, member, named_partition, orders, orders_name, partition_of, producer, tag,
+        },
+        time::SECOND,
     };
     use protocol::{ids::PartitionIndex, transaction::TransactionResult};
 
@@ -223,7 +227,7 @@ mod tests {
         assert!(ends(reads(started(), 0)).is_err());
         let slow_and_idle_for = |seconds| {
             let mut fixture = started();
-            fixture.ledger.slow_groups.insert(member(1).group, 1_000_000_000);
+            fixture.ledger.slow_groups.insert(member(1).group, SECOND);
             let stopped = MemberEvent { member: member(1), action: MemberAction::StoppedPolling };
             ends(reads(fixture.acknowledged(1, 1).wait(100), 0).wait(seconds).member(stopped))
         };

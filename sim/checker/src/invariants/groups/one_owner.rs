@@ -8,6 +8,7 @@
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
+use crate::time::{SimTime, whole_millis};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{ClassicGroupValue, Record};
@@ -31,8 +32,8 @@ struct OneOwner {
     /// By member and generation: a partition that the member still owned when it was assigned to another member, and
     /// that other member. The first member must not take part in that generation.
     overtaken: SortedMap<(GroupMember, i32), (PartitionName, GroupMember)>,
-    /// The member id and the time, in nanoseconds, of each member's last assignment.
-    joined: SortedMap<GroupMember, (String, u64)>,
+    /// The member id and the time of each member's last assignment.
+    joined: SortedMap<GroupMember, (String, SimTime)>,
 }
 
 impl Check for OneOwner {
@@ -142,13 +143,13 @@ impl OneOwner {
 
     /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its
     /// partitions (KIP-345, `GroupMetadataManager.completeClassicGroupJoin`).
-    fn may_have_missed_rebalance(&self, ledger: &Ledger, member: &GroupMember, now: u64) -> bool {
+    fn may_have_missed_rebalance(&self, ledger: &Ledger, member: &GroupMember, now: SimTime) -> bool {
         let Some((id, at)) = self.joined.get(member) else { return false };
         let group = ledger.groups.classic(&member.group).next_back().and_then(|(_, group)| group);
         let stored = group.and_then(|group| group.members.iter().find(|stored| *stored.member == **id));
         stored.is_some_and(|stored| {
             stored.instance.is_some()
-                && (now - at) / 1_000_000 >= stored.rebalance_timeout_ms as u64
+                && whole_millis(now - *at) >= stored.rebalance_timeout_ms as u64
                 && ledger.exempt(Exemption::MissedRebalance)
         })
     }

@@ -6,10 +6,14 @@
 //! Both need the quorum and the second needs the leader, so a deadline starts again when one of them is disturbed.
 
 use super::{Schedule, overdue};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent},
+    time::SimTime,
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::time::Duration;
 
 /// Detects failed brokers and followers that the cluster keeps waiting for.
 pub const INVARIANT: Invariant = Invariant {
@@ -22,14 +26,14 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct FailuresAreDetected {
     schedule: Schedule,
-    /// The session timeout and the replica lag time, in nanoseconds.
-    timeouts: Option<(u64, u64)>,
+    /// The session timeout and the replica lag time.
+    timeouts: Option<(Duration, Duration)>,
     /// The offset of each follower's last fetch, and since when the leader has had more records.
-    fetches: SortedMap<(TopicPartition, BrokerId), (Offset, Option<u64>)>,
+    fetches: SortedMap<(TopicPartition, BrokerId), (Offset, Option<SimTime>)>,
 }
 
 impl FailuresAreDetected {
-    fn check_followers(&mut self, ledger: &Ledger, lag: u64) -> Result<(), String> {
+    fn check_followers(&mut self, ledger: &Ledger, lag: Duration) -> Result<(), String> {
         for ((tp, follower), (fetched, behind_since)) in &mut self.fetches {
             let state = ledger.image.partition(*tp).filter(|state| state.isr.contains(follower));
             let Some(leader) = state.and_then(|state| state.leader).filter(|leader| leader != follower) else {

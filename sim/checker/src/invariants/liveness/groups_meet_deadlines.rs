@@ -8,11 +8,13 @@
 use super::{Schedule, overdue};
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
-use crate::ledger::{Exemption, GroupSessions, MemberSession, NEVER};
+use crate::ledger::{Exemption, GroupSessions, MemberSession};
+use crate::time::SimTime;
 use client::connection::RequestStage;
 use collections::SortedMap;
 use groups::{ids::MemberId, record::CurrentAssignmentValue};
 use protocol::{api, ids::BrokerId};
+use std::time::Duration;
 
 /// Detects members and rebalances that outlast their timeouts.
 pub const INVARIANT: Invariant = Invariant {
@@ -25,15 +27,15 @@ pub const INVARIANT: Invariant = Invariant {
 struct GroupsMeetDeadlines {
     schedule: Schedule,
     /// The committed assignment of each member of a consumer group, and when a check first saw it.
-    assignments: SortedMap<(String, MemberId), (CurrentAssignmentValue, u64)>,
+    assignments: SortedMap<(String, MemberId), (CurrentAssignmentValue, SimTime)>,
     /// The number of JoinGroup and SyncGroup requests that each client has sent since it last got a response to one.
     unanswered: SortedMap<BrokerId, u32>,
 }
 
 /// Returns the time since which the coordinator of a group has been able to serve a client.
-fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> u64 {
+fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> SimTime {
     let Some(tp) = ledger.offsets_partition(group) else {
-        return NEVER;
+        return SimTime::NEVER;
     };
     let parties: Vec<BrokerId> =
         ledger.image.partition(tp).and_then(|it| it.leader).into_iter().chain(client).collect();
@@ -42,21 +44,22 @@ fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> u64 
 
 /// Like [`serving_since`], for the broker that a client has asked. A former coordinator may not know that it is one
 /// for as long as any fault lasts.
-fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> u64 {
+fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> SimTime {
     let coordinator = ledger.offsets_partition(group).and_then(|tp| ledger.image.partition(tp)?.leader);
-    let informed_since = if coordinator == Some(asked) { 0 } else { ledger.health.all_undisturbed_since() };
+    let informed_since =
+        if coordinator == Some(asked) { SimTime::START } else { ledger.health.all_undisturbed_since() };
     serving_since(ledger, group, client).max(informed_since)
 }
 
 /// Like [`overdue`], unless the group has lost records.
-fn missed(ledger: &Ledger, group: &str, since: u64, timeout: u64) -> Option<String> {
+fn missed(ledger: &Ledger, group: &str, since: SimTime, timeout: Duration) -> Option<String> {
     let is_excused = || ledger.has_group_lost_state(group) && ledger.exempt(Exemption::LostGroupState);
     overdue(ledger, since, timeout).filter(|_| !is_excused())
 }
 
 /// Returns how long a member may be silent. One that waits in a rebalance has its session restarted after each phase.
-fn silence_max(group: &GroupSessions, member: &MemberSession) -> u64 {
-    group.session_timeout + if member.is_waiting { 2 * group.rebalance_timeout } else { 0 }
+fn silence_max(group: &GroupSessions, member: &MemberSession) -> Duration {
+    group.session_timeout + if member.is_waiting { 2 * group.rebalance_timeout } else { Duration::ZERO }
 }
 
 impl GroupsMeetDeadlines {

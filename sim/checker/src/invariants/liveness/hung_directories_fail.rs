@@ -5,6 +5,7 @@
 use super::{Schedule, overdue};
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::ids::BrokerId;
 
@@ -20,8 +21,8 @@ struct HungDirectoriesFail {
     schedule: Schedule,
     /// The active faults, by id.
     faults: SortedMap<u32, ActiveFault>,
-    /// The time of the latest change to these, in nanoseconds.
-    changed_at: u64,
+    /// The time of the latest change to these.
+    changed_at: SimTime,
 }
 
 struct ActiveFault {

@@ -10,9 +10,11 @@
 use super::{Schedule, overdue};
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::event::ControllerEvent;
 use protocol::ids::BrokerId;
+use std::time::Duration;
 
 /// Detects leaders without followers, and elections without a cause.
 pub const INVARIANT: Invariant = Invariant {
@@ -29,14 +31,14 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct LeadershipFollowsMajority {
     schedule: Schedule,
-    /// The longest that a controller waits for another one, in nanoseconds.
-    timeout: Option<u64>,
+    /// The longest that a controller waits for another one.
+    timeout: Option<Duration>,
     /// The leader of each term, and when it first became active.
-    leaders: SortedMap<u64, (BrokerId, u64)>,
+    leaders: SortedMap<u64, (BrokerId, SimTime)>,
     /// The term of each controller that has not resigned.
     active: SortedMap<BrokerId, u64>,
     /// When the voters last changed or caught up, or a leader got its majority back.
-    changed_at: u64,
+    changed_at: SimTime,
 }
 
 impl LeadershipFollowsMajority {
@@ -45,7 +47,7 @@ impl LeadershipFollowsMajority {
         ledger: &Ledger,
         node: BrokerId,
         event: &ControllerEvent,
-        timeout: u64,
+        timeout: Duration,
     ) -> Option<String> {
         let changed_at = self.changed_at;
         let calm =
@@ -75,7 +77,7 @@ impl LeadershipFollowsMajority {
         }
     }
 
-    fn deposed_leader(&self, ledger: &Ledger, timeout: u64) -> Option<String> {
+    fn deposed_leader(&self, ledger: &Ledger, timeout: Duration) -> Option<String> {
         self.active.iter().find_map(|(node, term)| {
             let (later, (successor, since)) = self.leaders.range(term + 1..).next()?;
             let late = overdue(ledger, ledger.health.running_since(*node).max(*since), timeout)?;

@@ -8,19 +8,21 @@
 use super::CHECK_INTERVAL;
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
-use crate::ledger::{BACKOFF, CoreStatus, SECOND};
+use crate::ledger::{BACKOFF, CoreStatus};
+use crate::time::{SimTime, in_seconds};
 use collections::SortedMap;
 use protocol::{
     ids::{BrokerId, TopicPartition},
     quota::QuotaKind,
 };
+use std::time::Duration;
 
-/// The longest allowed time without an acknowledgement, in nanoseconds. It is extended by the amount by which
+/// The longest allowed time without an acknowledgement. It is extended by the amount by which
 /// `replica.lag.time.max.ms` exceeds [`BASE_LAG`].
-const STALL_MAX: u64 = 10 * SECOND;
-const BASE_LAG: u64 = 5 * SECOND;
-/// How much longer a core may take if it is [`CoreStatus::CatchingUp`], in nanoseconds.
-const CATCH_UP: u64 = 15 * SECOND;
+const STALL_MAX: Duration = Duration::from_secs(10);
+const BASE_LAG: Duration = Duration::from_secs(5);
+/// How much longer a core may take if it is [`CoreStatus::CatchingUp`].
+const CATCH_UP: Duration = Duration::from_secs(15);
 
 /// A partition and the id of a producer that writes to it.
 type Flow = (TopicPartition, u32);
@@ -36,27 +38,27 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct ProgressUnderMinorityFault {
     /// The records that have no result yet, with their send times.
-    waiting: SortedMap<Flow, SortedMap<RecordTag, u64>>,
+    waiting: SortedMap<Flow, SortedMap<RecordTag, SimTime>>,
     /// The host of each producer.
     hosts: SortedMap<u32, BrokerId>,
     /// The last time at which each flow made progress or had no core.
-    progress_at: SortedMap<Flow, u64>,
+    progress_at: SortedMap<Flow, SimTime>,
     /// The last time at which the core of each flow was catching up.
-    catching_up_at: SortedMap<Flow, u64>,
+    catching_up_at: SortedMap<Flow, SimTime>,
     /// For each flow's current run of failed sends: when the first was sent, and when the last one failed. A failure is
     /// not progress.
-    failing: SortedMap<Flow, (u64, u64)>,
+    failing: SortedMap<Flow, (SimTime, SimTime)>,
     /// The last time at which the producers had a quota.
-    quota_at: Option<u64>,
-    next_check: u64,
+    quota_at: Option<SimTime>,
+    next_check: SimTime,
     healed: bool,
-    /// The amount by which `replica.lag.time.max.ms` exceeds [`BASE_LAG`], in nanoseconds.
-    extra_lag: u64,
+    /// The amount by which `replica.lag.time.max.ms` exceeds [`BASE_LAG`].
+    extra_lag: Duration,
 }
 
 impl ProgressUnderMinorityFault {
     /// Checks that no producer has waited for a healthy core longer than the limit.
-    fn check_progress(&mut self, ledger: &Ledger, now: u64) -> Result<(), String> {
+    fn check_progress(&mut self, ledger: &Ledger, now: SimTime) -> Result<(), String> {
         self.next_check = now + CHECK_INTERVAL;
         if ledger.image.security.quotas().any(|(_, quotas)| quotas.contains_key(&QuotaKind::ProducerByteRate)) {
             self.quota_at = Some(now);
@@ -73,10 +75,11 @@ impl ProgressUnderMinorityFault {
                 CoreStatus::CatchingUp => drop(self.catching_up_at.insert(*flow, now)),
                 CoreStatus::Ready => {}
             }
-            let since = self.progress_at.get(flow).copied().unwrap_or(0).max(invoked);
-            let ready_at = self.catching_up_at.get(flow).copied().unwrap_or(0).clamp(since, since + CATCH_UP);
+            let since = self.progress_at.get(flow).copied().unwrap_or(SimTime::START).max(invoked);
+            let ready_at =
+                self.catching_up_at.get(flow).copied().unwrap_or(SimTime::START).clamp(since, since + CATCH_UP);
             if now > ready_at + STALL_MAX + self.extra_lag + ledger.failover_allowance {
-                let seconds = (now - since) as f64 / 1e9;
+                let seconds = in_seconds(now - since);
                 return Err(format!(
                     "{tp} has sent a producer no acknowledgement for {seconds:.1} s, and {tag} is pending"
                 ));
@@ -85,7 +88,7 @@ impl ProgressUnderMinorityFault {
         Ok(())
     }
 
-    fn client_event(&mut self, ledger: &Ledger, host: BrokerId, event: &ClientEvent, at: u64) {
+    fn client_event(&mut self, ledger: &Ledger, host: BrokerId, event: &ClientEvent, at: SimTime) {
         match event {
             // A transactional send also depends on its coordinator, and fails when its producer is fenced.
             ClientEvent::SendInvoked { tag, .. } if ledger.client_transactions.transaction_of(*tag).is_some() => {}
@@ -94,7 +97,7 @@ impl ProgressUnderMinorityFault {
                 let flow = (ledger.resolve_topic_id(to).by_id(), tag.writer);
                 // An idle period ends a run of failed sends.
                 let is_idle = self.waiting.get(&flow).is_none_or(|records| records.is_empty());
-                if is_idle && self.failing.get(&flow).is_some_and(|(_, last)| at > last + BACKOFF) {
+                if is_idle && self.failing.get(&flow).is_some_and(|(_, last)| at > *last + BACKOFF) {
                     self.failing.remove(&flow);
                 }
                 self.waiting.entry(flow).or_default().insert(*tag, at);
@@ -150,7 +153,7 @@ impl Check for ProgressUnderMinorityFault {
             AnyEvent::Simulator(ClusterEvent::Stalled { what }) => return Err(what.clone()),
             AnyEvent::Simulator(ClusterEvent::Healed) => self.healed = true,
             AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
-                self.extra_lag = (replica_lag_ms * 1_000_000).saturating_sub(BASE_LAG);
+                self.extra_lag = Duration::from_millis(*replica_lag_ms).saturating_sub(BASE_LAG);
             }
             AnyEvent::Client(event) => self.client_event(ledger, observed.broker, event, at),
             _ => {}

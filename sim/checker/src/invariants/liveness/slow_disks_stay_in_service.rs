@@ -7,11 +7,12 @@
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
-use crate::ledger::SECOND;
+use crate::time::{SECOND, SimTime};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::image::Image;
 use protocol::{error_code::ErrorCode, ids::BrokerId};
+use std::time::Duration;
 
 /// Detects brokers that take a slow disk for a hung one.
 pub const INVARIANT: Invariant = Invariant {
@@ -25,10 +26,10 @@ pub const INVARIANT: Invariant = Invariant {
     ])
 };
 
-/// The time in which a follower on a quick network gets enough turns to catch up, in nanoseconds.
-const CATCH_UP_TIME: u64 = 5 * SECOND;
+/// The time in which a follower on a quick network gets enough turns to catch up.
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 /// How many delays of the network and the disks it may need in addition.
-const CATCH_UP_DELAYS: u64 = 20;
+const CATCH_UP_DELAYS: u32 = 20;
 
 #[derive(Default)]
 struct SlowDisksStayInService {
@@ -36,17 +37,17 @@ struct SlowDisksStayInService {
     active: SortedSet<u32>,
     /// The nodes that have had a fault.
     impaired: SortedSet<i32>,
-    /// When the first fault began, and when the last one ended, in nanoseconds.
-    began_at: Option<u64>,
-    ended_at: u64,
+    /// When the first fault began, and when the last one ended.
+    began_at: Option<SimTime>,
+    ended_at: SimTime,
 }
 
-fn shortest(ledger: &Ledger, property: &str) -> u64 {
-    ledger.property_range(property).0.saturating_mul(1_000_000)
+fn shortest(ledger: &Ledger, property: &str) -> Duration {
+    Duration::from_millis(ledger.property_range(property).0)
 }
 
 fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-    let is_calm_since = |at: u64| ledger.health.metadata_changed_at + SECOND < at;
+    let is_calm_since = |at: SimTime| ledger.health.metadata_changed_at + SECOND < at;
     match observed.event {
         AnyEvent::Exchange(exchange) if is_calm_since(exchange.sent_at) => {
             let failed = exchange.answers().into_iter().find(|entry| entry.error() == ErrorCode::KafkaStorageError);
@@ -74,7 +75,7 @@ impl SlowDisksStayInService {
         let count = |image: &Image, id: i32| image.broker(BrokerId(id)).map(|broker| broker.directories.len());
         let has_lost = |id: &&i32| count(&ledger.image, **id).is_some_and(|now| Some(now) < count(before, **id));
         self.impaired.iter().find(has_lost).map_or(Ok(()), |id| {
-            Err(format!("broker {id} fails a log directory that has hung for only {} ms", hung_for / 1_000_000))
+            Err(format!("broker {id} fails a log directory that has hung for only {} ms", hung_for.as_millis()))
         })
     }
 }

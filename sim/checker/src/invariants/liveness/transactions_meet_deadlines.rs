@@ -7,10 +7,12 @@
 
 use super::{Schedule, overdue};
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};
-use crate::ledger::{Exemption, NEVER};
+use crate::ledger::Exemption;
+use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::{BrokerId, CoordinatorEpoch, TopicPartition};
+use std::time::Duration;
 use transactions::{
     metadata::{TransactionMetadata, TransactionState},
     record::TransactionalId,
@@ -18,9 +20,9 @@ use transactions::{
 
 /// A transaction in one of its states.
 struct Phase {
-    began_at: u64,
+    began_at: SimTime,
     /// When a marker of its producer was committed in each partition, and the marker's coordinator epoch.
-    markers: SortedMap<TopicPartition, (u64, CoordinatorEpoch)>,
+    markers: SortedMap<TopicPartition, (SimTime, CoordinatorEpoch)>,
 }
 
 /// Detects transactions that stay in a state for longer than the parties that they need can explain.
@@ -38,11 +40,11 @@ struct TransactionsMeetDeadlines {
 
 impl Phase {
     /// Returns the time since which the coordinator of `log` has had all that it needs to complete the transaction.
-    fn completable_since(&self, ledger: &Ledger, log: TopicPartition, stored: &TransactionMetadata) -> Option<u64> {
+    fn completable_since(&self, ledger: &Ledger, log: TopicPartition, stored: &TransactionMetadata) -> Option<SimTime> {
         let leader = |tp| ledger.image.partition(tp)?.leader;
         let coordinator = leader(log)?;
         let all_marked_at =
-            ledger.partitions_of(stored).map(|tp| self.marked_at(ledger, log, tp)).max().unwrap_or(NEVER);
+            ledger.partitions_of(stored).map(|tp| self.marked_at(ledger, log, tp)).max().unwrap_or(SimTime::NEVER);
         let mut since = self.began_at.max(ledger.committing_since(log).min(all_marked_at));
         since = since.max(ledger.writable_since(log));
         for tp in ledger.partitions_of(stored) {
@@ -57,10 +59,10 @@ impl Phase {
         Some(since)
     }
 
-    /// Returns when the marker of the current coordinator of `log` was committed in `tp`, or [`NEVER`].
-    fn marked_at(&self, ledger: &Ledger, log: TopicPartition, tp: TopicPartition) -> u64 {
+    /// Returns when the marker of the current coordinator of `log` was committed in `tp`, or [`SimTime::NEVER`].
+    fn marked_at(&self, ledger: &Ledger, log: TopicPartition, tp: TopicPartition) -> SimTime {
         let current = ledger.image.partition(log).map(|state| state.leader_epoch.0);
-        self.markers.get(&tp).filter(|(_, epoch)| Some(epoch.0) == current).map_or(NEVER, |(at, _)| *at)
+        self.markers.get(&tp).filter(|(_, epoch)| Some(epoch.0) == current).map_or(SimTime::NEVER, |(at, _)| *at)
     }
 }
 
@@ -80,10 +82,12 @@ impl TransactionsMeetDeadlines {
             let late = match stored.state {
                 _ if !ledger.transactions.is_in_committed_state(id) => None,
                 TransactionState::Ongoing => {
-                    let timeout = u64::from(stored.timeout_ms.unsigned_abs()) * 1_000_000;
+                    let timeout = Duration::from_millis(stored.timeout_ms.unsigned_abs().into());
                     overdue(ledger, phase.began_at.max(ledger.committing_since(log)), timeout)
                 }
-                _ => phase.completable_since(ledger, log, stored).and_then(|since| overdue(ledger, since, 0)),
+                _ => phase
+                    .completable_since(ledger, log, stored)
+                    .and_then(|since| overdue(ledger, since, Duration::ZERO)),
             };
             let is_excused = || {
                 ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite)
@@ -145,10 +149,13 @@ mod tests {
     fn marker_of_earlier_coordinator_does_not_count() {
         let ledger = Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC).ledger;
         let marked_at = |epoch| {
-            let phase = Phase { began_at: 0, markers: [(orders(), (7, CoordinatorEpoch(epoch)))].into() };
+            let phase = Phase {
+                began_at: SimTime::START,
+                markers: [(orders(), (SimTime::from_millis(7), CoordinatorEpoch(epoch)))].into(),
+            };
             phase.marked_at(&ledger, STATE_PARTITION, orders())
         };
-        assert_eq!([0, -1].map(marked_at), [7, NEVER]);
+        assert_eq!([0, -1].map(marked_at), [SimTime::from_millis(7), SimTime::NEVER]);
     }
 
     #[test]

@@ -6,13 +6,15 @@
 
 mod logs;
 
-use super::{nanos, target_replicas};
+use super::{config_span, target_replicas};
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, liveness::overdue};
-use crate::ledger::{SECOND, is_in_progress};
+use crate::ledger::is_in_progress;
+use crate::time::{SECOND, SimTime, whole_millis};
 use collections::SortedMap;
 use groups::record::Record;
 use metadata::image::PartitionImage;
 use protocol::ids::{BrokerId, TopicPartition};
+use std::time::Duration;
 
 /// Detects periodic jobs and timers that skip their work.
 pub const INVARIANT: Invariant = Invariant {
@@ -30,14 +32,14 @@ pub const INVARIANT: Invariant = Invariant {
 type Work = ((BrokerId, TopicPartition), &'static str, i64);
 
 /// The work that is due, each with the time since which it has been possible and the time that it may take.
-type DueWork = Vec<(Work, u64, u64)>;
+type DueWork = Vec<(Work, SimTime, Duration)>;
 
 #[derive(Default)]
 struct BackgroundWorkIsDone {
-    next_at: u64,
+    next_at: SimTime,
     logs: logs::OpenLogs,
     /// When each piece of work was first on the list.
-    listed_at: SortedMap<Work, u64>,
+    listed_at: SortedMap<Work, SimTime>,
 }
 
 impl Check for BackgroundWorkIsDone {
@@ -74,12 +76,12 @@ fn list_elections(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, d
     let mut add =
         |what, timeout| due.push((((preferred, tp), what, epoch), ledger.deciding_since(&[], BrokerId(-1)), timeout));
     if state.is_reassigning() && target_replicas(state).all(|id| state.isr.contains(&id)) {
-        add("had its reassignment completed", 0);
+        add("had its reassignment completed", Duration::ZERO);
     }
     let balances = || ledger.node_properties.values().all(|it| it.boolean("auto.leader.rebalance.enable"));
     if state.leader != Some(preferred) && state.isr.contains(&preferred) && balances() {
         let (_, seconds) = ledger.property_range("leader.imbalance.check.interval.seconds");
-        add("been elected as the preferred leader", nanos(seconds.saturating_mul(1_000)));
+        add("been elected as the preferred leader", config_span(seconds.saturating_mul(1_000)));
     }
 }
 
@@ -108,18 +110,18 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
 }
 
 /// Returns how long a broker may wait on a connection that an earlier fault has left half open.
-fn reconnection_time(ledger: &Ledger) -> u64 {
-    let has_had_fault = ledger.health.all_undisturbed_since() > 0;
-    if has_had_fault { nanos(ledger.property_range("replica.socket.timeout.ms").1) } else { 0 }
+fn reconnection_time(ledger: &Ledger) -> Duration {
+    let has_had_fault = ledger.health.all_undisturbed_since() > SimTime::START;
+    if has_had_fault { config_span(ledger.property_range("replica.socket.timeout.ms").1) } else { Duration::ZERO }
 }
 
 fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
     let longest = |name| ledger.property_range(name).1;
-    let mut add = |tp: Option<TopicPartition>, what, position, since: u64, timeout_ms| {
+    let mut add = |tp: Option<TopicPartition>, what, position, since: SimTime, timeout_ms| {
         let Some((tp, leader)) = tp.and_then(|tp| Some((tp, ledger.image.partition(tp)?.leader?))) else { return };
         if !ledger.has_loss(tp) {
-            let since = since.max(ledger.committing_since(tp)).max(ledger.injected_at.unwrap_or(0));
-            due.push((((leader, tp), what, position), since, nanos(timeout_ms)));
+            let since = since.max(ledger.committing_since(tp)).max(ledger.injected_at.unwrap_or(SimTime::START));
+            due.push((((leader, tp), what, position), since, config_span(timeout_ms)));
         }
     };
     for (id, stored) in
@@ -127,10 +129,10 @@ fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
     {
         let tp = ledger.transaction_partition(id);
         let timeout_ms = longest("transactional.id.expiration.ms");
-        add(tp, "removed an idle transactional id", stored.last_update.0, 0, timeout_ms);
+        add(tp, "removed an idle transactional id", stored.last_update.0, SimTime::START, timeout_ms);
     }
     for (name, group) in &ledger.sessions.groups {
-        let spoke_at = group.members.values().map(|member| member.spoke_at).fold(group.changed_at, u64::max);
+        let spoke_at = group.members.values().map(|member| member.spoke_at).fold(group.changed_at, SimTime::max);
         let empty_since = spoke_at + group.session_timeout + 2 * group.rebalance_timeout;
         if empty_since > ledger.now || ledger.has_transactions_in_progress() {
             continue;
@@ -142,7 +144,7 @@ fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
             let timeout_ms =
                 60_000 * longest("offsets.retention.minutes") + longest("offsets.retention.check.interval.ms");
             // A new coordinator first waits for the sessions of the members that it has loaded.
-            let timeout_ms = timeout_ms + (empty_since - spoke_at) / 1_000_000;
+            let timeout_ms = timeout_ms + whole_millis(empty_since - spoke_at);
             add(ledger.offsets_partition(name), "removed the offsets of an empty group", end.0, spoke_at, timeout_ms);
         }
     }

@@ -8,10 +8,10 @@
 
 mod coordinators;
 
-use super::{nanos, target_replicas};
+use super::{config_span, target_replicas};
 use crate::event::{ClientEvent, ClusterEvent, Exchange};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
-use crate::ledger::SECOND;
+use crate::time::{SECOND, SimTime};
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};
@@ -25,6 +25,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, TopicPartition},
 };
+use std::time::Duration;
 
 /// Detects changes of the cluster that nothing has asked for.
 pub const INVARIANT: Invariant = Invariant {
@@ -56,15 +57,15 @@ struct ChangesHaveCauses {
     /// Whether the simulator has begun to stop nodes, at the end of the run.
     is_ending: bool,
     /// When a request last timed out, or a Produce request got an error.
-    failed_at: u64,
+    failed_at: SimTime,
     /// The time of each follower's last fetch from a leader, if it was at the end of the log.
-    caught_up: SortedMap<(BrokerId, TopicPartition, BrokerId), Option<u64>>,
+    caught_up: SortedMap<(BrokerId, TopicPartition, BrokerId), Option<SimTime>>,
     /// The brokers that a leader or the controller has ever found too slow.
     suspected: SortedSet<BrokerId>,
 }
 
 /// Returns by how much the network, the disks and `buggify!` can delay one round of fetches or heartbeats.
-fn margin(ledger: &Ledger) -> u64 {
+fn margin(ledger: &Ledger) -> Duration {
     SECOND / 2 + 8 * ledger.health.delay_max()
 }
 
@@ -106,7 +107,8 @@ impl ChangesHaveCauses {
         if self.is_ending || ledger.is_quorum_restored() || old.unclean_leader(record).is_some() {
             return None;
         }
-        let is_healthy = |id: &BrokerId| !self.suspected.contains(id) && ledger.health.undisturbed_since(&[*id]) == 0;
+        let is_healthy =
+            |id: &BrokerId| !self.suspected.contains(id) && ledger.health.undisturbed_since(&[*id]) == SimTime::START;
         if let Some(id) = old.isr.iter().find(|id| new.replicas.contains(id) && !new.isr.contains(id) && is_healthy(id))
         {
             return Some(format!("{tp}: the controller removes broker {id} from the ISR"));
@@ -121,28 +123,28 @@ impl ChangesHaveCauses {
     fn may_fence(&self, ledger: &Ledger, broker: BrokerId) -> bool {
         let (shortest, longest) = ledger.property_range("broker.session.timeout.ms");
         // `buggify!` can triple the interval between two heartbeats.
-        let silence = 3 * nanos(ledger.property_range("broker.heartbeat.interval.ms").1) + 2 * margin(ledger);
+        let silence = 3 * config_span(ledger.property_range("broker.heartbeat.interval.ms").1) + 2 * margin(ledger);
         let since = ledger.deciding_since(&[broker], BrokerId(-1));
         self.is_ending
             || ledger.has_heavy_load
-            || silence >= nanos(shortest)
-            || since + nanos(longest) + ledger.slack() >= ledger.now
+            || silence >= config_span(shortest)
+            || since + config_span(longest) + ledger.slack() >= ledger.now
     }
 
     /// A follower that was at the end of the log falls behind only if something has kept it from fetching again.
     fn may_shrink(&self, ledger: &Ledger, (leader, tp, follower): (BrokerId, TopicPartition, BrokerId)) -> bool {
         let (shortest, longest) = ledger.property_range("replica.lag.time.max.ms");
         let Some(Some(caught_up_at)) = self.caught_up.get(&(leader, tp, follower)) else { return true };
-        if ledger.has_exact_clocks() && ledger.now + nanos(1) < caught_up_at + nanos(shortest) {
+        if ledger.has_exact_clocks() && ledger.now + Duration::from_millis(1) < *caught_up_at + config_span(shortest) {
             return false;
         }
-        let silence = nanos(ledger.property_range("replica.fetch.wait.max.ms").1) + margin(ledger);
+        let silence = config_span(ledger.property_range("replica.fetch.wait.max.ms").1) + margin(ledger);
         let since = ledger.deciding_since(&[leader, follower], BrokerId(-1)).max(ledger.health.metadata_changed_at);
         self.is_ending
             || ledger.has_heavy_load
             || ledger.health.has_corruption
-            || silence >= nanos(shortest)
-            || since + 2 * nanos(longest) + ledger.slack() >= ledger.now
+            || silence >= config_span(shortest)
+            || since + 2 * config_span(longest) + ledger.slack() >= ledger.now
             || ledger.health.undisturbed_since(&[leader, follower]) >= *caught_up_at
     }
 

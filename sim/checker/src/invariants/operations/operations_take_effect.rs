@@ -6,7 +6,8 @@
 use super::target_replicas;
 use crate::event::{Entry, Exchange};
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, liveness::overdue};
-use crate::ledger::{AnswerSource, SECOND};
+use crate::ledger::AnswerSource;
+use crate::time::{SECOND, SimTime};
 use client::connection::RequestStage;
 use metadata::{
     config::cordon,
@@ -70,7 +71,9 @@ fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
     }
     let mut since = ledger.deciding_since(&[], BrokerId(-1)).max(ledger.health.all_undisturbed_since());
     // A fault may have left the request, or the one that the broker forwards, on a dead connection.
-    if ledger.health.all_undisturbed_since() > 0 && since + ledger.now - exchange.sent_at > exchange.sent_at {
+    if ledger.health.all_undisturbed_since() > SimTime::START
+        && since + (ledger.now - exchange.sent_at) > exchange.sent_at
+    {
         return Ok(());
     }
     if exchange.is(&[api::DELETE_RECORDS]) {

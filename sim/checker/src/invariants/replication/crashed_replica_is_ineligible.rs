@@ -4,6 +4,7 @@
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::{LeaderRecoveryState, Record};
@@ -43,7 +44,7 @@ struct CrashedReplicaIsIneligible {
     epoch_starts: SortedMap<(TopicPartition, BrokerId), Offset>,
     /// The time of the last unchecked metadata change. The records of one batch are checked together, once time has
     /// advanced.
-    changed_at: Option<u64>,
+    changed_at: Option<SimTime>,
 }
 
 impl CrashedReplicaIsIneligible {

@@ -7,18 +7,20 @@
 
 use crate::event::{ClusterEvent, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::time::Duration;
 
-/// How late a response may be on a slow CPU, in nanoseconds. It is shorter than the time that the client keeps waiting,
+/// How late a response may be on a slow CPU. It is shorter than the time that the client keeps waiting,
 /// because a disconnect would also end the wait.
-const SLACK: u64 = 210_000_000;
+const SLACK: Duration = Duration::from_millis(210);
 /// The slowest simulated clock loses one second for this many seconds that it counts.
-const SLOWEST_CLOCK: u64 = 19;
+const SLOWEST_CLOCK: u32 = 19;
 
 /// A delayed produce: its deadline, broker, partition, required offset, and a serial number that makes it unique.
-type Wait = (u64, BrokerId, TopicPartition, Offset, u64);
+type Wait = (SimTime, BrokerId, TopicPartition, Offset, u64);
 
 /// Tracks delayed produce requests and checks their deadlines.
 pub const INVARIANT: Invariant = Invariant {
@@ -47,10 +49,10 @@ impl DelayedProducesComplete {
     }
 
     /// Handles the end of a pause: deadlines that passed during the pause move to now, plus `SLACK`.
-    fn resume(&mut self, fault: u32, now: u64) {
+    fn resume(&mut self, fault: u32, now: SimTime) {
         let Some(nodes) = self.paused.remove(&fault) else { return };
         let due = |(due, broker, partition, required, number): &Wait| {
-            let earliest = if nodes.contains(&broker.0) { now + SLACK } else { 0 };
+            let earliest = if nodes.contains(&broker.0) { now + SLACK } else { SimTime::START };
             ((*due).max(earliest), *broker, *partition, *required, *number)
         };
         self.waiting = self.waiting.iter().map(due).collect();
@@ -74,7 +76,7 @@ impl Check for DelayedProducesComplete {
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::ProduceDelayed { partition, required, within_ms }) => {
                 self.serial += 1;
-                let due = observed.at + within_ms * 1_000_000 * (SLOWEST_CLOCK + 1) / SLOWEST_CLOCK + SLACK;
+                let due = observed.at + Duration::from_millis(*within_ms) * (SLOWEST_CLOCK + 1) / SLOWEST_CLOCK + SLACK;
                 self.waiting.insert((due, broker, *partition, *required, self.serial));
             }
             AnyEvent::Replica(ReplicaEvent::ProduceDelayEnded { partition, required }) => {

@@ -2,7 +2,10 @@
 //! an ISR nor a leader (KIP-841). The records of one controller operation are applied together, so the check runs at
 //! the first event with a later timestamp.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::{
+    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    time::SimTime,
+};
 use collections::SortedSet;
 use metadata::record::Record;
 use protocol::ids::BrokerId;
@@ -18,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct FencedBrokerIsNotLeader {
-    changed_at: Option<u64>,
+    changed_at: Option<SimTime>,
 }
 
 impl Check for FencedBrokerIsNotLeader {

@@ -3,10 +3,14 @@
 //!
 //! A response without records counts too, because it keeps the consumer from the leader. Kafka has no bound (KIP-392).
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent},
+    time::{SimTime, in_seconds},
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::time::Duration;
 
 /// Detects followers that keep consumers without the consent of their leader.
 pub const INVARIANT: Invariant = Invariant {
@@ -20,25 +24,24 @@ struct FollowersServeUnderLease(SortedMap<(TopicPartition, LeaderEpoch), Leaders
 
 #[derive(Default)]
 struct Leadership {
-    /// Each high watermark of the leader, with its time in nanoseconds.
-    commits: Vec<(Offset, u64)>,
+    /// Each high watermark of the leader, with its time.
+    commits: Vec<(Offset, SimTime)>,
     /// The followers that have had all committed records at a fetch.
     confirmed: SortedSet<BrokerId>,
 }
 
 impl Leadership {
     /// Returns since when a log that ends at `end` has lacked a committed record.
-    fn behind_since(&self, end: Offset) -> Option<u64> {
+    fn behind_since(&self, end: Offset) -> Option<SimTime> {
         self.commits.get(self.commits.partition_point(|(committed, _)| *committed <= end)).map(|(_, at)| *at)
     }
 }
 
-/// Returns how long after its fetch a follower's lease can last, in nanoseconds. A clock may run at half its speed.
-fn lease_max(ledger: &Ledger) -> u64 {
+/// Returns how long after its fetch a follower's lease can last. A clock may run at half its speed.
+fn lease_max(ledger: &Ledger) -> Duration {
     let longest = |key| ledger.property_range(key).1;
     // A broker counts whole milliseconds.
-    let lease =
-        (longest("replica.lag.time.max.ms") + longest("replica.fetch.wait.max.ms") + 1).saturating_mul(1_000_000);
+    let lease = Duration::from_millis(longest("replica.lag.time.max.ms") + longest("replica.fetch.wait.max.ms") + 1);
     if ledger.has_exact_clocks() { lease } else { lease.saturating_mul(2) }
 }
 
@@ -66,7 +69,7 @@ impl Check for FollowersServeUnderLease {
                 let reason = if !leadership.confirmed.contains(&broker) {
                     format!("has not caught up in leader epoch {leader_epoch}")
                 } else if let Some(behind) = behind.filter(|behind| *behind > lease_max(ledger)) {
-                    format!("lacks offset {end}, which was committed {:.1} s ago", behind as f64 / 1e9)
+                    format!("lacks offset {end}, which was committed {:.1} s ago", in_seconds(behind))
                 } else {
                     return Ok(());
                 };

@@ -4,13 +4,15 @@
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::time::{SimTime, in_seconds};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};
+use std::time::Duration;
 
 /// Tolerance for clocks that drift by up to 50 %, and (`SLACK`) for a leader that reports its proposal slightly late.
-const DRIFT_FACTOR: u64 = 2;
-const SLACK: u64 = 1_000_000_000;
+const DRIFT_FACTOR: u32 = 2;
+const SLACK: Duration = Duration::from_secs(1);
 
 /// Detects ISR expansions for followers that have stopped fetching.
 pub const INVARIANT: Invariant = Invariant {
@@ -22,17 +24,17 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct IsrExpansionNeedsRecentFetch {
-    /// `replica.lag.time.max.ms`, in nanoseconds.
-    lag_max: u64,
-    /// The time of the last fetch, by leader, partition and follower, in nanoseconds.
-    fetched: SortedMap<(BrokerId, TopicPartition, BrokerId), u64>,
+    /// `replica.lag.time.max.ms`.
+    lag_max: Duration,
+    /// The time of the last fetch, by leader, partition and follower.
+    fetched: SortedMap<(BrokerId, TopicPartition, BrokerId), SimTime>,
 }
 
 impl Check for IsrExpansionNeedsRecentFetch {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
-                self.lag_max = replica_lag_ms * 1_000_000
+                self.lag_max = Duration::from_millis(*replica_lag_ms)
             }
             AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, .. }) => {
                 self.fetched.insert((observed.broker, *partition, *follower), observed.at);
@@ -42,7 +44,7 @@ impl Check for IsrExpansionNeedsRecentFetch {
                     let fetched = self.fetched.get(&(observed.broker, *partition, *joining));
                     let idle = observed.at - fetched.copied().unwrap_or_default();
                     if idle > DRIFT_FACTOR * self.lag_max + SLACK {
-                        let seconds = idle as f64 / 1e9;
+                        let seconds = in_seconds(idle);
                         return Err(format!(
                             "{joining} is proposed for the ISR of {partition}, but has not fetched for {seconds:.1} s"
                         ));

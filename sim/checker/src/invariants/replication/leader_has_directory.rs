@@ -2,7 +2,10 @@
 //! After a failure, another replica leads or the partition has no leader (KIP-112, KIP-858). The records of one
 //! controller operation are applied together, so the check runs at the first event with a later timestamp.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::{
+    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    time::SimTime,
+};
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, DirectoryId};
 
@@ -17,7 +20,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct LeaderHasDirectory {
-    changed_at: Option<u64>,
+    changed_at: Option<SimTime>,
 }
 
 /// Returns the log directory that is assigned to the leader's replica, if any.

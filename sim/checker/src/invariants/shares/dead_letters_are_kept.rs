@@ -94,7 +94,7 @@ impl Check for DeadLettersAreKept {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::{invariants::fixture::shares::*, time::SimTime};
 
     #[test]
     fn check_fails_when_final_read_misses_letter() {
@@ -105,7 +105,12 @@ mod tests {
         assert!(check.at_end(&mut ledger, &end).is_err());
         let action = ShareAction::DeadLetterRead(named_partition().name(), Offset(0), None);
         let read = ShareClientEvent { group: "workers".into(), member_id: "".into(), action };
-        let observed = ObservedEvent { at: 0, ordinal: 0, broker: BrokerId(1001), event: AnyEvent::ShareClient(&read) };
+        let observed = ObservedEvent {
+            at: SimTime::START,
+            ordinal: 0,
+            broker: BrokerId(1001),
+            event: AnyEvent::ShareClient(&read),
+        };
         assert!(check.check(&mut ledger, &observed).is_ok() && check.at_end(&mut ledger, &end).is_ok());
     }
 }

@@ -1,8 +1,12 @@
 //! Pure. What the faults of a run mean for the background work of a broker, such as moves and deletions.
 
-use crate::event::{ClusterEvent, Impairment};
+use crate::{
+    event::{ClusterEvent, Impairment},
+    time::SimTime,
+};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::BrokerId;
+use std::time::Duration;
 
 /// The faults that make disk operations fail.
 const DISK_ERRORS: [&str; 7] =
@@ -15,13 +19,12 @@ pub struct ActiveFaults {
     active: SortedMap<u32, Vec<i32>>,
     /// The nodes that are down.
     down: SortedSet<i32>,
-    /// The time of the latest change to these, in nanoseconds.
-    changed_at: u64,
+    /// The time of the latest change to these.
+    changed_at: SimTime,
 }
 
 impl ActiveFaults {
-    /// Follows an event that happened at `at`, in nanoseconds.
-    pub fn observe(&mut self, at: u64, event: &ClusterEvent) {
+    pub fn observe(&mut self, at: SimTime, event: &ClusterEvent) {
         let is_momentary = |kind| scenario::fault::find(kind).is_some_and(|spec| !spec.has_duration);
         match event {
             // The simulator reports its end only when it heals all faults.
@@ -40,9 +43,9 @@ impl ActiveFaults {
         self.changed_at = at;
     }
 
-    /// Returns for how long the cluster has been without faults between `since` and `now`, in nanoseconds.
-    pub fn fault_free_for(&self, since: u64, now: u64) -> u64 {
-        if self.active.is_empty() && self.down.is_empty() { now - since.max(self.changed_at) } else { 0 }
+    /// Returns for how long the cluster has been without faults between `since` and `now`.
+    pub fn fault_free_for(&self, since: SimTime, now: SimTime) -> Duration {
+        if self.active.is_empty() && self.down.is_empty() { now - since.max(self.changed_at) } else { Duration::ZERO }
     }
 
     /// Returns whether operations on a broker's disks may fail now.

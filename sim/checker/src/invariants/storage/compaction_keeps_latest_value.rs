@@ -18,6 +18,7 @@ use crate::invariants::{
     AnyEvent, Check, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, RunEnd,
 };
 use crate::ledger::{Exemption, Visibility};
+use crate::time::{SimTime, whole_millis};
 use collections::{SortedMap, SortedSet};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
@@ -27,8 +28,7 @@ use storage::event::{CleanedBatch, LogEvent};
 #[derive(Clone, Copy)]
 struct KnownRecord {
     keyed: RecordKey,
-    /// The time at which the record was sent, in nanoseconds.
-    sent_at: u64,
+    sent_at: SimTime,
     /// Whether the final drain has read the record.
     is_read: bool,
 }
@@ -88,8 +88,8 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct CompactionKeepsLatestValue {
-    /// The key and the send time, in nanoseconds, of each keyed record.
-    keys: SortedMap<RecordTag, (RecordKey, u64)>,
+    /// The key and the send time of each keyed record.
+    keys: SortedMap<RecordTag, (RecordKey, SimTime)>,
     partitions: SortedMap<NamedPartition, PartitionHistory>,
     /// The records whose result or offset is unknown, by the name of their destination partition.
     indeterminate: SortedMap<PartitionName, SortedMap<RecordTag, RecordKey>>,
@@ -162,7 +162,7 @@ impl CompactionKeepsLatestValue {
             || self.has_indeterminate(name, key, false) && ledger.excuses_offsets_from(tp, from)
     }
 
-    fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: u64) {
+    fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: SimTime) {
         match event {
             ClientEvent::SendInvoked { to, tag, keyed: Some(keyed), .. } => {
                 self.keys.insert(*tag, (*keyed, at));
@@ -253,7 +253,7 @@ impl CompactionKeepsLatestValue {
             if ledger.is_skipped(tp, *offset) || partition.has_later(ledger, tp, key, *offset) || may_be_later() {
                 continue;
             }
-            let age_ms = ledger.now.saturating_sub(known.sent_at) / 1_000_000;
+            let age_ms = whole_millis(ledger.now.saturating_since(known.sent_at));
             let limit_ms = delete_retention_ms(ledger, &name.topic);
             // The record that replaced it may be among the lost ones.
             if is_tombstone && age_ms >= limit_ms || self.has_lost(ledger, &name, key, *offset) {

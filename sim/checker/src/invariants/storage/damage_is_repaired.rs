@@ -8,14 +8,15 @@
 use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::SECOND;
+use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::time::Duration;
 use storage::event::{AppendOrigin, LogEvent};
 
-/// How long a repair may take without faults, in nanoseconds. A read from another replica may time out first.
-const REPAIR_MAX_NS: u64 = 20 * SECOND;
+/// How long a repair may take without faults. A read from another replica may time out first.
+const REPAIR_MAX: Duration = Duration::from_secs(20);
 /// The property that throttles repairs. Records may then arrive faster than they are copied.
 const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
@@ -33,8 +34,8 @@ type ReplicaId = (BrokerId, TopicPartition);
 #[derive(Default)]
 struct DamageIsRepaired {
     faults: ActiveFaults,
-    /// The replicas that know of damage, each with the time since which it could be repaired, in nanoseconds.
-    damaged: SortedMap<ReplicaId, u64>,
+    /// The replicas that know of damage, each with the time since which it could be repaired.
+    damaged: SortedMap<ReplicaId, SimTime>,
     /// The leader epoch and the original CRC of each batch of each future log, by base offset.
     copies: SortedMap<ReplicaId, SortedMap<Offset, (LeaderEpoch, u32)>>,
     /// For each log, an offset below which its cleaner has read all records before it removed some.
@@ -87,7 +88,7 @@ impl DamageIsRepaired {
             if !ledger.is_repairable(broker, tp) || ledger.server_properties.contains(THROTTLE) {
                 *since = ledger.now;
             }
-            if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX_NS + ledger.failover_allowance {
+            if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX + ledger.failover_allowance {
                 return Err(format!(
                     "{tp}: broker {broker} does not repair its log, although other replicas have the batches"
                 ));

@@ -9,16 +9,18 @@
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
+use crate::time::{SimTime, whole_millis};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use protocol::topic_name::SHARE_STATE_TOPIC;
+use std::time::Duration;
 use storage::event::LogEvent;
 
-/// How long after it was sent a DeleteRecords request may take effect, in nanoseconds. The client retries for 10
+/// How long after it was sent a DeleteRecords request may take effect. The client retries for 10
 /// seconds, and the network and paused brokers add delay.
-const IN_FLIGHT_MAX: u64 = 40_000_000_000;
+const IN_FLIGHT_MAX: Duration = Duration::from_secs(40);
 
 /// Checks every change of a log start offset against retention and DeleteRecords requests.
 pub const INVARIANT: Invariant = Invariant {
@@ -38,18 +40,18 @@ pub const INVARIANT: Invariant = Invariant {
 struct DeletionIsAllowed {
     /// The highest offset that DeleteRecords has requested for each partition.
     requested: SortedMap<TopicPartition, Offset>,
-    /// The time until which a request to delete all committed records may still take effect, in nanoseconds.
-    delete_all_until: SortedMap<TopicPartition, u64>,
+    /// The time until which a request to delete all committed records may still take effect.
+    delete_all_until: SortedMap<TopicPartition, SimTime>,
     /// The smallest retention limits that each topic has ever had, because brokers see config changes late.
     retention: SortedMap<TopicId, Retention>,
     /// The configs that each topic has had ever since its creation.
     overridden: SortedSet<(TopicId, String)>,
     /// The replicas that must apply the latest DeleteRecords request before it is acknowledged.
     pending: SortedMap<TopicPartition, Option<PendingDeletion>>,
-    /// The send time of each unacknowledged record, in nanoseconds.
-    sent_at: SortedMap<RecordTag, u64>,
+    /// The send time of each unacknowledged record.
+    sent_at: SortedMap<RecordTag, SimTime>,
     /// The send time of each record that was acknowledged with acks=all and has not been deleted.
-    kept: SortedMap<TopicPartition, SortedMap<Offset, u64>>,
+    kept: SortedMap<TopicPartition, SortedMap<Offset, SimTime>>,
     /// The offset up to which a broker with an unreliable clock has deleted. Acknowledgements for lower offsets may
     /// still arrive.
     deleted_by_wrong_clock: SortedMap<TopicPartition, Offset>,
@@ -61,7 +63,7 @@ struct DeletionIsAllowed {
     /// The highest offset up to which any replica has deleted.
     max_deleted: SortedMap<TopicPartition, Offset>,
     /// The start time of each broker that started while its clock was ahead, and therefore cannot detect that.
-    started_with_wrong_clock: SortedMap<i32, u64>,
+    started_with_wrong_clock: SortedMap<i32, SimTime>,
 }
 
 /// A topic's retention limits.
@@ -157,7 +159,7 @@ impl DeletionIsAllowed {
         }
     }
 
-    fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: u64) -> Result<(), String> {
+    fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: SimTime) -> Result<(), String> {
         match event {
             ClientEvent::DeletionInvoked { tp, before } => {
                 let Some(tp) = ledger.resolve_name(tp) else { return Ok(()) };
@@ -207,14 +209,15 @@ impl DeletionIsAllowed {
         let sent_at = deleted.range(exempt..).map(|(_, sent_at)| *sent_at).max();
         let own_ms = match self.started_with_wrong_clock.get(&broker.0) {
             Some(started_at) => ledger.clock_error(broker, *started_at).ahead_ms,
-            None => ledger.clock_error(broker, 0).drift_ms,
+            None => ledger.clock_error(broker, SimTime::START).drift_ms,
         };
-        let of_timestamps = uses_log_append_time(ledger, tp).then(|| ledger.timestamp_error_ms(sent_at.unwrap_or(0)));
+        let of_timestamps =
+            uses_log_append_time(ledger, tp).then(|| ledger.timestamp_error_ms(sent_at.unwrap_or(SimTime::START)));
         let error_ms = own_ms + of_timestamps.unwrap_or(0);
         if error_ms > 0 {
             self.deleted_by_wrong_clock.insert(tp, to.max(exempt));
         }
-        Some((ledger.now.saturating_sub(sent_at?) / 1_000_000, error_ms))
+        Some((whole_millis(ledger.now.saturating_since(sent_at?)), error_ms))
     }
 
     /// Notes that a client requested the deletion of all records below an offset.

@@ -8,16 +8,18 @@
 use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::{Exemption, SECOND};
+use crate::ledger::Exemption;
+use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};
+use std::time::Duration;
 use storage::event::LogEvent;
 
-/// How long a move may take without faults, in nanoseconds. The controller must record it, so this covers a failover.
-const MOVE_MAX_NS: u64 = 15_000_000_000;
-/// How long a log must have been frozen before it rejects a Produce request, in nanoseconds.
-const STALL_MIN_NS: u64 = 5_000_000_000;
+/// How long a move may take without faults. The controller must record it, so this covers a failover.
+const MOVE_MAX: Duration = Duration::from_secs(15);
+/// How long a log must have been frozen before it rejects a Produce request.
+const STALL_MIN: Duration = Duration::from_secs(5);
 /// The property that throttles moves.
 const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The number and the length of the windows in which copied bytes count against the throttle.
@@ -35,12 +37,12 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct MovesCompleteUnnoticed {
     faults: ActiveFaults,
-    /// The start time of each move that must complete, in nanoseconds.
-    moves: SortedMap<(BrokerId, TopicPartition), u64>,
-    /// Until when the bytes that each broker has copied count against its throttle, in nanoseconds.
-    throttled_until: SortedMap<BrokerId, u64>,
-    /// The time at which each log was last frozen, in nanoseconds.
-    frozen_at: SortedMap<(BrokerId, TopicPartition), u64>,
+    /// The start time of each move that must complete.
+    moves: SortedMap<(BrokerId, TopicPartition), SimTime>,
+    /// Until when the bytes that each broker has copied count against its throttle.
+    throttled_until: SortedMap<BrokerId, SimTime>,
+    /// The time at which each log was last frozen.
+    frozen_at: SortedMap<(BrokerId, TopicPartition), SimTime>,
 }
 
 impl MovesCompleteUnnoticed {
@@ -63,7 +65,7 @@ impl MovesCompleteUnnoticed {
             }
             DirectoryAction::Frozen => drop(self.frozen_at.insert(key, ledger.now)),
             DirectoryAction::ProduceRejected
-                if self.frozen_at.get(&key).is_none_or(|at| ledger.now < at + STALL_MIN_NS) =>
+                if self.frozen_at.get(&key).is_none_or(|at| ledger.now < *at + STALL_MIN) =>
             {
                 return Err(format!("{tp}: broker {broker} rejects a Produce request because the replica is moving"));
             }
@@ -73,8 +75,8 @@ impl MovesCompleteUnnoticed {
     }
 
     fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
-        let deadline = MOVE_MAX_NS + ledger.failover_allowance;
-        let is_late = |((broker, _), since): &(&(BrokerId, _), &u64)| {
+        let deadline = MOVE_MAX + ledger.failover_allowance;
+        let is_late = |((broker, _), since): &(&(BrokerId, _), &SimTime)| {
             let since = self.throttled_until.get(broker).map_or(**since, |until| (*until).clamp(**since, ledger.now));
             self.faults.fault_free_for(since, ledger.now) > deadline
         };
@@ -83,10 +85,7 @@ impl MovesCompleteUnnoticed {
         if ledger.is_corrupt(broker, tp) && ledger.exempt(Exemption::SlowMove) {
             return Ok(());
         }
-        Err(format!(
-            "{tp}: broker {broker} has not completed its move after {} s without faults",
-            deadline / 1_000_000_000
-        ))
+        Err(format!("{tp}: broker {broker} has not completed its move after {} s without faults", deadline.as_secs()))
     }
 }
 
@@ -101,7 +100,7 @@ impl Check for MovesCompleteUnnoticed {
                 if ledger.server_properties.contains(THROTTLE) =>
             {
                 let [count, seconds] = THROTTLE_WINDOWS.map(|name| ledger.property_range(name).1);
-                self.throttled_until.insert(BrokerId(*broker), ledger.now + count * seconds * SECOND);
+                self.throttled_until.insert(BrokerId(*broker), ledger.now + Duration::from_secs(count * seconds));
             }
             AnyEvent::Simulator(event) => {
                 self.faults.observe(observed.at, event);

@@ -7,6 +7,7 @@ use crate::invariants::{
     storage::compaction_keeps_latest_value::delete_retention_ms,
 };
 use crate::ledger::Exemption;
+use crate::time::{SimTime, whole_millis};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
 use storage::event::LogEvent;
@@ -22,8 +23,8 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct CompactionKeepsMarkers {
-    /// The time at which each marker was committed, in nanoseconds.
-    committed_at: SortedMap<(TopicPartition, Offset), u64>,
+    /// The time at which each marker was committed.
+    committed_at: SortedMap<(TopicPartition, Offset), SimTime>,
 }
 
 impl Check for CompactionKeepsMarkers {
@@ -52,7 +53,7 @@ impl Check for CompactionKeepsMarkers {
             }
             let committed_at = self.committed_at[&(*partition, offset)];
             let missing_ms =
-                delete_retention_ms(ledger, &topic.name).saturating_sub((observed.at - committed_at) / 1_000_000);
+                delete_retention_ms(ledger, &topic.name).saturating_sub(whole_millis(observed.at - committed_at));
             let is_clock_error =
                 || missing_ms <= ledger.age_error_ms(observed.broker) && ledger.exempt(Exemption::ClockError);
             if missing_ms > 0 && !is_clock_error() {

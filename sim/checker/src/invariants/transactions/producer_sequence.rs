@@ -13,9 +13,11 @@
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
+use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use protocol::{api, record_batch::BatchHeader, topic_name::OFFSETS_TOPIC};
+use std::time::Duration;
 use storage::event::BatchKind;
 use transactions::metadata::TransactionState;
 
@@ -33,10 +35,10 @@ struct ProducerSequence {
     next: SortedMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
     /// The offset after the latest batch of each producer, by partition.
     ends: SortedMap<(TopicPartition, ProducerId), Offset>,
-    /// The timestamp of that batch, or else when it was committed, in nanoseconds.
-    written_at: SortedMap<(TopicPartition, ProducerId), u64>,
-    /// The timestamps of the batches that producers have sent, in nanoseconds, by CRC. A log append time changes the CRC.
-    timestamps: SortedMap<(ProducerId, u32), u64>,
+    /// The timestamp of that batch, or else when it was committed.
+    written_at: SortedMap<(TopicPartition, ProducerId), SimTime>,
+    /// The timestamps of the batches that producers have sent, by CRC. A log append time changes the CRC.
+    timestamps: SortedMap<(ProducerId, u32), SimTime>,
 }
 
 impl Check for ProducerSequence {
@@ -60,7 +62,7 @@ impl Check for ProducerSequence {
         }
         for (tp, batch) in &ledger.newly_committed {
             let key = (*tp, batch.producer_id);
-            let idle = self.written_at.get(&key).map_or(0, |at| ledger.now.saturating_sub(*at));
+            let idle = self.written_at.get(&key).map_or(Duration::ZERO, |at| ledger.now.saturating_since(*at));
             let may_have_expired = ledger.producer_expiration.is_some_and(|limit| idle >= limit);
             let is_retry = batch.kind == BatchKind::Plain
                 && self.next.get(&key).is_some_and(|next| (batch.producer_epoch, batch.base_sequence) < *next);
@@ -85,7 +87,7 @@ impl ProducerSequence {
         let partitions = exchange.requested().into_iter().filter(|entry| entry.fields.has("records"));
         for header in partitions.filter_map(|entry| BatchHeader::parse(entry.fields.bytes("records")).ok()) {
             let at_ms = header.max_timestamp.0.saturating_sub(ledger.start_date_ms).max(0) as u64;
-            self.timestamps.insert((header.producer_id, header.crc), at_ms.saturating_mul(1_000_000));
+            self.timestamps.insert((header.producer_id, header.crc), SimTime::from_millis(at_ms));
         }
     }
 
@@ -145,7 +147,10 @@ impl ProducerSequence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer, transaction};
+    use crate::{
+        invariants::fixture::{Fixture, orders, producer, transaction},
+        time::SECOND,
+    };
     use protocol::{
         ids::LeaderEpoch,
         transaction::{TransactionResult, TransactionVersion},
@@ -240,7 +245,7 @@ mod tests {
     /// A producer that expires after 20 s writes the sequences 0 and 1, waits, and writes these.
     fn after_idling(idle_s: u64, sequences: &[i32]) -> Fixture {
         let mut fixture = Fixture::new(INVARIANT).cluster();
-        fixture.ledger.producer_expiration = Some(20 * crate::ledger::SECOND);
+        fixture.ledger.producer_expiration = Some(20 * SECOND);
         sequences.iter().copied().fold((0..2).fold(fixture, write_plain).wait(idle_s), write_plain)
     }
 

@@ -5,11 +5,13 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
 use crate::ledger::{Exemption, is_in_progress};
+use crate::time::SimTime;
 use collections::SortedMap;
+use std::time::Duration;
 use transactions::record::TransactionalId;
 
-/// The time for the cluster to recover, and for the markers to be written, in nanoseconds.
-const SLACK: u64 = 30_000_000_000;
+/// The time for the cluster to recover, and for the markers to be written.
+const SLACK: Duration = Duration::from_secs(30);
 
 /// Detects transactions that stay in progress after the faults have ended.
 pub const INVARIANT: Invariant = Invariant {
@@ -20,10 +22,10 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct TransactionsEnd {
-    /// The start and the timeout of each transaction in progress, in nanoseconds.
-    in_progress: SortedMap<TransactionalId, (u64, u64)>,
+    /// The start and the timeout of each transaction in progress.
+    in_progress: SortedMap<TransactionalId, (SimTime, Duration)>,
     /// The time since which no fault has occurred, once the faults are healed.
-    healthy_since: Option<u64>,
+    healthy_since: Option<SimTime>,
 }
 
 /// Returns whether the next step of a transaction needs a partition that accepts no writes, because its leader has
@@ -48,7 +50,7 @@ impl Check for TransactionsEnd {
         for change in &ledger.transactions.newly_committed {
             match change.after.as_ref().filter(|after| is_in_progress(after)) {
                 Some(after) => {
-                    let timeout = u64::from(after.timeout_ms.unsigned_abs()) * 1_000_000;
+                    let timeout = Duration::from_millis(after.timeout_ms.unsigned_abs().into());
                     self.in_progress.entry(change.id.clone()).or_insert((now, timeout));
                 }
                 None => drop(self.in_progress.remove(&change.id)),
@@ -66,7 +68,7 @@ impl Check for TransactionsEnd {
             self.healthy_since = Some(now);
             return Ok(());
         }
-        let is_overdue = |(began, timeout): &(u64, u64)| now > healthy_since.max(*began) + timeout + SLACK;
+        let is_overdue = |(began, timeout): &(SimTime, Duration)| now > healthy_since.max(*began) + *timeout + SLACK;
         self.in_progress.retain(|id, times| {
             let is_unknown = || ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite);
             let is_lost = || ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState);
@@ -76,8 +78,8 @@ impl Check for TransactionsEnd {
         match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
             Some((id, (began, timeout))) => Err(format!(
                 "a transaction of {id} has been in progress for {} s, but its timeout is {} ms",
-                (now - began) / 1_000_000_000,
-                timeout / 1_000_000
+                (now - *began).as_secs(),
+                timeout.as_millis()
             )),
             None => Ok(()),
         }

@@ -3,7 +3,8 @@
 use super::{batch, table::Cause};
 use crate::{
     event::{Entry, Exchange},
-    ledger::{AFTERMATH_MAX, AnswerSource, Exemption, GroupSessions, Ledger, NEVER, SECOND, is_in_progress},
+    ledger::{AFTERMATH_MAX, AnswerSource, Exemption, GroupSessions, Ledger, is_in_progress},
+    time::{SECOND, SimTime},
 };
 use collections::SortedMap;
 use groups::record::{CurrentAssignmentValue, Record, ShareRecord};
@@ -15,6 +16,7 @@ use protocol::{
     topic_name::SHARE_STATE_TOPIC,
     transaction::ProducerIdAndEpoch,
 };
+use std::time::Duration;
 use transactions::metadata::TransactionState;
 
 /// The APIs that a partition's leader serves.
@@ -46,9 +48,9 @@ pub(super) struct ErrorResponse<'a> {
     ledger: &'a Ledger,
     exchange: &'a Exchange,
     entry: Entry<'a>,
-    acknowledged: &'a SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+    acknowledged: &'a SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, SimTime)>,
     /// The earliest time at which a cause counts. A change takes a moment to reach all parts of a broker.
-    from: u64,
+    from: SimTime,
 }
 
 impl<'a> ErrorResponse<'a> {
@@ -56,7 +58,7 @@ impl<'a> ErrorResponse<'a> {
         ledger: &'a Ledger,
         exchange: &'a Exchange,
         entry: Entry<'a>,
-        acknowledged: &'a SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+        acknowledged: &'a SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, SimTime)>,
     ) -> Self {
         Self { ledger, exchange, entry, acknowledged, from: exchange.sent_at.saturating_sub(SECOND) }
     }
@@ -282,12 +284,14 @@ impl<'a> ErrorResponse<'a> {
             .group
             .or(self.entry.transactional_id)
             .map(|_| self.ledger.property_range("offsets.commit.timeout.ms").0);
-        own.into_iter().chain(of_coordinator).any(|ms| self.ledger.now >= self.exchange.sent_at + ms * 1_000_000)
+        own.into_iter()
+            .chain(of_coordinator)
+            .any(|ms| self.ledger.now >= self.exchange.sent_at + Duration::from_millis(ms))
     }
 
     /// Like [`Ledger::leading_since`]. A Produce request does not depend on the leader epoch, and after an
     /// error a producer without idempotence would write it twice or out of order.
-    fn leading_since(&self, tp: TopicPartition) -> u64 {
+    fn leading_since(&self, tp: TopicPartition) -> SimTime {
         let ledger = self.ledger;
         let broker = self.exchange.broker;
         let is_produce = self.exchange.is(&[api::PRODUCE]);
@@ -299,17 +303,19 @@ impl<'a> ErrorResponse<'a> {
     }
 
     /// Returns the member's group, and the time before which no event can have started the rebalance that it sees.
-    fn stable_since(&self) -> Option<(&'a GroupSessions, u64)> {
+    fn stable_since(&self) -> Option<(&'a GroupSessions, SimTime)> {
         let group = self.ledger.sessions.groups.get(self.entry.group?)?;
         let confirmed_at = self.exchange.member().and_then(|id| group.members.get(id)?.confirmed_at);
         let delay_max = group.session_timeout + group.rebalance_timeout + self.ledger.slack();
-        Some((group, confirmed_at.unwrap_or(0).min(self.from).saturating_sub(delay_max)))
+        Some((group, confirmed_at.unwrap_or(SimTime::START).min(self.from).saturating_sub(delay_max)))
     }
 
     /// Returns whether a member has joined, left or fallen silent since this one last knew its group to be stable.
     fn may_rebalance(&self) -> bool {
         let (ledger, Some((group, from))) = (self.ledger, self.stable_since()) else { return false };
-        let is_silent = |spoke_at: u64| spoke_at >= from && spoke_at + group.timeout_min.unwrap_or(0) <= ledger.now;
+        let is_silent = |spoke_at: SimTime| {
+            spoke_at >= from && spoke_at + group.timeout_min.unwrap_or(Duration::ZERO) <= ledger.now
+        };
         group.changed_at.max(ledger.health.all_undisturbed_since()).max(ledger.health.metadata_changed_at) >= from
             || ledger.injected_at >= Some(from)
             || group.members.values().any(|member| is_silent(member.spoke_at))
@@ -320,10 +326,10 @@ impl<'a> ErrorResponse<'a> {
         let ledger = self.ledger;
         let Some((group, id)) = self.entry.group.zip(self.exchange.member()) else { return true };
         let Some(member) = ledger.sessions.member(group, id) else { return true };
-        let timeout = ledger.sessions.groups[group].timeout_min.unwrap_or(0);
+        let timeout = ledger.sessions.groups[group].timeout_min.unwrap_or(Duration::ZERO);
         let last = self.assignments(group, id).flatten().next();
         let leads_since =
-            ledger.offsets_partition(group).map_or(NEVER, |tp| ledger.leading_since(self.exchange.broker, tp));
+            ledger.offsets_partition(group).map_or(SimTime::NEVER, |tp| ledger.leading_since(self.exchange.broker, tp));
         // A rejoin keeps the member id, and may overtake this response. The error that caused it was checked.
         let is_rejoining = member.joining_until >= self.exchange.sent_at
             && self.exchange.generation() != Some(0)
@@ -336,7 +342,7 @@ impl<'a> ErrorResponse<'a> {
             || member.unsynced_since.is_some_and(|at| ledger.now >= at + timeout)
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
             || member.confirmed_by != Some(self.exchange.broker)
-                && (may_be_unlogged || ledger.now >= leads_since.saturating_add(timeout))
+                && (may_be_unlogged || ledger.now >= leads_since + timeout)
             || last.is_some_and(|current| !current.pending_revocation.is_empty())
     }
 
@@ -394,7 +400,7 @@ impl<'a> ErrorResponse<'a> {
         let may_be_forgotten = ledger.deleted_below(tp) > Offset::ZERO
             || ledger.server_properties.contains("producer.id.expiration.ms")
             || ledger.faults.contains_key("clock-jump");
-        let is_next = |(last, at): &(Sequence, u64)| *at < exchange.sent_at && last.0 == header.base_sequence.0 - 1;
+        let is_next = |(last, at): &(Sequence, SimTime)| *at < exchange.sent_at && last.0 == header.base_sequence.0 - 1;
         may_be_forgotten || !self.acknowledged.get(&(tp, producer)).is_some_and(is_next)
     }
 

@@ -3,13 +3,15 @@
 use super::require;
 use crate::{
     event::{Entry, Exchange},
-    ledger::{AnswerSource, Ledger, MemberSession, SECOND, assignment_in},
+    ledger::{AnswerSource, Ledger, MemberSession, assignment_in},
+    time::{SECOND, SimTime},
 };
 use collections::SortedMap;
 use protocol::{
     api,
     ids::{TopicId, TopicPartition},
 };
+use std::time::Duration;
 
 /// The topic for which each offset can at most have been committed: the one that had the name when the commit was
 /// last acknowledged. The key is the group, the topic's name and the commit's metadata, if it has any.
@@ -31,7 +33,8 @@ impl AcknowledgedCommits {
         }
         let Some(committed_for) = self.0.get(&key(entry.fields.text("metadata"))) else { return Ok(()) };
         // A coordinator takes a moment to act on a deletion, unless it knew of it when it loaded.
-        let loaded_at = ledger.offsets_partition(group).map_or(0, |tp| ledger.role_changed_at(exchange.broker, tp));
+        let loaded_at =
+            ledger.offsets_partition(group).map_or(SimTime::START, |tp| ledger.role_changed_at(exchange.broker, tp));
         let from = loaded_at.clamp(exchange.sent_at.saturating_sub(SECOND), exchange.sent_at);
         let known = ledger.image_when(exchange.broker, from);
         let current = ledger.image.topic_by_name(topic).map(|topic| topic.id).filter(|id| id != committed_for);
@@ -110,7 +113,8 @@ pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Ent
     }
     for (id, group) in &ledger.sessions.groups {
         let is_active = |member: &MemberSession| {
-            let lasts = |at| at + SECOND < exchange.sent_at && ledger.now < at + group.timeout_min.unwrap_or(0);
+            let lasts =
+                |at| at + SECOND < exchange.sent_at && ledger.now < at + group.timeout_min.unwrap_or(Duration::ZERO);
             !member.has_left && member.confirmed_at.is_some_and(lasts) && group.changed_at + SECOND < exchange.sent_at
         };
         if group.members.values().any(is_active) && is_served(ledger, exchange, ledger.offsets_partition(id)) {

@@ -4,7 +4,8 @@
 use super::require;
 use crate::{
     event::{Entry, Exchange},
-    ledger::{Ledger, SECOND},
+    ledger::Ledger,
+    time::SECOND,
 };
 use metadata::image::Image;
 use protocol::{

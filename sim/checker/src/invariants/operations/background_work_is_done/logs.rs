@@ -1,20 +1,22 @@
 //! Pure. The work that is due on one log. Appends show no sizes or segments, so each rule uses a bound: a batch has
 //! at least its header, and a segment spans at most `segment.bytes` and `segment.ms`.
 
-use super::{DueWork, nanos, reconnection_time};
+use super::{DueWork, config_span, reconnection_time};
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
-use crate::ledger::{Replica, SECOND};
+use crate::ledger::Replica;
+use crate::time::{SECOND, SimTime};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::{config::TopicConfig, record::Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::time::Duration;
 use storage::event::LogEvent;
 
 /// The size of a batch's header, in bytes.
 const BATCH_BYTES_MIN: u64 = 61;
 /// The interval at which a broker looks for logs to flush and for a retention check that is due.
-const TICK: u64 = SECOND;
+const TICK: Duration = Duration::from_secs(1);
 /// The pause between two rounds of the cleaner.
 const CLEANER_BACKOFF: &str = "log.cleaner.backoff.ms";
 
@@ -33,7 +35,7 @@ struct OpenLog {
     /// The topic's config on this broker, once it was resolved.
     config: Option<TopicConfig>,
     /// When the broker last changed a config or the log's directory.
-    changed_at: u64,
+    changed_at: SimTime,
     /// The offset from which the log's segments have been written with this config, in this directory.
     known_from: Offset,
     /// The first dirty offset after the last compaction.
@@ -98,7 +100,7 @@ impl OpenLogs {
                 continue;
             };
             let since = ledger.health.undisturbed_since(&[broker]).max(log.changed_at);
-            let mut add = |what, position: Offset, from: u64, timeout| {
+            let mut add = |what, position: Offset, from: SimTime, timeout| {
                 due.push((((broker, tp), what, position.0), since.max(from), timeout));
             };
             let is_assigned = ledger.image.partition(tp).is_some_and(|state| state.replicas.contains(&broker));
@@ -114,23 +116,23 @@ impl OpenLogs {
             let config =
                 log.config.take().unwrap_or_else(|| TopicConfig::resolve(&ledger.image, properties, &topic.name));
             if replica.synced < replica.log_end_offset {
-                add("flushed its log", replica.synced, 0, nanos(config.flush_ms) + TICK);
+                add("flushed its log", replica.synced, SimTime::START, config_span(config.flush_ms) + TICK);
                 let interval_ms = properties.unsigned("gregor.log.background.flush.interval.ms");
                 if interval_ms > 0 {
-                    let two_rounds = nanos(interval_ms.saturating_mul(2));
-                    add("flushed its log in the background", replica.synced, 0, two_rounds + TICK);
+                    let two_rounds = config_span(interval_ms.saturating_mul(2));
+                    add("flushed its log in the background", replica.synced, SimTime::START, two_rounds + TICK);
                 }
             }
             if config.cleanup_policy.delete && !ledger.has_service() {
-                let interval = nanos(properties.unsigned("log.retention.check.interval.ms")) + TICK;
+                let interval = config_span(properties.unsigned("log.retention.check.interval.ms")) + TICK;
                 let start = replica.log_start_offset;
-                let age = nanos(config.retention_ms.unwrap_or(u64::MAX)) + interval;
+                let age = config_span(config.retention_ms.unwrap_or(u64::MAX)) + interval;
                 if replica.high_watermark == replica.log_end_offset {
-                    add("emptied its idle log by retention.ms", replica.log_end_offset, 0, age);
+                    add("emptied its idle log by retention.ms", replica.log_end_offset, SimTime::START, age);
                 }
                 // The cleaner merges newer records into the first segment, which then does not age.
                 if ledger.leading_since(broker, tp) < ledger.now
-                    && age < ledger.now
+                    && age < ledger.now.since_start()
                     && !ledger.has_heavy_load
                     && !config.cleanup_policy.compact
                 {
@@ -138,23 +140,23 @@ impl OpenLogs {
                         "rolled and deleted a segment",
                         start,
                         ledger.committing_since(tp),
-                        age + nanos(config.segment_ms),
+                        age + config_span(config.segment_ms),
                     );
                 }
                 let size_max = config.retention_bytes.filter(|_| !config.cleanup_policy.compact);
                 let bytes = || bytes_min(ledger, tp, replica, start.max(log.known_from), replica.high_watermark);
                 if size_max.is_some_and(|size_max| bytes() > size_max.saturating_add(config.segment_bytes)) {
-                    add("applied retention.bytes", start, 0, interval);
+                    add("applied retention.bytes", start, SimTime::START, interval);
                 }
             }
             if let Some(lag) = log.compaction_lag(ledger, tp, replica, &config)
                 && properties.boolean("log.cleaner.enable")
                 && !self.moving.contains(&(broker, tp))
                 // A log that the cleaner once failed to read stays uncleanable.
-                && ledger.health.undisturbed_since(&[broker]) == 0
+                && ledger.health.undisturbed_since(&[broker]) == SimTime::START
             {
-                let backoff = nanos(self.backoff_ms_max.max(properties.unsigned(CLEANER_BACKOFF)));
-                add("compacted its log", log.first_dirty, 0, lag + 2 * backoff);
+                let backoff = config_span(self.backoff_ms_max.max(properties.unsigned(CLEANER_BACKOFF)));
+                add("compacted its log", log.first_dirty, SimTime::START, lag + 2 * backoff);
             }
             log.config = Some(config);
         }
@@ -169,7 +171,7 @@ impl OpenLog {
         tp: TopicPartition,
         replica: &Replica,
         config: &TopicConfig,
-    ) -> Option<u64> {
+    ) -> Option<Duration> {
         if !config.cleanup_policy.compact || ledger.has_service() || ledger.has_loss(tp) {
             return None;
         }
@@ -179,7 +181,7 @@ impl OpenLog {
         let clean = self.clean_bytes_max.or((self.known_from == Offset::ZERO).then_some(0));
         let is_dirty =
             clean.is_some_and(|clean| dirty as f64 / (clean + dirty) as f64 > config.min_cleanable_dirty_ratio);
-        Some(nanos(if is_dirty { config.min_compaction_lag_ms } else { config.max_compaction_lag_ms }))
+        Some(config_span(if is_dirty { config.min_compaction_lag_ms } else { config.max_compaction_lag_ms }))
     }
 }
 

@@ -4,10 +4,11 @@
 //! - bump the epoch of a consumer group whose members and topics are the same;
 //! - release a partition that its member still reports as owned.
 
-use super::nanos;
+use super::config_span;
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
 use crate::ledger::TransactionTransition;
+use crate::time::SimTime;
 use broker_events::{ReplicaEvent, TransactionEvent};
 use client::connection::RequestStage;
 use collections::SortedMap;
@@ -17,16 +18,17 @@ use protocol::{
     ids::{BrokerId, Offset, PartitionIndex, TopicPartition, WallMillis},
     transaction::ProducerIdAndEpoch,
 };
+use std::time::Duration;
 use transactions::metadata::TransactionState;
 
-/// The error from rounding the times of two clocks to milliseconds, in nanoseconds.
-const ROUNDING: u64 = 5_000_000;
+/// The error from rounding the times of two clocks to milliseconds.
+const ROUNDING: Duration = Duration::from_millis(5);
 
 /// The requests and the times from which a coordinator's actions follow.
 #[derive(Default)]
 pub(super) struct CoordinatorCauses {
     /// A timestamp that a coordinator has taken, and the virtual time at which it did.
-    timestamp: Option<(WallMillis, u64)>,
+    timestamp: Option<(WallMillis, SimTime)>,
     /// The number of requests that may still abort a transaction, by transactional id and by the producer in them.
     aborts: SortedMap<(String, ProducerIdAndEpoch), u32>,
     /// The partitions of its logged assignment that each client has reported as owned in its last heartbeat.
@@ -71,7 +73,10 @@ impl CoordinatorCauses {
         let Some((wall, at)) = self.timestamp.filter(|_| ledger.has_exact_clocks() && !ledger.has_service()) else {
             return false;
         };
-        ledger.now + ROUNDING < (at + nanos(period_ms)).saturating_add_signed((from.0 - wall.0) * 1_000_000)
+        let period_end = at + config_span(period_ms);
+        let shift = Duration::from_millis(from.0.abs_diff(wall.0));
+        let due_at = if from >= wall { period_end + shift } else { period_end.saturating_sub(shift) };
+        ledger.now + ROUNDING < due_at
     }
 
     fn ended(
