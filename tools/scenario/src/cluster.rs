@@ -131,14 +131,15 @@ pub struct ClusterSpec {
     pub secured: bool,
     /// The lowest and the highest one-way network delay, in microseconds. The default is `[100, 1000]`.
     pub delay_us: (u64, u64),
-    /// For gregor's own use: each link has a further one-way delay of up to this much, which the seed chooses and which
-    /// lasts for the whole run. The default is none.
+    /// For gregor's own use: makes some network links slower than others for the whole run. Each gets a random extra
+    /// one-way delay of up to this much. The default is none.
     #[serde(skip_serializing_if = "is_default")]
     pub link_delay_max: TimeSpan,
     /// Server properties, which override those of `config`.
     #[serde(skip_serializing_if = "is_default")]
     pub properties: PropertyMap,
-    /// For gregor's own use: in the scenario of a run directory, the properties that came from the file `config`.
+    /// For gregor's own use: the simulator writes this when it saves a run. It copies the properties from the file that
+    /// `config` names into the saved scenario, and notes here where they came from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copied_from: Option<CopiedProperties>,
     /// Server properties of single nodes, by node id, such as `103 = { broker.rack = "c" }`.

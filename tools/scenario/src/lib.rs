@@ -77,25 +77,29 @@ pub struct Scenario {
     /// The seeds to run. Each seed gives other message delays and replica placements. The default is seed 1.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seeds: Vec<u64>,
-    /// For gregor's own use: the mutants that this scenario must catch.
+    /// For gregor's own use: the deliberate bugs (mutants) that this scenario must detect. It also runs with each of
+    /// them switched on, and must then fail.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pins: Vec<String>,
     /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read. With a
     /// service it is an upper bound: the timeline ends once no step is left that could happen.
     pub duration: TimeSpan,
-    /// For gregor's own use: nodes make rare but legal choices, one more node is killed after the recovery, and an
-    /// operator requests unclean elections for partitions that stay offline.
+    /// For gregor's own use: makes the run harder. Nodes sometimes do what is legal but rare, such as answering a fetch
+    /// without waiting, and one more node is killed after the cluster has recovered. A simulated operator forces an
+    /// election for each partition that stays offline.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stress: bool,
-    /// For gregor's own use: after the timeline, the faults that leave a healthy core stay in place until every client
-    /// has made progress.
+    /// For gregor's own use: checks that the cluster works while some nodes stay broken. After the timeline, the faults
+    /// that it should tolerate stay in place until every client has made progress.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lasting_faults: bool,
-    /// For gregor's own use: the run fails if it has a longer outage than the scenario has with Kafka's defaults.
+    /// For gregor's own use: runs the scenario again with Kafka's defaults, and fails if gregor's defaults make clients
+    /// wait clearly longer.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compare_outages: bool,
-    /// For gregor's own use: present if `gregor sim sweep` generated the timeline. Every step is then optional, the
-    /// fault budget may withhold it, and no outcome has a default expectation.
+    /// For gregor's own use: marks a random timeline from `gregor sim sweep`. The simulator may skip a step that is
+    /// impossible or exceeds the `budget`. The default expectations, such as that no record is duplicated, do not
+    /// apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generated: Option<Generated>,
     /// The nodes and their configuration.

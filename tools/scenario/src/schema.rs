@@ -127,7 +127,8 @@ fn write_tables(page: &mut String, internal: bool) -> std::fmt::Result {
             write!(page, "\n## {heading}\n\n{}\n\n| Key | Meaning |\n|---|---|\n{rows}", description(table))?;
         }
     }
-    writeln!(page, "\n## Faults\n\n| Fault | Target | What happens |\n|---|---|---|")?;
+    let introduction = if internal { INTERNAL_FAULTS_INTRODUCTION } else { "" };
+    writeln!(page, "\n## Faults\n{introduction}\n| Fault | Target | What happens |\n|---|---|---|")?;
     for spec in fault::ALL.iter().filter(|spec| spec.is_internal == internal) {
         let target = match spec.target {
             _ if spec.needs_service => "a service",
@@ -172,12 +173,35 @@ pub fn reference() -> String {
     page
 }
 
+const INTERNALS_INTRODUCTION: &str = r#"# Scenario internals
+
+To test a change to gregor, you may need stranger faults and clients than those in
+[the scenario reference](scenario-reference.md). This page lists them, and any [scenario](scenarios.md) can use them.
+For example, this one lets a leader's fsyncs fail while an admin client keeps moving the topic's partitions:
+
+```toml
+title = "Reassignments survive a disk whose fsyncs fail"
+duration = "15s"
+stress = true
+timeline = [{ at = "5s", fault = "sync-fails", node = "leader of orders-0", duration = "3s" }]
+cluster = { brokers = 4, defaults = "short" }
+topic = [{ name = "orders", min_insync_replicas = 2 }]
+workload = [{ kind = "produce", topic = "orders" }, { kind = "reassign", topic = "orders" }]
+```
+
+Save it as `moves.toml`, and run `gregor sim run moves.toml`. [The simulator](simulator.md) explains how the run is
+checked. `make bless` generates this page from the code in `tools/scenario/src`.
+"#;
+
+const INTERNAL_FAULTS_INTRODUCTION: &str = r#"
+A step of the timeline names a fault, and its target in `node`. A fault between two nodes names the second in `other`.
+"At the end" means when the step's `duration` is over. Where a fault has a choice, such as which bit to flip, the number
+`pick` decides, so try several. A *dedicated* controller is one that is not also a broker.
+"#;
+
 /// Returns the page of the internal keys, workloads and faults, in Markdown.
 pub fn internals() -> String {
-    let mut page = "# Scenario internals\n\nThe keys, workloads and faults that exist to test gregor itself. They are \
-                    valid in any scenario, besides those of\n[the reference](scenario-reference.md). `make bless` \
-                    generates this page.\n"
-        .to_owned();
+    let mut page = INTERNALS_INTRODUCTION.to_owned();
     write_tables(&mut page, true).expect("writing to a string does not fail");
     page
 }

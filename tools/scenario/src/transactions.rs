@@ -28,8 +28,8 @@ pub struct TransactionSpec {
     pub abort_percent: u32,
     /// The percentage of transactions in which the application pauses for longer than the timeout. The default is 0.
     pub pause_percent: u32,
-    /// For gregor's own use: the percentage of `transact` transactions that also send an offset to a group without
-    /// members.
+    /// For gregor's own use: the percentage of a `transact` workload's transactions that also commit an offset. The
+    /// offset belongs to a group without members, so the test needs no consumer.
     #[serde(skip_serializing_if = "is_default")]
     pub offsets_percent: u32,
     /// Whether all `transact` clients have the same transactional id, and so fence each other.

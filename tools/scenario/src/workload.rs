@@ -88,8 +88,8 @@ pub struct Workload {
     /// Whether a producer waits for the result of each record before it sends the next.
     #[serde(default, skip_serializing_if = "is_default")]
     pub waits: bool,
-    /// For gregor's own use: for how long a producer falls silent, after each time that it has sent for half as long.
-    /// It sends without a pause once the timeline has ended.
+    /// For gregor's own use: makes producers pause, so that partitions are idle at times. With 4 seconds, a producer
+    /// sends for 2 seconds and pauses for 4, until the timeline ends.
     #[serde(default, skip_serializing_if = "is_default")]
     pub silence: TimeSpan,
     /// The number of records after which a producer stops. The default is no limit; for a service's input it is 24,
@@ -125,7 +125,7 @@ pub struct Workload {
     #[serde(default, skip_serializing_if = "is_default")]
     pub delivers: DeliverySemantics,
     /// For gregor's own use: whether group members keep leaving, crashing, stalling and rejoining, and vary how they
-    /// commit. The timeline then does not wait for the group's first offsets.
+    /// commit. The timeline then starts without waiting for the group's first commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub churn: bool,
     /// For gregor's own use: whether each new member chooses at random between the classic protocol and the consumer
@@ -141,7 +141,8 @@ pub struct Workload {
     /// The properties of Kafka's Java clients, such as `acks`. They override those of `config`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub properties: PropertyMap,
-    /// For gregor's own use: in the scenario of a run directory, the properties that came from the file `config`.
+    /// For gregor's own use: the simulator writes this when it saves a run. It copies the properties from the file that
+    /// `config` names into the saved scenario, and notes here where they came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copied_from: Option<CopiedProperties>,
     /// The transactions of `transact` and `pipeline` clients.
@@ -355,7 +356,8 @@ pub enum WorkloadKind {
     Pipeline,
     /// Your own program, as real processes. The `produce` workloads write its input.
     Service,
-    /// For gregor's own use: uses raw connections: sends malformed or incomplete requests and leaves responses unread.
+    /// For gregor's own use: misbehaves on purpose: sends malformed or incomplete requests, and leaves responses
+    /// unread.
     Raw,
     /// For gregor's own use: repeatedly deletes and recreates the topic, and produces to it while it exists.
     Recreate,
@@ -376,12 +378,14 @@ pub enum WorkloadKind {
     /// For gregor's own use: lists and describes groups and transactions, and looks up offsets and leader epochs, as a
     /// monitoring tool does.
     Inspect,
-    /// For gregor's own use: reads, joins groups and ends transactions with no more care than the protocol requires. It
-    /// follows every redirect, may never revoke, retries without a backoff, and sends its old epochs.
+    /// For gregor's own use: reads, joins groups and ends transactions as a careless client library might. It goes to
+    /// any broker that a response names, may never give up its partitions, retries without a backoff, and sends
+    /// outdated epochs.
     Minimal,
     /// For gregor's own use: in a secured cluster, sends requests of many kinds as users whose permissions change.
     Tenant,
-    /// For gregor's own use: in a secured cluster, creates and deletes the ACLs of tenants, and one of their users.
+    /// For gregor's own use: in a secured cluster, keeps granting and revoking the permissions of the `tenant`
+    /// workload, and deletes and recreates one of its users.
     Acls,
     /// For gregor's own use: in a secured cluster, sets and removes quotas. `rate_per_s` is the rate that clients must
     /// still reach.
