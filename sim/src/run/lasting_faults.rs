@@ -4,6 +4,9 @@
 //!
 //! Roles move meanwhile, so the core is chosen again on each tick, and the check starts again if another fault has to
 //! end. Admin clients go on, because they assume a healed network when they stop.
+//!
+//! Faults on clients end too, and so do those that slow down a node which stays in service, because clients would have
+//! to wait for it. A run that has had quotas skips this check.
 
 use super::{Runner, ending::PROGRESS_TIMEOUT, timeline::BegunFault};
 use crate::{

@@ -1,4 +1,8 @@
 //! The liveness of share groups: after the faults they get new records, and in the end their lag is zero.
+//!
+//! A slow group passes if it is still working through its backlog. A delivery that repeats an earlier delivery count is
+//! not such progress. A group is excused if a partition that it needs is offline or has lost committed records, or if a
+//! transaction may hang. The outcome `unread` then shows what it has missed.
 
 use super::{Runner, ending::PROGRESS_TIMEOUT};
 use crate::{clock, time::in_seconds};

@@ -1,5 +1,10 @@
 //! Silent corruption of data at rest: bit flips and misdirected writes, mostly in closed segments, where only a later
 //! read can detect them.
+//!
+//! One corruption is left out, because no broker could detect it. A batch's CRC does not cover its base offset, so in a
+//! compacted log a flipped bit can move the batch into a gap that compaction has left. Only the `.gapindex` file has
+//! the original offset. Such a flip therefore waits until that file's entry is durable, and the fault `lost-files`
+//! leaves these files alone.
 
 use super::SimCluster;
 use crate::event::ClusterEvent;

@@ -1,6 +1,13 @@
 //! Flips bits in the files of a stopped node, of every kind in [`super::file_kinds`].
 //!
 //! At most one file of each log is hit, because two files of a log may be each other's only cross-check.
+//!
+//! In a segment, any field of a batch's header can be hit, with two exceptions that no broker could detect:
+//!
+//! - a leader epoch that still lies between those of the neighbouring batches;
+//! - a base offset in an active segment that has gaps from compaction, because its `.gapindex` is not complete yet.
+//!
+//! The run fails if a node has a file of an unknown kind, so that a new kind cannot go untested.
 
 use super::{
     SimCluster,

@@ -4,6 +4,14 @@
 //! The restored ISRs may contain replicas that have since fallen behind, and the next leader epochs and producer ids
 //! may already be in use. The controller therefore clears every ISR and elects the most complete replica
 //! ([`super::recovery`]), in a leader epoch above all used ones. Kafka has no counterpart.
+//!
+//! The controller learns of a restore only from the brokers. Two rules make sure that it does so in time:
+//!
+//! - A leader may know of a lost ISR change only from the controller's response, and not from its metadata. It reports
+//!   that too, although it need not restart.
+//! - The backup may name a leader that has since been replaced, and that leader could remove its successor from the ISR
+//!   before the successor reports. So a newly active controller lets no leader remove a broker from an ISR until a
+//!   heartbeat shows that this broker has no newer metadata (`proposals.rs`).
 
 use super::push_change;
 use crate::control::draft::MetadataDraft;

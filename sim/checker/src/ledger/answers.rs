@@ -1,4 +1,21 @@
 //! Pure. Which wrong answers to a client a loss of records or a restore of the quorum can explain, and for how long.
+//!
+//! A broker that has lost state gives wrong responses without having a bug. A loss excuses only the responses that come
+//! from what was lost:
+//!
+//! - After a restore of the quorum: leaders, coordinators, leader epochs and topics, until the running brokers have the
+//!   new metadata.
+//! - After a partition has lost records: the offsets of its log, until its ISR is full again and its leader has no
+//!   fault.
+//! - After a producer's batch is lost: errors about its sequence numbers and epoch in that partition, until it has a
+//!   later producer epoch.
+//! - After a group's record is lost: the errors and assignments of members that had joined before the coordinator
+//!   loaded the group.
+//! - After a record of a group or a transactional id is lost: its offsets, its state and its absence from a list, for
+//!   the rest of the run.
+//!
+//! All of these but the first are also excused if the broker's log is corrupt while the partition is beyond its fault
+//! budget, or if a restore has undone a change of the topic.
 
 use super::{Exemption, Ledger};
 use crate::{event::Exchange, time::SECOND};

@@ -2,6 +2,11 @@
 //! sweep prints the counts, so that an exemption which hides much is noticed.
 //!
 //! An exemption decides only whether gregor is blamed. If a client was harmed, an outcome must show it.
+//!
+//! Checks that never start are not counted. These are the deadlines during a fault, the progress of consumers of a
+//! topic that has lost records, and `quarantine_has_cause` after an unclean election. Once a transaction has lost a
+//! marker or its decision, it may stay open for good, as in Kafka, so the run also stops waiting for transactions to
+//! end.
 
 use super::Ledger;
 use collections::SortedMap;

@@ -2,6 +2,10 @@
 //!
 //! A deadline counts from its cause, or from the end of the last disturbance of the parties that it needs, whichever
 //! is later. Faults on other nodes and links do not extend it.
+//!
+//! A node or a link is *disturbed* during a fault on it, and for a while afterwards, because TCP backs off and takes
+//! time to send again. That while is as long as the fault has lasted, up to 11 seconds, plus an allowance for the
+//! scenario's timeouts.
 
 use super::Ledger;
 use crate::{

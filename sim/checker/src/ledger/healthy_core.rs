@@ -5,6 +5,17 @@
 //! controller from its majority, and a leader from the active controller. The core therefore needs working links to
 //! both while they keep their roles, and a client needs one to the leader. A leader also keeps its role without new
 //! metadata (`BrokerHeartbeatManager.calculateNextBrokerState`), and then serves only with the replicas that it knows.
+//!
+//! Even with enough healthy nodes, a partition has no core in these cases, because a correct cluster may stall in them:
+//!
+//! - The faults have exceeded its fault budget, so it may have to wait for an operator.
+//! - It needs a replica that must first catch up, and replication is throttled.
+//! - Its ISR has to change, and a fault delays the leader's request for that.
+//! - A member of its ISR has a slow disk or link. That member stays in the ISR, and delays every commit.
+//! - A faulty broker gives the client metadata without the partition or its leader. The client may keep asking that
+//!   broker.
+//!
+//! A short delay on a link is no fault: up to a twentieth of the shortest timeout by which nodes detect failures.
 
 use super::Ledger;
 use crate::{

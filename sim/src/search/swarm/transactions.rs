@@ -1,4 +1,7 @@
 //! Pure. Adds transactions to a generated scenario: transactional clients, their readers, and short limits.
+//!
+//! Only transactions of version 2 write to the topic that is deleted and recreated, because only they name it by its
+//! id.
 
 use super::{
     KeyedRng, ORDERS,

@@ -1,5 +1,8 @@
 //! A client that stops for good. No process takes its place, so the cluster and the other clients must go on without
 //! it: its member is removed from the group, and its transaction is aborted.
+//!
+//! The end of a run needs some clients, so they are spared: the last producer of a topic, a group's last reader of a
+//! topic, and the workloads that must undo their changes (`recreate`, `throttle`, `acls` and `quotas`).
 
 use super::{BeginResult, Fault, FaultKind, FaultTarget};
 use crate::{event::FIRST_CLIENT, world::SimCluster};

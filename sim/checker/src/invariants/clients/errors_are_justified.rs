@@ -2,6 +2,10 @@
 //!
 //! [`table`] lists the possible causes of each code, and [`causes`] decides from the ledger whether one of them held
 //! between the request and its response. Most codes have none: they answer only a request that no such client sends.
+//!
+//! A cause also counts if it held up to a second before the request. A new leader epoch with the same leader is no
+//! cause to reject a batch outside a transaction. The workloads `raw` and `tenant` provoke errors on purpose, so their
+//! requests are not checked.
 
 mod causes;
 mod table;

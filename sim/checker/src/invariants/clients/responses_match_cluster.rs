@@ -2,6 +2,15 @@
 //! coordinators, the offsets of a log, assignments, committed offsets, and the lists of groups and transactions.
 //!
 //! Other invariants check the records in a Fetch response and the offset in a Produce response.
+//!
+//! These rules apply too:
+//!
+//! - A member learns its assignment. A heartbeat with all fields gets it, and a response without one means that the
+//!   last one still holds. The leader of a classic group assigns partitions only to members of its generation.
+//! - A fetched offset is not that of a deleted topic.
+//! - A replica that serves a request has the leader epoch that the request names. It is in the ISR, unless it is a
+//!   follower that serves a fetch under a lease from its leader.
+//! - The replica to which a consumer is sent is in the ISR, and is either the leader or in the consumer's rack.
 
 mod coordinators;
 mod logs;

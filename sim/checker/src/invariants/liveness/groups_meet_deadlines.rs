@@ -4,6 +4,10 @@
 //!   does not, but it must no longer tell the other members of that generation that all is well.
 //! - It removes a member of a consumer group that does not revoke its partitions within the rebalance timeout.
 //! - It answers a JoinGroup or a SyncGroup within the rebalance timeout, whatever the other members do.
+//!
+//! A JoinGroup or a SyncGroup has no deadline if it is queued behind one that its client has abandoned. Nor has it one
+//! if it times out after a fault on its client or broker, which may have dropped it. A group whose stored records the
+//! faults have destroyed is excused.
 
 use super::{Schedule, overdue};
 use crate::event::Exchange;

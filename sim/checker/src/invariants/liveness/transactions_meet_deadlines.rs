@@ -4,6 +4,8 @@
 //! - A decided transaction is complete soon, if its partitions and that of its coordinator can commit.
 //! - Once all markers of its current coordinator are committed it needs only the leaders, however slow their followers
 //!   are. A new coordinator writes the markers again.
+//!
+//! A transactional id whose stored records the faults have destroyed is excused.
 
 use super::{Schedule, overdue};
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};

@@ -3,6 +3,9 @@
 //!
 //! Once a second, the check lists the work that the ledger shows to be due, each with a position that its progress
 //! changes. Work is late if it stays on the list for longer than its configs allow while its parties are undisturbed.
+//!
+//! The ledger knows batches, but not files. So the check notices that a segment has not rolled only if retention or
+//! compaction waits for that, and does not notice a deleted segment whose file stays on the disk.
 
 mod logs;
 

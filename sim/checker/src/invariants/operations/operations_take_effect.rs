@@ -2,6 +2,9 @@
 //! has had the effect of a success, or the reason for a refusal. In an undisturbed cluster, no such request waits long.
 //!
 //! `changes_have_causes` checks that an effect lasts, and `deletion_is_allowed` that replicas apply DeleteRecords.
+//!
+//! The check accepts any refusal of a config, a feature level or a move between log directories. It does not look at
+//! changes of ACLs, quotas or users.
 
 use super::target_replicas;
 use crate::event::{Entry, Exchange};

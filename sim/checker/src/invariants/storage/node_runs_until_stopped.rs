@@ -1,5 +1,9 @@
-//! Pure. A node's process exits without being stopped only if its disks fail or belong to another node. An exit for any
-//! other reason removes a healthy replica or controller from the cluster.
+//! Pure. A node's process does not exit by itself, which would take a healthy replica or controller from the cluster.
+//! It may exit only if:
+//!
+//! - its disks fail, or belong to another node;
+//! - it has to restart because the controllers were restored from a backup;
+//! - it refuses to start because a file is corrupt, or because it has two different logs of one partition.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,8 @@
 //! Pure. Log recovery: after a crash, a log has every record that was synced to disk, and no record that it did not
 //! have before.
+//!
+//! Corruption that reaches the stored recovery point, or lies above it, looks like a torn write. Recovery may then cut
+//! the log there, even if later records were synced.
 
 use crate::event::{ClusterEvent, DiskChange};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

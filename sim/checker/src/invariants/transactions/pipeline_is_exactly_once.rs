@@ -3,6 +3,10 @@
 //! (KIP-447). With atomicity, the output then has one record for each of them.
 //!
 //! Exemptions: input that was removed, and one more pass over the input each time the group's offset expires.
+//!
+//! In transaction version 1, a request that got no response can act on a later transaction (KAFKA-17754). For group
+//! offsets, the exemption is broad: one such request excuses every later stale offset in that producer epoch, and all
+//! input that its transactions process twice or not at all.
 
 use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
