@@ -6,7 +6,7 @@
 
 use crate::{config::ServerConfig, controller_link::ControllerLink, forwarding, metadata_cache::MetadataCache};
 use collections::SortedSet;
-use metadata::config::{Properties, share::ACCEPTS_DEAD_LETTERS};
+use metadata::config::{Properties, broker_keys, topic_keys};
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -138,53 +138,66 @@ fn offsets_topic(server_config: &ServerConfig) -> CreatableTopic {
         .with_num_partitions(server_config.offsets_topic_partitions)
         .with_replication_factor(server_config.offsets_topic_replicas)
         .with_configs(vec![
-            config("cleanup.policy", "compact".to_owned()),
-            config("segment.bytes", server_config.offsets_topic_segment_bytes.to_string()),
-            config("compression.type", "producer".to_owned()),
+            config(topic_keys::CLEANUP_POLICY.name(), "compact".to_owned()),
+            config(topic_keys::SEGMENT_BYTES.name(), server_config.offsets_topic_segment_bytes.to_string()),
+            config(topic_keys::COMPRESSION_TYPE.name(), "producer".to_owned()),
         ])
 }
 
 /// Returns the definition of `__transaction_state` (`TransactionStateManager.transactionTopicConfigs`).
 fn transaction_state_topic(properties: &Properties) -> CreatableTopic {
-    let replicas = i16::try_from(properties.int("transaction.state.log.replication.factor")).unwrap_or(i16::MAX);
+    let replicas =
+        i16::try_from(properties.value(broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR)).unwrap_or(i16::MAX);
     CreatableTopic::default()
         .with_name(topic_name(TRANSACTION_STATE_TOPIC))
-        .with_num_partitions(properties.int("transaction.state.log.num.partitions"))
+        .with_num_partitions(properties.value(broker_keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS))
         .with_replication_factor(replicas)
         .with_configs(vec![
-            config("cleanup.policy", "compact".to_owned()),
-            config("segment.bytes", properties.int("transaction.state.log.segment.bytes").to_string()),
-            config("compression.type", "uncompressed".to_owned()),
-            config("min.insync.replicas", properties.int("transaction.state.log.min.isr").to_string()),
-            config("unclean.leader.election.enable", "false".to_owned()),
+            config(topic_keys::CLEANUP_POLICY.name(), "compact".to_owned()),
+            config(
+                topic_keys::SEGMENT_BYTES.name(),
+                properties.value(broker_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES).to_string(),
+            ),
+            config(topic_keys::COMPRESSION_TYPE.name(), "uncompressed".to_owned()),
+            config(
+                topic_keys::MIN_INSYNC_REPLICAS.name(),
+                properties.value(broker_keys::TRANSACTION_STATE_LOG_MIN_ISR).to_string(),
+            ),
+            config(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(), "false".to_owned()),
         ])
 }
 
 /// Returns the definition of `__share_group_state` (`ShareCoordinatorService.shareGroupStateTopicConfigs`).
 fn share_state_topic(properties: &Properties) -> CreatableTopic {
-    let replicas = properties.int("share.coordinator.state.topic.replication.factor");
+    let replicas = properties.value(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR);
     CreatableTopic::default()
         .with_name(topic_name(SHARE_STATE_TOPIC))
-        .with_num_partitions(properties.int("share.coordinator.state.topic.num.partitions"))
+        .with_num_partitions(properties.value(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS))
         .with_replication_factor(i16::try_from(replicas).unwrap_or(i16::MAX))
         .with_configs(vec![
-            config("cleanup.policy", "delete".to_owned()),
-            config("segment.bytes", properties.int("share.coordinator.state.topic.segment.bytes").to_string()),
-            config("compression.type", "producer".to_owned()),
-            config("min.insync.replicas", properties.int("share.coordinator.state.topic.min.isr").to_string()),
-            config("retention.ms", "-1".to_owned()),
+            config(topic_keys::CLEANUP_POLICY.name(), "delete".to_owned()),
+            config(
+                topic_keys::SEGMENT_BYTES.name(),
+                properties.value(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES).to_string(),
+            ),
+            config(topic_keys::COMPRESSION_TYPE.name(), "producer".to_owned()),
+            config(
+                topic_keys::MIN_INSYNC_REPLICAS.name(),
+                properties.value(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR).to_string(),
+            ),
+            config(topic_keys::RETENTION_MS.name(), "-1".to_owned()),
             // Kafka omits this, so that a broker's `log.retention.bytes` can delete snapshots that are still needed.
-            config("retention.bytes", "-1".to_owned()),
+            config(topic_keys::RETENTION_BYTES.name(), "-1".to_owned()),
             // Kafka omits this too. A share partition whose state is lost delivers nothing until it is reset.
-            config("unclean.leader.election.enable", "false".to_owned()),
+            config(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(), "false".to_owned()),
         ])
 }
 
 /// Returns the definition of a dead-letter topic (`ShareGroupDLQStateManager.createTopicBuilder`).
 fn dead_letter_topic(name: &str) -> CreatableTopic {
     let configs = vec![
-        config(ACCEPTS_DEAD_LETTERS, "true".to_owned()),
-        config("message.timestamp.type", "CreateTime".to_owned()),
+        config(topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name(), "true".to_owned()),
+        config(topic_keys::MESSAGE_TIMESTAMP_TYPE.name(), "CreateTime".to_owned()),
     ];
     CreatableTopic::default()
         .with_name(topic_name(name))

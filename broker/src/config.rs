@@ -3,7 +3,11 @@
 //! This module reads no file and no environment variable: the caller that starts the broker does that.
 
 use collections::SortedMap;
-use metadata::{config::Properties, image::supported_metadata_versions, record::FeatureRange};
+use metadata::{
+    config::{Properties, broker_keys},
+    image::supported_metadata_versions,
+    record::FeatureRange,
+};
 use protocol::ids::BrokerId;
 use std::{sync::Arc, time::Duration};
 
@@ -79,24 +83,26 @@ pub struct ServerConfig {
 impl ServerConfig {
     /// Reads the values from the static broker configuration.
     pub fn new(properties: &Properties) -> Self {
-        let size = |name| usize::try_from(properties.long(name)).unwrap_or(usize::MAX);
         Self {
-            auto_create_topics: properties.boolean("auto.create.topics.enable"),
-            num_partitions: properties.int("num.partitions"),
-            default_replication_factor: i16::try_from(properties.int("default.replication.factor")).unwrap_or(i16::MAX),
-            fetch_bytes_max: size("fetch.max.bytes"),
-            fetch_session_slots: size("max.incremental.fetch.session.cache.slots"),
-            has_rack_aware_selector: properties.text("replica.selector.class").is_some_and(|class| !class.is_empty()),
-            described_partitions_max: properties.int("max.request.partition.size.limit"),
-            heartbeat_interval: Duration::from_millis(properties.unsigned("broker.heartbeat.interval.ms")),
-            session_timeout: Duration::from_millis(properties.unsigned("broker.session.timeout.ms")),
-            metadata_versions: supported_metadata_versions(properties),
-            controlled_shutdown: properties.boolean("controlled.shutdown.enable"),
-            offsets_commit_timeout: Duration::from_millis(properties.unsigned("offsets.commit.timeout.ms")),
-            offsets_topic_partitions: properties.int("offsets.topic.num.partitions"),
-            offsets_topic_replicas: i16::try_from(properties.int("offsets.topic.replication.factor"))
+            auto_create_topics: properties.value(broker_keys::AUTO_CREATE_TOPICS_ENABLE),
+            num_partitions: properties.value(broker_keys::NUM_PARTITIONS),
+            default_replication_factor: i16::try_from(properties.value(broker_keys::DEFAULT_REPLICATION_FACTOR))
                 .unwrap_or(i16::MAX),
-            offsets_topic_segment_bytes: properties.int("offsets.topic.segment.bytes"),
+            fetch_bytes_max: properties.value(broker_keys::FETCH_MAX_BYTES),
+            fetch_session_slots: properties.value(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+            has_rack_aware_selector: properties
+                .text(broker_keys::REPLICA_SELECTOR_CLASS)
+                .is_some_and(|class| !class.is_empty()),
+            described_partitions_max: properties.value(broker_keys::MAX_REQUEST_PARTITION_SIZE_LIMIT),
+            heartbeat_interval: properties.value(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS),
+            session_timeout: properties.value(broker_keys::BROKER_SESSION_TIMEOUT_MS),
+            metadata_versions: supported_metadata_versions(properties),
+            controlled_shutdown: properties.value(broker_keys::CONTROLLED_SHUTDOWN_ENABLE),
+            offsets_commit_timeout: properties.value(broker_keys::OFFSETS_COMMIT_TIMEOUT_MS),
+            offsets_topic_partitions: properties.value(broker_keys::OFFSETS_TOPIC_NUM_PARTITIONS),
+            offsets_topic_replicas: i16::try_from(properties.value(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR))
+                .unwrap_or(i16::MAX),
+            offsets_topic_segment_bytes: properties.value(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES),
         }
     }
 }

@@ -28,16 +28,13 @@ use groups::{
     share::ShareMembershipConfig,
 };
 use metadata::{
-    config::{Properties, share::ShareGroupConfig},
+    config::{Properties, broker_keys, share::ShareGroupConfig},
     delta::MetadataChanges,
     image::{Image, TopicImage},
     record::ConfigResource,
 };
 use protocol::{error_code::ErrorCode, ids::BrokerId};
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::sync::{Arc, Weak};
 use timeouts::TimeoutLimits;
 
 /// The group coordinator's part of the broker configuration.
@@ -58,31 +55,32 @@ pub struct CoordinatorConfig {
 impl CoordinatorConfig {
     /// Reads the values from the static broker configuration.
     fn new(properties: &Properties, coordinator: Weak<GroupCoordinator>) -> Self {
-        let minutes = properties.int("offsets.retention.minutes");
+        let minutes = properties.value(broker_keys::OFFSETS_RETENTION_MINUTES.as_number());
         let groups = GroupCoordinatorConfig {
             classic: classic::ClassicGroupConfig {
-                initial_rebalance_delay_ms: properties.int("group.initial.rebalance.delay.ms"),
-                min_session_timeout_ms: properties.int("group.min.session.timeout.ms"),
-                max_session_timeout_ms: properties.int("group.max.session.timeout.ms"),
-                max_size: usize::try_from(properties.int("group.max.size")).unwrap_or(usize::MAX),
+                initial_rebalance_delay_ms: properties.wire_millis(broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+                min_session_timeout_ms: properties.wire_millis(broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS),
+                max_session_timeout_ms: properties.wire_millis(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+                max_size: properties.value(broker_keys::GROUP_MAX_SIZE),
                 record_bytes_max: record_bytes_max(properties),
                 ..classic::ClassicGroupConfig::default()
             },
             consumer: consumer_groups(properties),
             migration: properties
-                .text("group.consumer.migration.policy")
+                .text(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY)
                 .and_then(MigrationPolicy::from_name)
                 .unwrap_or_default(),
-            offsets_retention_ms: i64::from(minutes) * 60_000,
-            offsets_retention_check_interval_ms: properties.unsigned("offsets.retention.check.interval.ms"),
-            offset_metadata_bytes_max: usize::try_from(properties.int("offset.metadata.max.bytes")).unwrap_or(0),
+            offsets_retention_ms: minutes * 60_000,
+            offsets_retention_check_interval_ms: properties
+                .value(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS.in_millis()),
+            offset_metadata_bytes_max: properties.value(broker_keys::OFFSET_METADATA_MAX_BYTES),
         };
-        let protocols = properties.list("group.coordinator.rebalance.protocols");
+        let protocols = properties.list(broker_keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS);
         let consumer_groups = protocols.contains(&"consumer");
         Self {
             groups,
             consumer_groups,
-            load_bytes: usize::try_from(properties.int("offsets.load.buffer.size")).unwrap_or(1),
+            load_bytes: properties.value(broker_keys::OFFSETS_LOAD_BUFFER_SIZE),
             timeout_limits: TimeoutLimits::new(properties),
             properties: properties.clone(),
             coordinator,
@@ -93,20 +91,19 @@ impl CoordinatorConfig {
     pub fn share_membership(&self, image: &Image, group: &str) -> ShareMembershipConfig {
         let ShareGroupConfig { session_timeout, heartbeat_interval, assignment_interval, .. } =
             ShareGroupConfig::of(image, &self.properties, group);
-        let size_max = usize::try_from(self.properties.int("group.share.max.size")).unwrap_or(usize::MAX);
+        let size_max = self.properties.value(broker_keys::GROUP_SHARE_MAX_SIZE);
         ShareMembershipConfig { session_timeout, heartbeat_interval, assignment_interval, size_max }
     }
 }
 
 fn consumer_groups(properties: &Properties) -> ConsumerGroupConfig {
-    let millis = |key| Duration::from_millis(properties.unsigned(key));
-    let assignors = properties.list("group.consumer.assignors");
+    let assignors = properties.list(broker_keys::GROUP_CONSUMER_ASSIGNORS);
     ConsumerGroupConfig {
-        session_timeout: millis("group.consumer.session.timeout.ms"),
-        heartbeat_interval: millis("group.consumer.heartbeat.interval.ms"),
-        size_max: usize::try_from(properties.int("group.consumer.max.size")).unwrap_or(usize::MAX),
+        session_timeout: properties.value(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+        heartbeat_interval: properties.value(broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+        size_max: properties.value(broker_keys::GROUP_CONSUMER_MAX_SIZE),
         assignors: assignors.iter().filter_map(|name| Assignor::from_name(name)).collect(),
-        regex_refresh_interval: millis("group.consumer.regex.refresh.interval.ms"),
+        regex_refresh_interval: properties.value(broker_keys::GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
         record_bytes_max: record_bytes_max(properties),
     }
 }
@@ -114,7 +111,7 @@ fn consumer_groups(properties: &Properties) -> ConsumerGroupConfig {
 /// Returns the share of a segment that member data may fill, in bytes. The rest is reserved for the group's own name
 /// fields.
 fn record_bytes_max(properties: &Properties) -> usize {
-    usize::try_from(properties.int("offsets.topic.segment.bytes")).unwrap_or(0) / 4 * 3
+    usize::try_from(properties.value(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES)).unwrap_or(0) / 4 * 3
 }
 
 /// The group coordinator: one shard for each `__consumer_offsets` partition that this broker leads.

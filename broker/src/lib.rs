@@ -46,7 +46,7 @@ use controller_link::ControllerLink;
 use handlers::{NodeLinks, Services};
 use inter_broker::InterBrokerClient;
 use lifecycle::{BrokerLifecycle, RegistrationInfo};
-use metadata::config::{PropertyOrigin, cordon};
+use metadata::config::{PropertyOrigin, broker_keys, cordon};
 use metadata::delta::MetadataChanges;
 use metadata::image::{Image, supported_features, supported_metadata_versions};
 use metadata::record::{Endpoint, FeatureRange};
@@ -586,16 +586,15 @@ fn registration(
 
 fn fetcher_config(config: &BrokerConfig, brokers: InterBrokerClient) -> FetcherConfig {
     let properties = &config.properties;
-    let millis = |name| Duration::from_millis(properties.unsigned(name));
     FetcherConfig {
         brokers,
         rack: config.rack.clone().unwrap_or_default(),
-        wait_max: millis("replica.fetch.wait.max.ms"),
-        bytes_min: properties.int("replica.fetch.min.bytes"),
-        partition_bytes_max: properties.int("replica.fetch.max.bytes"),
-        response_bytes_max: properties.int("replica.fetch.response.max.bytes"),
+        wait_max: properties.value(broker_keys::REPLICA_FETCH_WAIT_MAX_MS),
+        bytes_min: properties.value(broker_keys::REPLICA_FETCH_MIN_BYTES),
+        partition_bytes_max: properties.value(broker_keys::REPLICA_FETCH_MAX_BYTES),
+        response_bytes_max: properties.value(broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
         // Without a pause, a fetcher whose attempts fail at once would never yield.
-        backoff_max: millis("replica.fetch.backoff.ms").max(Duration::from_millis(1)),
-        socket_timeout: millis("replica.socket.timeout.ms"),
+        backoff_max: properties.value(broker_keys::REPLICA_FETCH_BACKOFF_MS).max(Duration::from_millis(1)),
+        socket_timeout: properties.value(broker_keys::REPLICA_SOCKET_TIMEOUT_MS),
     }
 }

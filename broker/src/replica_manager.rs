@@ -33,8 +33,8 @@ use crate::partition::{
 };
 use crate::topic_configs::TopicConfigCache;
 use collections::{SortedMap, SortedSet};
-use metadata::config::effective::{ConfigLayers, broker_long};
-use metadata::config::{Properties, cordon};
+use metadata::config::effective::{ConfigLayers, broker_value};
+use metadata::config::{Properties, broker_keys, cordon};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::ConfigResource;
 use protocol::ids::{
@@ -280,7 +280,7 @@ impl ReplicaManager {
 
     /// Warns if the node's static `min.insync.replicas` differs from the cluster-wide value, which overrides it.
     fn check_min_insync_replicas(&self, image: &Image) {
-        let name = "min.insync.replicas";
+        let name = broker_keys::MIN_INSYNC_REPLICAS.name();
         let own = self.properties.get(name);
         let all = image.configs.get(&ConfigResource::Broker(None), name);
         if let (Some(own), Some(all)) = (own, all)
@@ -382,11 +382,11 @@ impl ReplicaManager {
 
     fn configure_limits(&self, image: &Image) {
         let layers = ConfigLayers::for_broker(image, &self.properties, Some(self.context.local));
-        let rate = |name| broker_long(&layers, name).unsigned_abs();
-        self.context.throttles.leaders.set_rate(rate("leader.replication.throttled.rate"));
-        self.context.throttles.followers.set_rate(rate("follower.replication.throttled.rate"));
-        self.context.throttles.moves.set_rate(rate("replica.alter.log.dirs.io.max.bytes.per.second"));
-        self.context.producers.set_max(broker_long(&layers, "gregor.producer.ids.max").unsigned_abs());
+        let rate = |key| broker_value(&layers, key);
+        self.context.throttles.leaders.set_rate(rate(broker_keys::LEADER_REPLICATION_THROTTLED_RATE));
+        self.context.throttles.followers.set_rate(rate(broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE));
+        self.context.throttles.moves.set_rate(rate(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND));
+        self.context.producers.set_max(broker_value(&layers, broker_keys::GREGOR_PRODUCER_IDS_MAX));
     }
 
     fn replica_config(&self, image: &Arc<Image>, partition: &Partition) -> ReplicaConfig {

@@ -12,7 +12,11 @@ mod shard;
 
 use crate::coordinator::{CoordinatorRuntime, UncommittedResult};
 use crate::{metrics::Counter, replica_manager::ReplicaManager};
-use metadata::{config::Properties, delta::MetadataChanges, image::Image};
+use metadata::{
+    config::{Properties, broker_keys},
+    delta::MetadataChanges,
+    image::Image,
+};
 use protocol::{
     coordinator::{Effects, partition_for},
     error_code::ErrorCode,
@@ -36,16 +40,18 @@ impl ShareCoordinator {
     /// Creates a coordinator without shards.
     pub fn new(node_id: BrokerId, properties: &Properties, partitions: Arc<ReplicaManager>) -> Self {
         let config = ShareShardConfig {
-            updates_per_snapshot: properties.unsigned("share.coordinator.snapshot.update.records.per.snapshot"),
-            cold_interval_ms: properties.unsigned("share.coordinator.cold.partition.snapshot.interval.ms"),
-            prune_interval_ms: properties.unsigned("share.coordinator.state.topic.prune.interval.ms"),
+            updates_per_snapshot: properties.value(broker_keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT),
+            cold_interval_ms: properties
+                .value(broker_keys::SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS.in_millis()),
+            prune_interval_ms: properties
+                .value(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS.in_millis()),
             written: Counter::default(),
         };
-        let load_bytes = usize::try_from(properties.int("share.coordinator.load.buffer.size")).unwrap_or(1);
+        let load_bytes = properties.value(broker_keys::SHARE_COORDINATOR_LOAD_BUFFER_SIZE);
         Self {
             shards: CoordinatorRuntime::new(node_id, config, load_bytes, partitions.clone()),
             partitions,
-            commit_timeout: Duration::from_millis(properties.unsigned("share.coordinator.write.timeout.ms")),
+            commit_timeout: properties.value(broker_keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS),
         }
     }
 

@@ -38,7 +38,10 @@ use crate::{
     share_coordinator::{dead_letters::DeadLetterWriter, persister::SharePersister},
 };
 use collections::SortedMap;
-use metadata::{config::Properties, delta::MetadataChanges};
+use metadata::{
+    config::{Properties, broker_keys},
+    delta::MetadataChanges,
+};
 use metrics::DeliveryMetrics;
 use protocol::{
     error_code::ErrorCode,
@@ -91,7 +94,7 @@ impl SharePartitionManager {
         persister: Arc<SharePersister>,
         dead_letters: Arc<DeadLetterWriter>,
     ) -> Arc<Self> {
-        let cache = ShareSessionCache::new(properties.unsigned("group.share.max.share.sessions") as usize);
+        let cache = ShareSessionCache::new(properties.value(broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS));
         Arc::new(Self {
             properties,
             metadata,

@@ -6,7 +6,7 @@
 
 pub mod meter;
 
-use metadata::config::Properties;
+use metadata::config::{BrokerKey, Properties, broker_keys};
 use meter::RateMeter;
 use protocol::ids::MonotonicMillis;
 use runtime::sync::{Lock, LockRank};
@@ -29,9 +29,9 @@ pub struct Throttles {
 }
 
 impl Throttle {
-    fn new(properties: &Properties, windows: &str, window_seconds: &str) -> Self {
-        let windows = usize::try_from(properties.long(windows)).unwrap_or(usize::MAX);
-        let meter = RateMeter::new(windows, properties.unsigned(window_seconds).saturating_mul(1_000));
+    fn new(properties: &Properties, windows: BrokerKey<u64>, window_seconds: BrokerKey<u64>) -> Self {
+        let windows = usize::try_from(properties.value(windows)).unwrap_or(usize::MAX);
+        let meter = RateMeter::new(windows, properties.value(window_seconds).saturating_mul(1_000));
         Self { bytes_per_second: AtomicU64::new(u64::MAX), used: Lock::new(LockRank::Throttle, meter) }
     }
 
@@ -54,12 +54,17 @@ impl Throttle {
 impl Throttles {
     /// Creates the throttles, which are unlimited until the metadata sets a rate.
     pub fn new(properties: &Properties) -> Self {
-        let throttle =
-            || Throttle::new(properties, "replication.quota.window.num", "replication.quota.window.size.seconds");
+        let throttle = || {
+            Throttle::new(
+                properties,
+                broker_keys::REPLICATION_QUOTA_WINDOW_NUM,
+                broker_keys::REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
+            )
+        };
         let moves = Throttle::new(
             properties,
-            "alter.log.dirs.replication.quota.window.num",
-            "alter.log.dirs.replication.quota.window.size.seconds",
+            broker_keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_NUM,
+            broker_keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
         );
         Self { leaders: throttle(), followers: throttle(), moves }
     }

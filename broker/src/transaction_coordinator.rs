@@ -16,7 +16,11 @@ pub mod verification;
 use crate::coordinator::{CoordinatorRuntime, Shard};
 use crate::replica_manager::ReplicaManager;
 use markers::MarkerSender;
-use metadata::{config::Properties, delta::MetadataChanges, image::Image};
+use metadata::{
+    config::{Properties, broker_keys},
+    delta::MetadataChanges,
+    image::Image,
+};
 use protocol::{
     coordinator::{Effects, partition_for},
     error_code::ErrorCode,
@@ -61,13 +65,14 @@ impl TransactionCoordinator {
         partitions: Arc<ReplicaManager>,
         markers: MarkerSender,
     ) -> Arc<Self> {
-        let size = |name| usize::try_from(properties.int(name)).unwrap_or(1);
+        let segment_bytes =
+            usize::try_from(properties.value(broker_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES)).unwrap_or(1);
         let limits = TransactionConfig {
-            timeout_ms_max: properties.int("transaction.max.timeout.ms"),
-            id_expiration_ms: properties.int("transactional.id.expiration.ms"),
-            record_bytes_max: RECORD_BYTES_MAX.min(size("transaction.state.log.segment.bytes") / 4 * 3),
+            timeout_ms_max: properties.wire_millis(broker_keys::TRANSACTION_MAX_TIMEOUT_MS),
+            id_expiration_ms: properties.wire_millis(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS),
+            record_bytes_max: RECORD_BYTES_MAX.min(segment_bytes / 4 * 3),
         };
-        let load_bytes = size("transaction.state.log.load.buffer.size");
+        let load_bytes = properties.value(broker_keys::TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE);
         Arc::new_cyclic(|coordinator| {
             let config = TransactionShardConfig { limits, coordinator: coordinator.clone() };
             Self {

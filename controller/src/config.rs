@@ -2,7 +2,10 @@
 
 use crate::raft::{DynamicQuorumConfig, QuorumOptions};
 use collections::SortedMap;
-use metadata::{config::Properties, record::Record};
+use metadata::{
+    config::{Properties, broker_keys},
+    record::Record,
+};
 use protocol::ids::BrokerId;
 use std::{sync::Arc, time::Duration};
 
@@ -55,36 +58,39 @@ impl ControllerConfig {
         voters: SortedMap<BrokerId, String>,
         properties: Arc<Properties>,
     ) -> Self {
-        let millis = |name: &str| Duration::from_millis(properties.unsigned(name));
-        let text = |name: &str| properties.text(name).map(str::to_owned);
-        let inter_broker_listener =
-            text("inter.broker.listener.name").or_else(|| text("security.inter.broker.protocol"));
-        let balance = properties.boolean("auto.leader.rebalance.enable");
-        let balance_interval =
-            balance.then(|| Duration::from_secs(properties.unsigned("leader.imbalance.check.interval.seconds")));
-        let bytes = |name: &str| usize::try_from(properties.unsigned(name)).unwrap_or(usize::MAX);
-        let snapshot_bytes = bytes("metadata.log.max.record.bytes.between.snapshots");
+        let inter_broker_listener = properties
+            .text(broker_keys::INTER_BROKER_LISTENER_NAME)
+            .or_else(|| properties.text(broker_keys::SECURITY_INTER_BROKER_PROTOCOL));
+        let balance = properties.value(broker_keys::AUTO_LEADER_REBALANCE_ENABLE);
+        let balance_interval = balance
+            .then(|| Duration::from_secs(properties.value(broker_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS)));
+        let snapshot_bytes = properties.value(broker_keys::METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS);
         let defaults = QuorumOptions::default();
         let recent_bytes = defaults.recent_bytes.min(snapshot_bytes);
-        let fetch_timeout = millis("controller.quorum.fetch.timeout.ms");
+        let fetch_timeout = properties.value(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
         let mut quorum = QuorumOptions { fetch_timeout, snapshot_bytes, recent_bytes, ..defaults };
         if !properties.has_fast_failover() {
             // A follower waits for the leader's lease and then for its own timeout, each up to one election timeout.
             quorum = quorum.with_election_timeout(fetch_timeout / 2);
-        } else if properties.get("controller.quorum.election.timeout.ms").is_some() {
-            quorum = quorum.with_election_timeout(millis("controller.quorum.election.timeout.ms"));
+        } else if properties.explicit(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS).is_some() {
+            quorum = quorum.with_election_timeout(properties.value(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS));
         }
         Self {
             node_id,
             cluster_id: cluster_id.into(),
             bind: bind.into(),
-            listener: properties.list("controller.listener.names").first().copied().unwrap_or("CONTROLLER").to_owned(),
+            listener: properties
+                .list(broker_keys::CONTROLLER_LISTENER_NAMES)
+                .first()
+                .copied()
+                .unwrap_or("CONTROLLER")
+                .to_owned(),
             other_listeners: Vec::new(),
             bootstrap_records: Vec::new(),
             voters,
             dynamic: DynamicQuorumConfig::default(),
-            broker_session_timeout: millis("broker.session.timeout.ms"),
-            inter_broker_listener: inter_broker_listener.unwrap_or_default(),
+            broker_session_timeout: properties.value(broker_keys::BROKER_SESSION_TIMEOUT_MS),
+            inter_broker_listener: inter_broker_listener.unwrap_or_default().to_owned(),
             balance_interval,
             request_timeout: Duration::from_secs(10),
             quorum,

@@ -25,6 +25,7 @@ pub use socket_server::address;
 
 use control::{ControllerState, ControllerStateConfig};
 use futures_util::future::BoxFuture;
+use metadata::config::broker_keys;
 use metadata::image::{Image, supported_metadata_versions};
 use protocol::{
     ids::BrokerId,
@@ -138,7 +139,7 @@ impl Controller {
             metadata_versions: supported_metadata_versions(&config.properties),
             security: security.add_controller_login().await?,
         };
-        if config.properties.list("process.roles").contains(&"broker") {
+        if config.properties.list(broker_keys::PROCESS_ROLES).contains(&"broker") {
             // The node's own broker connects to this controller.
             security.check_logins()?;
         }
@@ -180,7 +181,7 @@ impl Controller {
             node_id,
             address,
             raft,
-            io_timeout: Duration::from_millis(config.properties.unsigned("gregor.log.dir.io.timeout.ms")),
+            io_timeout: config.properties.value(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS),
             decisions,
             metrics,
             security,

@@ -8,7 +8,7 @@ use crate::NodeError;
 use broker::{BrokerConfig, ListenerConfig};
 use collections::SortedSet;
 use controller::{ControllerConfig, DynamicQuorumConfig, address::host_and_port};
-use metadata::config::{Properties, cordon, file::split_list, limits};
+use metadata::config::{BrokerKey, Properties, broker_keys, cordon, file::split_list, limits};
 use protocol::ids::BrokerId;
 use quorum::QuorumAddresses;
 use std::{path::PathBuf, sync::Arc};
@@ -50,10 +50,9 @@ impl NodeConfig {
     /// A key is missing or invalid. The message names the key and the correction.
     pub fn parse(properties: Properties, host_name: &str) -> Result<Self, NodeError> {
         limits::check_static(&properties)?;
-        let get = |key: &str| properties.text(key).map(str::trim).filter(|value| !value.is_empty()).map(String::from);
         let id = properties.node_id().ok_or_else(|| invalid("node.id", "is missing: write node.id=1"))?;
-        let roles =
-            get("process.roles").ok_or_else(|| invalid("process.roles", "is missing: write broker,controller"))?;
+        let roles = non_empty(&properties, broker_keys::PROCESS_ROLES)
+            .ok_or_else(|| invalid("process.roles", "is missing: write broker,controller"))?;
         let roles: SortedSet<&str> = roles.split(',').map(str::trim).collect();
         if let Some(role) = roles.iter().find(|role| !["broker", "controller"].contains(role)) {
             return Err(invalid(
@@ -61,13 +60,16 @@ impl NodeConfig {
                 &format!("has the unknown role '{role}': use broker, controller or both"),
             ));
         }
-        let listeners = endpoints("listeners", &get("listeners").unwrap_or_else(|| "PLAINTEXT://:9092".into()))?;
-        let advertised = match get("advertised.listeners") {
+        let listeners = endpoints(
+            "listeners",
+            &non_empty(&properties, broker_keys::LISTENERS).unwrap_or_else(|| "PLAINTEXT://:9092".into()),
+        )?;
+        let advertised = match non_empty(&properties, broker_keys::ADVERTISED_LISTENERS) {
             Some(text) => endpoints("advertised.listeners", &text)?,
             None => Vec::new(),
         };
         let ordered_names: Vec<String> =
-            properties.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
+            properties.list(broker_keys::CONTROLLER_LISTENER_NAMES).iter().map(|name| name.to_uppercase()).collect();
         let controller_names: SortedSet<String> = ordered_names.iter().cloned().collect();
         let controllers: Vec<_> =
             ordered_names.iter().filter_map(|name| listeners.iter().find(|it| it.name == *name)).collect();
@@ -78,7 +80,8 @@ impl NodeConfig {
                 "matches no listener: a controller needs an entry in 'listeners'",
             ));
         }
-        let inter_broker = get("inter.broker.listener.name").or_else(|| get("security.inter.broker.protocol"));
+        let inter_broker = non_empty(&properties, broker_keys::INTER_BROKER_LISTENER_NAME)
+            .or_else(|| non_empty(&properties, broker_keys::SECURITY_INTER_BROKER_PROTOCOL));
         let of_broker = listeners.iter().filter(|listener| !controller_names.contains(&listener.name));
         let quorum = QuorumAddresses::parse(&properties, id, &own)?;
         let default_host = quorum.default_host(id, &own);
@@ -93,11 +96,16 @@ impl NodeConfig {
         }
         .validate()?;
         security::check(&properties)?;
-        let log_directories = log_directories(get("log.dirs").or_else(|| get("log.dir")).as_deref())?;
-        cordon::validate(&get(cordon::KEY).unwrap_or_default(), &properties)
+        let log_directories = log_directories(
+            non_empty(&properties, broker_keys::LOG_DIRS)
+                .or_else(|| non_empty(&properties, broker_keys::LOG_DIR))
+                .as_deref(),
+        )?;
+        cordon::validate(&properties.value(broker_keys::CORDONED_LOG_DIRS), &properties)
             .map_err(|error| invalid(cordon::KEY, &format!("is invalid: {error}")))?;
-        let metadata_directory = get("metadata.log.dir").map_or_else(|| log_directories[0].clone(), PathBuf::from);
-        let rack = get("broker.rack");
+        let metadata_directory = non_empty(&properties, broker_keys::METADATA_LOG_DIR)
+            .map_or_else(|| log_directories[0].clone(), PathBuf::from);
+        let rack = non_empty(&properties, broker_keys::BROKER_RACK);
         Ok(Self {
             id,
             metadata_directory,
@@ -140,7 +148,8 @@ impl NodeConfig {
 
     /// Returns whether the node is the only voter, although its configuration is that of a dynamic quorum (KIP-853).
     pub(crate) fn is_standalone(&self) -> bool {
-        self.quorum.voters.keys().eq([&self.id]) && !self.properties.list(quorum::BOOTSTRAP_SERVERS).is_empty()
+        self.quorum.voters.keys().eq([&self.id])
+            && !self.properties.list(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS).is_empty()
     }
 
     /// Returns whether the node is a controller that knows the others only as bootstrap servers.
@@ -162,7 +171,7 @@ impl NodeConfig {
             advertised_address,
             guessed_address: guessed_address?,
             bootstrap_servers: bootstrap_servers.into_iter().chain(other_voters).collect(),
-            auto_join: self.properties.boolean("controller.quorum.auto.join.enable"),
+            auto_join: self.properties.value(broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE),
             ..DynamicQuorumConfig::default()
         };
         Some(ControllerConfig {
@@ -197,6 +206,11 @@ fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, NodeError> {
 
 fn invalid(key: &str, reason: &str) -> NodeError {
     NodeError::InvalidConfig { key: key.to_owned(), reason: reason.to_owned() }
+}
+
+/// Returns the unparsed value of a key or its default, unless that is empty.
+fn non_empty<T>(properties: &Properties, key: BrokerKey<T>) -> Option<String> {
+    properties.text(key).filter(|value| !value.is_empty()).map(String::from)
 }
 
 fn is_wildcard(host: &str) -> bool {

@@ -4,6 +4,7 @@
 use crate::{NodeConfig, NodeError};
 use collections::SortedMap;
 use controller::MemberEndpoint;
+use metadata::config::broker_keys;
 use metadata::image::{
     FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, SHARE_VERSION, supported_features,
 };
@@ -68,7 +69,7 @@ impl FormatOptions {
 
     /// Checks the options against a node's configuration. A standalone controller gets `directory_id`.
     pub(crate) fn resolve(&self, config: &NodeConfig, directory_id: DirectoryId) -> Result<ClusterFormat, NodeError> {
-        let has_voters = !config.properties().list("controller.quorum.voters").is_empty();
+        let has_voters = !config.properties().list(broker_keys::CONTROLLER_QUORUM_VOTERS).is_empty();
         let voters = match &self.initial_controllers {
             Some(InitialControllers::Standalone | InitialControllers::Listed(_)) if has_voters => {
                 return Err(invalid(

@@ -17,6 +17,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use history::outcomes::{DelaySeries, OutcomeName};
+use metadata::config::{group_keys, topic_keys};
 use scenario::{Bounds, Scenario, TopicSpec};
 use serde_json::{Value, json};
 
@@ -100,12 +101,12 @@ fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
     let mut settings: Vec<String> = acks.into_iter().map(|acks| format!("acks={acks}")).collect();
     settings.extend([
         format!("replicas={}", scenario.replicas(topic)),
-        setting("min.insync.replicas", "1"),
-        setting("unclean.leader.election.enable", "false"),
+        setting(topic_keys::MIN_INSYNC_REPLICAS.name(), "1"),
+        setting(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(), "false"),
     ]);
     if let Some(group) = scenario.share_groups_by_topic().get(&topic.name) {
-        let limits = ["share.record.lock.duration.ms", "share.delivery.count.limit"];
-        settings.extend(limits.map(|name| format!("{name}={}", scenario.share_limit(group, name))));
+        let limits = [group_keys::SHARE_RECORD_LOCK_DURATION_MS.in_millis(), group_keys::SHARE_DELIVERY_COUNT_LIMIT];
+        settings.extend(limits.map(|key| format!("{key}={}", scenario.share_limit(group, key))));
     }
     settings
 }

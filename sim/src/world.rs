@@ -12,7 +12,7 @@ use crate::{
     world::nodes::{CLIENT_PORT, NodeSetup, node_address, node_name},
 };
 use collections::{SortedMap, SortedSet};
-use metadata::config::Properties;
+use metadata::config::{Properties, broker_keys};
 use node::{FormatOptions, Node, NodeError};
 use protocol::{
     api::ApiKey,
@@ -153,7 +153,10 @@ impl SimCluster {
         world.subscribe();
         let controllers = voters.len() as i32;
         let budget = scenario.budget();
-        let lags = world.properties.values().map(|properties| properties.unsigned("replica.lag.time.max.ms"));
+        let lags = world
+            .properties
+            .values()
+            .map(|properties| properties.value(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis()));
         let replica_lag_ms = lags.max().expect("the cluster has at least one node");
         observe::emit(|| ClusterEvent::Built { controllers, budget, replica_lag_ms });
         world

@@ -4,7 +4,10 @@
 //! Handlers call it through [`crate::context::RequestContext::authorize`].
 
 use collections::SortedSet;
-use metadata::{config::Properties, image::AclImage};
+use metadata::{
+    config::{Properties, broker_keys},
+    image::AclImage,
+};
 use protocol::{
     acl::{AclBinding, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD},
     error_code::ErrorCode,
@@ -153,11 +156,15 @@ pub struct Authorizer {
 impl Authorizer {
     /// Creates the authorizer from the node's configuration.
     pub fn new(properties: &Properties) -> Self {
-        let text = |name: &str| properties.text(name).unwrap_or_default();
-        let users = text("super.users").split(';').map(str::trim).filter(|user| !user.is_empty());
+        let users = properties
+            .text(broker_keys::SUPER_USERS)
+            .unwrap_or_default()
+            .split(';')
+            .map(str::trim)
+            .filter(|user| !user.is_empty());
         Self {
-            is_disabled: text("authorizer.class.name").is_empty(),
-            allows_unprotected: properties.boolean("allow.everyone.if.no.acl.found"),
+            is_disabled: properties.text(broker_keys::AUTHORIZER_CLASS_NAME).unwrap_or_default().is_empty(),
+            allows_unprotected: properties.value(broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
             super_users: users.map(Principal::parse).collect(),
         }
     }

@@ -4,7 +4,11 @@
 //! rely on their trust before [`NodeSecurity::restore`]. Controller listeners have no dynamic stores, because a node
 //! needs them to obtain the metadata.
 
-use metadata::{config::Properties, image::Image, record::ConfigResource};
+use metadata::{
+    config::{BrokerKey, Properties, broker_keys},
+    image::Image,
+    record::ConfigResource,
+};
 use protocol::security::SecurityProtocol;
 use runtime::{sync::Shutdown, task, time};
 use security::{ClientSecurity, ListenerPeers, ListenerSecurity, SecurityConfigError, SecuritySettings};
@@ -52,7 +56,7 @@ impl NodeSecurity {
     /// # Errors
     /// The same as [`Self::add_listener`].
     pub async fn add_broker_login(&mut self, name: &str) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
-        self.add_login(name, "sasl.mechanism.inter.broker.protocol").await
+        self.add_login(name, broker_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL).await
     }
 
     /// Loads the login to the first listener of `controller.listener.names`. Returns `None` for `PLAINTEXT`.
@@ -60,12 +64,16 @@ impl NodeSecurity {
     /// # Errors
     /// The same as [`Self::add_listener`]; also if the mechanism is SCRAM.
     pub async fn add_controller_login(&mut self) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
-        const KEY: &str = "sasl.mechanism.controller.protocol";
-        let name =
-            self.properties.list("controller.listener.names").first().map_or("CONTROLLER", |name| name).to_owned();
+        const KEY: BrokerKey<String> = broker_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL;
+        let name = self
+            .properties
+            .list(broker_keys::CONTROLLER_LISTENER_NAMES)
+            .first()
+            .map_or("CONTROLLER", |name| name)
+            .to_owned();
         if self.protocol(&name).uses_sasl() && self.properties.text(KEY).is_some_and(|name| name.starts_with("SCRAM")) {
             let reason = "cannot be SCRAM, whose users exist only once the quorum works: use PLAIN, OAUTHBEARER or SSL";
-            return Err(SecurityConfigError { key: KEY.to_owned(), reason: reason.to_owned() });
+            return Err(SecurityConfigError { key: KEY.to_string(), reason: reason.to_owned() });
         }
         self.add_login(&name, KEY).await
     }
@@ -73,12 +81,12 @@ impl NodeSecurity {
     async fn add_login(
         &mut self,
         name: &str,
-        mechanism_key: &'static str,
+        mechanism_key: BrokerKey<String>,
     ) -> Result<Option<Arc<ClientSecurity>>, SecurityConfigError> {
         let settings = self.settings([]).for_listener(name);
         let protocol = self.protocol(name);
         let blocks = reads_documents(&settings, protocol);
-        let login = offload(blocks, move || ClientSecurity::load(&settings, protocol, mechanism_key)).await?;
+        let login = offload(blocks, move || ClientSecurity::load(&settings, protocol, mechanism_key.name())).await?;
         self.logins.extend(login.clone().map(|login| (name.to_owned(), login)));
         Ok(login)
     }
@@ -117,7 +125,7 @@ impl NodeSecurity {
         let is_for = |listener: &str| key.starts_with(&format!("listener.name.{}.", listener.to_lowercase()));
         let reason = if self.listeners.iter().any(|listener| listener.protocol.uses_tls() && is_for(&listener.name)) {
             return Ok(());
-        } else if self.properties.list("controller.listener.names").into_iter().any(is_for) {
+        } else if self.properties.list(broker_keys::CONTROLLER_LISTENER_NAMES).into_iter().any(is_for) {
             "is for a controller listener, which a node needs before it has dynamic configs: replace the file instead"
         } else {
             "names no TLS listener of this broker"
@@ -203,7 +211,7 @@ impl NodeSecurity {
 
     /// A name without an entry is `PLAINTEXT`. The node's validation allows that only for a controller listener.
     fn protocol(&self, listener: &str) -> SecurityProtocol {
-        let entries = self.properties.list("listener.security.protocol.map").into_iter();
+        let entries = self.properties.list(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP).into_iter();
         let entry = entries
             .filter_map(|entry| entry.split_once(':'))
             .find(|(name, _)| name.trim().eq_ignore_ascii_case(listener));

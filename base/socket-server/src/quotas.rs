@@ -4,7 +4,10 @@
 //! one of those windows, which allows the same burst and the same rate.
 
 use collections::SortedMap;
-use metadata::{config::Properties, image::SecurityImage};
+use metadata::{
+    config::{BrokerKey, Properties, broker_keys},
+    image::SecurityImage,
+};
 use protocol::quota::{EntityName, QuotaEntity, QuotaKind};
 use runtime::{
     sync::{Lock, LockRank},
@@ -130,13 +133,17 @@ struct QuotaTable {
 impl QuotaManager {
     /// Creates a manager without usage.
     pub fn new(properties: &Properties) -> Self {
-        let window = |count_key: &str, size_key: &str, skipped: u64| {
-            let windows = properties.unsigned(count_key).saturating_sub(skipped).max(1);
-            Duration::from_secs(windows * properties.unsigned(size_key))
+        let window = |count_key: BrokerKey<u64>, size_key: BrokerKey<u64>, skipped: u64| {
+            let windows = properties.value(count_key).saturating_sub(skipped).max(1);
+            Duration::from_secs(windows * properties.value(size_key))
         };
         Self {
-            burst: window("quota.window.num", "quota.window.size.seconds", 1),
-            mutation_burst: window("controller.quota.window.num", "controller.quota.window.size.seconds", 0),
+            burst: window(broker_keys::QUOTA_WINDOW_NUM, broker_keys::QUOTA_WINDOW_SIZE_SECONDS, 1),
+            mutation_burst: window(
+                broker_keys::CONTROLLER_QUOTA_WINDOW_NUM,
+                broker_keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS,
+                0,
+            ),
             table: Lock::new(LockRank::QuotaTable, QuotaTable::default()),
         }
     }

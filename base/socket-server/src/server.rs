@@ -33,7 +33,7 @@ use crate::{
 use budget::RequestBudget;
 use futures_util::future::BoxFuture;
 use metadata::{
-    config::Properties,
+    config::{Properties, broker_keys},
     image::{Image, SecurityImage},
 };
 use protocol::{
@@ -174,14 +174,16 @@ struct Shared {
 impl ServerLimits {
     /// Reads the limits from a node's static configuration.
     pub fn new(properties: &Properties) -> Self {
-        let size = |name| usize::try_from(properties.long(name));
         let queued_bytes_default = properties.memory_limit.scale(QUEUED_BYTES_DEFAULT);
         Self {
-            connections_max: size("max.connections").unwrap_or(usize::MAX),
-            idle_max: u64::try_from(properties.long("connections.max.idle.ms")).ok().map(Duration::from_millis),
-            request_bytes_max: size("socket.request.max.bytes").unwrap_or(usize::MAX),
-            queued_requests_max: size("queued.max.requests").unwrap_or(usize::MAX),
-            queued_bytes_max: size("queued.max.request.bytes").unwrap_or(queued_bytes_default),
+            connections_max: properties.value(broker_keys::MAX_CONNECTIONS),
+            idle_max: u64::try_from(properties.value(broker_keys::CONNECTIONS_MAX_IDLE_MS))
+                .ok()
+                .map(Duration::from_millis),
+            request_bytes_max: properties.value(broker_keys::SOCKET_REQUEST_MAX_BYTES),
+            queued_requests_max: properties.value(broker_keys::QUEUED_MAX_REQUESTS),
+            queued_bytes_max: usize::try_from(properties.value(broker_keys::QUEUED_MAX_REQUEST_BYTES))
+                .unwrap_or(queued_bytes_default),
         }
     }
 }

@@ -2,9 +2,8 @@
 
 use groups::consumer::GroupTimeouts;
 use metadata::{
-    config::{Properties, values::parse_long},
+    config::{GroupKey, Properties, broker_keys, group_keys},
     image::Image,
-    record::ConfigResource,
 };
 use std::time::Duration;
 
@@ -20,12 +19,12 @@ impl TimeoutLimits {
     pub(super) fn new(properties: &Properties) -> Self {
         Self {
             session_timeout_ms: (
-                properties.unsigned("group.consumer.min.session.timeout.ms"),
-                properties.unsigned("group.consumer.max.session.timeout.ms"),
+                properties.value(broker_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS.in_millis()),
+                properties.value(broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS.in_millis()),
             ),
             heartbeat_interval_ms: (
-                properties.unsigned("group.consumer.min.heartbeat.interval.ms"),
-                properties.unsigned("group.consumer.max.heartbeat.interval.ms"),
+                properties.value(broker_keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS.in_millis()),
+                properties.value(broker_keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS.in_millis()),
             ),
         }
     }
@@ -33,15 +32,14 @@ impl TimeoutLimits {
     /// Returns the group's timeout overrides, clamped to the limits: the controller may have validated them against
     /// different limits (`GroupConfig.evaluate`).
     pub(super) fn timeouts(self, image: &Image, group: &str) -> GroupTimeouts {
-        let resource = ConfigResource::Group(group.to_owned());
-        let capped = |key: &str, (min, max): (u64, u64)| {
-            let millis = u64::try_from(parse_long(image.configs.get(&resource, key)?)?).ok()?;
+        let capped = |key: GroupKey<Duration>, (min, max): (u64, u64)| {
+            let millis = image.configs.of_group(group, key.in_millis())?;
             // Not `clamp`, which panics if an operator sets the minimum above the maximum.
             Some(Duration::from_millis(if millis < min { min } else { millis.min(max) }))
         };
         GroupTimeouts {
-            session_timeout: capped("consumer.session.timeout.ms", self.session_timeout_ms),
-            heartbeat_interval: capped("consumer.heartbeat.interval.ms", self.heartbeat_interval_ms),
+            session_timeout: capped(group_keys::CONSUMER_SESSION_TIMEOUT_MS, self.session_timeout_ms),
+            heartbeat_interval: capped(group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS, self.heartbeat_interval_ms),
         }
     }
 }
@@ -49,6 +47,7 @@ impl TimeoutLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::record::ConfigResource;
     use metadata::{delta, record::Record};
 
     #[test]

@@ -9,6 +9,7 @@
 
 use super::ReplicaManager;
 use crate::partition::changes::Job;
+use metadata::config::broker_keys;
 use runtime::sync::Shutdown;
 use runtime::{sometimes, time};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use std::time::Duration;
 impl ReplicaManager {
     /// Flushes the logs of one log directory until shutdown is requested.
     pub(super) async fn flush_in_background(&self, dir_index: usize, shutdown: &Shutdown) {
-        let interval = Duration::from_millis(self.properties.unsigned("gregor.log.background.flush.interval.ms"));
+        let interval = self.properties.value(broker_keys::GREGOR_LOG_BACKGROUND_FLUSH_INTERVAL_MS);
         if interval.is_zero() {
             return;
         }

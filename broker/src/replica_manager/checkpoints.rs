@@ -12,6 +12,7 @@ use crate::partition::changes::Job;
 use crate::partition::{Partition, STALL_WAIT_MAX};
 use collections::SortedSet;
 use futures_util::future::{join, join_all, join3};
+use metadata::config::broker_keys;
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
 use runtime::sync::{Shutdown, mpsc};
 use runtime::{buggify, reachable, time};
@@ -80,9 +81,8 @@ impl ReplicaManager {
 
     /// Runs the periodic checkpoints and retention checks of one log directory.
     async fn run_maintenance(&self, dir_index: usize, shutdown: &Shutdown) {
-        let interval = |name| Duration::from_millis(self.properties.unsigned(name));
-        let high_watermark_interval = interval("replica.high.watermark.checkpoint.interval.ms");
-        let retention_interval = interval("log.retention.check.interval.ms");
+        let high_watermark_interval = self.properties.value(broker_keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS);
+        let retention_interval = self.properties.value(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS);
         let start = time::now();
         let recovery_interval =
             if buggify!("frequent-recovery-checkpoints") { FLUSH_INTERVAL } else { RECOVERY_POINT_INTERVAL };

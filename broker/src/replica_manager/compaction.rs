@@ -12,7 +12,8 @@ use crate::partition::Partition;
 use crate::partition::changes::Job;
 use crate::partition::context::monotonic_now;
 use collections::{SortedMap, SortedSet};
-use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
+use metadata::config::broker_keys;
+use metadata::config::effective::{ConfigLayers, broker_value};
 use protocol::ids::{MonotonicMillis, TopicPartition};
 use runtime::disk::DiskWork;
 use runtime::sync::Shutdown;
@@ -61,11 +62,11 @@ impl ReplicaManager {
 
     /// Runs the log cleaner until shutdown is requested. Returns immediately if `log.cleaner.enable` is false.
     pub async fn run_cleaner(self: Arc<Self>, shutdown: Shutdown) {
-        if !self.properties.boolean("log.cleaner.enable") {
+        if !self.properties.value(broker_keys::LOG_CLEANER_ENABLE) {
             return;
         }
         // Without a pause, the loop would never yield while no log is due.
-        let backoff = || time::sleep(Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms").max(1)));
+        let backoff = || time::sleep(self.cleaner_backoff());
         while shutdown.unless_requested(backoff()).await.is_some() {
             shutdown.unless_requested(Box::pin(self.compact_due_logs())).await;
         }
@@ -175,19 +176,18 @@ impl ReplicaManager {
     fn cleaner_config(&self) -> CleanerConfig {
         let image = self.context.image.get();
         let layers = ConfigLayers::for_broker(&image, &self.properties, Some(self.context.local));
-        let load_factor = broker_value(&layers, "log.cleaner.io.buffer.load.factor");
-        let default = CleanerConfig::default();
+        let dedupe_buffer_bytes = broker_value(&layers, broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
         CleanerConfig {
-            dedupe_buffer_bytes: self.cleaner_long("log.cleaner.dedupe.buffer.size"),
-            load_factor: load_factor.and_then(|found| found.value.parse().ok()).unwrap_or(default.load_factor),
-            io_buffer_bytes: self.cleaner_long("log.cleaner.io.buffer.size") as usize,
+            dedupe_buffer_bytes: u64::try_from(dedupe_buffer_bytes).unwrap_or_default(),
+            load_factor: broker_value(&layers, broker_keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
+            io_buffer_bytes: broker_value(&layers, broker_keys::LOG_CLEANER_IO_BUFFER_SIZE),
         }
     }
 
-    fn cleaner_long(&self, name: &'static str) -> u64 {
+    fn cleaner_backoff(&self) -> Duration {
         let image = self.context.image.get();
         let layers = ConfigLayers::for_broker(&image, &self.properties, Some(self.context.local));
-        u64::try_from(broker_long(&layers, name)).unwrap_or_default()
+        broker_value(&layers, broker_keys::LOG_CLEANER_BACKOFF_MS).max(Duration::from_millis(1))
     }
 }
 

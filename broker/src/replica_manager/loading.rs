@@ -28,7 +28,7 @@ use crate::throttle::Throttles;
 use crate::topic_configs::TopicConfigCache;
 use collections::{SortedMap, SortedSet};
 use futures_util::stream::{self, StreamExt};
-use metadata::config::{Properties, TopicConfig};
+use metadata::config::{Properties, TopicConfig, broker_keys};
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Disk;
@@ -36,7 +36,6 @@ use runtime::sync::{AsyncMutex, Lock, LockRank, Notify, Semaphore, mpsc};
 use runtime::{mutated, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
@@ -165,8 +164,8 @@ impl ReplicaManager {
         let (failures, failures_rx) = mpsc::unbounded_channel();
         let context = Arc::new(ReplicaContext {
             local: config.node_id,
-            lag_max: Duration::from_millis(config.properties.unsigned("replica.lag.time.max.ms")),
-            transaction_timeout_max_ms: config.properties.unsigned("transaction.max.timeout.ms"),
+            lag_max: config.properties.value(broker_keys::REPLICA_LAG_TIME_MAX_MS),
+            transaction_timeout_max_ms: config.properties.value(broker_keys::TRANSACTION_MAX_TIMEOUT_MS.in_millis()),
             image: CurrentImage::default(),
             proposals,
             failures,
@@ -387,7 +386,7 @@ async fn load_logs(
             SubdirectoryKind::Stray | SubdirectoryKind::Other => {}
         }
     }
-    let concurrency = usize::try_from(config.properties.int("num.recovery.threads.per.data.dir")).unwrap_or(1).max(1);
+    let concurrency = config.properties.value(broker_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR);
     let mut loaded = stream::iter(loading).buffered(concurrency);
     let mut corrupt_logs = Vec::new();
     while let Some(opened) = loaded.next().await {

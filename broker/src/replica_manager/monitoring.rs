@@ -19,6 +19,7 @@
 use super::{FetcherCommand, ReplicaManager};
 use crate::partition::STALL_WAIT_MAX;
 use futures_util::future::{join_all, select_all};
+use metadata::config::broker_keys;
 use runtime::sync::{Shutdown, oneshot};
 use runtime::{mutated, reachable, task};
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl ReplicaManager {
 
     async fn monitor(self: &Arc<Self>, dir_index: usize) {
         let disk = &self.directories[dir_index].disk;
-        let timeout = Duration::from_millis(self.properties.unsigned("gregor.log.dir.io.timeout.ms"));
+        let timeout = self.properties.value(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS);
         let on_overdue = || {
             tracing::warn!(directory = %disk.root(), "log directory is slow: a read or write has not returned");
             self.send_to_fetchers(FetcherCommand::Restart);

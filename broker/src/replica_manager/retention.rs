@@ -15,6 +15,7 @@
 use super::ReplicaManager;
 use crate::partition::Partition;
 use futures_util::future::join_all;
+use metadata::config::broker_keys;
 use protocol::ids::{Offset, WallMillis};
 use runtime::disk::DiskWork;
 use runtime::{task, time};
@@ -63,7 +64,7 @@ impl ReplicaManager {
         if directory.has_failed() {
             return;
         }
-        let retention_ms = self.properties.long("log.stray.retention.ms");
+        let retention_ms = self.properties.value(broker_keys::LOG_STRAY_RETENTION_MS);
         let now = self.context.expiry.now();
         let before = if retention_ms < 0 { WallMillis(0) } else { WallMillis(now.0.saturating_sub(retention_ms)) };
         let disk = directory.disk.clone();

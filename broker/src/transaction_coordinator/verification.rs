@@ -21,7 +21,7 @@ use collections::{SortedMap, SortedSet};
 use connection::Connection;
 use metadata::{
     config::{
-        Properties,
+        Properties, broker_keys,
         effective::{ConfigLayers, broker_value},
     },
     image::Image,
@@ -84,15 +84,14 @@ impl TransactionVerifier {
         metadata: MetadataCache,
         coordinator: Arc<TransactionCoordinator>,
     ) -> Self {
-        let millis = |name| Duration::from_millis(config.properties.unsigned(name));
         Self {
             local: config.node_id,
             properties: config.properties.clone(),
             metadata,
             coordinator,
             channel: BrokerChannel::new(brokers, "txn-verifier"),
-            backoff: millis("add.partitions.to.txn.retry.backoff.ms"),
-            retry_max: millis("add.partitions.to.txn.retry.backoff.max.ms").min(TIMEOUT),
+            backoff: config.properties.value(broker_keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS),
+            retry_max: config.properties.value(broker_keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS).min(TIMEOUT),
             metrics: VerificationMetrics::default(),
         }
     }
@@ -187,8 +186,7 @@ impl TransactionVerifier {
     /// Returns the current value of `transaction.partition.verification.enable`, which is a dynamic configuration.
     fn is_enabled(&self, image: &Image) -> bool {
         let layers = ConfigLayers::for_broker(image, &self.properties, Some(self.local));
-        let enabled = broker_value(&layers, "transaction.partition.verification.enable");
-        !enabled.is_some_and(|enabled| enabled.value.trim().eq_ignore_ascii_case("false"))
+        broker_value(&layers, broker_keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE)
     }
 
     /// Returns the coordinator's code for each replica.

@@ -12,7 +12,7 @@ use collections::{SortedMap, SortedSet};
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::keys::{self, ConfigScope, ConfigType};
 use metadata::config::values::parse_list;
-use metadata::config::{client_metrics, cordon, dynamic, group, limits, topic};
+use metadata::config::{broker_keys, client_metrics, cordon, dynamic, group, limits, topic};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
@@ -39,7 +39,7 @@ const SLICE_RECORD_BYTES_MAX: usize = 8 << 20;
 /// of records.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 /// The config that determines when the ELR is maintained.
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+const MIN_INSYNC_REPLICAS: &str = broker_keys::MIN_INSYNC_REPLICAS.name();
 
 /// The operation on one config key (`AlterConfigOp.OpType`).
 enum ConfigOp<'a> {
@@ -368,8 +368,9 @@ pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
     let all = ConfigResource::Broker(None);
     let mut records = Vec::new();
     if runtime::mutated!("uneven-min-isr", image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none(), false) {
-        let own = broker_value(&ConfigLayers::for_broker(image, draft.properties(), None), MIN_INSYNC_REPLICAS);
-        let value = own.map(|own| own.value);
+        let own =
+            broker_value(&ConfigLayers::for_broker(image, draft.properties(), None), broker_keys::MIN_INSYNC_REPLICAS);
+        let value = Some(own.to_string());
         records.push(Record::Config { resource: all, name: name.clone(), value });
     }
     for (resource, configs) in image.configs.iter() {

@@ -13,7 +13,7 @@ use super::directories::DirectoryLoads;
 use super::draft::MetadataDraft;
 use super::placement;
 use collections::{SortedMap, SortedSet};
-use metadata::config::Properties;
+use metadata::config::{Properties, broker_keys};
 use metadata::image::Image;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::error_code::ErrorCode;
@@ -96,7 +96,7 @@ pub(super) fn is_too_large(properties: &Properties, request: &CreateTopicsReques
 pub(super) fn requested_partitions(properties: &Properties, topic: &CreatableTopic) -> usize {
     match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
-        DEFAULT_COUNT => usize::try_from(properties.int("num.partitions")).unwrap_or(0),
+        DEFAULT_COUNT => usize::try_from(properties.value(broker_keys::NUM_PARTITIONS)).unwrap_or(0),
         partitions => usize::try_from(partitions).unwrap_or(0),
     }
 }
@@ -191,7 +191,7 @@ fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), A
 #[instrumentation::mutate]
 fn place(draft: &MetadataDraft<'_>, topic: &CreatableTopic, seed: u64) -> Result<Vec<Vec<BrokerId>>, ApiError> {
     let replication_factor = match topic.replication_factor {
-        -1 => draft.properties().int("default.replication.factor") as i16,
+        -1 => draft.properties().value(broker_keys::DEFAULT_REPLICATION_FACTOR) as i16,
         given if given < 1 => {
             let reason = "Replication factor must be larger than 0, or -1 to use the default value.";
             return Err((ErrorCode::InvalidReplicationFactor, reason.to_owned()));
@@ -323,7 +323,7 @@ pub(super) fn delete(
     version: i16,
 ) -> DeleteTopicsResponse {
     let requested = topics_to_delete(request);
-    let enabled = draft.properties().boolean("delete.topic.enable");
+    let enabled = draft.properties().value(broker_keys::DELETE_TOPIC_ENABLE);
     let duplicates = duplicate_topics(draft.image(), &requested);
     let mut results = Vec::with_capacity(requested.len());
     let mut reported = SortedSet::new();

@@ -4,11 +4,11 @@ use super::{Endpoint, invalid, is_wildcard};
 use crate::NodeError;
 use collections::SortedMap;
 use controller::address::{host_and_port, is_loopback};
-use metadata::config::Properties;
+use metadata::config::{BrokerKey, Properties, broker_keys};
 use protocol::ids::BrokerId;
 
-pub(super) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
-const VOTERS: &str = "controller.quorum.voters";
+const BOOTSTRAP_SERVERS: BrokerKey<Vec<String>> = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS;
+const VOTERS: BrokerKey<Vec<String>> = broker_keys::CONTROLLER_QUORUM_VOTERS;
 
 /// The controllers in a node's configuration. Each address is a `host:port`.
 #[derive(Clone, Debug)]
@@ -66,13 +66,13 @@ impl QuorumAddresses {
         let without_name = |server: &str| server.split_once("://").map_or(server, |(_, address)| address).to_owned();
         let bootstrap_servers: Vec<String> = properties.list(BOOTSTRAP_SERVERS).into_iter().map(without_name).collect();
         if let Some(server) = bootstrap_servers.iter().find(|server| !is_reachable(server)) {
-            return Err(invalid(BOOTSTRAP_SERVERS, &format!("has '{server}': write it as host:9093")));
+            return Err(invalid(BOOTSTRAP_SERVERS.name(), &format!("has '{server}': write it as host:9093")));
         }
         let mut voters = parse_voters(properties)?;
         let other = bootstrap_servers.iter().find(|server| voters.get(&id) != Some(server) && !own.contains(server));
         match (own.listeners.first(), other) {
             (None, None) if voters.is_empty() => {
-                return Err(invalid(BOOTSTRAP_SERVERS, "is missing: write host:9093 for each controller"));
+                return Err(invalid(BOOTSTRAP_SERVERS.name(), "is missing: write host:9093 for each controller"));
             }
             (Some(listener), None) if voters.is_empty() => {
                 let host = if is_wildcard(&listener.host) { "localhost" } else { &listener.host };
@@ -84,7 +84,7 @@ impl QuorumAddresses {
                     "has {other}, although {VOTERS} lists only this controller: remove {VOTERS} for a dynamic quorum, \
                      or list all controllers in it"
                 );
-                return Err(invalid(BOOTSTRAP_SERVERS, &reason));
+                return Err(invalid(BOOTSTRAP_SERVERS.name(), &reason));
             }
             _ => {}
         }
@@ -111,11 +111,11 @@ impl QuorumAddresses {
 fn parse_voters(properties: &Properties) -> Result<SortedMap<BrokerId, String>, NodeError> {
     let mut voters = SortedMap::new();
     for part in properties.list(VOTERS) {
-        let bad = || invalid(VOTERS, &format!("has '{part}': write it as 1@host:9093"));
+        let bad = || invalid(VOTERS.name(), &format!("has '{part}': write it as 1@host:9093"));
         let (id, address) = part.split_once('@').ok_or_else(bad)?;
         let earlier = voters.insert(BrokerId(id.parse().map_err(|_| bad())?), address.to_string());
         if earlier.is_some_and(|earlier| earlier != address) {
-            return Err(invalid(VOTERS, &format!("has the id {id} twice: write each controller's own node.id")));
+            return Err(invalid(VOTERS.name(), &format!("has the id {id} twice: write each controller's own node.id")));
         }
     }
     Ok(voters)

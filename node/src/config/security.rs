@@ -6,7 +6,7 @@
 use super::invalid;
 use crate::NodeError;
 use metadata::config::{
-    Properties,
+    Properties, broker_keys,
     keys::{self, ConfigScope},
 };
 
@@ -45,9 +45,9 @@ pub(super) fn check(properties: &Properties) -> Result<(), NodeError> {
             return Err(invalid(&key.name, &format!("is unknown: write {meant}, or remove it")));
         }
     }
-    let mapped = properties.list("listener.security.protocol.map").into_iter();
+    let mapped = properties.list(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP).into_iter();
     let names = mapped.filter_map(|entry| Some(entry.split_once(':')?.0));
-    let names = names.chain(properties.list("controller.listener.names"));
+    let names = names.chain(properties.list(broker_keys::CONTROLLER_LISTENER_NAMES));
     let prefixes: Vec<_> = names.map(|name| format!("{LISTENER_PREFIX}{}.", name.trim().to_lowercase())).collect();
     let overrides = properties.iter().map(|(name, _)| name).filter(|name| is_security_override(name));
     for name in overrides {

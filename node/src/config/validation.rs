@@ -3,16 +3,16 @@
 use super::{Endpoint, invalid, is_reachable};
 use crate::NodeError;
 use collections::{SortedMap, SortedSet};
-use metadata::config::Properties;
+use metadata::config::{BrokerKey, Properties, broker_keys};
 use protocol::ids::BrokerId;
 use std::net::IpAddr;
 
-const ADVERTISED: &str = "advertised.listeners";
-const CONTROLLER_NAMES: &str = "controller.listener.names";
-const INTER_BROKER: &str = "inter.broker.listener.name";
-const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
-const PROTOCOL_MAP: &str = "listener.security.protocol.map";
-const VOTERS: &str = "controller.quorum.voters";
+const ADVERTISED: BrokerKey<Vec<String>> = broker_keys::ADVERTISED_LISTENERS;
+const CONTROLLER_NAMES: BrokerKey<Vec<String>> = broker_keys::CONTROLLER_LISTENER_NAMES;
+const INTER_BROKER: BrokerKey<String> = broker_keys::INTER_BROKER_LISTENER_NAME;
+const INTER_BROKER_PROTOCOL: BrokerKey<String> = broker_keys::SECURITY_INTER_BROKER_PROTOCOL;
+const PROTOCOL_MAP: BrokerKey<Vec<String>> = broker_keys::LISTENER_SECURITY_PROTOCOL_MAP;
+const VOTERS: BrokerKey<Vec<String>> = broker_keys::CONTROLLER_QUORUM_VOTERS;
 /// The values of Kafka's `SecurityProtocol`.
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
@@ -33,7 +33,7 @@ impl ParsedConfig<'_> {
     pub(super) fn validate(&self) -> Result<(), NodeError> {
         self.check_id()?;
         check_unique_names("listeners", self.listeners)?;
-        check_unique_names(ADVERTISED, self.advertised)?;
+        check_unique_names(ADVERTISED.name(), self.advertised)?;
         check_unique_ports(self.listeners)?;
         self.check_roles()?;
         self.check_voters()?;
@@ -42,8 +42,8 @@ impl ParsedConfig<'_> {
         self.check_protocol_map()
     }
 
-    fn explicit(&self, key: &str) -> Option<&str> {
-        self.properties.get(key).map(|property| property.value.as_str())
+    fn explicit<T>(&self, key: BrokerKey<T>) -> Option<&str> {
+        self.properties.explicit(key).map(|property| property.value.as_str())
     }
 
     fn is_controller_listener(&self, listener: &Endpoint) -> bool {
@@ -55,7 +55,7 @@ impl ParsedConfig<'_> {
     }
 
     fn check_id(&self) -> Result<(), NodeError> {
-        match self.explicit("broker.id") {
+        match self.explicit(broker_keys::BROKER_ID) {
             Some(other) if other.parse::<i32>().ok() != Some(self.id.0) => {
                 Err(invalid("broker.id", &format!("is {other}, and node.id is {}: delete one of them", self.id)))
             }
@@ -65,7 +65,7 @@ impl ParsedConfig<'_> {
 
     fn check_roles(&self) -> Result<(), NodeError> {
         if self.controller_names.is_empty() {
-            return Err(invalid(CONTROLLER_NAMES, "is missing: write controller.listener.names=CONTROLLER"));
+            return Err(invalid(CONTROLLER_NAMES.name(), "is missing: write controller.listener.names=CONTROLLER"));
         }
         for listener in self.listeners {
             let role = if self.is_controller_listener(listener) { "controller" } else { "broker" };
@@ -77,7 +77,7 @@ impl ParsedConfig<'_> {
         }
         match self.controller_names.iter().find(|name| !self.has_listener(name)) {
             Some(name) if self.roles.contains("controller") => Err(invalid(
-                CONTROLLER_NAMES,
+                CONTROLLER_NAMES.name(),
                 &format!("has {name}, which is not in 'listeners': add it there, or remove it"),
             )),
             Some(_) | None => Ok(()),
@@ -95,7 +95,7 @@ impl ParsedConfig<'_> {
             if !is_reachable(address) {
                 let reason =
                     format!("has '{id}@{address}': write it as {id}@host:9093, with a host that other nodes can reach");
-                return Err(invalid(VOTERS, &reason));
+                return Err(invalid(VOTERS.name(), &reason));
             }
         }
         Ok(())
@@ -109,11 +109,11 @@ impl ParsedConfig<'_> {
                 let reason = format!(
                     "cannot use the nonroutable meta-address {host}: write {name}://HOST:{port} with a host that clients can reach"
                 );
-                return Err(invalid(ADVERTISED, &reason));
+                return Err(invalid(ADVERTISED.name(), &reason));
             }
             if self.roles.contains("broker") && !self.is_controller_listener(endpoint) && !self.has_listener(name) {
                 return Err(invalid(
-                    ADVERTISED,
+                    ADVERTISED.name(),
                     &format!("has {name}, which is not in 'listeners': add it there, or remove it"),
                 ));
             }
@@ -136,14 +136,14 @@ impl ParsedConfig<'_> {
         let protocol = self.explicit(INTER_BROKER_PROTOCOL);
         if named.is_some() && protocol.is_some() {
             return Err(invalid(
-                INTER_BROKER,
+                INTER_BROKER.name(),
                 &format!("and {INTER_BROKER_PROTOCOL} are both set: delete one of them"),
             ));
         }
         let name = named.or(protocol).unwrap_or("PLAINTEXT").to_uppercase();
         if named.is_some() && self.controller_names.contains(&name) {
             return Err(invalid(
-                INTER_BROKER,
+                INTER_BROKER.name(),
                 &format!("is {name}, which is in {CONTROLLER_NAMES}: use a broker listener"),
             ));
         }
@@ -156,7 +156,10 @@ impl ParsedConfig<'_> {
             return Err(invalid("listeners", &reason));
         }
         if self.explicit(ADVERTISED).is_some() && !self.advertised.iter().any(|endpoint| endpoint.name == name) {
-            return Err(invalid(ADVERTISED, &format!("is missing the inter-broker listener: add {name}://HOST:PORT")));
+            return Err(invalid(
+                ADVERTISED.name(),
+                &format!("is missing the inter-broker listener: add {name}://HOST:PORT"),
+            ));
         }
         Ok(())
     }
@@ -169,7 +172,7 @@ impl ParsedConfig<'_> {
             let upper = entry.to_uppercase();
             let (name, protocol) = upper.split_once(':').unwrap_or_default();
             if !PROTOCOLS.contains(&protocol.trim()) {
-                return Err(invalid(PROTOCOL_MAP, &format!("has '{entry}': write it as NAME:PLAINTEXT")));
+                return Err(invalid(PROTOCOL_MAP.name(), &format!("has '{entry}': write it as NAME:PLAINTEXT")));
             }
             mapped.insert(name.trim().to_owned());
         }
@@ -179,7 +182,9 @@ impl ParsedConfig<'_> {
         }
         let mut names = self.listeners.iter().map(|listener| listener.name.clone()).chain(controller_names);
         match names.find(|name| !mapped.contains(name)) {
-            Some(name) => Err(invalid(PROTOCOL_MAP, &format!("has no protocol for {name}: add {name}:PLAINTEXT"))),
+            Some(name) => {
+                Err(invalid(PROTOCOL_MAP.name(), &format!("has no protocol for {name}: add {name}:PLAINTEXT")))
+            }
             None => Ok(()),
         }
     }

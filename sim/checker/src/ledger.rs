@@ -13,7 +13,7 @@ use crate::{
 use collections::{SortedMap, SortedSet};
 use history::transactions::TransactionHistory;
 use metadata::{
-    config::Properties,
+    config::{Properties, topic_keys},
     delta,
     image::Image,
     record::{ConfigResource, Record},
@@ -464,7 +464,7 @@ impl Ledger {
             self.names.entry(name.to_string()).or_default().push(*topic_id);
         }
         if let Record::Config { resource: ConfigResource::Topic(topic), name, value } = record
-            && name == "min.insync.replicas"
+            && name == topic_keys::MIN_INSYNC_REPLICAS.name()
         {
             self.record_topic_min_isr(topic, value.as_deref().and_then(|value| value.parse().ok()).unwrap_or(1));
         }

@@ -13,6 +13,7 @@ use crate::{
 use client::{IsolationLevel, PartitionName};
 use collections::SortedSet;
 use metadata::{
+    config::{broker_keys, topic_keys},
     image::{PartitionImage, TopicImage},
     record::ConfigResource,
 };
@@ -197,9 +198,9 @@ impl Runner {
             f64::from(load.clients) * f64::from(load.rate_per_s) * record / f64::from(topic.partitions)
         };
         let written: f64 = self.scenario.workloads.iter().filter(writes).map(bytes_per_s).sum();
-        let key = ["replica.fetch.max.bytes", "replica.fetch.response.max.bytes"]
+        let key = [broker_keys::REPLICA_FETCH_MAX_BYTES, broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES]
             .into_iter()
-            .min_by_key(|key| cluster.longest(key))?;
+            .min_by_key(|key| cluster.longest(*key))?;
         let fetched = cluster.longest(key) as f64 / (2.0 * cluster.rack_delay.0.as_secs_f64());
         (2.0 * written > fetched).then(|| {
             format!(
@@ -488,7 +489,14 @@ impl Runner {
     fn remove_late_throttles(&mut self) {
         for TopicSpec { name, .. } in &self.scenario.topics {
             let topic = ConfigResource::Topic(name.clone());
-            if self.cluster.ledger().image.configs.get(&topic, "leader.replication.throttled.replicas").is_some() {
+            if self
+                .cluster
+                .ledger()
+                .image
+                .configs
+                .get(&topic, topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.name())
+                .is_some()
+            {
                 workloads::operate(&mut self.cluster, AdminOperation::Throttle(name.clone(), None));
             }
         }

@@ -6,6 +6,7 @@
 
 use super::{Runner, ending::PROGRESS_TIMEOUT};
 use crate::{clock, time::in_seconds};
+use metadata::config::group_keys;
 use protocol::{
     ids::TopicPartition,
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
@@ -75,7 +76,7 @@ impl Runner {
         let is_needed = |topic: &str| stores.contains(&topic) || dead_letters.iter().any(|it| it == topic);
         let may_hang = self.scenario.has_transactions()
             && !self.expects_transactions_to_end()
-            && !self.scenario.group_config_values(&group, "share.isolation.level").is_empty();
+            && !self.scenario.group_config_values(&group, group_keys::SHARE_ISOLATION_LEVEL.name()).is_empty();
         !may_hang
             && !ledger.is_share_state_rolled_back()
             && !self.offline_partitions().iter().any(|offline| is_needed(&offline.name.topic))

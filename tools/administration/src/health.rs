@@ -23,6 +23,7 @@ use client::{
 };
 use collections::SortedMap;
 use damage::DamageSurvey;
+use metadata::config::topic_keys;
 use std::net::IpAddr;
 
 /// Where the bootstrap addresses come from.
@@ -200,7 +201,9 @@ impl ClusterHealth {
                 let (ConfigResource::Topic(name), Ok(entries)) = (described.resource, described.entries) else {
                     continue;
                 };
-                let value = entries.get("min.insync.replicas").and_then(|entry| entry.value.as_ref()?.parse().ok());
+                let value = entries
+                    .get(topic_keys::MIN_INSYNC_REPLICAS.name())
+                    .and_then(|entry| entry.value.as_ref()?.parse().ok());
                 self.min_isr.extend(value.map(|value: usize| (name, value)));
             }
         }

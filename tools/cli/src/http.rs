@@ -17,7 +17,7 @@ use axum::{
 };
 use broker::Broker;
 use controller::Controller;
-use metadata::config::Properties;
+use metadata::config::{BrokerKey, Properties, broker_keys};
 use metrics::Scraper;
 use readiness::ReadinessCheck;
 use runtime::{net::Listener, sync::Shutdown};
@@ -25,7 +25,7 @@ use socket_server::exposition;
 use std::sync::{Arc, OnceLock, Weak, atomic::AtomicBool};
 
 /// The key for the listen address, as `host:port`. An empty value disables the endpoint.
-const LISTENER_KEY: &str = "gregor.http.listener";
+const LISTENER_KEY: BrokerKey<String> = broker_keys::GREGOR_HTTP_LISTENER;
 
 /// The components that the endpoint reports on. The references are weak, so that a request cannot delay shutdown.
 #[derive(Clone, Default)]
@@ -55,7 +55,7 @@ pub async fn bind(properties: &Properties) -> Result<Option<Listener>, CliError>
     };
     match Listener::bind(address).await {
         Ok(listener) => Ok(Some(listener)),
-        Err(error) if properties.get(LISTENER_KEY).is_some() => {
+        Err(error) if properties.explicit(LISTENER_KEY).is_some() => {
             Err(CliError::new(format!("cannot bind {LISTENER_KEY} to {address}: {error}")))
         }
         Err(error) => {

@@ -7,7 +7,7 @@ use crate::{
 };
 use broker::Broker;
 use futures_util::FutureExt;
-use metadata::config::{Properties, PropertyOrigin};
+use metadata::config::{Properties, PropertyOrigin, broker_keys};
 use node::{Node, NodeConfig, NodeError};
 use runtime::{
     disk::Disk,
@@ -33,7 +33,7 @@ pub fn configure(properties: &Properties) -> Result<Node, CliError> {
     let mut complete = properties.clone();
     complete.memory_limit = crate::cgroup::memory_limit();
     // DescribeConfigs reports the id under both of its keys (`KafkaConfig.populateSynonyms`).
-    for key in ["broker.id", "node.id"] {
+    for key in [broker_keys::BROKER_ID.name(), broker_keys::NODE_ID.name()] {
         if let (None, Some(id)) = (properties.get(key), properties.node_id()) {
             complete.set(key, &id.to_string(), PropertyOrigin::File)?;
         }

@@ -2,7 +2,7 @@
 
 use crate::{CopiedProperties, InvalidValue, PropertyMap, TimeSpan, differences, is_default, is_one};
 use collections::{SortedMap, SortedSet};
-use metadata::config::{Properties, PropertyOrigin};
+use metadata::config::{BrokerKey, ConfigValue, Properties, PropertyOrigin, broker_keys};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -10,12 +10,12 @@ use std::time::Duration;
 /// The node id of the first dedicated controller.
 pub const FIRST_CONTROLLER: i32 = 101;
 /// The server property that opens the resources without ACLs to all users.
-pub const OPEN_PROPERTY: &str = "allow.everyone.if.no.acl.found";
+pub const OPEN_PROPERTY: &str = broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name();
 /// The server property that makes a node behave like an older build: it rejects records above this metadata version.
-pub const VERSION_LIMIT: &str = "gregor.metadata.version.max";
+pub const VERSION_LIMIT: &str = broker_keys::GREGOR_METADATA_VERSION_MAX.name();
 
 /// The server property that names the rack of a node.
-pub(crate) const RACK_PROPERTY: &str = "broker.rack";
+pub(crate) const RACK_PROPERTY: &str = broker_keys::BROKER_RACK.name();
 /// The number of controllers unless the file sets it.
 const CONTROLLERS: i32 = 3;
 const CONTROLLERS_MAX: i32 = 9;
@@ -23,7 +23,6 @@ const LOG_DIRECTORIES_MAX: i32 = 16;
 const DELAY_US_MAX: u64 = 1_000_000;
 /// More than between any two regions on earth.
 const RACK_DELAY_MAX: Duration = Duration::from_millis(200);
-const ELECTION_TIMEOUT: &str = "controller.quorum.election.timeout.ms";
 /// The one-way delays that must fit into the election timeout. gregor's Raft needs a round trip within half of it.
 const ELECTION_DELAYS: u64 = 5;
 
@@ -58,17 +57,17 @@ const SHORT: [(&str, &str); 25] = [
 ];
 
 /// The longest timeouts for which the fixed deadlines of gregor's own tests allow, in milliseconds.
-const SHORT_TIMEOUTS_MAX: [(&str, u64); 10] = [
-    ("broker.heartbeat.interval.ms", 500),
-    ("broker.session.timeout.ms", 4_000),
-    ("controller.quorum.election.timeout.ms", 500),
-    ("controller.quorum.fetch.timeout.ms", 2_000),
-    ("group.consumer.session.timeout.ms", 4_000),
-    ("group.initial.rebalance.delay.ms", 500),
-    ("offsets.commit.timeout.ms", 5_000),
-    ("replica.fetch.backoff.ms", 1_000),
-    ("replica.fetch.wait.max.ms", 900),
-    ("replica.lag.time.max.ms", 5_000),
+const SHORT_TIMEOUTS_MAX: [(BrokerKey<Duration>, u64); 10] = [
+    (broker_keys::BROKER_HEARTBEAT_INTERVAL_MS, 500),
+    (broker_keys::BROKER_SESSION_TIMEOUT_MS, 4_000),
+    (broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS, 500),
+    (broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS, 2_000),
+    (broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS, 4_000),
+    (broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS, 500),
+    (broker_keys::OFFSETS_COMMIT_TIMEOUT_MS, 5_000),
+    (broker_keys::REPLICA_FETCH_BACKOFF_MS, 1_000),
+    (broker_keys::REPLICA_FETCH_WAIT_MAX_MS, 900),
+    (broker_keys::REPLICA_LAG_TIME_MAX_MS, 5_000),
 ];
 
 /// The values of the properties that a scenario does not set.
@@ -252,32 +251,40 @@ impl ClusterSpec {
     }
 
     /// Returns the highest value that a numeric server property has on any node.
-    pub fn longest(&self, name: &str) -> u64 {
-        let default = Properties::new().unsigned(name);
-        let of_node = |id| self.properties_of(id).get(name).and_then(|value| value.trim().parse().ok());
-        self.nodes().into_iter().map(|id| of_node(id).unwrap_or(default)).max().unwrap_or(default)
+    pub fn longest<T: ConfigValue + Ord>(&self, key: BrokerKey<T>) -> T {
+        let values = self.nodes().into_iter().map(|id| self.value_on(id, key));
+        values.max().unwrap_or_else(|| key.default_value())
+    }
+
+    /// Returns the value that a server property has on one node.
+    pub fn value_on<T: ConfigValue>(&self, id: i32, key: BrokerKey<T>) -> T {
+        let properties = self.properties_of(id);
+        let own = properties.get(key.name()).and_then(|text| key.parse(text));
+        own.unwrap_or_else(|| key.default_value())
     }
 
     /// Returns how long the nodes' timeouts may keep them waiting for a node that has failed.
     pub fn detection_time(&self) -> Duration {
         let timeouts = [
-            "broker.session.timeout.ms",
-            "broker.heartbeat.interval.ms",
-            "controller.quorum.election.timeout.ms",
-            "controller.quorum.fetch.timeout.ms",
-            "replica.lag.time.max.ms",
-            "replica.socket.timeout.ms",
-            "replica.fetch.backoff.ms",
+            broker_keys::BROKER_SESSION_TIMEOUT_MS,
+            broker_keys::BROKER_HEARTBEAT_INTERVAL_MS,
+            broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS,
+            broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS,
+            broker_keys::REPLICA_LAG_TIME_MAX_MS,
+            broker_keys::REPLICA_SOCKET_TIMEOUT_MS,
+            broker_keys::REPLICA_FETCH_BACKOFF_MS,
         ];
-        timeouts.into_iter().map(|name| Duration::from_millis(self.longest(name))).sum()
+        timeouts.into_iter().map(|key| self.longest(key)).sum()
     }
 
     /// Returns by how much the nodes' timeouts exceed those for which the fixed deadlines of gregor's own tests allow.
     pub fn excess_time(&self) -> Duration {
-        let excess = SHORT_TIMEOUTS_MAX.iter().map(|(name, allowed)| self.longest(name).saturating_sub(*allowed));
+        let excess =
+            SHORT_TIMEOUTS_MAX.iter().map(|(key, allowed)| self.longest(key.in_millis()).saturating_sub(*allowed));
         // Without fast failover, the controllers replace a silent leader only after the fetch timeout.
-        let is_slow = self.property_names().contains("gregor.fast.failover.enable");
-        let election = if is_slow { self.longest("controller.quorum.fetch.timeout.ms") } else { 0 };
+        let is_slow = self.property_names().contains(broker_keys::GREGOR_FAST_FAILOVER_ENABLE.name());
+        let election =
+            if is_slow { self.longest(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS.in_millis()) } else { 0 };
         Duration::from_millis(excess.sum::<u64>() + election)
     }
 
@@ -322,8 +329,13 @@ impl ClusterSpec {
             check_values(own).map_err(at)?;
         }
         let least_ms = ELECTION_DELAYS * (self.rack_delay.0 + self.link_delay_max.0).as_millis() as u64;
-        if least_ms > 0 && self.initial_voters().len() > 1 && self.longest(ELECTION_TIMEOUT) < least_ms {
-            let message = format!("the controllers could elect no leader: write {ELECTION_TIMEOUT} = {least_ms}");
+        if least_ms > 0
+            && self.initial_voters().len() > 1
+            && self.longest(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS.in_millis()) < least_ms
+        {
+            let message = format!(
+                "the controllers could elect no leader: write controller.quorum.election.timeout.ms = {least_ms}"
+            );
             return fail("rack_delay", format!("{message} in the cluster's properties, or lower 'rack_delay'"));
         }
         Ok(())

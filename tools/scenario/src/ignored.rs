@@ -10,6 +10,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use metadata::config::keys::{self, ConfigScope};
+use metadata::config::{broker_keys, topic_keys};
 use protocol::wording::counted_as;
 
 /// The keys that lead to a value in `[cluster]`, a topic or a workload. The name of a property is one of them.
@@ -21,8 +22,12 @@ const BROKER_PREFIXES: [&str; 7] =
 const CONTROLLER_PREFIXES: [&str; 5] =
     ["auto.leader.", "controller.quorum.", "delete.topic.", "leader.imbalance.", "metadata.log."];
 /// The topic configs that only the log cleaner reads.
-const COMPACTION_CONFIGS: [&str; 4] =
-    ["delete.retention.ms", "max.compaction.lag.ms", "min.cleanable.dirty.ratio", "min.compaction.lag.ms"];
+const COMPACTION_CONFIGS: [&str; 4] = [
+    topic_keys::DELETE_RETENTION_MS.name(),
+    topic_keys::MAX_COMPACTION_LAG_MS.name(),
+    topic_keys::MIN_CLEANABLE_DIRTY_RATIO.name(),
+    topic_keys::MIN_COMPACTION_LAG_MS.name(),
+];
 
 /// Why a setting has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -259,9 +264,14 @@ impl Scenario {
                 "every topic overrides it",
                 "change the topics instead",
             ),
-            (is_only("num.partitions"), "every topic overrides it", "write 'partitions' in [[topic]]"),
             (
-                is_only("default.replication.factor") && self.topics.iter().all(|topic| topic.replicas.is_some()),
+                is_only(broker_keys::NUM_PARTITIONS.name()),
+                "every topic overrides it",
+                "write 'partitions' in [[topic]]",
+            ),
+            (
+                is_only(broker_keys::DEFAULT_REPLICATION_FACTOR.name())
+                    && self.topics.iter().all(|topic| topic.replicas.is_some()),
                 "every topic overrides it",
                 "remove 'replicas' from a topic",
             ),
@@ -271,7 +281,7 @@ impl Scenario {
                 "write secured = true in [cluster]",
             ),
             (
-                is_only("replica.selector.class") && cluster.rack_names().is_empty(),
+                is_only(broker_keys::REPLICA_SELECTOR_CLASS.name()) && cluster.rack_names().is_empty(),
                 "the cluster has no racks",
                 "write 'racks' in [cluster]",
             ),

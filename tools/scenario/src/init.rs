@@ -6,6 +6,7 @@ use crate::{
     standard::{failover_seconds, quoted},
 };
 use collections::{SortedMap, SortedSet};
+use metadata::config::{broker_keys, topic_keys};
 use protocol::wording::counted;
 
 /// The directory of the scenarios, in the user's project.
@@ -23,10 +24,10 @@ const NAMES_MAX: usize = 8;
 
 /// The server properties that cannot exceed the number of brokers.
 const REPLICA_COUNTS: [&str; 4] = [
-    "default.replication.factor",
-    "offsets.topic.replication.factor",
-    "transaction.state.log.replication.factor",
-    "share.coordinator.state.topic.replication.factor",
+    broker_keys::DEFAULT_REPLICATION_FACTOR.name(),
+    broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name(),
+    broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name(),
+    broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR.name(),
 ];
 
 /// A topic of a running cluster.
@@ -271,8 +272,8 @@ fn topic_tables(scenario: &Scenario, topic: &TopicSpec) -> String {
 fn tolerates_crash(scenario: &Scenario) -> bool {
     let cluster = &scenario.cluster;
     let has_spare_replica = |topic: &TopicSpec| {
-        let own = topic.properties.get("min.insync.replicas").and_then(|count| count.parse().ok());
-        scenario.replicas(topic) as u64 > own.unwrap_or_else(|| cluster.longest("min.insync.replicas"))
+        let own = topic.properties.get(topic_keys::MIN_INSYNC_REPLICAS.name()).and_then(|count| count.parse().ok());
+        i32::from(scenario.replicas(topic)) > own.unwrap_or_else(|| cluster.longest(broker_keys::MIN_INSYNC_REPLICAS))
     };
     scenario.topics.iter().all(has_spare_replica) && (!cluster.combined || cluster.initial_voters().len() >= 3)
 }

@@ -61,6 +61,7 @@ pub use verdict::{FailureKind, RunEvidence, RunFailure};
 pub use workload::{DeliverySemantics, Workload, WorkloadKind};
 
 use collections::{SortedMap, SortedSet};
+use metadata::config::broker_keys;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -243,7 +244,7 @@ impl Scenario {
         }
         let of_workload = |workload: &Workload| workload.options(self.cluster.defaults).detection_time();
         let of_clients = self.workloads.iter().map(of_workload).max().unwrap_or_default();
-        let of_coordinator = Duration::from_millis(self.cluster.longest("group.consumer.session.timeout.ms"));
+        let of_coordinator = self.cluster.longest(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS);
         self.cluster.detection_time() + of_clients + of_coordinator + 2 * self.share_detection_time()
     }
 

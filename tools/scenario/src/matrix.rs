@@ -7,6 +7,7 @@ use crate::{
     quantity::Scalar,
 };
 use collections::{SortedMap, SortedSet};
+use metadata::config::topic_keys;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer, Serialize,
@@ -147,7 +148,7 @@ impl Scenario {
                 "replicas" => topic.replicas = Some(number(name, value)?),
                 "partitions" => topic.partitions = number(name, value)?,
                 "min.insync.replicas" | "min_insync_replicas" => {
-                    match topic.properties.get_mut("min.insync.replicas") {
+                    match topic.properties.get_mut(topic_keys::MIN_INSYNC_REPLICAS.name()) {
                         Some(count) => *count = value.into(),
                         None => topic.min_insync_replicas = Some(number(name, value)?),
                     }

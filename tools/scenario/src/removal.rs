@@ -3,6 +3,7 @@
 
 use crate::{AdminOperation, Scenario, TopicSpec, WorkloadKind};
 use history::outcomes::{RecordRemoval, TopicRemoval};
+use metadata::config::{broker_keys, topic_keys};
 
 /// Returns the kind of removal that a topic or broker config enables.
 fn removal_by(name: &str, value: &str) -> RecordRemoval {
@@ -19,7 +20,10 @@ fn removal_by(name: &str, value: &str) -> RecordRemoval {
 impl Scenario {
     /// Returns whether a topic is compacted when it is created.
     pub fn is_compacted(&self, topic: &TopicSpec) -> bool {
-        let policy = topic.properties.get("cleanup.policy").or(self.cluster.properties.get("log.cleanup.policy"));
+        let policy = topic
+            .properties
+            .get(topic_keys::CLEANUP_POLICY.name())
+            .or(self.cluster.properties.get(broker_keys::LOG_CLEANUP_POLICY.name()));
         policy.is_some_and(|policy| policy.contains("compact"))
     }
 
@@ -32,10 +36,13 @@ impl Scenario {
 
     /// Returns whether a topic's `cleanup.policy` has this word at the start, or after an operation.
     pub(crate) fn may_have_policy(&self, topic: &TopicSpec, word: &str) -> bool {
-        let initial = topic.properties.get("cleanup.policy").or(self.cluster.properties.get("log.cleanup.policy"));
+        let initial = topic
+            .properties
+            .get(topic_keys::CLEANUP_POLICY.name())
+            .or(self.cluster.properties.get(broker_keys::LOG_CLEANUP_POLICY.name()));
         let sets_it = |operation| match operation {
             AdminOperation::Set(name, configs) if name == topic.name => {
-                configs.iter().any(|(key, policy)| key == "cleanup.policy" && policy.contains(word))
+                configs.iter().any(|(key, policy)| key == topic_keys::CLEANUP_POLICY.name() && policy.contains(word))
             }
             _ => false,
         };

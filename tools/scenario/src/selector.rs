@@ -2,6 +2,7 @@
 
 use crate::{ClusterSpec, Scenario, WorkloadKind, error::unknown};
 use client::PartitionName;
+use metadata::config::broker_keys;
 use protocol::{ids::PartitionIndex, topic_name::SHARE_STATE_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
 
 /// The topic that stores the groups and their offsets.
@@ -232,17 +233,17 @@ impl Scenario {
 
     /// Checks that a topic exists in a run, and returns its initial number of partitions.
     pub(crate) fn check_topic_name(&self, name: &str) -> Result<i32, String> {
-        let internal = |key| self.cluster.longest(key) as i32;
+        let internal = |key| self.cluster.longest(key);
         match self.topic(name) {
             Some(topic) => Ok(topic.partitions),
             None if name == OFFSETS_TOPIC && (self.first_group().is_some() || self.has_transactions()) => {
-                Ok(internal("offsets.topic.num.partitions"))
+                Ok(internal(broker_keys::OFFSETS_TOPIC_NUM_PARTITIONS))
             }
             None if name == TRANSACTION_STATE_TOPIC && self.has_transactions() => {
-                Ok(internal("transaction.state.log.num.partitions"))
+                Ok(internal(broker_keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS))
             }
             None if name == SHARE_STATE_TOPIC && self.has_share_groups() => {
-                Ok(internal("share.coordinator.state.topic.num.partitions"))
+                Ok(internal(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS))
             }
             None => Err(unknown("topic", name, self.topics.iter().map(|topic| topic.name.as_str()))),
         }

@@ -1,14 +1,15 @@
 //! Pure. The keys of a workload that concern share groups (KIP-932).
 
 use crate::{AdminOperation, InvalidValue, Scenario, Workload, WorkloadKind, properties::PropertyOwner};
+use metadata::config::{GroupKey, group_keys, share};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The group config that names the dead-letter topic (KIP-1191).
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub const DEAD_LETTER_TOPIC: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name();
 pub(crate) const ACKNOWLEDGEMENT_MODE: &str = "share.acknowledgement.mode";
-const ISOLATION_LEVEL: &str = "share.isolation.level";
+const ISOLATION_LEVEL: &str = group_keys::SHARE_ISOLATION_LEVEL.name();
 
 /// What a member of a share group does with a record that it cannot process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -69,11 +70,15 @@ impl Scenario {
     }
 
     /// Returns the highest value that a numeric `share.` config has for a group. The brokers supply the default.
-    pub fn share_limit(&self, group: &str, name: &str) -> u64 {
-        let inherited =
-            self.group_config(group, name).is_none().then(|| self.cluster.longest(&format!("group.{name}")));
-        let own = self.group_config_values(group, name).into_iter().filter_map(|value| value.parse().ok());
-        own.chain(inherited).max().unwrap_or(0)
+    pub fn share_limit(&self, group: &str, key: GroupKey<u64>) -> u64 {
+        let given = self.group_config_values(group, key.name());
+        let mut values: Vec<u64> = given.iter().filter_map(|value| value.parse().ok()).collect();
+        if self.group_config(group, key.name()).is_none()
+            && let Some(default) = share::broker_default(key)
+        {
+            values.push(self.cluster.longest(default).unsigned_abs());
+        }
+        values.into_iter().max().unwrap_or(0)
     }
 
     /// Returns whether a share group reads only committed records during the whole run.
@@ -93,8 +98,9 @@ impl Scenario {
     /// Returns how long a failed member of a share group may keep its records and its partitions.
     pub(crate) fn share_detection_time(&self) -> Duration {
         let of_group = |load: &Workload| {
-            let limit = |name| self.share_limit(&load.group(), name);
-            limit("share.record.lock.duration.ms") + limit("share.session.timeout.ms")
+            let limit = |key| self.share_limit(&load.group(), key);
+            limit(group_keys::SHARE_RECORD_LOCK_DURATION_MS.in_millis())
+                + limit(group_keys::SHARE_SESSION_TIMEOUT_MS.in_millis())
         };
         Duration::from_millis(self.share_workloads().map(of_group).max().unwrap_or(0))
     }
@@ -211,7 +217,7 @@ mod tests {
 
     #[test]
     fn share_limit_is_that_of_group_or_else_of_brokers() {
-        let limit = |keys| parse(keys).unwrap().share_limit("workers-of-a", "share.delivery.count.limit");
+        let limit = |keys| parse(keys).unwrap().share_limit("workers-of-a", group_keys::SHARE_DELIVERY_COUNT_LIMIT);
         assert_eq!(["", "group_properties.share.delivery.count.limit = 3"].map(limit), [5, 3]);
     }
 }

@@ -11,7 +11,7 @@ pub use incidents::{AppliedIncident, apply_incident};
 use crate::{Bounds, ClusterSpec, Defaults, Expect, Scenario, TimeSpan, TimelineStep, WorkloadKind};
 use client::producer::Acks;
 use history::outcomes::{OutcomeName, Outcomes};
-use metadata::config::file::split_list;
+use metadata::config::{broker_keys, file::split_list};
 use protocol::wording::counted;
 use std::time::Duration;
 
@@ -84,21 +84,22 @@ impl ClusterShape {
         let get = |name: &str| server.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.trim());
         let number = |name| get(name).and_then(|value| value.parse::<i32>().ok()).filter(|number| *number > 0);
         let count = |name| get(name).map(|list| split_list(list).count() as i32).filter(|count| *count > 0);
-        let has_role = |role: &str| get("process.roles").map(|roles| split_list(roles).any(|one| one == role));
+        let has_role =
+            |role: &str| get(broker_keys::PROCESS_ROLES.name()).map(|roles| split_list(roles).any(|one| one == role));
         if has_role("broker") == Some(false) && has_role("controller") == Some(true) {
             return Err("process.roles has no broker: give the server.properties of a broker".into());
         }
         let combined = has_role("controller").unwrap_or(get("zookeeper.connect").is_none());
-        let voters = count("controller.quorum.voters");
-        let addresses = count("controller.quorum.bootstrap.servers");
-        let replicas = stated.replicas.or(number("default.replication.factor"));
+        let voters = count(broker_keys::CONTROLLER_QUORUM_VOTERS.name());
+        let addresses = count(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name());
+        let replicas = stated.replicas.or(number(broker_keys::DEFAULT_REPLICATION_FACTOR.name()));
         let usual = if combined { stated.controllers.or(voters).or(addresses).unwrap_or(3) } else { 3 };
-        let needed = [replicas, number("offsets.topic.replication.factor"), stated.racks];
+        let needed = [replicas, number(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name()), stated.racks];
         let brokers = stated.brokers.unwrap_or(needed.into_iter().flatten().fold(usual, i32::max));
         // A single bootstrap address may stand for a whole quorum.
         let listed = voters.or(addresses.filter(|count| *count > 1)).unwrap_or(3);
         let controllers = stated.controllers.unwrap_or(if combined { listed.min(brokers) } else { listed });
-        let has_rack = get("broker.rack").is_some_and(|rack| !rack.is_empty());
+        let has_rack = get(broker_keys::BROKER_RACK.name()).is_some_and(|rack| !rack.is_empty());
         let racks = stated.racks.unwrap_or(if has_rack { brokers.min(3) } else { 1 });
         let replicas = replicas.unwrap_or(brokers.min(3));
         if replicas > brokers {
@@ -112,7 +113,7 @@ impl ClusterShape {
         }
         // With a partition for each broker, every broker is a leader.
         let partitions = stated.partitions.unwrap_or(brokers.clamp(3, 12));
-        let compacted = get("log.cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        let compacted = get(broker_keys::LOG_CLEANUP_POLICY.name()).is_some_and(|policy| policy.contains("compact"));
         let racks = if racks > 1 { racks } else { 0 };
         Ok(Self { brokers, controllers, combined, racks, replicas: stated.replicas, partitions, compacted })
     }
@@ -169,7 +170,8 @@ pub fn assumptions(base: &Scenario) -> [(&'static str, String); 3] {
     let cluster = &base.cluster;
     let topic = &base.topics[0];
     let defaults = if cluster.defaults == Defaults::Kafka { "Kafka's" } else { "gregor's" };
-    let unclean = cluster.properties.get("unclean.leader.election.enable").map_or("false", String::as_str);
+    let unclean =
+        cluster.properties.get(broker_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name()).map_or("false", String::as_str);
     let producer = base.workloads[0].options(cluster.defaults).producer();
     let acks = match producer.acks {
         Acks::None => "0",
@@ -180,7 +182,7 @@ pub fn assumptions(base: &Scenario) -> [(&'static str, String); 3] {
         "{}, {}, min.insync.replicas={}, unclean.leader.election.enable={unclean}",
         counted(topic.partitions, "partition"),
         counted(base.replicas(topic), "replica"),
-        cluster.longest("min.insync.replicas"),
+        cluster.longest(broker_keys::MIN_INSYNC_REPLICAS),
     );
     let clients = format!(
         "a producer of {} records/s with acks={acks}, enable.idempotence={}, request.timeout.ms={}; a group",
@@ -264,8 +266,8 @@ fn replica(number: u64) -> String {
 
 /// Returns the seconds within which the controllers fence a broker that has failed, also if it was their leader.
 pub(crate) fn failover_seconds(cluster: &ClusterSpec) -> u64 {
-    let timeouts = ["broker.session.timeout.ms", "controller.quorum.fetch.timeout.ms"];
-    timeouts.into_iter().map(|name| cluster.longest(name)).sum::<u64>().div_ceil(1000)
+    let timeouts = [broker_keys::BROKER_SESSION_TIMEOUT_MS, broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS];
+    timeouts.into_iter().map(|key| cluster.longest(key.in_millis())).sum::<u64>().div_ceil(1000)
 }
 
 /// Derives the failures from a configuration. All times are in seconds.
@@ -289,7 +291,7 @@ impl<'a> Planner<'a> {
             Some(if produces { options.producer().request_timeout } else { options.consumer().request_timeout })
         };
         let clients = [WorkloadKind::Produce, WorkloadKind::Group].into_iter().filter_map(request_timeout).max();
-        let lag_max = cluster.longest("replica.lag.time.max.ms").div_ceil(1000);
+        let lag_max = cluster.longest(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis()).div_ceil(1000);
         let round = |length: u64| length.next_multiple_of(5).min(FAULT_MAX);
         let short = failover_seconds(cluster) + MARGIN;
         Self {
@@ -305,7 +307,8 @@ impl<'a> Planner<'a> {
     fn scenario(&self, title: String, timeline: Vec<TimelineStep>) -> Scenario {
         let cluster = &self.base.cluster;
         // A node stops, stays down, registers, and is unfenced by a later heartbeat.
-        let restart = STEADY + 3 * cluster.longest("broker.heartbeat.interval.ms").div_ceil(1000);
+        let restart =
+            STEADY + 3 * cluster.longest(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS.in_millis()).div_ceil(1000);
         let end = |step: &TimelineStep| {
             let length = step.duration.map_or(restart * cluster.nodes().len() as u64, |length| length.0.as_secs());
             step.at.unwrap_or_default().0.as_secs() + length
@@ -362,7 +365,7 @@ impl<'a> Planner<'a> {
 
     /// The ISR shrinks as far as writes allow, and then fails. Only an unclean election keeps the partition online.
     fn lag_then_crash(&self) -> Plan {
-        let in_sync = self.base.cluster.longest("min.insync.replicas").min(self.replicas - 1);
+        let in_sync = (self.base.cluster.longest(broker_keys::MIN_INSYNC_REPLICAS) as u64).min(self.replicas - 1);
         let mut steps = self.lagging(in_sync)?;
         steps.extend(
             (1..=in_sync)

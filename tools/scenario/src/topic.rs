@@ -2,6 +2,7 @@
 
 use crate::{InvalidValue, PropertyMap, Scenario, is_default, is_one, one, properties::PropertyOwner};
 use collections::SortedMap;
+use metadata::config::{broker_keys, topic_keys};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +52,8 @@ impl TopicSpec {
 impl Scenario {
     /// Returns the replication factor of a topic.
     pub fn replicas(&self, topic: &TopicSpec) -> i16 {
-        let configured = || self.cluster.properties.get("default.replication.factor")?.trim().parse().ok();
+        let configured =
+            || self.cluster.properties.get(broker_keys::DEFAULT_REPLICATION_FACTOR.name())?.trim().parse().ok();
         topic.replicas.or_else(configured).unwrap_or(self.cluster.brokers.min(3) as i16)
     }
 
@@ -79,7 +81,8 @@ impl Scenario {
         if topic.min_insync_replicas.is_some_and(|count| count < 1) {
             return fail("min_insync_replicas", "write at least 1, or remove the key to inherit the cluster's".into());
         }
-        if topic.min_insync_replicas.is_some() && topic.properties.contains_key("min.insync.replicas") {
+        if topic.min_insync_replicas.is_some() && topic.properties.contains_key(topic_keys::MIN_INSYNC_REPLICAS.name())
+        {
             return fail("min_insync_replicas", "the properties also set min.insync.replicas: remove one".into());
         }
         for (key, value) in topic.properties.iter() {

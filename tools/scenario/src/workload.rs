@@ -10,6 +10,7 @@ use crate::{
 use client::consumer::GroupProtocol;
 use collections::SortedMap;
 use history::event::RecordTag;
+use metadata::config::broker_keys;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -547,27 +548,27 @@ impl Scenario {
         let cluster = &self.cluster;
         let joins = workload.kind.joins_group();
         let internal = [
-            ("offsets.topic.replication.factor", joins || workload.is_transactional()),
-            ("transaction.state.log.replication.factor", workload.is_transactional()),
-            ("share.coordinator.state.topic.replication.factor", workload.kind == WorkloadKind::Share),
+            (broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR, joins || workload.is_transactional()),
+            (broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR, workload.is_transactional()),
+            (broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR, workload.kind == WorkloadKind::Share),
         ];
         for (key, _) in internal.into_iter().filter(|(_, is_needed)| *is_needed) {
             let replicas = cluster.longest(key);
             let brokers = cluster.brokers;
-            if replicas > brokers as u64 {
+            if replicas > brokers {
                 let message = format!("{key} is {replicas}, but the cluster has {brokers} brokers: change one of them");
                 return Err(InvalidValue::at(&["kind"], message));
             }
         }
         let size_key = match options.group("", 0).protocol {
-            _ if workload.kind == WorkloadKind::Share => "group.share.max.size",
-            GroupProtocol::Classic(_) => "group.max.size",
-            GroupProtocol::Consumer(_) => "group.consumer.max.size",
+            _ if workload.kind == WorkloadKind::Share => broker_keys::GROUP_SHARE_MAX_SIZE,
+            GroupProtocol::Classic(_) => broker_keys::GROUP_MAX_SIZE,
+            GroupProtocol::Consumer(_) => broker_keys::GROUP_CONSUMER_MAX_SIZE,
         };
         let members = self.clients().filter(|it| it.kind.joins_group() && it.group() == workload.group()).count();
         let sessions = self.clients().filter(|it| it.kind == WorkloadKind::Share).count();
-        for (key, count) in [(size_key, members), ("group.share.max.share.sessions", sessions)] {
-            if joins && count as u64 > cluster.longest(key) {
+        for (key, count) in [(size_key, members), (broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS, sessions)] {
+            if joins && count > cluster.longest(key) {
                 let message = format!("{key} is too low for {count} members: raise it, or lower 'clients'");
                 return Err(InvalidValue::at(&["kind"], message));
             }
@@ -576,13 +577,14 @@ impl Scenario {
         if let (true, GroupProtocol::Classic(classic)) =
             (workload.kind.joins_consumer_group(), options.group("", 0).protocol)
         {
-            let [least, most] = ["min", "max"].map(|end| cluster.longest(&format!("group.{end}.session.timeout.ms")));
+            let least = cluster.longest(broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS.in_millis());
+            let most = cluster.longest(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS.in_millis());
             if !(least..=most).contains(&(classic.session_timeout.as_millis() as u64)) {
                 let message = format!("the brokers allow a session.timeout.ms from {least} to {most}");
                 return fail("session.timeout.ms", message);
             }
         }
-        let most = cluster.longest("transaction.max.timeout.ms");
+        let most = cluster.longest(broker_keys::TRANSACTION_MAX_TIMEOUT_MS.in_millis());
         if workload.is_transactional() && options.producer().transaction_timeout.as_millis() as u64 > most {
             let message = format!("the brokers allow a transaction.timeout.ms of at most {most}");
             return fail("transaction.timeout.ms", message);

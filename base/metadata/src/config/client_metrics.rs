@@ -1,7 +1,10 @@
 //! Pure. Validates the configuration of a client metrics subscription (KIP-714).
 
-use super::keys::{self, ConfigScope};
-use super::values::{ConfigError, parse_list, parse_long};
+use super::keys::{
+    self, ConfigScope,
+    client_metrics::{INTERVAL_MS, MATCH},
+};
+use super::values::{ConfigError, parse_list};
 use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use regex_syntax::ast::{ErrorKind, parse::Parser};
@@ -53,12 +56,12 @@ pub fn validate(configs: &SortedMap<String, String>) -> Result<(), SubscriptionE
             keys::find(ConfigScope::ClientMetrics, name).ok_or_else(|| SubscriptionError::UnknownKey(name.clone()))?;
         key.check(value)?;
     }
-    if let Some(interval_ms) = configs.get("interval.ms").and_then(|value| parse_long(value))
+    if let Some(interval_ms) = configs.get(INTERVAL_MS.name()).and_then(|value| INTERVAL_MS.parse(value))
         && !(100..=3_600_000).contains(&interval_ms)
     {
         return Err(SubscriptionError::Interval(interval_ms));
     }
-    let mut patterns = parse_list(configs.get("match").map_or("", String::as_str));
+    let mut patterns = parse_list(configs.get(MATCH.name()).map_or("", String::as_str));
     match patterns.find(|pattern| !is_pattern(pattern)) {
         Some(pattern) => Err(SubscriptionError::Pattern(pattern.to_owned())),
         None => Ok(()),

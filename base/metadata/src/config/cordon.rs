@@ -3,14 +3,14 @@
 //! Only the broker knows the paths of its directories, so it reports their ids in its heartbeats. The controller stores
 //! them in the broker's registration, and places replicas elsewhere.
 
-use super::Properties;
 use super::effective::{ConfigLayers, broker_value};
 use super::values::{ConfigError, parse_list};
+use super::{Properties, broker_keys};
 use crate::image::Image;
 use std::path::Path;
 
-/// The broker key.
-pub const KEY: &str = "cordoned.log.dirs";
+/// The name of the broker key.
+pub const KEY: &str = broker_keys::CORDONED_LOG_DIRS.name();
 /// The first `metadata.version` at which the controller stores cordoned directories.
 pub const METADATA_VERSION_MIN: i16 = 32;
 /// The entry that stands for all directories.
@@ -19,7 +19,7 @@ const ALL: &str = "*";
 /// Returns the effective value of the key on the broker that `properties` belongs to.
 pub fn value(image: &Image, properties: &Properties) -> String {
     let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
-    broker_value(&layers, KEY).map(|candidate| candidate.value).unwrap_or_default()
+    broker_value(&layers, broker_keys::CORDONED_LOG_DIRS)
 }
 
 /// Returns whether a value of the key cordons the directory at `path`.
@@ -32,8 +32,8 @@ pub fn includes(value: &str, path: &str) -> bool {
 /// # Errors
 /// If an entry is none of its log directories, or `*` is not alone.
 pub fn validate(value: &str, properties: &Properties) -> Result<(), ConfigError> {
-    let directories = Some(properties.list("log.dirs")).filter(|all| !all.is_empty());
-    let directories = directories.unwrap_or_else(|| properties.list("log.dir"));
+    let directories = Some(properties.list(broker_keys::LOG_DIRS)).filter(|all| !all.is_empty());
+    let directories = directories.unwrap_or_else(|| properties.list(broker_keys::LOG_DIR));
     let reason = match parse_list(value).find(|entry| !directories.iter().any(|path| includes(entry, path))) {
         Some(entry) => {
             format!("Invalid entry in {KEY}: {entry}. All cordoned log dirs must be entries of log.dirs or log.dir.")

@@ -1,10 +1,10 @@
 //! Pure. Config precedence: topic override, dynamic per-broker config, dynamic cluster-wide default, static config,
 //! built-in default.
 
-use super::Properties;
 use super::keys::{self, ConfigKey, ConfigScope, UnitConversion};
 use super::memory::BUDGET_KEYS;
 use super::values::parse_long;
+use super::{BrokerKey, ConfigValue, Properties, TopicKey};
 use crate::{image::Image, record::ConfigResource};
 use protocol::ids::BrokerId;
 
@@ -166,22 +166,16 @@ pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> V
     found
 }
 
-/// Returns the effective value of a topic key, or `None` if it is unset and has no default.
-pub fn topic_value(layers: &ConfigLayers<'_>, name: &'static str) -> Option<ConfigCandidate> {
-    let key = keys::find(ConfigScope::Topic, name).unwrap_or_else(|| panic!("{name} is not a topic key"));
-    topic_candidates(layers, key).into_iter().next()
+/// Returns the effective value of a topic key.
+pub fn topic_value<T: ConfigValue>(layers: &ConfigLayers<'_>, key: TopicKey<T>) -> T {
+    let candidates = topic_candidates(layers, key.definition());
+    key.read(candidates.first().map(|candidate| candidate.value.as_str()))
 }
 
-/// Returns the effective value of a broker key, or `None` if it is unset and has no default.
-pub fn broker_value(layers: &ConfigLayers<'_>, name: &'static str) -> Option<ConfigCandidate> {
-    let key = keys::find(ConfigScope::Broker, name).unwrap_or_else(|| panic!("{name} is not a broker key"));
-    broker_candidates(layers, key).into_iter().next()
-}
-
-/// Returns the effective value of an integer broker key that has a default.
-pub fn broker_long(layers: &ConfigLayers<'_>, name: &'static str) -> i64 {
-    let value = broker_value(layers, name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"));
-    parse_long(&value.value).unwrap_or_else(|| panic!("{name} is not a number"))
+/// Returns the effective value of a broker key.
+pub fn broker_value<T: ConfigValue>(layers: &ConfigLayers<'_>, key: BrokerKey<T>) -> T {
+    let candidates = broker_candidates(layers, key.definition());
+    key.read(candidates.first().map(|candidate| candidate.value.as_str()))
 }
 
 /// Converts a synonym's value to the unit of the topic key. Returns `None` if it is not a number or overflows.

@@ -1,9 +1,9 @@
 //! Pure. Validates the dynamic configuration of a group (KIP-848).
 
-use super::Properties;
-use super::keys::{ConfigScope, GROUP_LIMITS};
-use super::share::{self, AUTO_OFFSET_RESET, DEAD_LETTER_TOPIC, ShareOffsetReset};
-use super::values::{ConfigError, lookup_key, parse_long};
+use super::keys::{ConfigScope, GROUP_LIMITS, GROUP_SESSIONS};
+use super::share::{self, ShareOffsetReset};
+use super::values::{ConfigError, lookup_key};
+use super::{GroupKey, Properties, group_keys};
 use collections::SortedMap;
 
 /// Validates the complete configuration of a group against the limits in a node's static configuration
@@ -14,29 +14,44 @@ use collections::SortedMap;
 /// heartbeat interval. The error code is always `INVALID_CONFIG`.
 pub fn validate(configs: &SortedMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
     configs.iter().try_for_each(|(name, value)| lookup_key(ConfigScope::Group, name)?.check(value))?;
-    if let Some(value) = configs.get(AUTO_OFFSET_RESET) {
+    if let Some(value) = configs.get(group_keys::SHARE_AUTO_OFFSET_RESET.name()) {
         check_auto_offset_reset(value)?;
     }
-    let overridden = |name: &str| configs.get(name).and_then(|value| parse_long(value));
-    let of_shares = share::BOUNDED.map(|[name, _, min, max]| (name, Some(min), max));
-    for &(name, min, max) in GROUP_LIMITS.iter().chain(&of_shares) {
-        let Some(value) = overridden(name) else { continue };
-        let bounds = match (min.map(|min| properties.long(min)), properties.long(max)) {
+    check_bounds(configs, properties)?;
+
+    let key = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
+    if configs.get(key.name()).is_some_and(|topic| topic.trim().starts_with("__")) {
+        return Err(ConfigError::Conflict(format!("{key}: DLQ topic name must not start with '__'")));
+    }
+    check_sessions(configs, properties)
+}
+
+fn overridden(configs: &SortedMap<String, String>, key: GroupKey<i64>) -> Option<i64> {
+    key.parse(configs.get(key.name())?)
+}
+
+/// Checks that each numeric override is within the node's limits.
+fn check_bounds(configs: &SortedMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
+    let of_shares = share::BOUNDED.map(|bounded| (bounded.key, Some(bounded.min), bounded.max));
+    for &(key, min, max) in GROUP_LIMITS.iter().chain(&of_shares) {
+        let Some(value) = overridden(configs, key) else { continue };
+        let bounds = match (min.map(|min| properties.value(min)), properties.value(max)) {
             (Some(min), max) if !(min..=max).contains(&value) => format!("in the range {min} to {max} inclusive."),
             (None, max) if value > max => format!("less than or equal to {max}"),
             _ => continue,
         };
-        return Err(ConfigError::Conflict(format!("{name} must be {bounds}")));
+        return Err(ConfigError::Conflict(format!("{key} must be {bounds}")));
     }
-    if configs.get(DEAD_LETTER_TOPIC).is_some_and(|topic| topic.trim().starts_with("__")) {
-        return Err(ConfigError::Conflict(format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'")));
-    }
-    let effective = |name: &str| overridden(name).unwrap_or_else(|| properties.long(&format!("group.{name}")));
-    for protocol in ["consumer", "share", "streams"] {
-        let session = format!("{protocol}.session.timeout.ms");
-        let heartbeat = format!("{protocol}.heartbeat.interval.ms");
-        let is_set = configs.contains_key(&session) || configs.contains_key(&heartbeat);
-        if is_set && effective(&session) <= effective(&heartbeat) {
+    Ok(())
+}
+
+/// Checks that the overrides leave each session timeout longer than its heartbeat interval.
+fn check_sessions(configs: &SortedMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
+    for &[(session, session_default), (heartbeat, heartbeat_default)] in GROUP_SESSIONS {
+        let is_set = configs.contains_key(session.name()) || configs.contains_key(heartbeat.name());
+        let session_ms = overridden(configs, session).unwrap_or_else(|| properties.value(session_default));
+        let heartbeat_ms = overridden(configs, heartbeat).unwrap_or_else(|| properties.value(heartbeat_default));
+        if is_set && session_ms <= heartbeat_ms {
             return Err(ConfigError::Conflict(format!("{session} must be greater than {heartbeat}")));
         }
     }
@@ -48,11 +63,12 @@ fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
     if ShareOffsetReset::parse(value).is_some() {
         return Ok(());
     }
+    let key = group_keys::SHARE_AUTO_OFFSET_RESET;
     let reason = format!(
-        "Invalid value `{value}` for configuration {AUTO_OFFSET_RESET}. The value must be either 'earliest', 'latest' or of \
+        "Invalid value `{value}` for configuration {key}. The value must be either 'earliest', 'latest' or of \
          the format 'by_duration:<PnDTnHnMn.nS>'."
     );
-    Err(ConfigError::Invalid { key: AUTO_OFFSET_RESET.to_owned(), value: value.to_owned(), reason })
+    Err(ConfigError::Invalid { key: key.to_string(), value: value.to_owned(), reason })
 }
 
 #[cfg(test)]

@@ -4,19 +4,40 @@
 //! names.
 
 mod broker;
-mod client_metrics;
+pub(super) mod client_metrics;
 mod group;
 mod ignored;
 mod quota;
 mod security;
 mod share;
+mod synonyms;
 mod topic;
+mod typed;
 
-pub(super) use group::LIMITS as GROUP_LIMITS;
-pub use topic::{ConfigSynonym, UnitConversion, broker_key_synonyms, synonyms, topic_keys_for};
+pub(super) use group::{LIMITS as GROUP_LIMITS, SESSIONS as GROUP_SESSIONS};
+pub use synonyms::{ConfigSynonym, UnitConversion, broker_key_synonyms, synonyms, topic_keys_for};
+pub use typed::{
+    BrokerKey, BrokerScope, ClientMetricsScope, ConfigValue, GroupKey, GroupScope, IntegerValue, TopicKey, TopicScope,
+    TypedKey, ValueDomain,
+};
 
 use protocol::wording::{edits_max, nearest};
 use std::fmt;
+
+/// The broker keys that code reads. Each has Kafka's name in upper case.
+pub mod broker_keys {
+    pub use super::{broker::*, ignored::*, quota::*, security::*, share::*};
+}
+
+/// The topic keys that code reads.
+pub mod topic_keys {
+    pub use super::topic::*;
+}
+
+/// The group keys that code reads.
+pub mod group_keys {
+    pub use super::group::*;
+}
 
 /// The type of resource that a config key applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -184,11 +205,24 @@ const COMPRESSION: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", 
 const TIMESTAMP: &[&str] = &["CreateTime", "LogAppendTime"];
 
 /// Declares a table of keys, which must be sorted by name. Each row is `public|internal honoured|mapped|ignored "name",
-/// kind, default, check, "doc"`.
+/// kind, default, check, "doc"`. If code reads the key, `as CONSTANT: Type` after the name declares its [`TypedKey`].
 macro_rules! keys {
-    ($table:ident $($visibility:ident $treatment:ident $name:literal, $kind:expr, $default:expr, $check:expr, $doc:literal;)*) => {
+    ($table:ident in $scope:ident $(
+        $visibility:ident $treatment:ident $name:literal $(as $constant:ident: $value:ty)?,
+        $kind:expr, $default:expr, $check:expr, $doc:literal;
+    )*) => {
         /// The key definitions, sorted by name.
-        pub(super) const $table: &[ConfigKey] = &[$(ConfigKey {
+        pub(super) const $table: &[ConfigKey] =
+            &[$(keys!(@row $visibility $treatment $name, $kind, $default, $check, $doc)),*];
+
+        $($(
+            #[doc = concat!("`", $name, "`. ", $doc)]
+            pub const $constant: super::TypedKey<super::$scope, $value> =
+                super::TypedKey::new(&keys!(@row $visibility $treatment $name, $kind, $default, $check, $doc));
+        )?)*
+    };
+    (@row $visibility:ident $treatment:ident $name:literal, $kind:expr, $default:expr, $check:expr, $doc:literal) => {
+        ConfigKey {
             name: $name,
             kind: $kind,
             default: $default,
@@ -196,7 +230,7 @@ macro_rules! keys {
             treatment: keys!(@$treatment),
             internal: keys!(@$visibility),
             documentation: $doc,
-        }),*];
+        }
     };
     (@honoured) => { KeyTreatment::Honoured };
     (@mapped) => { KeyTreatment::Mapped };

@@ -5,10 +5,11 @@
 //! is already in the metadata log stays in effect. `gregor.config.limits=relaxed` disables the limits, for tests that
 //! need small segments and short timeouts.
 
-use super::effective::{ConfigLayers, broker_long};
+use super::effective::{ConfigLayers, broker_value};
 use super::keys::{self, ConfigScope};
+use super::share::{BOUNDED, BoundedKey};
 use super::values::{ConfigError, parse_list, parse_long};
-use super::{Properties, PropertyOrigin};
+use super::{BrokerKey, Properties, PropertyOrigin, broker_keys, topic_keys};
 use crate::image::Image;
 use collections::SortedMap;
 
@@ -18,47 +19,67 @@ const MIB: i64 = 1 << 20;
 /// Minimum values (`LogConfig`, `CleanerConfig`). Kafka does start with a smaller segment size for an internal topic,
 /// but then fails to create the topic.
 const MINIMUMS: &[(&str, i64)] = &[
-    ("log.cleaner.threads", 1),
-    ("log.segment.bytes", MIB),
-    ("offsets.topic.segment.bytes", MIB),
-    ("segment.bytes", MIB),
-    ("share.coordinator.state.topic.segment.bytes", MIB),
-    ("transaction.state.log.segment.bytes", MIB),
+    (broker_keys::LOG_CLEANER_THREADS.name(), 1),
+    (broker_keys::LOG_SEGMENT_BYTES.name(), MIB),
+    (broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES.name(), MIB),
+    (topic_keys::SEGMENT_BYTES.name(), MIB),
+    (broker_keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES.name(), MIB),
+    (broker_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES.name(), MIB),
 ];
 
 /// List configs that must not have an empty entry, each with whether the list itself may be empty
 /// (`ConfigDef.ValidList`, KIP-1161).
 const LISTS: &[(&str, bool)] = &[
-    ("advertised.listeners", true),
-    ("cleanup.policy", true),
-    ("controller.listener.names", false),
-    ("group.consumer.assignors", false),
-    ("group.coordinator.rebalance.protocols", false),
-    ("group.share.assignors", false),
-    ("listeners", false),
-    ("log.cleanup.policy", true),
-    ("log.dir", false),
-    ("log.dirs", false),
-    ("process.roles", false),
+    (broker_keys::ADVERTISED_LISTENERS.name(), true),
+    (topic_keys::CLEANUP_POLICY.name(), true),
+    (broker_keys::CONTROLLER_LISTENER_NAMES.name(), false),
+    (broker_keys::GROUP_CONSUMER_ASSIGNORS.name(), false),
+    (broker_keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS.name(), false),
+    (broker_keys::GROUP_SHARE_ASSIGNORS.name(), false),
+    (broker_keys::LISTENERS.name(), false),
+    (broker_keys::LOG_CLEANUP_POLICY.name(), true),
+    (broker_keys::LOG_DIR.name(), false),
+    (broker_keys::LOG_DIRS.name(), false),
+    (broker_keys::PROCESS_ROLES.name(), false),
 ];
 
 /// Pairs of broker keys of which the first must not exceed the second (`KafkaConfig.validateValues`,
 /// `GroupCoordinatorConfig`, `LogConfig.validateBrokerLogConfigValues`).
-const AT_MOST: &[(&str, &str)] = &[
-    ("replica.fetch.wait.max.ms", "replica.socket.timeout.ms"),
-    ("replica.fetch.wait.max.ms", "replica.lag.time.max.ms"),
-    ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
-    ("group.consumer.min.heartbeat.interval.ms", "group.consumer.heartbeat.interval.ms"),
-    ("group.consumer.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"),
-    ("group.consumer.min.session.timeout.ms", "group.consumer.session.timeout.ms"),
-    ("group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
-    ("group.share.max.size", "group.share.max.share.sessions"),
+const AT_MOST: &[(BrokerKey<i64>, BrokerKey<i64>)] = &[
+    (broker_keys::REPLICA_FETCH_WAIT_MAX_MS.as_number(), broker_keys::REPLICA_SOCKET_TIMEOUT_MS.as_number()),
+    (broker_keys::REPLICA_FETCH_WAIT_MAX_MS.as_number(), broker_keys::REPLICA_LAG_TIME_MAX_MS.as_number()),
+    (
+        broker_keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS.as_number(),
+        broker_keys::LOG_CLEANER_MAX_COMPACTION_LAG_MS.as_number(),
+    ),
+    (
+        broker_keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS.as_number(),
+        broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
+    ),
+    (
+        broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
+        broker_keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS.as_number(),
+    ),
+    (
+        broker_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS.as_number(),
+        broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS.as_number(),
+    ),
+    (
+        broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS.as_number(),
+        broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS.as_number(),
+    ),
+    (broker_keys::GROUP_SHARE_MAX_SIZE.as_number(), broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS.as_number()),
 ];
 
 /// The thread counts that one dynamic change may at most halve or double (`DynamicThreadPool`, `SocketServer`,
 /// `LogCleaner`). Kafka also limits `num.recovery.threads.per.data.dir`, which gregor reads only at startup.
-const THREAD_COUNTS: &[&str] =
-    &["background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads", "num.replica.fetchers"];
+const THREAD_COUNTS: &[BrokerKey<i64>] = &[
+    broker_keys::BACKGROUND_THREADS,
+    broker_keys::LOG_CLEANER_THREADS.as_number(),
+    broker_keys::NUM_IO_THREADS.as_number(),
+    broker_keys::NUM_NETWORK_THREADS.as_number(),
+    broker_keys::NUM_REPLICA_FETCHERS.as_number(),
+];
 /// The only metrics reporter that Kafka's broker has without a plug-in.
 const JMX_REPORTER: &str = "org.apache.kafka.common.metrics.JmxReporter";
 
@@ -112,9 +133,9 @@ pub fn check_thread_counts(
 ) -> Result<(), ConfigError> {
     let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
     let violation = |&(name, value): &(&str, Option<&str>)| {
-        let name = THREAD_COUNTS.iter().copied().find(|key| *key == name && properties.has_kafka_limits())?;
+        let key = THREAD_COUNTS.iter().copied().find(|key| key.name() == name && properties.has_kafka_limits())?;
         let value = value?;
-        let current = broker_long(&layers, name);
+        let current = broker_value(&layers, key);
         let low = (current / 2).max(1);
         let high = (current * 2).max(1);
         let reason = format!("One change can at most halve or double the current {current}: write {low} to {high}");
@@ -126,7 +147,7 @@ pub fn check_thread_counts(
 /// Rejects a reporter that Kafka could not load either. A properties file may have one, because it was written for a
 /// broker with that plug-in.
 fn reporter_violation(properties: &Properties) -> Option<ConfigError> {
-    let class = properties.list("metric.reporters").into_iter().find(|class| *class != JMX_REPORTER)?;
+    let class = properties.list(broker_keys::METRIC_REPORTERS).into_iter().find(|class| *class != JMX_REPORTER)?;
     Some(invalid("metric.reporters", class, "gregor cannot load Java plug-ins: read the metrics over HTTP"))
 }
 
@@ -173,26 +194,28 @@ fn value_violation(name: &str, value: &str) -> Option<ConfigError> {
     if value.split(',').any(|entry| entry.trim().is_empty()) {
         return Some(invalid(name, value, "An entry is empty: remove the extra comma"));
     }
-    let omits_classic =
-        name == "group.coordinator.rebalance.protocols" && !parse_list(value).any(|entry| entry == "classic");
+    let omits_classic = name == broker_keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS.name()
+        && !parse_list(value).any(|entry| entry == "classic");
     omits_classic.then(|| invalid(name, value, "Disabling the classic protocol is not supported: add classic"))
 }
 
 /// Rejects a broker retention time of 0, which is valid only for a topic. Only the highest-precedence unit that has a
 /// value is checked.
 fn retention_violation(properties: &Properties) -> Option<ConfigError> {
-    let units = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
-    let (name, time) = units.into_iter().find_map(|name| Some((name, properties.optional_long(name)?)))?;
+    let units = [broker_keys::LOG_RETENTION_MS, broker_keys::LOG_RETENTION_MINUTES];
+    let hours = broker_keys::LOG_RETENTION_HOURS;
+    let finest = units.into_iter().find_map(|key| Some((key.name(), properties.value(key)?)));
+    let (name, time) = finest.unwrap_or_else(|| (hours.name(), properties.value(hours)));
     (time == 0).then(|| invalid(name, "0", "Value must be at least 1, or -1 for unlimited"))
 }
 
 fn order_conflicts(properties: &Properties) -> Vec<String> {
     let mut conflicts = Vec::new();
     let of_shares =
-        super::share::BOUNDED.into_iter().flat_map(|[_, default, min, max]| [(min, default), (default, max)]);
+        BOUNDED.into_iter().flat_map(|BoundedKey { default, min, max, .. }| [(min, default), (default, max)]);
     for (lower, upper) in AT_MOST.iter().copied().chain(of_shares) {
-        let low = properties.long(lower);
-        let high = properties.long(upper);
+        let low = properties.value(lower);
+        let high = properties.value(upper);
         if low > high {
             conflicts.push(format!(
                 "{lower} ({low}) must not be more than {upper} ({high}): lower the first or raise the second"
@@ -200,11 +223,17 @@ fn order_conflicts(properties: &Properties) -> Vec<String> {
         }
     }
     for (lower, upper) in [
-        ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms"),
-        ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"),
+        (
+            broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
+            broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS.as_number(),
+        ),
+        (
+            broker_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS.as_number(),
+            broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS.as_number(),
+        ),
     ] {
-        let low = properties.long(lower);
-        let high = properties.long(upper);
+        let low = properties.value(lower);
+        let high = properties.value(upper);
         if low >= high {
             conflicts.push(format!(
                 "{lower} ({low}) must be less than {upper} ({high}): lower the first or raise the second"
@@ -216,8 +245,8 @@ fn order_conflicts(properties: &Properties) -> Vec<String> {
 
 fn other_conflicts(properties: &Properties) -> Vec<String> {
     let mut conflicts = Vec::new();
-    let buffer = properties.long("log.cleaner.dedupe.buffer.size");
-    let threads = properties.long("log.cleaner.threads").max(1);
+    let buffer = properties.value(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+    let threads = properties.value(broker_keys::LOG_CLEANER_THREADS.as_number()).max(1);
     if buffer / threads <= MIB {
         let minimum = (MIB + 1) * threads;
         conflicts.push(format!(
@@ -225,19 +254,19 @@ fn other_conflicts(properties: &Properties) -> Vec<String> {
              write at least {minimum}"
         ));
     }
-    let queued = properties.long("queued.max.request.bytes");
-    let request = properties.long("socket.request.max.bytes");
+    let queued = properties.value(broker_keys::QUEUED_MAX_REQUEST_BYTES);
+    let request = properties.value(broker_keys::SOCKET_REQUEST_MAX_BYTES.as_number());
     if queued > 0 && queued < request {
         conflicts.push(format!(
             "queued.max.request.bytes ({queued}) must not be less than socket.request.max.bytes: write at least {request}, or -1"
         ));
     }
-    if properties.long("max.connections.per.ip") == 0 && properties.list("max.connections.per.ip.overrides").is_empty()
-    {
+    let overrides = properties.value(broker_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
+    if properties.value(broker_keys::MAX_CONNECTIONS_PER_IP) == 0 && parse_list(&overrides).next().is_none() {
         conflicts.push("max.connections.per.ip (0) would refuse every client: write at least 1".to_owned());
     }
-    let idle = properties.long("connections.max.idle.ms");
-    let delay = properties.long("connection.failed.authentication.delay.ms");
+    let idle = properties.value(broker_keys::CONNECTIONS_MAX_IDLE_MS);
+    let delay = properties.value(broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS.as_number());
     if idle >= 0 && idle <= delay {
         conflicts.push(format!(
             "connections.max.idle.ms ({idle}) must be more than connection.failed.authentication.delay.ms: \

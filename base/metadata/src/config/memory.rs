@@ -1,12 +1,15 @@
 //! Pure. How the default memory budgets of a node follow the memory limit of its container.
 
+use super::broker_keys;
+
 /// With this much memory the budgets have their full size. Together they then take about half of it.
 const FULL_BYTES: u64 = 4 << 30;
 /// Below this limit the budgets shrink no further, because ordinary requests must still fit.
 const LEAST_BYTES: u64 = 128 << 20;
 
 /// The broker keys whose default is a budget. That of `queued.max.request.bytes` is -1, which the server interprets.
-pub(super) const BUDGET_KEYS: [&str; 2] = ["gregor.producer.ids.max", "log.cleaner.dedupe.buffer.size"];
+pub(super) const BUDGET_KEYS: [&str; 2] =
+    [broker_keys::GREGOR_PRODUCER_IDS_MAX.name(), broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name()];
 
 /// The memory that a node's process may use, in bytes, if that is limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,10 +5,11 @@
 
 use super::keys::{self, ConfigKey, ConfigScope, ConfigType, ConfigValidator, KeyTreatment};
 use super::memory::MemoryLimit;
-use super::values::{ConfigError, parse_boolean, parse_list, parse_long};
+use super::values::{ConfigError, parse_list};
+use super::{BrokerKey, ConfigValue, broker_keys};
 use collections::SortedMap;
 use protocol::ids::BrokerId;
-use std::fmt;
+use std::{fmt, time::Duration};
 
 /// The source of a static config value, in ascending order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,7 +153,9 @@ impl Properties {
             matches!(key.kind, ConfigType::Text | ConfigType::List | ConfigType::Class | ConfigType::Password)
                 && key.check == ConfigValidator::Any
         });
-        if let Some(property) = self.values.get_mut(name).filter(|_| is_free_text && name != "super.users") {
+        if let Some(property) =
+            self.values.get_mut(name).filter(|_| is_free_text && name != broker_keys::SUPER_USERS.name())
+        {
             property.provided = Some(provided);
         }
     }
@@ -185,6 +188,11 @@ impl Properties {
     }
 
     /// Returns the explicitly set value of a key, ignoring its default.
+    pub fn explicit<T>(&self, key: BrokerKey<T>) -> Option<&Property> {
+        self.get(key.name())
+    }
+
+    /// Like [`Properties::explicit`], for a name that comes from a user or is not in the key tables.
     pub fn get(&self, name: &str) -> Option<&Property> {
         self.values.get(name)
     }
@@ -212,17 +220,17 @@ impl Properties {
 
     /// Returns whether this node applies [`super::limits`] to new values (`gregor.config.limits`).
     pub fn has_kafka_limits(&self) -> bool {
-        self.text("gregor.config.limits") == Some("kafka")
+        self.text(broker_keys::GREGOR_CONFIG_LIMITS) == Some("kafka")
     }
 
     /// Returns whether a failure is detected before Kafka's timeouts would expire (`gregor.fast.failover.enable`).
     pub fn has_fast_failover(&self) -> bool {
-        self.boolean("gregor.fast.failover.enable")
+        self.value(broker_keys::GREGOR_FAST_FAILOVER_ENABLE)
     }
 
     /// Returns whether an unclean election compares the replicas' logs (`gregor.unclean.recovery.enable`).
     pub fn has_unclean_recovery(&self) -> bool {
-        self.boolean("gregor.unclean.recovery.enable")
+        self.value(broker_keys::GREGOR_UNCLEAN_RECOVERY_ENABLE)
     }
 
     /// Returns an iterator over the explicitly set keys, sorted by name.
@@ -253,64 +261,37 @@ impl Properties {
 
     /// Returns `node.id`, or `broker.id` if `node.id` is not set.
     pub fn node_id(&self) -> Option<BrokerId> {
-        let parse_id = |name| self.values.get(name).and_then(|property| property.value.parse::<i32>().ok());
-        parse_id("node.id").or_else(|| parse_id("broker.id")).and_then(BrokerId::from_wire)
+        let id = self.value(broker_keys::NODE_ID).unwrap_or_else(|| self.value(broker_keys::BROKER_ID));
+        BrokerId::from_wire(id)
     }
 
-    /// Returns the value of a key or its default, or `None` if it has neither.
-    pub fn text(&self, name: &str) -> Option<&str> {
-        let key = self.key(name);
-        self.values.get(name).map(|property| property.value.as_str()).or(key.default)
+    /// Returns the value of a key, or its default.
+    pub fn value<T: ConfigValue>(&self, key: BrokerKey<T>) -> T {
+        key.read(self.text(key))
     }
 
-    /// Returns a listener's own value of an integer key: that of `listener.name.<listener>.<name>`.
-    pub fn listener_long(&self, listener: &str, name: &str) -> Option<i64> {
-        parse_long(&self.values.get(&format!("listener.name.{}.{name}", listener.to_lowercase()))?.value)
+    /// Returns the unparsed value of a key or its default, or `None` if it has neither.
+    pub fn text<T>(&self, key: BrokerKey<T>) -> Option<&str> {
+        match self.explicit(key) {
+            Some(property) => Some(&property.value),
+            None => key.definition().default,
+        }
     }
 
-    /// Returns the value of an int, short or long key, or `None` if it is unset and has no default.
-    pub fn optional_long(&self, name: &str) -> Option<i64> {
-        let kind = self.key(name).kind;
-        assert!(
-            matches!(kind, ConfigType::Int | ConfigType::Short | ConfigType::Long),
-            "{name} has type {kind:?}, expected an integer type"
-        );
-        self.text(name).map(|text| parse_long(text).expect("values are validated when they are set"))
+    /// Like [`Properties::value`], but borrows the items of the list.
+    pub fn list(&self, key: BrokerKey<Vec<String>>) -> Vec<&str> {
+        parse_list(self.text(key).unwrap_or_default()).collect()
     }
 
-    /// Returns the value of an int, short or long key that has a default.
-    pub fn long(&self, name: &str) -> i64 {
-        self.optional_long(name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"))
+    /// Returns a time in the form that requests have it: as milliseconds, up to `i32::MAX`.
+    pub fn wire_millis(&self, key: BrokerKey<Duration>) -> i32 {
+        i32::try_from(self.value(key).as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Returns the value of an int or short key that has a default.
-    pub fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).unwrap_or_else(|_| panic!("{name} has type long, expected int or short"))
-    }
-
-    /// Returns the value of an integer key that has a default and a non-negative minimum, such as a size, duration or
-    /// count.
-    pub fn unsigned(&self, name: &str) -> u64 {
-        u64::try_from(self.long(name)).unwrap_or_else(|_| panic!("{name} is negative, expected an unsigned value"))
-    }
-
-    /// Returns the value of a boolean key that has a default.
-    pub fn boolean(&self, name: &str) -> bool {
-        let text = self.text(name).unwrap_or_else(|| panic!("{name} has neither a value nor a default"));
-        parse_boolean(text).unwrap_or_else(|| panic!("{name} is not of type boolean"))
-    }
-
-    /// Returns the value of a key as a list, which is empty if the key has no value.
-    pub fn list(&self, name: &str) -> Vec<&str> {
-        self.text(name).map(|text| parse_list(text).collect()).unwrap_or_default()
-    }
-
-    /// Returns the definition of a broker key.
-    ///
-    /// # Panics
-    /// If the key does not exist. That is a bug, because callers pass names that are hard-coded in gregor.
-    fn key(&self, name: &str) -> &'static ConfigKey {
-        keys::find(ConfigScope::Broker, name).unwrap_or_else(|| panic!("{name} is not a broker key"))
+    /// Returns a listener's own value of a key: that of `listener.name.<listener>.<key>`.
+    pub fn listener_value<T: ConfigValue>(&self, listener: &str, key: BrokerKey<T>) -> Option<T> {
+        let name = format!("listener.name.{}.{key}", listener.to_lowercase());
+        key.parse(&self.get(&name)?.value)
     }
 }
 

@@ -1,55 +1,64 @@
 //! Pure. The effective configuration of a share group (KIP-932), and the rules for its dead-letter topic (KIP-1191).
 
-use super::Properties;
-use super::effective::{ConfigLayers, broker_long, broker_value};
-use super::values::{parse_boolean, parse_long};
-use crate::{image::Image, record::ConfigResource};
+use super::effective::{ConfigLayers, broker_value};
+use super::{BrokerKey, GroupKey, Properties, TopicKey, broker_keys, group_keys, topic_keys};
+use crate::image::Image;
 use std::time::Duration;
 
-pub(super) const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
-pub(super) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-/// The topic key with which a topic accepts dead letters.
-pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+/// A numeric group key, with the broker keys of its default, its minimum and its maximum.
+#[derive(Clone, Copy)]
+pub(super) struct BoundedKey {
+    pub key: GroupKey<i64>,
+    pub default: BrokerKey<i64>,
+    pub min: BrokerKey<i64>,
+    pub max: BrokerKey<i64>,
+}
 
-/// The numeric group keys, each with the broker keys of its default, its minimum and its maximum.
-pub(super) const BOUNDED: [[&str; 4]; 6] = [
-    [
-        "share.heartbeat.interval.ms",
-        "group.share.heartbeat.interval.ms",
-        "group.share.min.heartbeat.interval.ms",
-        "group.share.max.heartbeat.interval.ms",
-    ],
-    [
-        "share.session.timeout.ms",
-        "group.share.session.timeout.ms",
-        "group.share.min.session.timeout.ms",
-        "group.share.max.session.timeout.ms",
-    ],
-    [
-        "share.record.lock.duration.ms",
-        "group.share.record.lock.duration.ms",
-        "group.share.min.record.lock.duration.ms",
-        "group.share.max.record.lock.duration.ms",
-    ],
-    [
-        "share.delivery.count.limit",
-        "group.share.delivery.count.limit",
-        "group.share.min.delivery.count.limit",
-        "group.share.max.delivery.count.limit",
-    ],
-    [
-        "share.partition.max.record.locks",
-        "group.share.partition.max.record.locks",
-        "group.share.min.partition.max.record.locks",
-        "group.share.max.partition.max.record.locks",
-    ],
-    [
-        "share.assignment.interval.ms",
-        "group.share.assignment.interval.ms",
-        "group.share.min.assignment.interval.ms",
-        "group.share.max.assignment.interval.ms",
-    ],
+/// The numeric keys of a share group.
+pub(super) const BOUNDED: [BoundedKey; 6] = [
+    BoundedKey {
+        key: group_keys::SHARE_HEARTBEAT_INTERVAL_MS.as_number(),
+        default: broker_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS.as_number(),
+        min: broker_keys::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS.as_number(),
+        max: broker_keys::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS.as_number(),
+    },
+    BoundedKey {
+        key: group_keys::SHARE_SESSION_TIMEOUT_MS.as_number(),
+        default: broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS.as_number(),
+        min: broker_keys::GROUP_SHARE_MIN_SESSION_TIMEOUT_MS.as_number(),
+        max: broker_keys::GROUP_SHARE_MAX_SESSION_TIMEOUT_MS.as_number(),
+    },
+    BoundedKey {
+        key: group_keys::SHARE_RECORD_LOCK_DURATION_MS.as_number(),
+        default: broker_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS.as_number(),
+        min: broker_keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS.as_number(),
+        max: broker_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS.as_number(),
+    },
+    BoundedKey {
+        key: group_keys::SHARE_DELIVERY_COUNT_LIMIT.as_number(),
+        default: broker_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT.as_number(),
+        min: broker_keys::GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT.as_number(),
+        max: broker_keys::GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT.as_number(),
+    },
+    BoundedKey {
+        key: group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS.as_number(),
+        default: broker_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS.as_number(),
+        min: broker_keys::GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS.as_number(),
+        max: broker_keys::GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS.as_number(),
+    },
+    BoundedKey {
+        key: group_keys::SHARE_ASSIGNMENT_INTERVAL_MS.as_number(),
+        default: broker_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS.as_number(),
+        min: broker_keys::GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS.as_number(),
+        max: broker_keys::GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS.as_number(),
+    },
 ];
+
+/// Returns the broker key that supplies the default of `key`, if that is a key of share groups.
+pub fn broker_default(key: GroupKey<u64>) -> Option<BrokerKey<i64>> {
+    let bounded = BOUNDED.iter().find(|bounded| bounded.key == key.as_number())?;
+    Some(bounded.default)
+}
 
 /// Where a share group starts to read a partition (`ShareGroupAutoOffsetResetStrategy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,15 +116,21 @@ impl ShareGroupConfig {
     /// because the controller may have validated them against others (`GroupConfig.evaluate`).
     pub fn of(image: &Image, properties: &Properties, group_id: &str) -> Self {
         let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
-        let resource = ConfigResource::Group(group_id.to_owned());
-        let own = |name: &str| image.configs.get(&resource, name).map(str::trim);
-        let [heartbeat, session, lock, deliveries, locks, assignment] = BOUNDED.map(|[name, default, min, max]| {
-            let clamped =
-                own(name).and_then(parse_long).map(|value| value.min(properties.long(max)).max(properties.long(min)));
-            clamped.unwrap_or_else(|| broker_long(&layers, default)).unsigned_abs()
+        let configs = &image.configs;
+        let [heartbeat, session, lock, deliveries, locks, assignment] = BOUNDED.map(|bounded| {
+            let value = match configs.of_group(group_id, bounded.key) {
+                Some(own) => own.min(properties.value(bounded.max)).max(properties.value(bounded.min)),
+                None => broker_value(&layers, bounded.default),
+            };
+            value.unsigned_abs()
         });
+
+        let offset_reset = configs.of_group(group_id, group_keys::SHARE_AUTO_OFFSET_RESET);
+        let isolation_level = configs.of_group(group_id, group_keys::SHARE_ISOLATION_LEVEL);
+        let topic_name = configs.of_group(group_id, group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME);
         let dead_letter_topic =
-            own(DEAD_LETTER_TOPIC).filter(|topic| !topic.is_empty() && image.features.has_dead_letters());
+            topic_name.as_deref().map(str::trim).filter(|topic| !topic.is_empty() && image.features.has_dead_letters());
+
         Self {
             session_timeout: Duration::from_millis(session),
             heartbeat_interval: Duration::from_millis(heartbeat),
@@ -123,21 +138,22 @@ impl ShareGroupConfig {
             record_lock_duration: Duration::from_millis(lock),
             delivery_count_limit: i16::try_from(deliveries).unwrap_or(i16::MAX),
             record_locks_max: u32::try_from(locks).unwrap_or(u32::MAX),
-            auto_offset_reset: own(AUTO_OFFSET_RESET)
+            auto_offset_reset: offset_reset
+                .as_deref()
                 .and_then(ShareOffsetReset::parse)
                 .unwrap_or(ShareOffsetReset::Latest),
-            is_read_committed: own("share.isolation.level") == Some("read_committed"),
-            allows_renewal: own("share.renew.acknowledge.enable").and_then(parse_boolean).unwrap_or(true),
+            is_read_committed: isolation_level.is_some_and(|level| level.trim() == "read_committed"),
+            allows_renewal: configs.of_group(group_id, group_keys::SHARE_RENEW_ACKNOWLEDGE_ENABLE).unwrap_or(true),
             dead_letter_topic: dead_letter_topic.map(str::to_owned),
-            copies_dead_letters: own("errors.deadletterqueue.copy.record.enable").and_then(parse_boolean) == Some(true),
+            copies_dead_letters: configs.of_group(group_id, group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE)
+                == Some(true),
         }
     }
 }
 
 /// Returns whether the configuration of a topic allows brokers to write dead letters to it.
 pub fn accepts_dead_letters(image: &Image, topic: &str) -> bool {
-    let value = image.configs.get(&ConfigResource::Topic(topic.to_owned()), ACCEPTS_DEAD_LETTERS);
-    value.and_then(parse_boolean) == Some(true)
+    image.configs.of_topic(topic, topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) == Some(true)
 }
 
 /// Checks that a broker may write dead letters to `topic`, and may create it if it is missing
@@ -146,31 +162,35 @@ pub fn accepts_dead_letters(image: &Image, topic: &str) -> bool {
 /// # Errors
 /// A message that says what to change.
 pub fn check_dead_letter_topic(image: &Image, properties: &Properties, topic: &str) -> Result<(), String> {
-    const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
-    const CREATES: &str = "errors.deadletterqueue.auto.create.topics.enable";
+    const NAME: GroupKey<String> = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
+    const PREFIX: BrokerKey<String> = broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX;
+    const CREATES: BrokerKey<bool> = broker_keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE;
+    const ACCEPTS: TopicKey<bool> = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
+
     let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
-    let [prefix, creates] =
-        [PREFIX, CREATES].map(|name| broker_value(&layers, name).map(|it| it.value).unwrap_or_default());
+    let prefix = broker_value(&layers, PREFIX);
     if topic.starts_with("__") || protocol::topic_name::validate(topic).is_err() {
-        return Err(format!("the group's {DEAD_LETTER_TOPIC} is not a valid topic name: change it"));
+        return Err(format!("the group's {NAME} is not a valid topic name: change it"));
     }
     if !topic.starts_with(prefix.trim()) {
         return Err(format!("topic {topic} does not start with '{prefix}': choose another, or change {PREFIX}"));
     }
     match image.topic_by_name(topic) {
         Some(_) if accepts_dead_letters(image, topic) => Ok(()),
-        Some(_) => Err(format!("topic {topic} accepts no dead letters: set {ACCEPTS_DEAD_LETTERS}=true on it")),
-        None if parse_boolean(&creates) == Some(true) => Ok(()),
-        None => Err(format!(
-            "topic {topic} does not exist: create it with {ACCEPTS_DEAD_LETTERS}=true, or set {CREATES}=true"
-        )),
+        Some(_) => Err(format!("topic {topic} accepts no dead letters: set {ACCEPTS}=true on it")),
+        None if broker_value(&layers, CREATES) => Ok(()),
+        None => Err(format!("topic {topic} does not exist: create it with {ACCEPTS}=true, or set {CREATES}=true")),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{delta, image::SHARE_VERSION, record::Record};
+    use crate::{
+        delta,
+        image::SHARE_VERSION,
+        record::{ConfigResource, Record},
+    };
     use protocol::ids::TopicId;
 
     fn apply(image: &mut Image, record: &Record) {
@@ -188,7 +208,7 @@ mod tests {
         for (name, value) in [
             ("share.record.lock.duration.ms", "1000"),
             ("share.delivery.count.limit", "99"),
-            (DEAD_LETTER_TOPIC, "dlq.a"),
+            ("errors.deadletterqueue.topic.name", "dlq.a"),
         ] {
             set(&mut image, ConfigResource::Group("g".into()), name, value);
         }
@@ -213,7 +233,7 @@ mod tests {
         assert!(error(&image, "dlq./").contains("not a valid topic name"));
         apply(&mut image, &Record::Topic { name: "dlq.a".into(), topic_id: TopicId(uuid::Uuid::from_u128(7)) });
         assert!(error(&image, "dlq.a").contains("accepts no dead letters"));
-        set(&mut image, ConfigResource::Topic("dlq.a".into()), ACCEPTS_DEAD_LETTERS, "true");
+        set(&mut image, ConfigResource::Topic("dlq.a".into()), "errors.deadletterqueue.group.enable", "true");
         assert_eq!(error(&image, "dlq.a"), "");
     }
 }

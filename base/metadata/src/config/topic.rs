@@ -1,9 +1,9 @@
 //! Pure. The effective, typed configuration of a topic, resolved from topic overrides, broker synonyms and defaults.
 
-use super::Properties;
-use super::effective::{self, ConfigLayers};
-use super::keys::{self, ConfigScope};
-use super::values::{ConfigError, lookup_key, parse_boolean, parse_double, parse_list, parse_long};
+use super::effective::{ConfigLayers, broker_value, topic_value};
+use super::keys::ConfigScope;
+use super::values::{ConfigError, lookup_key, parse_list};
+use super::{ConfigValue, Properties, TopicKey, broker_keys, topic_keys};
 use crate::image::Image;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, PartitionIndex};
@@ -127,9 +127,9 @@ pub enum RecoveryStrategy {
 }
 
 impl RecoveryStrategy {
-    fn from_reader(value: &Reader<'_>) -> Self {
-        match &*value.text("unclean.recovery.strategy").to_ascii_lowercase() {
-            _ if value.boolean("unclean.leader.election.enable") => Self::Aggressive,
+    fn from_layers(layers: &ConfigLayers<'_>) -> Self {
+        match &*topic_value(layers, topic_keys::UNCLEAN_RECOVERY_STRATEGY).to_ascii_lowercase() {
+            _ if topic_value(layers, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE) => Self::Aggressive,
             "none" => Self::None,
             "aggressive" => Self::Aggressive,
             _ => Self::Balanced,
@@ -151,11 +151,10 @@ pub struct ElectionConfig {
 impl ElectionConfig {
     /// Like [`TopicConfig::resolve`], but resolves only the election configs.
     pub fn resolve(image: &Image, properties: &Properties, topic: &str) -> Self {
-        let layers = ConfigLayers::for_topic(image, properties, topic);
-        let value = Reader { layers: &layers };
+        let layers = &ConfigLayers::for_topic(image, properties, topic);
         Self {
-            min_insync_replicas: value.unsigned("min.insync.replicas") as usize,
-            unclean_recovery_strategy: RecoveryStrategy::from_reader(&value),
+            min_insync_replicas: topic_value(layers, topic_keys::MIN_INSYNC_REPLICAS),
+            unclean_recovery_strategy: RecoveryStrategy::from_layers(layers),
             compares_logs: properties.has_unclean_recovery(),
         }
     }
@@ -175,76 +174,54 @@ impl TopicConfig {
     }
 
     fn from_layers(layers: &ConfigLayers<'_>) -> Self {
-        let value = Reader { layers };
-        let policies = value.text("cleanup.policy");
-        let has = |policy: &str| parse_list(&policies).any(|item| item == policy);
+        let policies = topic_value(layers, topic_keys::CLEANUP_POLICY);
+        let has = |policy: &str| policies.iter().any(|item| item == policy);
         Self {
             cleanup_policy: CleanupPolicy { delete: has("delete"), compact: has("compact") },
-            compression_type: compression_type(&value.text("compression.type")),
-            compression_gzip_level: value.int("compression.gzip.level"),
-            compression_zstd_level: value.int("compression.zstd.level"),
-            delete_retention_ms: value.unsigned("delete.retention.ms"),
-            file_delete_delay_ms: value.unsigned("file.delete.delay.ms"),
-            flush_messages: value.unsigned("flush.messages"),
-            flush_ms: value.unsigned("flush.ms"),
-            follower_throttled_replicas: throttled_replicas(&value.text("follower.replication.throttled.replicas")),
-            index_interval_bytes: value.unsigned("index.interval.bytes"),
-            leader_throttled_replicas: throttled_replicas(&value.text("leader.replication.throttled.replicas")),
-            max_compaction_lag_ms: value.unsigned("max.compaction.lag.ms"),
-            max_decompressed_message_bytes: value.int("max.decompressed.message.bytes").unsigned_abs(),
-            max_message_bytes: value.int("max.message.bytes").unsigned_abs(),
-            message_timestamp_after_max_ms: value.unsigned("message.timestamp.after.max.ms"),
-            message_timestamp_before_max_ms: value.unsigned("message.timestamp.before.max.ms"),
-            message_timestamp_type: timestamp_type(&value.text("message.timestamp.type")),
-            min_cleanable_dirty_ratio: parse_double(&value.text("min.cleanable.dirty.ratio")).expect(VALIDATED),
-            min_compaction_lag_ms: value.unsigned("min.compaction.lag.ms"),
-            min_insync_replicas: value.unsigned("min.insync.replicas") as usize,
-            preallocate: value.boolean("preallocate"),
-            producer_id_expiration_ms: effective::broker_long(layers, "producer.id.expiration.ms").unsigned_abs(),
-            retention_bytes: u64::try_from(value.long("retention.bytes")).ok(),
-            retention_ms: u64::try_from(value.long("retention.ms")).ok(),
-            segment_bytes: value.optional("internal.segment.bytes").unwrap_or_else(|| value.unsigned("segment.bytes")),
-            segment_index_bytes: value.unsigned("segment.index.bytes"),
-            segment_ms: value.unsigned("segment.ms"),
-            unclean_recovery_strategy: RecoveryStrategy::from_reader(&value),
+            compression_type: compression_type(&topic_value(layers, topic_keys::COMPRESSION_TYPE)),
+            compression_gzip_level: topic_value(layers, topic_keys::COMPRESSION_GZIP_LEVEL),
+            compression_zstd_level: topic_value(layers, topic_keys::COMPRESSION_ZSTD_LEVEL),
+            delete_retention_ms: topic_value(layers, topic_keys::DELETE_RETENTION_MS.in_millis()),
+            file_delete_delay_ms: topic_value(layers, topic_keys::FILE_DELETE_DELAY_MS.in_millis()),
+            flush_messages: topic_value(layers, topic_keys::FLUSH_MESSAGES),
+            flush_ms: topic_value(layers, topic_keys::FLUSH_MS.in_millis()),
+            follower_throttled_replicas: throttled_replicas(&topic_value(
+                layers,
+                topic_keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS,
+            )),
+            index_interval_bytes: topic_value(layers, topic_keys::INDEX_INTERVAL_BYTES),
+            leader_throttled_replicas: throttled_replicas(&topic_value(
+                layers,
+                topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS,
+            )),
+            max_compaction_lag_ms: topic_value(layers, topic_keys::MAX_COMPACTION_LAG_MS.in_millis()),
+            max_decompressed_message_bytes: topic_value(layers, topic_keys::MAX_DECOMPRESSED_MESSAGE_BYTES)
+                .unsigned_abs(),
+            max_message_bytes: topic_value(layers, topic_keys::MAX_MESSAGE_BYTES).unsigned_abs(),
+            message_timestamp_after_max_ms: topic_value(layers, topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS.in_millis()),
+            message_timestamp_before_max_ms: topic_value(
+                layers,
+                topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.in_millis(),
+            ),
+            message_timestamp_type: timestamp_type(&topic_value(layers, topic_keys::MESSAGE_TIMESTAMP_TYPE)),
+            min_cleanable_dirty_ratio: topic_value(layers, topic_keys::MIN_CLEANABLE_DIRTY_RATIO),
+            min_compaction_lag_ms: topic_value(layers, topic_keys::MIN_COMPACTION_LAG_MS.in_millis()),
+            min_insync_replicas: topic_value(layers, topic_keys::MIN_INSYNC_REPLICAS),
+            preallocate: topic_value(layers, topic_keys::PREALLOCATE),
+            producer_id_expiration_ms: broker_value(layers, broker_keys::PRODUCER_ID_EXPIRATION_MS.in_millis()),
+            retention_bytes: u64::try_from(topic_value(layers, topic_keys::RETENTION_BYTES)).ok(),
+            retention_ms: u64::try_from(topic_value(layers, topic_keys::RETENTION_MS)).ok(),
+            segment_bytes: topic_value(layers, topic_keys::INTERNAL_SEGMENT_BYTES)
+                .unwrap_or_else(|| topic_value(layers, topic_keys::SEGMENT_BYTES)),
+            segment_index_bytes: topic_value(layers, topic_keys::SEGMENT_INDEX_BYTES),
+            segment_ms: topic_value(layers, topic_keys::SEGMENT_MS.in_millis()),
+            unclean_recovery_strategy: RecoveryStrategy::from_layers(layers),
         }
     }
 }
 
 /// The panic message for a resolved value that fails to parse.
 const VALIDATED: &str = "values are validated before they are set, and invalid stored values are skipped";
-
-/// Reads typed values of topic keys.
-struct Reader<'a> {
-    layers: &'a ConfigLayers<'a>,
-}
-
-impl Reader<'_> {
-    fn text(&self, name: &'static str) -> String {
-        effective::topic_value(self.layers, name).unwrap_or_else(|| panic!("{name} has no default")).value
-    }
-
-    fn long(&self, name: &'static str) -> i64 {
-        parse_long(&self.text(name)).expect(VALIDATED)
-    }
-
-    fn int(&self, name: &'static str) -> i32 {
-        i32::try_from(self.long(name)).expect(VALIDATED)
-    }
-
-    fn unsigned(&self, name: &'static str) -> u64 {
-        u64::try_from(self.long(name)).expect(VALIDATED)
-    }
-
-    fn optional(&self, name: &'static str) -> Option<u64> {
-        let value = effective::topic_value(self.layers, name)?;
-        Some(u64::try_from(parse_long(&value.value).expect(VALIDATED)).expect(VALIDATED))
-    }
-
-    fn boolean(&self, name: &'static str) -> bool {
-        parse_boolean(&self.text(name)).expect(VALIDATED)
-    }
-}
 
 fn compression_type(text: &str) -> CompressionType {
     match text {
@@ -296,23 +273,15 @@ pub fn validate(configs: &SortedMap<String, String>) -> Result<(), ConfigError> 
     for (name, value) in configs {
         lookup_key(ConfigScope::Topic, name)?.check(value)?;
     }
-    let long = |name: &str| {
-        let default = keys::find(ConfigScope::Topic, name).and_then(|key| key.default);
-        configs
-            .get(name)
-            .map(String::as_str)
-            .or(default)
-            .and_then(parse_long)
-            .expect("the value was validated above or is a default")
-    };
-    let min_lag = long("min.compaction.lag.ms");
-    let max_lag = long("max.compaction.lag.ms");
+
+    let min_lag = own_or_default(configs, topic_keys::MIN_COMPACTION_LAG_MS.in_millis());
+    let max_lag = own_or_default(configs, topic_keys::MAX_COMPACTION_LAG_MS.in_millis());
     if min_lag > max_lag {
         return Err(ConfigError::Conflict(format!(
             "conflict topic config setting min.compaction.lag.ms ({min_lag}) > max.compaction.lag.ms ({max_lag})"
         )));
     }
-    if configs.get("remote.storage.enable").and_then(|value| parse_boolean(value)) == Some(true) {
+    if own_or_default(configs, topic_keys::REMOTE_STORAGE_ENABLE) {
         return Err(ConfigError::Conflict(
             "Tiered Storage functionality is disabled in the broker. \
              Topic cannot be configured with remote log storage."
@@ -320,6 +289,14 @@ pub fn validate(configs: &SortedMap<String, String>) -> Result<(), ConfigError> 
         ));
     }
     Ok(())
+}
+
+/// Reads a key from overrides that have been validated.
+fn own_or_default<T: ConfigValue>(configs: &SortedMap<String, String>, key: TopicKey<T>) -> T {
+    match configs.get(key.name()) {
+        Some(value) => key.read(Some(value)),
+        None => key.default_value(),
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Pure. Dynamic configs of topics, brokers, the cluster default, groups and client metrics subscriptions.
 
+use crate::config::{ConfigValue, GroupKey, TopicKey};
 use crate::record::ConfigResource;
 use collections::SortedMap;
 use imbl::OrdMap;
@@ -11,7 +12,17 @@ pub struct ConfigsImage {
 }
 
 impl ConfigsImage {
-    /// Returns the value of one dynamic config.
+    /// Returns a topic's own value of a key, without regard to the brokers' defaults.
+    pub fn of_topic<T: ConfigValue>(&self, topic: &str, key: TopicKey<T>) -> Option<T> {
+        key.parse(self.get(&ConfigResource::Topic(topic.to_owned()), key.name())?)
+    }
+
+    /// Returns a group's own value of a key, without regard to the brokers' defaults and limits.
+    pub fn of_group<T: ConfigValue>(&self, group: &str, key: GroupKey<T>) -> Option<T> {
+        key.parse(self.get(&ConfigResource::Group(group.to_owned()), key.name())?)
+    }
+
+    /// Returns the unparsed value of one dynamic config.
     pub fn get(&self, resource: &ConfigResource, name: &str) -> Option<&str> {
         self.by_resource.get(resource)?.get(name).map(String::as_str)
     }

@@ -1,6 +1,6 @@
 //! Pure. The cluster's finalized feature levels (KIP-584), which every node may rely on.
 
-use crate::config::Properties;
+use crate::config::{Properties, broker_keys};
 use crate::record::FeatureRange;
 use imbl::OrdMap;
 use protocol::api::{FinalizedFeatures, SupportedFeature};
@@ -27,7 +27,7 @@ pub const FIXED_FEATURES: [&str; 2] = ["eligible.leader.replicas.version", "grou
 /// `gregor.metadata.version.max`. A new cluster starts at the highest of them.
 pub fn supported_metadata_versions(properties: &Properties) -> FeatureRange {
     let FeatureRange { min, max } = METADATA_VERSION_RANGE;
-    let limit = i16::try_from(properties.int("gregor.metadata.version.max")).unwrap_or(max);
+    let limit = i16::try_from(properties.value(broker_keys::GREGOR_METADATA_VERSION_MAX)).unwrap_or(max);
     FeatureRange { min, max: limit.clamp(min, max) }
 }
 

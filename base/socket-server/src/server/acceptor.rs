@@ -9,9 +9,9 @@ use super::{
     admission::{Admission, wait_for_rates},
     connection::{CloseReason, ServerConnection},
     pending::{self, PendingConnections, PendingTicket},
-    registry::CREATION_RATE,
 };
 use crate::{authorizer::Principal, quotas::Quota};
+use metadata::config::broker_keys;
 use metadata::record::SecurityProtocol;
 use runtime::{net::Stream, task, time};
 use std::{
@@ -52,7 +52,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: ServerListener) {
     {
         tracing::warn!(listener = &*name, "listener does not authenticate: its clients need ACLs for User:ANONYMOUS");
     }
-    let rate = options.properties.listener_long(&name, CREATION_RATE);
+    let rate = options.properties.listener_value(&name, broker_keys::MAX_CONNECTION_CREATION_RATE);
     let mut acceptor = Acceptor {
         creation_rate: rate.map(|rate| options.handler.quotas().unshared(rate.max(1) as f64)),
         handshakes: PendingConnections::new(HANDSHAKES_MAX, HANDSHAKE_GRACE),

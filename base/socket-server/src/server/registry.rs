@@ -3,11 +3,11 @@
 use super::ServerOptions;
 use crate::quotas::Quota;
 use collections::{SortedMap, SortedSet};
-use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
+use metadata::config::broker_keys;
+use metadata::config::effective::{ConfigLayers, broker_value};
 use runtime::sync::{Lock, LockRank, Notify};
 use std::{net::IpAddr, pin::pin, sync::Arc};
 
-pub(super) const CREATION_RATE: &str = "max.connection.creation.rate";
 /// The number of addresses of nodes that are remembered.
 const NODE_ADDRESSES_MAX: usize = 4_096;
 
@@ -71,7 +71,7 @@ impl ConnectionRegistry {
 
     /// Returns the node's `max.connection.creation.rate`, if it is set.
     pub(super) fn creation_rate(&self) -> Option<Quota> {
-        let rate = self.with_config(|config| broker_long(config, CREATION_RATE));
+        let rate = self.with_config(|config| broker_value(config, broker_keys::MAX_CONNECTION_CREATION_RATE));
         (rate < i64::from(i32::MAX)).then(|| {
             let current = &mut self.open.lock().creation_rate;
             current.take_if(|(before, _)| *before != rate);
@@ -126,9 +126,8 @@ impl ConnectionEntry {
             return Err("connection_creation_rate reached");
         }
         let per_ip_max = self.registry.with_config(|config| {
-            let own_max =
-                broker_value(config, "max.connections.per.ip.overrides").and_then(|it| limit_for(&it.value, ip));
-            own_max.unwrap_or_else(|| count(broker_long(config, "max.connections.per.ip")))
+            let overrides = broker_value(config, broker_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
+            limit_for(&overrides, ip).unwrap_or_else(|| broker_value(config, broker_keys::MAX_CONNECTIONS_PER_IP))
         });
         let mut open = self.registry.open.lock();
         if open.by_ip.get(&ip).copied().unwrap_or(0) >= per_ip_max {
@@ -143,7 +142,8 @@ impl ConnectionEntry {
     pub(super) fn try_acquire_slot(&mut self) -> bool {
         let ServerOptions { properties, limits, .. } = &*self.registry.options;
         if !self.has_slot {
-            let listener_max = properties.listener_long(&self.listener, "max.connections").map_or(usize::MAX, count);
+            let listener_max =
+                properties.listener_value(&self.listener, broker_keys::MAX_CONNECTIONS).unwrap_or(usize::MAX);
             let slots = &mut self.registry.open.lock().slots;
             let is_below_total = slots.values().sum::<usize>() < limits.connections_max;
             let taken = slots.entry(self.listener.clone()).or_default();
@@ -188,10 +188,6 @@ impl Drop for ConnectionEntry {
         self.registry.open.lock().stop_signals.remove(&self.id);
         self.release();
     }
-}
-
-fn count(value: i64) -> usize {
-    usize::try_from(value).unwrap_or(usize::MAX)
 }
 
 /// Returns the limit for `ip` in a list of `address:count`.

@@ -3,6 +3,7 @@
 use super::Operation;
 use crate::control::{ControllerState, MetadataDraft, alter_configs, brokers, features, partitions};
 use metadata::{
+    config::broker_keys,
     image::{KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, supported_metadata_versions},
     record::Record,
 };
@@ -37,7 +38,7 @@ impl Operation for Bootstrap {
             draft.push(Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level });
         }
         features::record_term(draft, control.term_id);
-        let initial = i16::try_from(draft.properties().int("gregor.transaction.version.initial")).ok();
+        let initial = i16::try_from(draft.properties().value(broker_keys::GREGOR_TRANSACTION_VERSION_INITIAL)).ok();
         for (name, default) in
             [(TRANSACTION_VERSION, initial), (KRAFT_VERSION, None), (SHARE_VERSION, Some(SHARE_VERSION_MAX))]
         {

@@ -3,7 +3,7 @@
 use super::{Batch, Ledger, Replica};
 use crate::event::Budget;
 use collections::{SortedMap, SortedSet};
-use metadata::{image::PartitionImage, record::ConfigResource};
+use metadata::{config::topic_keys, image::PartitionImage, record::ConfigResource};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::event::LogEvent;
 
@@ -132,7 +132,7 @@ impl Ledger {
 
     fn configured_min_isr(&self, tp: TopicPartition) -> Option<usize> {
         let resource = ConfigResource::Topic(self.image.topic(tp.topic_id)?.name.to_string());
-        self.image.configs.get(&resource, "min.insync.replicas")?.parse().ok()
+        self.image.configs.get(&resource, topic_keys::MIN_INSYNC_REPLICAS.name())?.parse().ok()
     }
 
     /// Returns the current `min.insync.replicas` of a partition: the topic config, or else the value that its leader

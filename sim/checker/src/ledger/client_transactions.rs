@@ -6,6 +6,7 @@ use crate::event::{NamedPartition, PartitionName, observed::AnyEvent};
 use broker_events::ReplicaEvent;
 use groups::record::Record;
 use history::transactions::{Anomaly, AnomalyKind, IsRemoved, TransactionHistory};
+use metadata::config::broker_keys;
 use protocol::ids::Offset;
 
 impl Ledger {
@@ -54,7 +55,7 @@ impl Ledger {
     pub(super) fn observe_client_transactions(&mut self, event: AnyEvent<'_>) {
         match event {
             AnyEvent::Transaction(event) => {
-                self.client_transactions.ids_expire = self.server_properties.contains("transactional.id.expiration.ms");
+                self.client_transactions.ids_expire = self.has_property(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS);
                 self.client_transactions.observe(event);
                 self.judge_anomalies();
             }

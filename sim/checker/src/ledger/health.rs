@@ -19,6 +19,7 @@ use broker_events::{ReplicaEvent, ShareEvent, TransactionEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{
+    config::{BrokerKey, broker_keys, group_keys, topic_keys},
     image::Image,
     record::{ConfigResource, LeaderRecoveryState, Record},
 };
@@ -37,12 +38,19 @@ const DNS_AFTERMATH: Duration = Duration::from_millis(1_500);
 /// The time for the delays that every run has: scheduling, disks, retry backoffs and `buggify!`.
 const SLACK: Duration = Duration::from_millis(1_500);
 /// The waits that are part of ordinary operation, by which a deadline is extended as well.
-const WAITS: [&str; 3] = ["replica.fetch.wait.max.ms", "replica.fetch.backoff.ms", "group.initial.rebalance.delay.ms"];
+const WAITS: [BrokerKey<Duration>; 3] = [
+    broker_keys::REPLICA_FETCH_WAIT_MAX_MS,
+    broker_keys::REPLICA_FETCH_BACKOFF_MS,
+    broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS,
+];
 /// The number of network delays by which a deadline is extended as well.
 const DELAYS_MAX: u32 = 20;
 /// The timeouts of failure detection. A delay impairs no link if [`DELAYS_MAX`] of them fit into each.
-const TIMEOUTS: [&str; 3] =
-    ["controller.quorum.election.timeout.ms", "broker.session.timeout.ms", "replica.lag.time.max.ms"];
+const TIMEOUTS: [BrokerKey<Duration>; 3] = [
+    broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS,
+    broker_keys::BROKER_SESSION_TIMEOUT_MS,
+    broker_keys::REPLICA_LAG_TIME_MAX_MS,
+];
 /// The kind of disturbance of a node whose process does not run.
 const DOWN: &str = "down";
 /// The kind of disturbance of a node whose clocks are ahead, behind, too fast or too slow.
@@ -52,7 +60,12 @@ const CLIENT_ENDS: [&str; 3] = ["client-kill", "client-loss", "client-exit"];
 /// The faults that damage files without naming the batch.
 const DAMAGING: [&str; 1] = ["corrupt-files"];
 /// The server properties and topic configs that limit the size of a batch.
-const BATCH_LIMITS: [&str; 4] = ["log.segment.bytes", "message.max.bytes", "segment.bytes", "max.message.bytes"];
+const BATCH_LIMITS: [&str; 4] = [
+    broker_keys::LOG_SEGMENT_BYTES.name(),
+    broker_keys::MESSAGE_MAX_BYTES.name(),
+    topic_keys::SEGMENT_BYTES.name(),
+    topic_keys::MAX_MESSAGE_BYTES.name(),
+];
 /// The disturbances during which no message of a node reaches the other nodes.
 const SILENCING: [&str; 3] = [DOWN, "pause", "isolate"];
 
@@ -146,15 +159,15 @@ impl Health {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         self.cluster = scenario.cluster.clone();
         let delays = DELAYS_MAX * self.delay_max();
-        self.waits = delays + WAITS.iter().map(|name| self.timeout(name)).sum::<Duration>();
+        self.waits = delays + WAITS.iter().map(|key| self.timeout(*key)).sum::<Duration>();
         self.slight_delay_max =
-            TIMEOUTS.iter().map(|name| self.timeout(name) / DELAYS_MAX).min().unwrap_or(Duration::ZERO);
-        self.replica_lag_max = self.timeout("replica.lag.time.max.ms");
+            TIMEOUTS.iter().map(|key| self.timeout(*key) / DELAYS_MAX).min().unwrap_or(Duration::ZERO);
+        self.replica_lag_max = self.timeout(broker_keys::REPLICA_LAG_TIME_MAX_MS);
         self.allowance = scenario.failover_allowance();
         let of_nodes = self.cluster.nodes().into_iter().map(|id| self.cluster.properties_of(id));
         let limits =
             of_nodes.flat_map(|all| BATCH_LIMITS.map(|name| all.get(name)?.trim().parse::<u64>().ok())).flatten();
-        self.batch_limit_min = limits.fold(self.cluster.longest("message.max.bytes"), u64::min);
+        self.batch_limit_min = limits.fold(self.cluster.longest(broker_keys::MESSAGE_MAX_BYTES), u64::min);
         self.injects_until = if scenario.stress { SimTime::NEVER } else { SimTime::START };
     }
 
@@ -165,27 +178,28 @@ impl Health {
     }
 
     /// Returns the highest value that a server property in milliseconds has on any node. This is slow: keep the result.
-    pub fn timeout(&self, property: &str) -> Duration {
-        Duration::from_millis(self.cluster.longest(property))
+    pub fn timeout(&self, key: BrokerKey<Duration>) -> Duration {
+        self.cluster.longest(key)
     }
 
     /// Returns how long a broker may be silent before it is fenced. Without fast failover, the
     /// controller looks for expired sessions eight times in each, as Kafka does.
     pub fn fencing_time(&self) -> Duration {
-        let session = self.timeout("broker.session.timeout.ms");
+        let session = self.timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS);
         if self.has_fast_failover() { session } else { session + session / 8 }
     }
 
     fn has_fast_failover(&self) -> bool {
-        let is_off = |value: &String| value.trim().eq_ignore_ascii_case("false");
-        let is_periodic = |id| self.cluster.properties_of(id).get("gregor.fast.failover.enable").is_some_and(is_off);
-        !self.cluster.nodes().into_iter().any(is_periodic)
+        self.cluster.nodes().into_iter().all(|id| self.cluster.value_on(id, broker_keys::GREGOR_FAST_FAILOVER_ENABLE))
     }
 
     /// Returns how long it takes to notice the failure of the active controller, and that of a broker or a follower.
     pub fn detection_times(&self) -> (Duration, Duration) {
         let of_broker = self.fencing_time().max(self.replica_lag_max * 3 / 2);
-        (self.timeout("controller.quorum.fetch.timeout.ms"), of_broker + self.timeout("broker.heartbeat.interval.ms"))
+        (
+            self.timeout(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
+            of_broker + self.timeout(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS),
+        )
     }
 
     /// Returns the delay that a fault adds to a link, if it is too small against the timeouts to impair it.
@@ -345,7 +359,9 @@ impl Ledger {
                     let value = value.as_deref();
                     let is_own = |topic: &str| !topic.starts_with("__");
                     match (resource, name.as_str()) {
-                        (ConfigResource::Topic(topic), "cleanup.policy") if is_own(topic) => {
+                        (ConfigResource::Topic(topic), name)
+                            if name == topic_keys::CLEANUP_POLICY.name() && is_own(topic) =>
+                        {
                             health.compacts |= value.is_some_and(|policy| policy.contains("compact"));
                         }
                         (ConfigResource::Topic(topic), _) if !is_own(topic) => {}
@@ -353,7 +369,9 @@ impl Ledger {
                             let limit = value.and_then(|value| value.parse().ok());
                             health.batch_limit_min = health.batch_limit_min.min(limit.unwrap_or(u64::MAX));
                         }
-                        (ConfigResource::Group(group), "consumer.session.timeout.ms") => {
+                        (ConfigResource::Group(group), name)
+                            if name == group_keys::CONSUMER_SESSION_TIMEOUT_MS.name() =>
+                        {
                             let timeout_ms = value.and_then(|value| value.parse::<u64>().ok());
                             let group = self.sessions.groups.entry(group.clone()).or_default();
                             timeout_ms.into_iter().for_each(|ms| group.add_session_timeout(Duration::from_millis(ms)));

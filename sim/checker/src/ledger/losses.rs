@@ -8,6 +8,7 @@
 use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransaction, PartitionTransactions};
 use crate::{event::RecordTag, time::SimTime};
 use collections::{SortedMap, SortedSet};
+use metadata::config::broker_keys;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Sequence, TopicPartition};
 use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
 use storage::event::BatchKind;
@@ -245,7 +246,7 @@ impl Ledger {
     /// Returns whether a producer's epoch may be given out and accepted a second time, because its coordinator has lost
     /// state and the partition may have expired the producer. Counts the exemption.
     pub fn excuses_reused_epoch(&self, producer: ProducerId) -> bool {
-        self.server_properties.contains("producer.id.expiration.ms")
+        self.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
             && self.has_producer_lost_state(producer)
             && self.exempt(Exemption::LostTransactionState)
     }

@@ -9,6 +9,7 @@ use crate::{
 use client::connection::RequestStage;
 use collections::SortedMap;
 use groups::record::TopicPartitions;
+use metadata::config::broker_keys;
 use metadata::image::Image;
 use protocol::coordinator::partition_for;
 use protocol::{
@@ -234,19 +235,17 @@ impl Ledger {
         if member.is_none() && !exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) {
             return;
         }
-        let session_timeouts =
-            (exchange.generation() == Some(0)).then(|| self.property_range("group.consumer.session.timeout.ms"));
+        let session_timeouts = (exchange.generation() == Some(0))
+            .then(|| self.property_range(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS));
         let group = self.sessions.groups.entry(exchange.request().text("group_id").to_owned()).or_default();
         let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
         if exchange.is(&[api::JOIN_GROUP]) {
             let timeout_ms = exchange.request().number("session_timeout_ms").unsigned_abs();
             group.on_join(Duration::from_millis(timeout_ms), exchange);
         } else if epoch == Some(0) {
-            group.on_join(self.health.timeout("group.consumer.session.timeout.ms"), exchange);
+            group.on_join(self.health.timeout(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS), exchange);
             // The brokers may have different values.
-            session_timeouts
-                .into_iter()
-                .for_each(|(least_ms, _)| group.add_session_timeout(Duration::from_millis(least_ms)));
+            session_timeouts.into_iter().for_each(|(shortest, _)| group.add_session_timeout(shortest));
         }
         if exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch <= 0) {
             group.changed_at = self.now;

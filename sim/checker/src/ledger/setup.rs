@@ -3,7 +3,7 @@
 use super::Ledger;
 use crate::event::FIRST_CLIENT;
 use client::OffsetResetStrategy;
-use metadata::config::Properties;
+use metadata::config::{BrokerKey, ConfigValue, broker_keys};
 use protocol::{
     coordinator::partition_for,
     ids::{BrokerId, TopicPartition},
@@ -25,9 +25,13 @@ impl Ledger {
             let of_node = |id| scenario.cluster.properties_of(id).get(name)?.parse::<u64>().ok();
             scenario.cluster.nodes().into_iter().filter_map(of_node).min().map(|value| value.saturating_mul(unit))
         };
-        let ages = [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)];
+        let ages = [
+            (broker_keys::LOG_RETENTION_MS.name(), 1),
+            (broker_keys::LOG_RETENTION_MINUTES.name(), 60_000),
+            (broker_keys::LOG_RETENTION_HOURS.name(), 3_600_000),
+        ];
         let age_ms = ages.into_iter().filter_map(|(name, unit)| lowest(name, unit)).min();
-        self.default_retention = (age_ms, lowest("log.retention.bytes", 1));
+        self.default_retention = (age_ms, lowest(broker_keys::LOG_RETENTION_BYTES.name(), 1));
         for (host, workload) in (FIRST_CLIENT + 1..).zip(scenario.clients()).filter(|(_, it)| it.is_slow()) {
             self.slow_clients.insert(BrokerId(host));
             if workload.kind.joins_group() {
@@ -35,8 +39,8 @@ impl Ledger {
                 *longest = workload.processing_time.0.max(*longest);
             }
         }
-        self.default_delete_retention_ms = lowest("log.cleaner.delete.retention.ms", 1);
-        self.producer_expiration = lowest("producer.id.expiration.ms", 1).map(Duration::from_millis);
+        self.default_delete_retention_ms = lowest(broker_keys::LOG_CLEANER_DELETE_RETENTION_MS.name(), 1);
+        self.producer_expiration = lowest(broker_keys::PRODUCER_ID_EXPIRATION_MS.name(), 1).map(Duration::from_millis);
         // A group also has no valid position before its first commit.
         let may_reset = scenario.may_invalidate_positions();
         for workload in scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group) {
@@ -51,10 +55,15 @@ impl Ledger {
         }
     }
 
+    /// Returns whether the scenario sets a server property on any node.
+    pub fn has_property<T>(&self, key: BrokerKey<T>) -> bool {
+        self.server_properties.contains(key.name())
+    }
+
     /// Returns the lowest and the highest value of a numeric server property among the nodes.
-    pub fn property_range(&self, name: &str) -> (u64, u64) {
-        let values = || self.node_properties.values().map(|properties| properties.unsigned(name));
-        let default = || Properties::new().unsigned(name);
+    pub fn property_range<T: ConfigValue + Ord>(&self, key: BrokerKey<T>) -> (T, T) {
+        let values = || self.node_properties.values().map(|properties| properties.value(key));
+        let default = || key.default_value();
         (values().min().unwrap_or_else(default), values().max().unwrap_or_else(default))
     }
 

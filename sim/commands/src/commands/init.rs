@@ -7,6 +7,7 @@ use client::{
     cluster::Cluster,
 };
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use protocol::messages::{
     DescribeQuorumRequest,
     describe_quorum_request::{PartitionData, TopicData},
@@ -139,7 +140,7 @@ async fn observe(session: &Session) -> Result<ObservedCluster, CliError> {
     let entries = configs.remove(&ConfigResource::Broker(Some(first))).unwrap_or_default();
     Ok(ObservedCluster {
         // gregor always describes this key of KIP-966, which Kafka has not implemented.
-        is_kafka: !entries.contains_key("unclean.recovery.strategy"),
+        is_kafka: !entries.contains_key(broker_keys::UNCLEAN_RECOVERY_STRATEGY.name()),
         brokers,
         voters: voters(cluster).await.unwrap_or_default(),
         properties: set_values(entries, BROKER_SOURCES),

@@ -6,11 +6,9 @@ use crate::{
     time::{SimTime, in_seconds},
 };
 use history::outcomes::{MeasuredRecord, OutcomeName};
-use metadata::config::share::check_dead_letter_topic;
+use metadata::config::{group_keys, share::check_dead_letter_topic};
 use protocol::wording::{counted, counted_as, plural};
 use scenario::{DEAD_LETTER_TOPIC, TimeSpan, Workload};
-
-const LOCK_DURATION: &str = "share.record.lock.duration.ms";
 
 impl Explainer<'_> {
     /// Adds the cause to a finding about a share group, unless the explanation for any reader applies.
@@ -50,7 +48,7 @@ impl Explainer<'_> {
     }
 
     fn why_given_up(&self, group: &str, trace: &ShareGroupTrace, records: &[&MeasuredRecord]) -> Vec<String> {
-        let limit = self.scenario.share_limit(group, "share.delivery.count.limit");
+        let limit = self.scenario.share_limit(group, group_keys::SHARE_DELIVERY_COUNT_LIMIT);
         let count = |kind| records.iter().filter(|record| trace.poison.get(&record.tag).copied() == kind).count();
         let [rejected, exhausted, sound] = [Some(true), Some(false), None].map(count);
         let [of_rejected, of_exhausted] = [rejected, exhausted].map(|count| counted(count, "poison record"));
@@ -69,7 +67,8 @@ impl Explainer<'_> {
         let times = |all: &[SimTime]| {
             Some(format!("{}, {}", counted(all.len(), "time"), self.period(*all.first()?, *all.last()?)))
         };
-        let lock = TimeSpan::millis(self.scenario.share_limit(group, LOCK_DURATION));
+        let lock_key = group_keys::SHARE_RECORD_LOCK_DURATION_MS;
+        let lock = TimeSpan::millis(self.scenario.share_limit(group, lock_key.in_millis()));
         let mut members = self.scenario.share_workloads().filter(|load| load.group() == group);
         let slow = members.find(|load| load.is_slow() && !load.renews).filter(|_| trace.longest_hold > lock.0);
         let released = trace.poison.values().filter(|is_rejected| !**is_rejected).count();
@@ -81,7 +80,7 @@ impl Explainer<'_> {
             times(&trace.lost_locks).map(|times| format!("Members acknowledged after they had lost the lock {times}.")),
             slow.map(|load| {
                 format!(
-                    "At {} for each record, one poll took up to {:.1} s, but {LOCK_DURATION} allows {lock}.",
+                    "At {} for each record, one poll took up to {:.1} s, but {lock_key} allows {lock}.",
                     load.processing_time,
                     in_seconds(trace.longest_hold)
                 )
@@ -99,7 +98,7 @@ impl Explainer<'_> {
 
     fn why_never_delivered(&self, skipped: &Affected<'_>, trace: &ShareGroupTrace) -> String {
         let starts_late = |load: &Workload| {
-            let reset = self.scenario.group_config(&load.group(), "share.auto.offset.reset");
+            let reset = self.scenario.group_config(&load.group(), group_keys::SHARE_AUTO_OFFSET_RESET.name());
             load.churn && Some(load.group().as_str()) == skipped.group && reset != Some("earliest")
         };
         match trace.reset_at {

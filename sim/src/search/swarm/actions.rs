@@ -11,6 +11,7 @@ use super::{
 };
 use crate::world::faults::{self, FaultKind};
 use client::PartitionName;
+use metadata::config::topic_keys;
 use metadata::image::{METADATA_VERSION, METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use scenario::{AdminOperation, Budget, Scenario, VERSION_LIMIT, fault::TargetKind};
@@ -97,7 +98,8 @@ fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
         // A restore undoes changes to ACLs and topics, and may delete `__transaction_state`.
         ("restore-quorum", _) => {
             let has_operator = scenario.workloads.iter().any(|load| load.kind.is_operator());
-            let elects_cleanly = !scenario.topics[0].properties.contains_key("unclean.leader.election.enable");
+            let elects_cleanly =
+                !scenario.topics[0].properties.contains_key(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name());
             let keeps_records = scenario.budget() == Budget::Within && elects_cleanly;
             (
                 8,

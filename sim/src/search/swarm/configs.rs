@@ -12,11 +12,13 @@ mod tests;
 
 use super::KeyedRng;
 use metadata::config::{
-    dynamic,
+    BrokerKey, dynamic,
     keys::{self, ConfigScope},
+    topic_keys,
 };
 use protocol::ids::BrokerId;
 use scenario::{AdminOperation, ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind};
+use std::time::Duration;
 use table::{CLIENT, GROUP, GROUP_LIMITS, ORDER, SERVER, SHARE_GROUP, TOPIC};
 
 /// The percentage of all keys that a seed sets. With few, it stays close to the configuration that is known to work.
@@ -130,7 +132,7 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
 /// theirs, so that the brokers still reject the backlog of an outage.
 fn fit_batches_into_segments(workload: &mut Workload, topic: &TopicSpec) {
     let number = |properties: &PropertyMap, name: &str| properties.get(name)?.parse::<u64>().ok();
-    let Some(segment_bytes) = number(&topic.properties, "segment.bytes") else { return };
+    let Some(segment_bytes) = number(&topic.properties, topic_keys::SEGMENT_BYTES.name()) else { return };
     let Some(linger_ms) = number(&workload.properties, "linger.ms") else { return };
     let records = 1 + u64::from(workload.rate_per_s) * linger_ms / 1_000 / topic.partitions as u64;
     // The rest is for the batch's header and a codec's framing.
@@ -143,9 +145,9 @@ fn fit_batches_into_segments(workload: &mut Workload, topic: &TopicSpec) {
 /// Sets a property of one node or of all, unless that would break the order of two timeouts on any two nodes.
 fn set_if_ordered(cluster: &mut ClusterSpec, node: Option<&str>, name: &str, value: String) {
     let is_ordered = ORDER.iter().all(|&(lower, factor, upper)| {
-        let number = || value.parse::<u64>().expect("a timeout is a number");
-        (lower != name || number() * factor <= shortest(cluster, upper))
-            && (upper != name || cluster.longest(lower) * factor <= number())
+        let timeout = || Duration::from_millis(value.parse().expect("a timeout is a number"));
+        (lower.name() != name || timeout() * factor <= shortest(cluster, upper))
+            && (upper.name() != name || cluster.longest(lower) * factor <= timeout())
     });
     match node {
         _ if !is_ordered => {}
@@ -154,11 +156,10 @@ fn set_if_ordered(cluster: &mut ClusterSpec, node: Option<&str>, name: &str, val
     }
 }
 
-/// Returns the lowest value that a numeric server property has on any node.
-fn shortest(cluster: &ClusterSpec, name: &str) -> u64 {
-    let default = metadata::config::Properties::new().unsigned(name);
-    let of_node = |id| cluster.properties_of(id).get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
-    cluster.nodes().into_iter().map(of_node).min().unwrap_or(default)
+/// Returns the lowest value that a timeout has on any node.
+fn shortest(cluster: &ClusterSpec, key: BrokerKey<Duration>) -> Duration {
+    let values = cluster.nodes().into_iter().map(|id| cluster.value_on(id, key));
+    values.min().unwrap_or_else(|| key.default_value())
 }
 
 /// Sets properties of producers and consumers, unless a client would not start with them, or would miss its session

@@ -5,6 +5,7 @@ use super::{
     Focus::{self, *},
     KeyedRng, ORDERS, RECORD_BYTES, millis, shares, transactions,
 };
+use metadata::config::topic_keys;
 use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{
     DeliverySemantics, OPEN_PROPERTY, PropertyMap, Scenario, TimeSpan, TopicSpec, VERSION_LIMIT, Workload,
@@ -195,7 +196,7 @@ fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
 
 fn retention(draws: &KeyedRng, scenario: &mut Scenario) {
     let properties = &mut scenario.topics[0].properties;
-    if !properties.contains_key("cleanup.policy") {
+    if !properties.contains_key(topic_keys::CLEANUP_POLICY.name()) {
         properties.set(
             draws.pick::<&str>("limit", 0, &["retention.ms", "retention.bytes"]),
             draws.log_between("is", 0, 1_000, 8_000),

@@ -3,6 +3,7 @@
 use super::{KeyedRng, actions::FAILOVERS, draw_strength, with_strength};
 use crate::world::faults;
 use history::outcomes::OutcomeName;
+use metadata::config::broker_keys;
 use scenario::{Budget, Generated, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
 
 /// The faults besides failovers that a production cluster meets, and that need no special configuration.
@@ -40,7 +41,8 @@ pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
     }
     let total_ms = given.duration.0.as_millis() as u64;
     // Some faults must outlast every timeout that could end them.
-    let timeouts = ["broker.session.timeout.ms", "replica.lag.time.max.ms"].map(|name| given.cluster.longest(name));
+    let timeouts = [broker_keys::BROKER_SESSION_TIMEOUT_MS, broker_keys::REPLICA_LAG_TIME_MAX_MS]
+        .map(|key| given.cluster.longest(key.in_millis()));
     let longest_ms = (3 * timeouts[0].max(timeouts[1]) / 2).min(total_ms / 2).max(DURATION_MS_MIN);
     let has_others = given.cluster.nodes().len() > 1;
     let is_possible = |name: &&str| {

@@ -7,13 +7,14 @@ use super::{
     KeyedRng, ORDERS,
     features::{add_client, add_topic, draw_rebalance_protocol},
 };
+use metadata::config::broker_keys;
 use scenario::{
     Scenario, TransactionProtocol, TransactionSpec, Workload,
     WorkloadKind::{self, Consume, Group, Pipeline, Produce, Recreate, Reread, Transact},
 };
 
 /// The server property with which a cluster starts below the latest `transaction.version`.
-pub const INITIAL_VERSION: &str = "gregor.transaction.version.initial";
+pub const INITIAL_VERSION: &str = broker_keys::GREGOR_TRANSACTION_VERSION_INITIAL.name();
 /// The topic that only `transact` clients write.
 pub const PAYMENTS: &str = "payments";
 /// The output topic of the pipeline.

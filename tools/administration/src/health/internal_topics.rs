@@ -6,6 +6,7 @@
 use super::{ClusterHealth, ProbePlan};
 use client::{ClientError, ErrorCode, admin::ConfigResource};
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use metadata::image::SHARE_VERSION;
 use protocol::{
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
@@ -15,9 +16,9 @@ use protocol::{
 
 /// Each internal topic, the key of its replication factor, and what needs it.
 const INTERNAL_TOPICS: [(&str, &str, &str); 3] = [
-    (OFFSETS_TOPIC, "offsets.topic.replication.factor", "groups"),
-    (TRANSACTION_STATE_TOPIC, "transaction.state.log.replication.factor", "transactions"),
-    (SHARE_STATE_TOPIC, "share.coordinator.state.topic.replication.factor", "share groups"),
+    (OFFSETS_TOPIC, broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name(), "groups"),
+    (TRANSACTION_STATE_TOPIC, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name(), "transactions"),
+    (SHARE_STATE_TOPIC, broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR.name(), "share groups"),
 ];
 
 /// Why each internal topic cannot be created, by its name.

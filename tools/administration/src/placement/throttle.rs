@@ -13,13 +13,16 @@ use client::{
     admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
 };
 use collections::{SortedMap, SortedSet};
-use metadata::config::{ConfigSource, values::parse_list};
+use metadata::config::{ConfigSource, broker_keys, topic_keys, values::parse_list};
 
 /// A broker's rates: as a leader, and as a follower.
-pub const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+pub const RATE_KEYS: [&str; 2] =
+    [broker_keys::LEADER_REPLICATION_THROTTLED_RATE.name(), broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name()];
 /// A topic's throttled replicas: the leaders, and the followers.
-pub const REPLICA_KEYS: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+pub const REPLICA_KEYS: [&str; 2] = [
+    topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.name(),
+    topic_keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name(),
+];
 /// The number of topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 500;
 

@@ -10,7 +10,10 @@ use crate::{
 use clap::Subcommand;
 use client::admin::{Admin, ConfigResource};
 use collections::SortedSet;
-use metadata::{config::Properties, image::AclImage};
+use metadata::{
+    config::{Properties, broker_keys},
+    image::AclImage,
+};
 use protocol::{
     acl::{AclBinding, AclFilter, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD},
     ids::BrokerId,
@@ -23,7 +26,11 @@ use std::{net::IpAddr, process::ExitCode, time::Duration};
 /// How long `add` and `remove` wait for all brokers to apply the change.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The broker keys that [`Authorizer::new`] reads.
-const AUTHORIZER_KEYS: [&str; 3] = ["authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"];
+const AUTHORIZER_KEYS: [&str; 3] = [
+    broker_keys::AUTHORIZER_CLASS_NAME.name(),
+    broker_keys::SUPER_USERS.name(),
+    broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name(),
+];
 const HEADINGS: [&str; 7] = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE TYPE", "NAME", "PATTERN", "HOST"];
 
 /// Add, list and remove ACLs, and explain why a request is allowed or denied

@@ -17,7 +17,7 @@ use crate::{
     node_process::{self, NodeSignals, restart_process},
     output::CliError,
 };
-use metadata::config::{Properties, UnknownKey, keys::KeyTreatment};
+use metadata::config::{Properties, UnknownKey, broker_keys, keys::KeyTreatment};
 use runtime::{
     disk::Disk,
     task::{self, block_on_real},
@@ -32,8 +32,6 @@ use storage::directory::release_reserve;
 use tracing::Level;
 use zookeeper::ZooKeeperBroker;
 
-/// The gregor-specific key for the log format: `text` or `json`.
-const LOG_FORMAT: &str = "gregor.log.format";
 /// A disk with fewer usable bytes than this counts as full.
 const FULL_BYTES: u64 = 4 << 20;
 /// The usable bytes that every directory needs before a node that stopped on a full disk restarts.
@@ -64,7 +62,10 @@ impl ServerArgs {
     /// Runs the node until it shuts down. `log` holds the logging options from the command line.
     pub fn run(self, log: LogOptions) -> Result<ExitCode, CliError> {
         let loaded = self.properties();
-        let format = loaded.as_ref().ok().and_then(|(properties, _)| LogFormat::parse(properties.text(LOG_FORMAT)?));
+        let format = loaded
+            .as_ref()
+            .ok()
+            .and_then(|(properties, _)| LogFormat::parse(properties.text(broker_keys::GREGOR_LOG_FORMAT)?));
         let variable = |name: &str| std::env::var(name).ok();
         let root = variable("KAFKA_LOG4J_ROOT_LOGLEVEL");
         let loggers = variable("KAFKA_LOG4J_LOGGERS");

@@ -14,6 +14,7 @@ use client::{
     BrokerId, WallMillis,
     admin::{QuorumDescription, QuorumReplica, VoterEndpoint},
 };
+use metadata::config::broker_keys;
 use protocol::ids::DirectoryId;
 use runtime::{task::block_on_real, time};
 use std::{path::Path, process::ExitCode};
@@ -136,7 +137,7 @@ fn add(options: &ToolOptions) -> Result<(), CliError> {
         address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?))).ok_or_else(|| {
             CliError::new(format!("process.roles in {file} has no controller: give the file of the controller to add"))
         })?;
-    let listener = node.config().properties().list("controller.listener.names")[0].to_uppercase();
+    let listener = node.config().properties().list(broker_keys::CONTROLLER_LISTENER_NAMES)[0].to_uppercase();
     let endpoints = [VoterEndpoint { listener, host: host.trim_matches(['[', ']']).to_owned(), port }];
     let meta = read_directories(&node)?.into_iter().find(|(path, _)| path == directory).and_then(|(_, meta)| meta);
     let directory_id = meta.and_then(|meta| meta.directory_id).ok_or_else(|| {

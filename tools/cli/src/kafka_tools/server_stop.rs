@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{commands::server::container, environment, output::CliError, properties};
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use rustix::process::getuid;
 use std::{
     path::{Path, PathBuf},
@@ -28,10 +29,11 @@ const OPTIONS: &[OptionSpec] = &[
 ];
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let filters: Vec<(&str, &str)> = [("--process-role", "process.roles"), ("--node-id", "node.id")]
-        .into_iter()
-        .filter_map(|(option, key)| Some((key, options.get(option)?)))
-        .collect();
+    let filters: Vec<(&str, &str)> =
+        [("--process-role", broker_keys::PROCESS_ROLES.name()), ("--node-id", broker_keys::NODE_ID.name())]
+            .into_iter()
+            .filter_map(|(option, key)| Some((key, options.get(option)?)))
+            .collect();
     let current_exe = std::env::current_exe()?;
     let details = ProcessRefreshKind::nothing().with_user(Always).with_exe(Always).with_cmd(Always).with_cwd(Always);
     let details = details.with_environ(Always);
@@ -100,7 +102,9 @@ fn matches_filters(process: &Process, config: &Path, filters: &[(&str, &str)]) -
         let (variable, value) = entry.to_str()?.split_once('=')?;
         Some((environment::property(variable)?, value.to_owned()))
     }));
-    if let (None, Some(id)) = (pairs.get("node.id"), pairs.get("broker.id").cloned()) {
+    if let (None, Some(id)) =
+        (pairs.get(broker_keys::NODE_ID.name()), pairs.get(broker_keys::BROKER_ID.name()).cloned())
+    {
         pairs.insert("node.id".to_owned(), id);
     }
     filters

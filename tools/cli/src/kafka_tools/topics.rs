@@ -11,6 +11,7 @@ use client::{
     admin::{Admin, ConfigEntry, ConfigResource, NewTopic, PartitionDescription, TopicDescription},
 };
 use collections::SortedMap;
+use metadata::config::topic_keys;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, PartitionIndex},
@@ -277,7 +278,7 @@ impl DescribeFilter {
     /// (`TopicService.describeTopic`).
     fn text(self, name: &str, topic: &TopicDescription, configs: Option<&SortedMap<String, ConfigEntry>>) -> String {
         let value = |entry: &ConfigEntry| entry.value.clone().unwrap_or_default();
-        let min_isr = configs.and_then(|all| value(all.get("min.insync.replicas")?).parse().ok());
+        let min_isr = configs.and_then(|all| value(all.get(topic_keys::MIN_INSYNC_REPLICAS.name())?).parse().ok());
         let overridden: Vec<String> = configs
             .into_iter()
             .flatten()

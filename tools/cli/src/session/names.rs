@@ -4,6 +4,7 @@
 use super::Session;
 use crate::output::{CliError, comma_list};
 use client::{BrokerId, ClientError, ErrorCode, PartitionIndex, admin::ConfigResource};
+use metadata::config::broker_keys;
 use protocol::wording::nearest;
 use std::time::Duration;
 
@@ -51,7 +52,8 @@ impl Session {
         let broker = self.cluster.view().brokers().iter().find(|(_, it)| it.endpoint() == address).map(|(id, _)| *id);
         let configs = self.admin.describe_configs(&[ConfigResource::Broker(broker)]).await?.pop();
         // The user may lack the permission to read the configuration.
-        let entry = configs.and_then(|configs| configs.entries.ok()?.remove("auto.create.topics.enable"));
+        let entry =
+            configs.and_then(|configs| configs.entries.ok()?.remove(broker_keys::AUTO_CREATE_TOPICS_ENABLE.name()));
         Ok(!entry.and_then(|entry| entry.value).is_some_and(|value| value.eq_ignore_ascii_case("false")))
     }
 

@@ -77,6 +77,12 @@ fn topic_config(key: &str) -> Option<&'static str> {
     }
 }
 
+/// Returns the value or the default of the broker key with this name, if there is one.
+fn server_value<'a>(server: &'a Properties, name: &str) -> Option<&'a str> {
+    let key = keys::find(ConfigScope::Broker, name)?;
+    server.get(name).map(|property| property.value.as_str()).or(key.default)
+}
+
 impl Scenario {
     /// Returns the value of a `[matrix]` key, set or by default, for each topic or workload to which it applies.
     pub(crate) fn values_of(&self, key: &str) -> Vec<String> {
@@ -96,10 +102,7 @@ impl Scenario {
             ("server", name) if name.starts_with("transaction.") && !self.has_transactions() => Vec::new(),
             ("server", name) if name.starts_with("share.") && !self.has_share_groups() => Vec::new(),
             ("group", name) => {
-                let inherited = match keys::find(ConfigScope::Broker, key) {
-                    Some(_) => server.text(key).unwrap_or_default(),
-                    None => "",
-                };
+                let inherited = server_value(&server, key).unwrap_or_default();
                 self.share_workloads()
                     .map(|it| self.group_config(&it.group(), name).unwrap_or(inherited).into())
                     .collect()
@@ -112,7 +115,7 @@ impl Scenario {
                 .filter(|it| !it.poison.is_empty())
                 .map(|it| format!("{:?}", it.on_poison))
                 .collect(),
-            ("server", name) => Vec::from_iter(server.text(name).map(str::to_owned)),
+            ("server", name) => Vec::from_iter(server_value(&server, name).map(str::to_owned)),
             (role @ ("producer" | "consumer"), name) => {
                 let has_role = |load: &&Workload| match role {
                     "producer" => load.kind.produces(),

@@ -11,7 +11,7 @@ use crate::{
     advice::{ConfigChange, magnitude},
 };
 use collections::SortedSet;
-use metadata::config::keys;
+use metadata::config::{broker_keys, keys};
 
 /// The ends of the names of times and sizes.
 const SCALES: [&str; 4] = [".ms", ".minutes", ".bytes", ".partitions"];
@@ -63,8 +63,9 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
     };
     merge("server", &mut scenario.cluster.properties, &base.cluster.properties);
     scenario.cluster.defaults = base.cluster.defaults;
-    let factors = ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
-    let replicas = factors.map(|name| base.cluster.longest(name) as i32).into_iter().max()?;
+    let factors =
+        [broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR];
+    let replicas = factors.map(|key| base.cluster.longest(key)).into_iter().max()?;
     let replicas = replicas.max(base.replicas(&base.topics[0]).into()).min(base.cluster.brokers);
     scenario.cluster.brokers = scenario.cluster.brokers.max(replicas);
     for topic in &mut scenario.topics {
@@ -137,6 +138,9 @@ mod tests {
         let keys = ["producer.acks", "server.unclean.leader.election.enable", "topic.replicas"];
         assert_eq!(keys.map(|key| scenario.values_of(key).concat()), ["all", "false", "3"]);
         let (scenario, incident) = applied("log.retention.minutes=2\nlog.retention.check.interval.ms=7").unwrap();
-        assert!(incident.assumed.is_empty() && scenario.cluster.longest("log.retention.check.interval.ms") == 7);
+        assert!(
+            incident.assumed.is_empty()
+                && scenario.cluster.longest(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS.in_millis()) == 7
+        );
     }
 }

@@ -4,7 +4,7 @@
 use super::{LocalCluster, LocalNode};
 use crate::{KafkaInstallation, SecurityFlags, SupervisorError, files};
 use collections::SortedMap;
-use metadata::config::{Properties, PropertyOrigin, file};
+use metadata::config::{Properties, PropertyOrigin, broker_keys, file};
 use std::path::{Path, PathBuf};
 
 const MANAGED_KEYS: [&str; 15] = [
@@ -105,7 +105,10 @@ impl LocalCluster {
     pub(super) fn check_shares_nothing_with(&self, original: &Path) -> Result<(), SupervisorError> {
         let directories = |cluster: &Self, id| {
             let properties = SortedMap::from_iter(cluster.read_properties(id).unwrap_or_default());
-            let values = ["log.dirs", "log.dir", "metadata.log.dir"].into_iter().filter_map(|key| properties.get(key));
+            let values =
+                [broker_keys::LOG_DIRS.name(), broker_keys::LOG_DIR.name(), broker_keys::METADATA_LOG_DIR.name()]
+                    .into_iter()
+                    .filter_map(|key| properties.get(key));
             values.flat_map(|value| file::split_list(value)).map(PathBuf::from).collect::<Vec<_>>()
         };
         let other = Self { folder: original.to_owned(), ..Self::default() };

@@ -1,6 +1,7 @@
 //! Tests of config precedence.
 
 use super::*;
+use crate::config::topic_keys;
 use crate::image::tests::Fixture;
 use crate::record::Record;
 
@@ -75,5 +76,5 @@ fn stored_value_is_skipped_when_invalid() {
     let image = Fixture::default().record(set(ConfigResource::Topic("orders".into()), "retention.ms", "soon")).0;
     let properties = Properties::new();
     let layers = ConfigLayers::for_topic(&image, &properties, "orders");
-    assert_eq!(topic_value(&layers, "retention.ms").map(|value| value.value).as_deref(), Some("604800000"));
+    assert_eq!(topic_value(&layers, topic_keys::RETENTION_MS), 604_800_000);
 }

@@ -7,30 +7,45 @@
 //! new values are in `config::limits`.
 
 use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys};
+use std::time::Duration;
 
-keys! { KEYS
-    public honoured "add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), AtLeast(0),
+keys! { KEYS in BrokerScope
+    public honoured "add.partitions.to.txn.retry.backoff.max.ms"
+        as ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS: Duration,
+        Int, Some("100"), AtLeast(0),
         "How long a leader retries adding a partition to a transaction while the previous transaction completes.";
-    public honoured "add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), AtLeast(1),
+    public honoured "add.partitions.to.txn.retry.backoff.ms" as ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS: Duration,
+        Int, Some("20"), AtLeast(1),
         "The time between a leader's attempts to add a partition to a transaction.";
-    public honoured "advertised.listeners", Text, None, Any,
+    public honoured "advertised.listeners" as ADVERTISED_LISTENERS: Vec<String>,
+        Text, None, Any,
         "The listener addresses that the broker advertises to clients, if different from listeners.";
-    public honoured "alter.log.dirs.replication.quota.window.num", Int, Some("11"), AtLeast(1),
+    public honoured "alter.log.dirs.replication.quota.window.num" as ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_NUM: u64,
+        Int, Some("11"), AtLeast(1),
         "The number of sample windows used to measure the rate of replica moves between log directories.";
-    public honoured "alter.log.dirs.replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1),
+    public honoured "alter.log.dirs.replication.quota.window.size.seconds"
+        as ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_SIZE_SECONDS: u64,
+        Int, Some("1"), AtLeast(1),
         "The length of each sample window for the rate of replica moves between log directories.";
-    public honoured "authorizer.class.name", Text, Some(""), OneOf(&["", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"]),
+    public honoured "authorizer.class.name" as AUTHORIZER_CLASS_NAME: String,
+        Text, Some(""), OneOf(&["", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"]),
         "The authorizer class. Only Kafka's StandardAuthorizer is supported.";
-    public honoured "auto.create.topics.enable", Boolean, Some("true"), Any,
+    public honoured "auto.create.topics.enable" as AUTO_CREATE_TOPICS_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether a topic is created automatically when a client requests it.";
-    public honoured "auto.leader.rebalance.enable", Boolean, Some("true"), Any,
+    public honoured "auto.leader.rebalance.enable" as AUTO_LEADER_REBALANCE_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether the controller periodically moves leadership back to the preferred replicas.";
-    public honoured "broker.heartbeat.interval.ms", Int, Some("500"), AtLeast(1),
+    public honoured "broker.heartbeat.interval.ms" as BROKER_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("500"), AtLeast(1),
         "The interval between a broker's heartbeats to the controller. Kafka's default is 2000.";
-    public honoured "broker.id", Int, Some("-1"), AtLeast(-1), "An alias for node.id.";
-    public honoured "broker.rack", Text, None, Any,
+    public honoured "broker.id" as BROKER_ID: i32,
+        Int, Some("-1"), AtLeast(-1), "An alias for node.id.";
+    public honoured "broker.rack" as BROKER_RACK: String,
+        Text, None, Any,
         "The rack of this broker, used for rack-aware replica placement.";
-    public honoured "broker.session.timeout.ms", Int, Some("3000"), AtLeast(1),
+    public honoured "broker.session.timeout.ms" as BROKER_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("3000"), AtLeast(1),
         "The time without a heartbeat after which the controller fences a broker. Kafka's default is 9000.";
     public honoured "compression.gzip.level", Int, Some("-1"), Level(1, 9),
         "The compression level to use if compression.type is gzip; -1 selects the default level.";
@@ -40,122 +55,175 @@ keys! { KEYS
         "The compression codec for stored batches; producer retains the codec that the producer used.";
     public honoured "compression.zstd.level", Int, Some("3"), Between(-131072, 22),
         "The compression level to use if compression.type is zstd.";
-    public honoured "connections.max.idle.ms", Long, Some("600000"), Any, "The time after which an idle connection is closed.";
-    public honoured "controlled.shutdown.enable", Boolean, Some("true"), Any,
+    public honoured "connections.max.idle.ms" as CONNECTIONS_MAX_IDLE_MS: i64,
+        Long, Some("600000"), Any, "The time after which an idle connection is closed.";
+    public honoured "controlled.shutdown.enable" as CONTROLLED_SHUTDOWN_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether a broker moves its partition leaderships to other brokers before it shuts down.";
-    public honoured "controller.listener.names", Text, None, Any, "The names of the listeners that controllers use.";
-    public honoured "controller.quorum.auto.join.enable", Boolean, Some("false"), Any,
+    public honoured "controller.listener.names" as CONTROLLER_LISTENER_NAMES: Vec<String>,
+        Text, None, Any, "The names of the listeners that controllers use.";
+    public honoured "controller.quorum.auto.join.enable" as CONTROLLER_QUORUM_AUTO_JOIN_ENABLE: bool,
+        Boolean, Some("false"), Any,
         "Whether a controller of a dynamic quorum makes itself a voter when it starts, in place of an earlier voter \
          with its node id.";
-    public honoured "controller.quorum.bootstrap.servers", List, Some(""), Any,
+    public honoured "controller.quorum.bootstrap.servers" as CONTROLLER_QUORUM_BOOTSTRAP_SERVERS: Vec<String>,
+        List, Some(""), Any,
         "The host:port of some controllers, through which a node finds the quorum.";
-    public honoured "controller.quorum.election.timeout.ms", Int, Some("500"), AtLeast(1),
+    public honoured "controller.quorum.election.timeout.ms" as CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS: Duration,
+        Int, Some("500"), AtLeast(1),
         "The time without contact from the quorum leader after which a controller starts an election. Kafka's \
          default is 1000.";
-    public honoured "controller.quorum.fetch.timeout.ms", Int, Some("2000"), AtLeast(1),
+    public honoured "controller.quorum.fetch.timeout.ms" as CONTROLLER_QUORUM_FETCH_TIMEOUT_MS: Duration,
+        Int, Some("2000"), AtLeast(1),
         "The time without contact from a majority of voters after which the quorum leader steps down.";
-    public honoured "controller.quorum.voters", List, Some(""), Any,
+    public honoured "controller.quorum.voters" as CONTROLLER_QUORUM_VOTERS: Vec<String>,
+        List, Some(""), Any,
         "The voters of a static controller quorum, as a comma-separated list of id@host:port.";
-    public honoured "cordoned.log.dirs", List, Some(""), Any,
+    public honoured "cordoned.log.dirs" as CORDONED_LOG_DIRS: String,
+        List, Some(""), Any,
         "The entries of log.dirs that receive no new replicas, or * for all of them.";
-    public honoured "default.replication.factor", Int, Some("1"), AtLeast(1),
+    public honoured "default.replication.factor" as DEFAULT_REPLICATION_FACTOR: i32,
+        Int, Some("1"), AtLeast(1),
         "The replication factor of a topic that is created without one.";
-    public honoured "delete.topic.enable", Boolean, Some("true"), Any, "Whether topics can be deleted.";
+    public honoured "delete.topic.enable" as DELETE_TOPIC_ENABLE: bool,
+        Boolean, Some("true"), Any, "Whether topics can be deleted.";
     public mapped "early.start.listeners", Text, None, Any,
         "Has no effect: every listener opens as soon as it can serve requests.";
-    public honoured "fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), "The maximum number of bytes returned for one fetch request.";
-    internal honoured "gregor.config.limits", Text, Some("kafka"), OneOf(&["kafka", "relaxed"]),
+    public honoured "fetch.max.bytes" as FETCH_MAX_BYTES: usize,
+        Int, Some("57671680"), AtLeast(1024), "The maximum number of bytes returned for one fetch request.";
+    internal honoured "gregor.config.limits" as GREGOR_CONFIG_LIMITS: String,
+        Text, Some("kafka"), OneOf(&["kafka", "relaxed"]),
         "If relaxed, the node accepts smaller segments and shorter timeouts than Kafka does. Intended for \
          tests. Specific to gregor.";
-    internal honoured "gregor.fast.failover.enable", Boolean, Some("true"), Any,
+    internal honoured "gregor.fast.failover.enable" as GREGOR_FAST_FAILOVER_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether the controller fences a broker as soon as its connection closes and its port refuses new ones. If \
          false, it waits for broker.session.timeout.ms, and the controllers replace a silent quorum leader only after \
          controller.quorum.fetch.timeout.ms. Specific to gregor: Kafka's default is in effect false.";
-    internal honoured "gregor.http.listener", Text, Some("127.0.0.1:9644"), Any,
+    internal honoured "gregor.http.listener" as GREGOR_HTTP_LISTENER: String,
+        Text, Some("127.0.0.1:9644"), Any,
         "The host:port of the HTTP listener for metrics and health checks; empty disables it. Specific to gregor.";
-    internal honoured "gregor.log.background.flush.interval.ms", Long, Some("60000"), AtLeast(0),
+    internal honoured "gregor.log.background.flush.interval.ms" as GREGOR_LOG_BACKGROUND_FLUSH_INTERVAL_MS: Duration,
+        Long, Some("60000"), AtLeast(0),
         "How often the broker flushes each log that has new records, which bounds the work of log recovery. No request \
          waits for it, and 0 disables it. Specific to gregor: Kafka's default is in effect 0.";
-    internal honoured "gregor.log.dir.io.timeout.ms", Long, Some("30000"), AtLeast(1),
+    internal honoured "gregor.log.dir.io.timeout.ms" as GREGOR_LOG_DIR_IO_TIMEOUT_MS: Duration,
+        Long, Some("30000"), AtLeast(1),
         "The time for which a log directory or the metadata log directory may answer nothing before it fails. One \
          operation may take ten times as long. Specific to gregor: Kafka waits for ever.";
-    internal honoured "gregor.log.format", Text, Some("text"), OneOf(&["text", "json"]),
+    internal honoured "gregor.log.format" as GREGOR_LOG_FORMAT: String,
+        Text, Some("text"), OneOf(&["text", "json"]),
         "The format of the server log: plain text, or one JSON object per line. Specific to gregor.";
-    internal honoured "gregor.metadata.version.max", Int, Some("32767"), AtLeast(30),
+    internal honoured "gregor.metadata.version.max" as GREGOR_METADATA_VERSION_MAX: i32,
+        Int, Some("32767"), AtLeast(30),
         "Limits the highest metadata.version that this node supports to less than its build's. A new cluster \
          starts at this level.";
-    internal honoured "gregor.producer.ids.max", Long, Some("1000000"), AtLeast(1),
+    internal honoured "gregor.producer.ids.max" as GREGOR_PRODUCER_IDS_MAX: u64,
+        Long, Some("1000000"), AtLeast(1),
         "The number of producer ids in all replicas of a broker from which the partitions with the most reject new \
          producers. Specific to gregor: Kafka has no limit.";
-    internal honoured "gregor.transaction.version.initial", Int, Some("2"), Between(0, 2),
+    internal honoured "gregor.transaction.version.initial" as GREGOR_TRANSACTION_VERSION_INITIAL: i32,
+        Int, Some("2"), Between(0, 2),
         "The transaction.version at which a new cluster starts. Specific to gregor.";
-    internal honoured "gregor.unclean.recovery.enable", Boolean, Some("true"), Any,
+    internal honoured "gregor.unclean.recovery.enable" as GREGOR_UNCLEAN_RECOVERY_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether an unclean election compares the replicas' logs and elects the most complete one. If false, it elects \
          the last known leader or, with unclean.leader.election.enable, the first available replica, and may so \
          lose records that another replica has. Specific to gregor: Kafka's default is in effect false.";
-    public honoured "group.consumer.assignors", List, Some("uniform,range"), EachOf(&["uniform", "range"]),
+    public honoured "group.consumer.assignors" as GROUP_CONSUMER_ASSIGNORS: Vec<String>,
+        List, Some("uniform,range"), EachOf(&["uniform", "range"]),
         "The server-side assignors available to consumer groups (KIP-848). The first is the default.";
-    public honoured "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
+    public honoured "group.consumer.heartbeat.interval.ms" as GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("5000"), AtLeast(1),
         "The heartbeat interval that the coordinator gives to members of consumer groups (KIP-848).";
-    public honoured "group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1),
+    public honoured "group.consumer.max.heartbeat.interval.ms" as GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("15000"), AtLeast(1),
         "The maximum consumer.heartbeat.interval.ms, for both group overrides and the broker default.";
-    public honoured "group.consumer.max.session.timeout.ms", Int, Some("60000"), AtLeast(1),
+    public honoured "group.consumer.max.session.timeout.ms" as GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("60000"), AtLeast(1),
         "The maximum consumer.session.timeout.ms, for both group overrides and the broker default.";
-    public honoured "group.consumer.max.size", Int, Some("2147483647"), AtLeast(1),
+    public honoured "group.consumer.max.size" as GROUP_CONSUMER_MAX_SIZE: usize,
+        Int, Some("2147483647"), AtLeast(1),
         "The maximum number of members in a consumer group (KIP-848).";
-    public honoured "group.consumer.migration.policy", Text, Some("bidirectional"), OneOfAnyCase(&["bidirectional", "upgrade", "downgrade", "disabled"]),
+    public honoured "group.consumer.migration.policy" as GROUP_CONSUMER_MIGRATION_POLICY: String,
+        Text, Some("bidirectional"), OneOfAnyCase(&["bidirectional", "upgrade", "downgrade", "disabled"]),
         "The allowed directions of online migration between group protocols (KIP-848): upgrade is from classic \
          to consumer, and downgrade is the reverse.";
-    public honoured "group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
+    public honoured "group.consumer.min.heartbeat.interval.ms" as GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("5000"), AtLeast(1),
         "The minimum consumer.heartbeat.interval.ms, for both group overrides and the broker default.";
-    public honoured "group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1),
+    public honoured "group.consumer.min.session.timeout.ms" as GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("45000"), AtLeast(1),
         "The minimum consumer.session.timeout.ms, for both group overrides and the broker default.";
-    internal honoured "group.consumer.regex.refresh.interval.ms", Int, Some("600000"), AtLeast(10000),
+    internal honoured "group.consumer.regex.refresh.interval.ms" as GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS: Duration,
+        Int, Some("600000"), AtLeast(10000),
         "The interval at which the regex subscriptions of consumer groups (KIP-848) are refreshed.";
-    public honoured "group.consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),
+    public honoured "group.consumer.session.timeout.ms" as GROUP_CONSUMER_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("45000"), AtLeast(1),
         "The time without a heartbeat after which the coordinator removes a member of a consumer group (KIP-848).";
-    public honoured "group.coordinator.rebalance.protocols", List, Some("classic,consumer,streams"), EachOf(&["classic", "consumer", "share", "streams"]),
+    public honoured "group.coordinator.rebalance.protocols" as GROUP_COORDINATOR_REBALANCE_PROTOCOLS: Vec<String>,
+        List, Some("classic,consumer,streams"), EachOf(&["classic", "consumer", "share", "streams"]),
         "The enabled rebalance protocols.";
-    public honoured "group.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0),
+    public honoured "group.initial.rebalance.delay.ms" as GROUP_INITIAL_REBALANCE_DELAY_MS: Duration,
+        Int, Some("3000"), AtLeast(0),
         "The time that the coordinator waits for more members to join a new group before the first rebalance.";
-    public honoured "group.max.session.timeout.ms", Int, Some("1800000"), AtLeast(1),
+    public honoured "group.max.session.timeout.ms" as GROUP_MAX_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("1800000"), AtLeast(1),
         "The maximum session timeout that a group member may request.";
-    public honoured "group.max.size", Int, Some("2147483647"), AtLeast(1), "The maximum number of members in a group.";
-    public honoured "group.min.session.timeout.ms", Int, Some("6000"), AtLeast(1),
+    public honoured "group.max.size" as GROUP_MAX_SIZE: usize,
+        Int, Some("2147483647"), AtLeast(1), "The maximum number of members in a group.";
+    public honoured "group.min.session.timeout.ms" as GROUP_MIN_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("6000"), AtLeast(1),
         "The minimum session timeout that a group member may request.";
-    public honoured "inter.broker.listener.name", Text, None, Any, "The name of the listener for communication between brokers.";
+    public honoured "inter.broker.listener.name" as INTER_BROKER_LISTENER_NAME: String,
+        Text, None, Any, "The name of the listener for communication between brokers.";
     public mapped "kafka.metrics.reporters", List, Some(""), Any, "Has no effect: metrics are served over HTTP.";
-    public honoured "leader.imbalance.check.interval.seconds", Long, Some("300"), AtLeast(1),
+    public honoured "leader.imbalance.check.interval.seconds" as LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: u64,
+        Long, Some("300"), AtLeast(1),
         "The interval at which the controller checks for partitions that are not led by their preferred replica.";
-    public honoured "listener.security.protocol.map", Text, Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any,
+    public honoured "listener.security.protocol.map" as LISTENER_SECURITY_PROTOCOL_MAP: Vec<String>,
+        Text, Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any,
         "The mapping from listener names to security protocols.";
-    public honoured "listeners", Text, Some("PLAINTEXT://:9092"), Any,
+    public honoured "listeners" as LISTENERS: Vec<String>,
+        Text, Some("PLAINTEXT://:9092"), Any,
         "The addresses to listen on, as a comma-separated list of NAME://host:port.";
-    public honoured "log.cleaner.backoff.ms", Long, Some("15000"), AtLeast(0),
+    public honoured "log.cleaner.backoff.ms" as LOG_CLEANER_BACKOFF_MS: Duration,
+        Long, Some("15000"), AtLeast(0),
         "The time that the log cleaner sleeps when no log needs compaction.";
-    public honoured "log.cleaner.dedupe.buffer.size", Long, Some("134217728"), Any,
+    public honoured "log.cleaner.dedupe.buffer.size" as LOG_CLEANER_DEDUPE_BUFFER_SIZE: i64,
+        Long, Some("134217728"), Any,
         "The maximum memory for the offset map of one log compaction, at 24 bytes per key. It is allocated on demand.";
-    public honoured "log.cleaner.delete.retention.ms", Long, Some("86400000"), AtLeast(0),
+    public honoured "log.cleaner.delete.retention.ms" as LOG_CLEANER_DELETE_RETENTION_MS: Duration,
+        Long, Some("86400000"), AtLeast(0),
         "The time for which a tombstone is retained after it is first compacted.";
-    public honoured "log.cleaner.enable", Boolean, Some("true"), Any,
+    public honoured "log.cleaner.enable" as LOG_CLEANER_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether the log cleaner runs. If false, compacted topics are not compacted.";
-    public honoured "log.cleaner.io.buffer.load.factor", Double, Some("0.9"), Any,
+    public honoured "log.cleaner.io.buffer.load.factor" as LOG_CLEANER_IO_BUFFER_LOAD_FACTOR: f64,
+        Double, Some("0.9"), Any,
         "The maximum load factor of the log cleaner's offset map.";
-    public honoured "log.cleaner.io.buffer.size", Int, Some("524288"), AtLeast(0),
+    public honoured "log.cleaner.io.buffer.size" as LOG_CLEANER_IO_BUFFER_SIZE: usize,
+        Int, Some("524288"), AtLeast(0),
         "The number of bytes that the log cleaner reads or writes at a time.";
-    public honoured "log.cleaner.max.compaction.lag.ms", Long, Some("9223372036854775807"), AtLeast(1),
+    public honoured "log.cleaner.max.compaction.lag.ms" as LOG_CLEANER_MAX_COMPACTION_LAG_MS: Duration,
+        Long, Some("9223372036854775807"), AtLeast(1),
         "The maximum time before a record becomes eligible for compaction, regardless of the dirty ratio.";
     public honoured "log.cleaner.min.cleanable.ratio", Double, Some("0.5"), Ratio,
         "The minimum ratio of uncompacted bytes to total bytes at which a log becomes eligible for compaction.";
-    public honoured "log.cleaner.min.compaction.lag.ms", Long, Some("0"), AtLeast(0),
+    public honoured "log.cleaner.min.compaction.lag.ms" as LOG_CLEANER_MIN_COMPACTION_LAG_MS: Duration,
+        Long, Some("0"), AtLeast(0),
         "The minimum time for which a record remains uncompacted.";
-    public mapped "log.cleaner.threads", Int, Some("1"), AtLeast(0),
+    public mapped "log.cleaner.threads" as LOG_CLEANER_THREADS: u64,
+        Int, Some("1"), AtLeast(0),
         "Has no effect: the log cleaner compacts one log at a time.";
-    public honoured "log.cleanup.policy", List, Some("delete"), EachOf(&["compact", "delete"]),
+    public honoured "log.cleanup.policy" as LOG_CLEANUP_POLICY: Vec<String>,
+        List, Some("delete"), EachOf(&["compact", "delete"]),
         "The default cleanup policy: delete removes old segments, and compact retains the latest record for each key.";
-    public honoured "log.dir", Text, Some("/tmp/kafka-logs"), Any,
+    public honoured "log.dir" as LOG_DIR: Vec<String>,
+        Text, Some("/tmp/kafka-logs"), Any,
         "The directory that stores partition logs, if log.dirs is not set.";
-    public honoured "log.dirs", Text, None, Any, "A comma-separated list of the directories that store partition logs.";
+    public honoured "log.dirs" as LOG_DIRS: Vec<String>,
+        Text, None, Any, "A comma-separated list of the directories that store partition logs.";
     public honoured "log.flush.interval.messages", Long, Some("9223372036854775807"), AtLeast(1),
         "The number of records appended to a log before it is flushed to disk.";
     public honoured "log.flush.interval.ms", Long, None, AtLeast(0), "The maximum time before an appended record is flushed to disk.";
@@ -168,141 +236,202 @@ keys! { KEYS
         "The maximum time by which a record's timestamp may be ahead of the broker's clock.";
     public honoured "log.message.timestamp.before.max.ms", Long, Some("9223372036854775807"), AtLeast(0),
         "The maximum time by which a record's timestamp may be behind the broker's clock.";
-    public honoured "log.message.timestamp.type", Text, Some("CreateTime"), OneOf(TIMESTAMP),
+    public honoured "log.message.timestamp.type" as LOG_MESSAGE_TIMESTAMP_TYPE: String,
+        Text, Some("CreateTime"), OneOf(TIMESTAMP),
         "Whether record timestamps are set by the producer (CreateTime) or by the broker (LogAppendTime).";
     public mapped "log.preallocate", Boolean, Some("false"), Any,
         "Has no effect: segment files are not preallocated.";
-    public honoured "log.retention.bytes", Long, Some("-1"), Any,
+    public honoured "log.retention.bytes" as LOG_RETENTION_BYTES: i64,
+        Long, Some("-1"), Any,
         "The maximum size of a partition's log before its oldest segments are deleted; -1 means no limit.";
-    public honoured "log.retention.check.interval.ms", Long, Some("300000"), AtLeast(1),
+    public honoured "log.retention.check.interval.ms" as LOG_RETENTION_CHECK_INTERVAL_MS: Duration,
+        Long, Some("300000"), AtLeast(1),
         "The interval at which logs are checked for segments that are eligible for deletion.";
-    public honoured "log.retention.hours", Int, Some("168"), AtLeast(-1), "The log retention time in hours, used if neither log.retention.ms nor log.retention.minutes is set.";
-    public honoured "log.retention.minutes", Int, None, AtLeast(-1), "The log retention time in minutes, used if log.retention.ms is not set.";
-    public honoured "log.retention.ms", Long, None, AtLeast(-1), "The time for which records are retained; -1 means no limit.";
+    public honoured "log.retention.hours" as LOG_RETENTION_HOURS: i64,
+        Int, Some("168"), AtLeast(-1),
+        "The log retention time in hours, used if neither log.retention.ms nor log.retention.minutes is set.";
+    public honoured "log.retention.minutes" as LOG_RETENTION_MINUTES: Option<i64>,
+        Int, None, AtLeast(-1), "The log retention time in minutes, used if log.retention.ms is not set.";
+    public honoured "log.retention.ms" as LOG_RETENTION_MS: Option<i64>,
+        Long, None, AtLeast(-1), "The time for which records are retained; -1 means no limit.";
     public honoured "log.roll.hours", Int, Some("168"), AtLeast(1), "The maximum age of the active segment in hours, used if log.roll.ms is not set.";
     public mapped "log.roll.jitter.hours", Int, Some("0"), AtLeast(0),
         "Has no effect: segments roll without jitter.";
     public mapped "log.roll.jitter.ms", Long, None, AtLeast(0),
         "Has no effect: segments roll without jitter.";
     public honoured "log.roll.ms", Long, None, AtLeast(1), "The maximum age of the active segment before a new one is rolled.";
-    public honoured "log.segment.bytes", Int, Some("1073741824"), AtLeast(14),
+    public honoured "log.segment.bytes" as LOG_SEGMENT_BYTES: u64,
+        Int, Some("1073741824"), AtLeast(14),
         "The maximum size of a log segment file; at least 1 MiB.";
     public honoured "log.segment.delete.delay.ms", Long, Some("60000"), AtLeast(0),
         "The time to wait before a deleted file is removed from disk.";
-    public honoured "log.stray.retention.ms", Long, Some("2592000000"), AtLeast(-1),
+    public honoured "log.stray.retention.ms" as LOG_STRAY_RETENTION_MS: i64,
+        Long, Some("2592000000"), AtLeast(-1),
         "The time for which quarantined logs and records (directories ending in -stray) are retained; -1 means \
          no limit.";
-    public honoured "max.connections", Int, Some("2147483647"), AtLeast(0),
+    public honoured "max.connections" as MAX_CONNECTIONS: usize,
+        Int, Some("2147483647"), AtLeast(0),
         "The maximum number of open client connections to the broker.";
-    public honoured "max.connections.per.ip", Int, Some("2147483647"), AtLeast(0),
+    public honoured "max.connections.per.ip" as MAX_CONNECTIONS_PER_IP: usize,
+        Int, Some("2147483647"), AtLeast(0),
         "The maximum number of open connections from one IP address.";
     public honoured "max.decompressed.message.bytes", Int, Some("2147483639"), Between(1, 2147483639),
         "The maximum size of one record in a compressed batch that is produced.";
-    public honoured "max.incremental.fetch.session.cache.slots", Int, Some("1000"), AtLeast(0),
+    public honoured "max.incremental.fetch.session.cache.slots" as MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS: usize,
+        Int, Some("1000"), AtLeast(0),
         "The maximum number of cached incremental fetch sessions.";
-    public honoured "max.request.partition.size.limit", Int, Some("2000"), AtLeast(1),
+    public honoured "max.request.partition.size.limit" as MAX_REQUEST_PARTITION_SIZE_LIMIT: i32,
+        Int, Some("2000"), AtLeast(1),
         "The maximum number of partitions in one DescribeTopicPartitions response.";
-    public honoured "message.max.bytes", Int, Some("1048588"), AtLeast(0), "The maximum size of a record batch that the broker accepts.";
-    public honoured "metadata.log.dir", Text, None, Any,
+    public honoured "message.max.bytes" as MESSAGE_MAX_BYTES: u64,
+        Int, Some("1048588"), AtLeast(0), "The maximum size of a record batch that the broker accepts.";
+    public honoured "metadata.log.dir" as METADATA_LOG_DIR: String,
+        Text, None, Any,
         "The directory that stores the metadata log. If not set, the first of log.dirs is used.";
-    public honoured "metadata.log.max.record.bytes.between.snapshots", Long, Some("20971520"), AtLeast(1),
+    public honoured "metadata.log.max.record.bytes.between.snapshots"
+        as METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS: usize,
+        Long, Some("20971520"), AtLeast(1),
         "The number of bytes of metadata records after which a controller writes a new snapshot.";
-    public mapped "metric.reporters", List, Some("org.apache.kafka.common.metrics.JmxReporter"), Any,
+    public mapped "metric.reporters" as METRIC_REPORTERS: Vec<String>,
+        List, Some("org.apache.kafka.common.metrics.JmxReporter"), Any,
         "Has no effect: metrics are served over HTTP.";
-    public honoured "min.insync.replicas", Int, Some("1"), AtLeast(1),
+    public honoured "min.insync.replicas" as MIN_INSYNC_REPLICAS: i32,
+        Int, Some("1"), AtLeast(1),
         "The minimum number of in-sync replicas required to accept a write with acks=all.";
-    public honoured "node.id", Int, None, AtLeast(0), "The id of this node, which must be unique in the cluster.";
-    public mapped "num.io.threads", Int, Some("8"), AtLeast(1),
+    public honoured "node.id" as NODE_ID: Option<i32>,
+        Int, None, AtLeast(0), "The id of this node, which must be unique in the cluster.";
+    public mapped "num.io.threads" as NUM_IO_THREADS: u64,
+        Int, Some("8"), AtLeast(1),
         "Has no effect: the number of threads follows the number of CPU cores.";
-    public mapped "num.network.threads", Int, Some("3"), AtLeast(1),
+    public mapped "num.network.threads" as NUM_NETWORK_THREADS: u64,
+        Int, Some("3"), AtLeast(1),
         "Has no effect: the number of threads follows the number of CPU cores.";
-    public honoured "num.partitions", Int, Some("1"), AtLeast(1), "The number of partitions of a topic that is created without a partition count.";
-    public honoured "num.recovery.threads.per.data.dir", Int, Some("2"), AtLeast(1),
+    public honoured "num.partitions" as NUM_PARTITIONS: i32,
+        Int, Some("1"), AtLeast(1), "The number of partitions of a topic that is created without a partition count.";
+    public honoured "num.recovery.threads.per.data.dir" as NUM_RECOVERY_THREADS_PER_DATA_DIR: usize,
+        Int, Some("2"), AtLeast(1),
         "The number of logs per log directory that are loaded concurrently.";
-    public mapped "num.replica.fetchers", Int, Some("1"), AtLeast(1),
+    public mapped "num.replica.fetchers" as NUM_REPLICA_FETCHERS: u64,
+        Int, Some("1"), AtLeast(1),
         "Has no effect: a follower uses one fetch connection per leader.";
-    public honoured "offset.metadata.max.bytes", Int, Some("4096"), AtLeast(0),
+    public honoured "offset.metadata.max.bytes" as OFFSET_METADATA_MAX_BYTES: usize,
+        Int, Some("4096"), AtLeast(0),
         "The maximum size of the metadata string in an offset commit.";
-    public honoured "offsets.commit.timeout.ms", Int, Some("5000"), AtLeast(1),
+    public honoured "offsets.commit.timeout.ms" as OFFSETS_COMMIT_TIMEOUT_MS: Duration,
+        Int, Some("5000"), AtLeast(1),
         "The maximum time that an offset commit waits for replication to all in-sync replicas.";
-    public honoured "offsets.load.buffer.size", Int, Some("5242880"), AtLeast(1),
+    public honoured "offsets.load.buffer.size" as OFFSETS_LOAD_BUFFER_SIZE: usize,
+        Int, Some("5242880"), AtLeast(1),
         "The number of bytes read at a time when the coordinator loads group offsets.";
-    public honoured "offsets.retention.check.interval.ms", Long, Some("600000"), AtLeast(1),
+    public honoured "offsets.retention.check.interval.ms" as OFFSETS_RETENTION_CHECK_INTERVAL_MS: Duration,
+        Long, Some("600000"), AtLeast(1),
         "The interval at which the coordinator checks for expired offsets.";
-    public honoured "offsets.retention.minutes", Int, Some("10080"), AtLeast(1),
+    public honoured "offsets.retention.minutes" as OFFSETS_RETENTION_MINUTES: u64,
+        Int, Some("10080"), AtLeast(1),
         "The time for which the committed offsets of an empty group are retained.";
-    public honoured "offsets.topic.num.partitions", Int, Some("50"), AtLeast(1),
+    public honoured "offsets.topic.num.partitions" as OFFSETS_TOPIC_NUM_PARTITIONS: i32,
+        Int, Some("50"), AtLeast(1),
         "The number of partitions with which __consumer_offsets is created.";
-    public honoured "offsets.topic.replication.factor", Short, Some("3"), AtLeast(1),
+    public honoured "offsets.topic.replication.factor" as OFFSETS_TOPIC_REPLICATION_FACTOR: i32,
+        Short, Some("3"), AtLeast(1),
         "The replication factor with which __consumer_offsets is created.";
-    public honoured "offsets.topic.segment.bytes", Int, Some("104857600"), AtLeast(1),
+    public honoured "offsets.topic.segment.bytes" as OFFSETS_TOPIC_SEGMENT_BYTES: i32,
+        Int, Some("104857600"), AtLeast(1),
         "The maximum segment size of __consumer_offsets.";
-    public honoured "process.roles", List, None, EachOf(&["broker", "controller"]),
+    public honoured "process.roles" as PROCESS_ROLES: Vec<String>,
+        List, None, EachOf(&["broker", "controller"]),
         "The roles of this process: broker, controller, or both.";
-    public honoured "producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1),
+    public honoured "producer.id.expiration.ms" as PRODUCER_ID_EXPIRATION_MS: Duration,
+        Int, Some("86400000"), AtLeast(1),
         "The time after which the state of an idle idempotent producer expires.";
-    public honoured "queued.max.request.bytes", Long, Some("-1"), Any,
+    public honoured "queued.max.request.bytes" as QUEUED_MAX_REQUEST_BYTES: i64,
+        Long, Some("-1"), Any,
         "The memory for the requests and responses of all clients, and again of all nodes; -1 means 256 MiB, or a \
          sixteenth of the container's memory limit if that is less.";
-    public mapped "queued.max.requests", Int, Some("500"), AtLeast(1),
+    public mapped "queued.max.requests" as QUEUED_MAX_REQUESTS: usize,
+        Int, Some("500"), AtLeast(1),
         "The maximum number of in-flight requests per connection before the broker stops reading from it.";
     public mapped "remote.log.storage.system.enable", Boolean, Some("false"), Any,
         "Has no effect: tiered storage is not supported.";
-    public honoured "replica.fetch.backoff.ms", Int, Some("1000"), AtLeast(0),
+    public honoured "replica.fetch.backoff.ms" as REPLICA_FETCH_BACKOFF_MS: Duration,
+        Int, Some("1000"), AtLeast(0),
         "The time that a follower backs off after a failed fetch.";
-    public honoured "replica.fetch.max.bytes", Int, Some("1048576"), AtLeast(0),
+    public honoured "replica.fetch.max.bytes" as REPLICA_FETCH_MAX_BYTES: i32,
+        Int, Some("1048576"), AtLeast(0),
         "The maximum number of bytes per partition that a follower requests.";
-    public honoured "replica.fetch.min.bytes", Int, Some("1"), AtLeast(1), "The minimum number of bytes that a follower's fetch waits for.";
-    public honoured "replica.fetch.response.max.bytes", Int, Some("10485760"), AtLeast(0),
+    public honoured "replica.fetch.min.bytes" as REPLICA_FETCH_MIN_BYTES: i32,
+        Int, Some("1"), AtLeast(1), "The minimum number of bytes that a follower's fetch waits for.";
+    public honoured "replica.fetch.response.max.bytes" as REPLICA_FETCH_RESPONSE_MAX_BYTES: i32,
+        Int, Some("10485760"), AtLeast(0),
         "The maximum number of bytes that a follower requests for an entire fetch response.";
-    public honoured "replica.fetch.wait.max.ms", Int, Some("500"), AtLeast(0),
+    public honoured "replica.fetch.wait.max.ms" as REPLICA_FETCH_WAIT_MAX_MS: Duration,
+        Int, Some("500"), AtLeast(0),
         "The maximum time that the leader delays a follower's fetch while it waits for data.";
-    public honoured "replica.high.watermark.checkpoint.interval.ms", Long, Some("5000"), AtLeast(1),
+    public honoured "replica.high.watermark.checkpoint.interval.ms"
+        as REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS: Duration,
+        Long, Some("5000"), AtLeast(1),
         "The interval at which high watermarks are checkpointed to disk.";
-    public honoured "replica.lag.time.max.ms", Long, Some("30000"), AtLeast(1),
+    public honoured "replica.lag.time.max.ms" as REPLICA_LAG_TIME_MAX_MS: Duration,
+        Long, Some("30000"), AtLeast(1),
         "The maximum time that a follower may lag before the leader removes it from the ISR.";
-    public honoured "replica.selector.class", Text, None, BuiltIn(&["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
+    public honoured "replica.selector.class" as REPLICA_SELECTOR_CLASS: String,
+        Text, None, BuiltIn(&["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
         "Lets a consumer fetch from an in-sync replica whose broker.rack is its client.rack. By default the leader serves all consumers.";
-    public honoured "replica.socket.timeout.ms", Int, Some("30000"), AtLeast(0),
+    public honoured "replica.socket.timeout.ms" as REPLICA_SOCKET_TIMEOUT_MS: Duration,
+        Int, Some("30000"), AtLeast(0),
         "The time that a follower waits for a response from its leader.";
-    public honoured "replication.quota.window.num", Int, Some("11"), AtLeast(1),
+    public honoured "replication.quota.window.num" as REPLICATION_QUOTA_WINDOW_NUM: u64,
+        Int, Some("11"), AtLeast(1),
         "The number of sample windows used to measure the rate of throttled replication.";
-    public honoured "replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1),
+    public honoured "replication.quota.window.size.seconds" as REPLICATION_QUOTA_WINDOW_SIZE_SECONDS: u64,
+        Int, Some("1"), AtLeast(1),
         "The length of each sample window for the rate of throttled replication.";
-    public honoured "security.inter.broker.protocol", Text, Some("PLAINTEXT"), OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
+    public honoured "security.inter.broker.protocol" as SECURITY_INTER_BROKER_PROTOCOL: String,
+        Text, Some("PLAINTEXT"), OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
         "The security protocol for communication between brokers, if inter.broker.listener.name is not set.";
     public mapped "socket.listen.backlog.size", Int, Some("50"), AtLeast(1),
         "Has no effect: the operating system determines the listen backlog.";
     public mapped "socket.receive.buffer.bytes", Int, Some("102400"), AtLeast(-1),
         "Has no effect: the operating system sizes socket buffers.";
-    public honoured "socket.request.max.bytes", Int, Some("104857600"), AtLeast(1), "The maximum size of a request.";
+    public honoured "socket.request.max.bytes" as SOCKET_REQUEST_MAX_BYTES: usize,
+        Int, Some("104857600"), AtLeast(1), "The maximum size of a request.";
     public mapped "socket.send.buffer.bytes", Int, Some("102400"), AtLeast(-1),
         "Has no effect: the operating system sizes socket buffers.";
     public mapped "telemetry.max.bytes", Int, Some("1048576"), AtLeast(1),
         "Has no effect: client metrics are not collected.";
     public mapped "transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("10000"), AtLeast(1),
         "Has no effect: the coordinator aborts each transaction when its timeout expires.";
-    public honoured "transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1),
+    public honoured "transaction.max.timeout.ms" as TRANSACTION_MAX_TIMEOUT_MS: Duration,
+        Int, Some("900000"), AtLeast(1),
         "The maximum transaction timeout that a producer may request.";
-    public honoured "transaction.partition.verification.enable", Boolean, Some("true"), Any,
+    public honoured "transaction.partition.verification.enable" as TRANSACTION_PARTITION_VERIFICATION_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether a leader verifies that a partition is part of a transaction before it appends the first records.";
     public mapped "transaction.remove.expired.transaction.cleanup.interval.ms", Int, Some("3600000"), AtLeast(1),
         "Has no effect: the coordinator removes each transactional id when it expires.";
-    public honoured "transaction.state.log.load.buffer.size", Int, Some("5242880"), AtLeast(1),
+    public honoured "transaction.state.log.load.buffer.size" as TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE: usize,
+        Int, Some("5242880"), AtLeast(1),
         "The number of bytes read at a time when the coordinator loads transactions.";
-    public honoured "transaction.state.log.min.isr", Int, Some("2"), AtLeast(1),
+    public honoured "transaction.state.log.min.isr" as TRANSACTION_STATE_LOG_MIN_ISR: i32,
+        Int, Some("2"), AtLeast(1),
         "The minimum number of in-sync replicas for the transaction state topic.";
-    public honoured "transaction.state.log.num.partitions", Int, Some("50"), AtLeast(1),
+    public honoured "transaction.state.log.num.partitions" as TRANSACTION_STATE_LOG_NUM_PARTITIONS: i32,
+        Int, Some("50"), AtLeast(1),
         "The number of partitions of the transaction state topic.";
-    public honoured "transaction.state.log.replication.factor", Short, Some("3"), AtLeast(1),
+    public honoured "transaction.state.log.replication.factor" as TRANSACTION_STATE_LOG_REPLICATION_FACTOR: i32,
+        Short, Some("3"), AtLeast(1),
         "The replication factor of the transaction state topic.";
-    public honoured "transaction.state.log.segment.bytes", Int, Some("104857600"), AtLeast(1),
+    public honoured "transaction.state.log.segment.bytes" as TRANSACTION_STATE_LOG_SEGMENT_BYTES: i32,
+        Int, Some("104857600"), AtLeast(1),
         "The maximum segment size of the transaction state topic.";
-    public honoured "transactional.id.expiration.ms", Int, Some("604800000"), AtLeast(1),
+    public honoured "transactional.id.expiration.ms" as TRANSACTIONAL_ID_EXPIRATION_MS: Duration,
+        Int, Some("604800000"), AtLeast(1),
         "The time after which an idle transactional id expires.";
-    public honoured "unclean.leader.election.enable", Boolean, Some("false"), Any,
+    public honoured "unclean.leader.election.enable" as UNCLEAN_LEADER_ELECTION_ENABLE: bool,
+        Boolean, Some("false"), Any,
         "Whether a replica that may be missing committed records can be elected leader as a last resort.";
-    public honoured "unclean.recovery.strategy", Text, Some("Balanced"), OneOfAnyCase(&["None", "Balanced", "Aggressive"]),
+    public honoured "unclean.recovery.strategy" as UNCLEAN_RECOVERY_STRATEGY: String,
+        Text, Some("Balanced"), OneOfAnyCase(&["None", "Balanced", "Aggressive"]),
         "How a leader is elected when no replica is known to have all committed records. Balanced elects the \
          most complete replica once the LastKnownELR is back, Aggressive elects the most complete available replica, \
          and None waits for an operator.";

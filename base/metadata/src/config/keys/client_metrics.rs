@@ -3,8 +3,8 @@
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
-keys! { KEYS
-    public ignored "interval.ms", Int, Some("300000"), Any, "";
-    public ignored "match", List, Some(""), Any, "";
+keys! { KEYS in ClientMetricsScope
+    public ignored "interval.ms" as INTERVAL_MS: i64, Int, Some("300000"), Any, "";
+    public ignored "match" as MATCH: Vec<String>, List, Some(""), Any, "";
     public ignored "metrics", List, Some(""), Any, "";
 }

@@ -1,72 +1,120 @@
 //! Pure. The group config keys of Kafka 4.4.0 (`GroupConfig`; KIP-848 and later).
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
+use crate::config::{BrokerKey, GroupKey, broker_keys, group_keys};
+use std::time::Duration;
 
-keys! { KEYS
+keys! { KEYS in GroupScope
     public ignored "consumer.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
     internal ignored "consumer.assignor.offload.enable", Boolean, Some("true"), Any, "";
-    public honoured "consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
+    public honoured "consumer.heartbeat.interval.ms" as CONSUMER_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("5000"), AtLeast(1),
         "The heartbeat interval that the coordinator gives to the members of this consumer group.";
-    public honoured "consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),
+    public honoured "consumer.session.timeout.ms" as CONSUMER_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("45000"), AtLeast(1),
         "The time without a heartbeat after which the coordinator removes a member of this consumer group.";
-    public honoured "errors.deadletterqueue.copy.record.enable", Boolean, Some("false"), Any,
+    public honoured "errors.deadletterqueue.copy.record.enable" as ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE: bool,
+        Boolean, Some("false"), Any,
         "Whether a dead letter has the key and the value of the original record.";
-    public honoured "errors.deadletterqueue.topic.name", Text, Some(""), Any,
+    public honoured "errors.deadletterqueue.topic.name" as ERRORS_DEADLETTERQUEUE_TOPIC_NAME: String,
+        Text, Some(""), Any,
         "The topic that gets the records which this share group gives up (KIP-1191), or empty for none.";
-    public honoured "share.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
+    public honoured "share.assignment.interval.ms" as SHARE_ASSIGNMENT_INTERVAL_MS: Duration,
+        Int, Some("1000"), AtLeast(0),
         "The minimum time between two assignments of this share group.";
     internal ignored "share.assignor.offload.enable", Boolean, Some("true"), Any, "";
-    public honoured "share.auto.offset.reset", Text, Some("latest"), Any,
+    public honoured "share.auto.offset.reset" as SHARE_AUTO_OFFSET_RESET: String,
+        Text, Some("latest"), Any,
         "Where this share group starts to read a topic: earliest, latest or by_duration:PnDTnHnMn.nS.";
-    public honoured "share.delivery.count.limit", Int, Some("5"), AtLeast(2),
+    public honoured "share.delivery.count.limit" as SHARE_DELIVERY_COUNT_LIMIT: u64,
+        Int, Some("5"), AtLeast(2),
         "The number of deliveries after which this share group gives up a record.";
-    public honoured "share.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
+    public honoured "share.heartbeat.interval.ms" as SHARE_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("5000"), AtLeast(1),
         "The heartbeat interval that the coordinator gives to the members of this share group.";
-    public honoured "share.isolation.level", Text, Some("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]),
+    public honoured "share.isolation.level" as SHARE_ISOLATION_LEVEL: String,
+        Text, Some("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]),
         "Whether this share group gets the records of open and aborted transactions.";
-    public honoured "share.partition.max.record.locks", Int, Some("2000"), AtLeast(100),
+    public honoured "share.partition.max.record.locks" as SHARE_PARTITION_MAX_RECORD_LOCKS: u64,
+        Int, Some("2000"), AtLeast(100),
         "The maximum number of records of one partition that this share group has in flight.";
-    public honoured "share.record.lock.duration.ms", Int, Some("30000"), AtLeast(1000),
+    public honoured "share.record.lock.duration.ms" as SHARE_RECORD_LOCK_DURATION_MS: Duration,
+        Int, Some("30000"), AtLeast(1000),
         "The time for which a member of this share group holds a record before it is delivered again.";
-    public honoured "share.renew.acknowledge.enable", Boolean, Some("true"), Any,
+    public honoured "share.renew.acknowledge.enable" as SHARE_RENEW_ACKNOWLEDGE_ENABLE: bool,
+        Boolean, Some("true"), Any,
         "Whether the members of this share group may renew their locks (KIP-1222).";
-    public honoured "share.session.timeout.ms", Int, Some("45000"), AtLeast(1),
+    public honoured "share.session.timeout.ms" as SHARE_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("45000"), AtLeast(1),
         "The time without a heartbeat after which the coordinator removes a member of this share group.";
     internal ignored "streams.acceptable.recovery.lag", Long, Some("10000"), AtLeast(0), "";
     public ignored "streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
     public ignored "streams.assignor.name", Text, Some("sticky"), Any, "";
     internal ignored "streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
-    public ignored "streams.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), "";
+    public ignored "streams.heartbeat.interval.ms" as STREAMS_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("5000"), AtLeast(1), "";
     public ignored "streams.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0), "";
-    public ignored "streams.num.standby.replicas", Int, Some("0"), AtLeast(0), "";
+    public ignored "streams.num.standby.replicas" as STREAMS_NUM_STANDBY_REPLICAS: u64,
+        Int, Some("0"), AtLeast(0), "";
     internal ignored "streams.num.warmup.replicas", Int, Some("2"), AtLeast(0), "";
     public ignored "streams.rack.aware.assignment.tags", List, Some(""), Any, "";
-    public ignored "streams.session.timeout.ms", Int, Some("45000"), AtLeast(1), "";
+    public ignored "streams.session.timeout.ms" as STREAMS_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("45000"), AtLeast(1), "";
     internal ignored "streams.task.offset.interval.ms", Int, Some("60000"), AtLeast(1), "";
 }
 
-/// The bounds of group configs: each group key with the broker keys that set its minimum, if any, and its maximum
-/// (`GroupConfig.validateValues`). Those of share groups are in `config/share.rs`.
-pub(in crate::config) const LIMITS: &[(&str, Option<&str>, &str)] = &[
+/// A group key with the broker keys that set its minimum, if any, and its maximum.
+type Limit = (GroupKey<i64>, Option<BrokerKey<i64>>, BrokerKey<i64>);
+
+/// The bounds of group configs (`GroupConfig.validateValues`). Those of share groups are in `config/share.rs`.
+pub(in crate::config) const LIMITS: &[Limit] = &[
     (
-        "consumer.heartbeat.interval.ms",
-        Some("group.consumer.min.heartbeat.interval.ms"),
-        "group.consumer.max.heartbeat.interval.ms",
+        group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
+        Some(broker_keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS.as_number()),
+        broker_keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS.as_number(),
     ),
     (
-        "consumer.session.timeout.ms",
-        Some("group.consumer.min.session.timeout.ms"),
-        "group.consumer.max.session.timeout.ms",
+        group_keys::CONSUMER_SESSION_TIMEOUT_MS.as_number(),
+        Some(broker_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS.as_number()),
+        broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS.as_number(),
     ),
     (
-        "streams.heartbeat.interval.ms",
-        Some("group.streams.min.heartbeat.interval.ms"),
-        "group.streams.max.heartbeat.interval.ms",
+        group_keys::STREAMS_HEARTBEAT_INTERVAL_MS.as_number(),
+        Some(broker_keys::GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS),
+        broker_keys::GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS,
     ),
     (
-        "streams.session.timeout.ms",
-        Some("group.streams.min.session.timeout.ms"),
-        "group.streams.max.session.timeout.ms",
+        group_keys::STREAMS_SESSION_TIMEOUT_MS.as_number(),
+        Some(broker_keys::GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS),
+        broker_keys::GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS,
     ),
-    ("streams.num.standby.replicas", None, "group.streams.max.standby.replicas"),
+    (group_keys::STREAMS_NUM_STANDBY_REPLICAS.as_number(), None, broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS),
+];
+
+/// A group key with the broker key of its default.
+type Inherited = (GroupKey<i64>, BrokerKey<i64>);
+
+/// The session timeout and the heartbeat interval of each type of group.
+pub(in crate::config) const SESSIONS: &[[Inherited; 2]] = &[
+    [
+        (
+            group_keys::CONSUMER_SESSION_TIMEOUT_MS.as_number(),
+            broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS.as_number(),
+        ),
+        (
+            group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
+            broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
+        ),
+    ],
+    [
+        (group_keys::SHARE_SESSION_TIMEOUT_MS.as_number(), broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS.as_number()),
+        (
+            group_keys::SHARE_HEARTBEAT_INTERVAL_MS.as_number(),
+            broker_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS.as_number(),
+        ),
+    ],
+    [
+        (group_keys::STREAMS_SESSION_TIMEOUT_MS.as_number(), broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS),
+        (group_keys::STREAMS_HEARTBEAT_INTERVAL_MS.as_number(), broker_keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS),
+    ],
 ];

@@ -1,6 +1,7 @@
 //! Pure. The broker keys for TLS, SASL, authorization, client quotas and connection rates.
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
+use std::time::Duration;
 
 const PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 const CALLBACK_HANDLERS: &[&str] = &[
@@ -9,36 +10,46 @@ const CALLBACK_HANDLERS: &[&str] = &[
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
 ];
 
-keys! { KEYS
-    internal honoured "allow.everyone.if.no.acl.found", Boolean, Some("false"), Any,
+keys! { KEYS in BrokerScope
+    internal honoured "allow.everyone.if.no.acl.found" as ALLOW_EVERYONE_IF_NO_ACL_FOUND: bool,
+        Boolean, Some("false"), Any,
         "Whether the authorizer allows every request for a resource that has no ACL.";
-    public honoured "connection.failed.authentication.delay.ms", Int, Some("100"), AtLeast(0),
+    public honoured "connection.failed.authentication.delay.ms" as CONNECTION_FAILED_AUTHENTICATION_DELAY_MS: Duration,
+        Int, Some("100"), AtLeast(0),
         "The time for which the response to a failed authentication is delayed.";
     public honoured "connections.max.reauth.ms", Long, Some("0"), AtLeast(0),
         "The maximum lifetime of a SASL session, after which the client must authenticate again; 0 means no limit.";
-    public honoured "controller.quota.window.num", Int, Some("11"), AtLeast(1),
+    public honoured "controller.quota.window.num" as CONTROLLER_QUOTA_WINDOW_NUM: u64,
+        Int, Some("11"), AtLeast(1),
         "The number of windows whose controller mutation quota a client may use at once.";
-    public honoured "controller.quota.window.size.seconds", Int, Some("1"), AtLeast(1),
+    public honoured "controller.quota.window.size.seconds" as CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS: u64,
+        Int, Some("1"), AtLeast(1),
         "The length of each window of controller mutation quotas.";
     internal honoured "java.security.auth.login.config", Text, None, Any,
         "The path of a JAAS file. Kafka takes it from the Java system property of this name.";
-    public honoured "max.connection.creation.rate", Int, Some("2147483647"), AtLeast(0),
+    public honoured "max.connection.creation.rate" as MAX_CONNECTION_CREATION_RATE: i64,
+        Int, Some("2147483647"), AtLeast(0),
         "The maximum number of connections that the broker accepts per second.";
-    public honoured "max.connections.per.ip.overrides", Text, Some(""), Any,
+    public honoured "max.connections.per.ip.overrides" as MAX_CONNECTIONS_PER_IP_OVERRIDES: String,
+        Text, Some(""), Any,
         "Exceptions to max.connections.per.ip, as a comma-separated list of address:count. Host names have no effect.";
     public honoured "principal.builder.class", Class, Some(PRINCIPAL_BUILDER), BuiltIn(&[PRINCIPAL_BUILDER]),
         "The class that derives principals. Only the default is supported.";
-    public honoured "quota.window.num", Int, Some("11"), AtLeast(1),
+    public honoured "quota.window.num" as QUOTA_WINDOW_NUM: u64,
+        Int, Some("11"), AtLeast(1),
         "One more than the number of windows whose quota a client may use at once.";
-    public honoured "quota.window.size.seconds", Int, Some("1"), AtLeast(1),
+    public honoured "quota.window.size.seconds" as QUOTA_WINDOW_SIZE_SECONDS: u64,
+        Int, Some("1"), AtLeast(1),
         "The length of each window of client quotas.";
     public honoured "sasl.enabled.mechanisms", List, Some("GSSAPI"), Any,
         "The SASL mechanisms that clients may use: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.";
     public honoured "sasl.jaas.config", Password, None, Any,
         "The users of SASL/PLAIN and this node's own login, in JAAS format.";
-    public honoured "sasl.mechanism.controller.protocol", Text, Some("GSSAPI"), Any,
+    public honoured "sasl.mechanism.controller.protocol" as SASL_MECHANISM_CONTROLLER_PROTOCOL: String,
+        Text, Some("GSSAPI"), Any,
         "The SASL mechanism for connections to controllers: PLAIN or OAUTHBEARER.";
-    public honoured "sasl.mechanism.inter.broker.protocol", Text, Some("GSSAPI"), Any,
+    public honoured "sasl.mechanism.inter.broker.protocol" as SASL_MECHANISM_INTER_BROKER_PROTOCOL: String,
+        Text, Some("GSSAPI"), Any,
         "The SASL mechanism for communication between brokers.";
     public honoured "sasl.oauthbearer.client.credentials.client.id", Text, None, Any,
         "The client id with which this node requests its OAuth token.";
@@ -98,6 +109,7 @@ keys! { KEYS
         "The password of the trust store.";
     public honoured "ssl.truststore.type", Text, Some("JKS"), OneOfAnyCase(&["JKS", "PEM", "PKCS12"]),
         "The format of the trust store. A file in another of these formats is read too.";
-    internal honoured "super.users", Text, Some(""), Any,
+    internal honoured "super.users" as SUPER_USERS: String,
+        Text, Some(""), Any,
         "The principals that the authorizer always allows, separated by semicolons.";
 }

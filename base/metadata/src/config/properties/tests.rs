@@ -5,11 +5,11 @@ use super::*;
 #[test]
 fn getters_return_default_when_key_is_unset() {
     let properties = Properties::new();
-    assert_eq!(properties.int("num.partitions"), 1);
-    assert_eq!(properties.unsigned("broker.session.timeout.ms"), 3000);
-    assert!(properties.boolean("auto.create.topics.enable"));
-    assert_eq!(properties.optional_long("log.retention.ms"), None);
-    assert_eq!(properties.list("process.roles"), Vec::<&str>::new());
+    assert_eq!(properties.value(broker_keys::NUM_PARTITIONS), 1);
+    assert_eq!(properties.value(broker_keys::BROKER_SESSION_TIMEOUT_MS.in_millis()), 3000);
+    assert!(properties.value(broker_keys::AUTO_CREATE_TOPICS_ENABLE));
+    assert_eq!(properties.value(broker_keys::LOG_RETENTION_MS), None);
+    assert_eq!(properties.list(broker_keys::PROCESS_ROLES), Vec::<&str>::new());
     assert_eq!(properties.node_id(), None);
 }
 
@@ -18,9 +18,9 @@ fn higher_precedence_origin_wins_regardless_of_order() {
     let mut properties = Properties::new();
     properties.set("num.partitions", "3", PropertyOrigin::CommandLine).expect("a valid value");
     properties.set("num.partitions", "2", PropertyOrigin::File).expect("a valid value");
-    assert_eq!(properties.int("num.partitions"), 3);
+    assert_eq!(properties.value(broker_keys::NUM_PARTITIONS), 3);
     properties.set("num.partitions", "4", PropertyOrigin::CommandLine).expect("a valid value");
-    assert_eq!(properties.int("num.partitions"), 4);
+    assert_eq!(properties.value(broker_keys::NUM_PARTITIONS), 4);
 }
 
 #[test]
@@ -114,5 +114,5 @@ fn message_names_variable_when_its_value_takes_effect() {
 #[test]
 fn set_trims_trailing_whitespace() {
     let properties = Properties::new().with("compression.type", "gzip ").expect("Kafka trims values");
-    assert_eq!(properties.text("compression.type"), Some("gzip"));
+    assert_eq!(properties.get("compression.type").map(|property| property.value.as_str()), Some("gzip"));
 }

@@ -9,6 +9,7 @@ use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{ClassicGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
+use metadata::config::broker_keys;
 use protocol::{
     api,
     error_code::ErrorCode,
@@ -182,9 +183,8 @@ impl GroupStateIsValid {
     fn wrong_batch(&mut self, ledger: &Ledger, name: &str, base_offset: Offset, end: Offset) -> Option<&'static str> {
         self.changed_at.insert(name.to_owned(), ledger.now);
         let [old, new] = [base_offset, end].map(|limit| LoggedGroup::before(ledger, name, limit));
-        let may_downgrade = ["group.consumer.migration.policy", "group.max.size"]
-            .iter()
-            .all(|key| !ledger.server_properties.contains(*key));
+        let may_downgrade = !ledger.has_property(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY)
+            && !ledger.has_property(broker_keys::GROUP_MAX_SIZE);
         new.defect(&old)
             .or((may_downgrade && new.is_all_classic()).then_some("it was not downgraded to a classic group"))
     }

@@ -12,6 +12,7 @@ use crate::{
 };
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::time::Duration;
 
@@ -64,7 +65,7 @@ impl Check for FailuresAreDetected {
         if !self.schedule.is_due(ledger) {
             return Ok(());
         }
-        let read = || (ledger.health.fencing_time(), ledger.health.timeout("replica.lag.time.max.ms"));
+        let read = || (ledger.health.fencing_time(), ledger.health.timeout(broker_keys::REPLICA_LAG_TIME_MAX_MS));
         let (session, lag) = *self.timeouts.get_or_insert_with(read);
         for (id, _) in ledger.image.brokers().filter(|(_, broker)| !broker.fenced) {
             let since = ledger.health.silent_since(id).max(ledger.deciding_since(&[], id));

@@ -7,6 +7,7 @@ use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::time::SimTime;
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use protocol::ids::BrokerId;
 
 /// Detects brokers that stay in service with a hung log directory.
@@ -40,8 +41,8 @@ impl HungDirectoriesFail {
         if has_other_fault || !is_in_service {
             return Ok(());
         }
-        let timeout =
-            ["gregor.log.dir.io.timeout.ms", "broker.session.timeout.ms"].map(|name| ledger.health.timeout(name));
+        let timeout = [broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS, broker_keys::BROKER_SESSION_TIMEOUT_MS]
+            .map(|key| ledger.health.timeout(key));
         match overdue(ledger, self.changed_at.max(ledger.deciding_since(&[], id)), timeout.iter().sum()) {
             Some(late) => Err(format!("broker {id} still has a log directory that has hung {late}")),
             None => Ok(()),

@@ -12,6 +12,7 @@ use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::time::SimTime;
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use metadata::event::ControllerEvent;
 use protocol::ids::BrokerId;
 use std::time::Duration;
@@ -89,8 +90,8 @@ impl LeadershipFollowsMajority {
 impl Check for LeadershipFollowsMajority {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let timeout = *self.timeout.get_or_insert_with(|| {
-            let election = ledger.health.timeout("controller.quorum.election.timeout.ms");
-            ledger.health.timeout("controller.quorum.fetch.timeout.ms").max(2 * election)
+            let election = ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS);
+            ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS).max(2 * election)
         });
         if !ledger.catching_up.is_empty() {
             self.changed_at = ledger.now;

@@ -10,6 +10,7 @@ use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedE
 use crate::time::{SECOND, SimTime};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
+use metadata::config::{BrokerKey, broker_keys};
 use metadata::image::Image;
 use protocol::{error_code::ErrorCode, ids::BrokerId};
 use std::time::Duration;
@@ -42,8 +43,8 @@ struct SlowDisksStayInService {
     ended_at: SimTime,
 }
 
-fn shortest(ledger: &Ledger, property: &str) -> Duration {
-    Duration::from_millis(ledger.property_range(property).0)
+fn shortest(ledger: &Ledger, key: BrokerKey<Duration>) -> Duration {
+    ledger.property_range(key).0
 }
 
 fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
@@ -54,7 +55,7 @@ fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), 
             failed.map_or(Ok(()), |entry| Err(format!("{exchange} got a storage error for {entry} from a slow disk")))
         }
         AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) if !ledger.has_heavy_load => {
-            let lag_max = shortest(ledger, "replica.lag.time.max.ms");
+            let lag_max = shortest(ledger, broker_keys::REPLICA_LAG_TIME_MAX_MS);
             let had_time = lag_max >= CATCH_UP_TIME + CATCH_UP_DELAYS * ledger.health.delay_max()
                 && is_calm_since(ledger.now.saturating_sub(lag_max));
             let removed = isr.difference(proposed).next().filter(|_| had_time);
@@ -69,7 +70,7 @@ impl SlowDisksStayInService {
         let Some(((_, _, before), began_at)) = ledger.new_record.as_ref().zip(self.began_at) else { return Ok(()) };
         let hung_for = if self.active.is_empty() { self.ended_at } else { ledger.now } - began_at;
         // The broker's clock may be fast.
-        if hung_for + hung_for / 4 >= shortest(ledger, "gregor.log.dir.io.timeout.ms") {
+        if hung_for + hung_for / 4 >= shortest(ledger, broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS) {
             return Ok(());
         }
         let count = |image: &Image, id: i32| image.broker(BrokerId(id)).map(|broker| broker.directories.len());

@@ -15,6 +15,7 @@ use crate::ledger::is_in_progress;
 use crate::time::{SECOND, SimTime, whole_millis};
 use collections::SortedMap;
 use groups::record::Record;
+use metadata::config::{BrokerKey, broker_keys};
 use metadata::image::PartitionImage;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::time::Duration;
@@ -81,9 +82,9 @@ fn list_elections(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, d
     if state.is_reassigning() && target_replicas(state).all(|id| state.isr.contains(&id)) {
         add("had its reassignment completed", Duration::ZERO);
     }
-    let balances = || ledger.node_properties.values().all(|it| it.boolean("auto.leader.rebalance.enable"));
+    let balances = || ledger.node_properties.values().all(|it| it.value(broker_keys::AUTO_LEADER_REBALANCE_ENABLE));
     if state.leader != Some(preferred) && state.isr.contains(&preferred) && balances() {
-        let (_, seconds) = ledger.property_range("leader.imbalance.check.interval.seconds");
+        let (_, seconds) = ledger.property_range(broker_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS);
         add("been elected as the preferred leader", config_span(seconds.saturating_mul(1_000)));
     }
 }
@@ -115,11 +116,11 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
 /// Returns how long a broker may wait on a connection that an earlier fault has left half open.
 fn reconnection_time(ledger: &Ledger) -> Duration {
     let has_had_fault = ledger.health.all_undisturbed_since() > SimTime::START;
-    if has_had_fault { config_span(ledger.property_range("replica.socket.timeout.ms").1) } else { Duration::ZERO }
+    if has_had_fault { ledger.property_range(broker_keys::REPLICA_SOCKET_TIMEOUT_MS).1 } else { Duration::ZERO }
 }
 
 fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
-    let longest = |name| ledger.property_range(name).1;
+    let longest = |key: BrokerKey<u64>| ledger.property_range(key).1;
     let mut add = |tp: Option<TopicPartition>, what, position, since: SimTime, timeout_ms| {
         let Some((tp, leader)) = tp.and_then(|tp| Some((tp, ledger.image.partition(tp)?.leader?))) else { return };
         if !ledger.has_loss(tp) {
@@ -131,7 +132,7 @@ fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
         ledger.transactions.all().filter(|(_, it)| !is_in_progress(it) && !ledger.transactions.is_incomplete)
     {
         let tp = ledger.transaction_partition(id);
-        let timeout_ms = longest("transactional.id.expiration.ms");
+        let timeout_ms = longest(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.in_millis());
         add(tp, "removed an idle transactional id", stored.last_update.0, SimTime::START, timeout_ms);
     }
     for (name, group) in &ledger.sessions.groups {
@@ -144,8 +145,8 @@ fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
         if let Some((end, Record::Offset { value: Some(_), .. })) =
             records.find(|(_, it)| matches!(it, Record::Offset { .. }))
         {
-            let timeout_ms =
-                60_000 * longest("offsets.retention.minutes") + longest("offsets.retention.check.interval.ms");
+            let timeout_ms = 60_000 * longest(broker_keys::OFFSETS_RETENTION_MINUTES)
+                + longest(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS.in_millis());
             // A new coordinator first waits for the sessions of the members that it has loaded.
             let timeout_ms = timeout_ms + whole_millis(empty_since - spoke_at);
             add(ledger.offsets_partition(name), "removed the offsets of an empty group", end.0, spoke_at, timeout_ms);

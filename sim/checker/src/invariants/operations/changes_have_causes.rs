@@ -16,6 +16,7 @@ use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};
 use metadata::{
+    config::broker_keys,
     event::ControllerEvent,
     image::Image,
     record::{ConfigResource, Record},
@@ -114,16 +115,16 @@ impl ChangesHaveCauses {
             return Some(format!("{tp}: the controller removes broker {id} from the ISR"));
         }
         let deposed = old.leader.filter(|id| new.leader != Some(*id) && new.isr.contains(id))?;
-        let balances = ledger.node_properties.values().any(|it| it.boolean("auto.leader.rebalance.enable"));
+        let balances = ledger.node_properties.values().any(|it| it.value(broker_keys::AUTO_LEADER_REBALANCE_ENABLE));
         let is_balancing = new.leader == new.preferred_leader() && (balances || is_requested(api::ELECT_LEADERS));
         (!is_balancing && !ledger.was_corrupt(deposed, tp))
             .then(|| format!("{tp}: broker {deposed} loses its leadership"))
     }
 
     fn may_fence(&self, ledger: &Ledger, broker: BrokerId) -> bool {
-        let (shortest, longest) = ledger.property_range("broker.session.timeout.ms");
+        let (shortest, longest) = ledger.property_range(broker_keys::BROKER_SESSION_TIMEOUT_MS.in_millis());
         // `buggify!` can triple the interval between two heartbeats.
-        let silence = 3 * config_span(ledger.property_range("broker.heartbeat.interval.ms").1) + 2 * margin(ledger);
+        let silence = 3 * ledger.property_range(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS).1 + 2 * margin(ledger);
         let since = ledger.deciding_since(&[broker], BrokerId(-1));
         self.is_ending
             || ledger.has_heavy_load
@@ -133,12 +134,12 @@ impl ChangesHaveCauses {
 
     /// A follower that was at the end of the log falls behind only if something has kept it from fetching again.
     fn may_shrink(&self, ledger: &Ledger, (leader, tp, follower): (BrokerId, TopicPartition, BrokerId)) -> bool {
-        let (shortest, longest) = ledger.property_range("replica.lag.time.max.ms");
+        let (shortest, longest) = ledger.property_range(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis());
         let Some(Some(caught_up_at)) = self.caught_up.get(&(leader, tp, follower)) else { return true };
         if ledger.has_exact_clocks() && ledger.now + Duration::from_millis(1) < *caught_up_at + config_span(shortest) {
             return false;
         }
-        let silence = config_span(ledger.property_range("replica.fetch.wait.max.ms").1) + margin(ledger);
+        let silence = ledger.property_range(broker_keys::REPLICA_FETCH_WAIT_MAX_MS).1 + margin(ledger);
         let since = ledger.deciding_since(&[leader, follower], BrokerId(-1)).max(ledger.health.metadata_changed_at);
         self.is_ending
             || ledger.has_heavy_load

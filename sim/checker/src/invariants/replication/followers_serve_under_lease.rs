@@ -9,6 +9,7 @@ use crate::{
 };
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
+use metadata::config::{BrokerKey, broker_keys};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::time::Duration;
 
@@ -39,9 +40,11 @@ impl Leadership {
 
 /// Returns how long after its fetch a follower's lease can last. A clock may run at half its speed.
 fn lease_max(ledger: &Ledger) -> Duration {
-    let longest = |key| ledger.property_range(key).1;
+    let longest = |key: BrokerKey<Duration>| ledger.property_range(key).1;
     // A broker counts whole milliseconds.
-    let lease = Duration::from_millis(longest("replica.lag.time.max.ms") + longest("replica.fetch.wait.max.ms") + 1);
+    let lease = longest(broker_keys::REPLICA_LAG_TIME_MAX_MS)
+        + longest(broker_keys::REPLICA_FETCH_WAIT_MAX_MS)
+        + Duration::from_millis(1);
     if ledger.has_exact_clocks() { lease } else { lease.saturating_mul(2) }
 }
 

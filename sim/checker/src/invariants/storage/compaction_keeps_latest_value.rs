@@ -20,6 +20,7 @@ use crate::invariants::{
 use crate::ledger::{Exemption, Visibility};
 use crate::time::{SimTime, whole_millis};
 use collections::{SortedMap, SortedSet};
+use metadata::config::{broker_keys, topic_keys};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use storage::event::{CleanedBatch, LogEvent};
@@ -137,7 +138,7 @@ impl CompactionKeepsLatestValue {
     fn config_changed(&mut self, ledger: &Ledger) {
         if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
             &ledger.new_record
-            && name == "cleanup.policy"
+            && name == topic_keys::CLEANUP_POLICY.name()
             && value.contains("compact")
             && let Some(topic) = ledger.image.topic_by_name(topic)
         {
@@ -234,7 +235,7 @@ impl CompactionKeepsLatestValue {
         }
         let Some(topic) = ledger.image.topic(tp.topic_id) else { return Ok(()) };
         let is_compacted =
-            self.compacted.contains(&tp.topic_id) || ledger.server_properties.contains("log.cleanup.policy");
+            self.compacted.contains(&tp.topic_id) || ledger.has_property(broker_keys::LOG_CLEANUP_POLICY);
         if !is_compacted && batches.iter().any(|batch| !batch.removed.is_empty()) {
             return Err(format!("{tp}: broker {broker} compacts a topic whose cleanup.policy is delete"));
         }
@@ -313,7 +314,8 @@ impl CompactionKeepsLatestValue {
 }
 
 pub(crate) fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
-    let configured = ledger.image.configs.get(&ConfigResource::Topic(topic.into()), "delete.retention.ms");
+    let configured =
+        ledger.image.configs.get(&ConfigResource::Topic(topic.into()), topic_keys::DELETE_RETENTION_MS.name());
     configured
         .and_then(|configured| configured.parse().ok())
         .or(ledger.default_delete_retention_ms)

@@ -11,14 +11,13 @@ use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, L
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
+use metadata::config::broker_keys;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::time::Duration;
 use storage::event::{AppendOrigin, LogEvent};
 
 /// How long a repair may take without faults. A read from another replica may time out first.
 const REPAIR_MAX: Duration = Duration::from_secs(20);
-/// The property that throttles repairs. Records may then arrive faster than they are copied.
-const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
 /// Detects logs that are not rebuilt, or rebuilt with other batches.
 pub const INVARIANT: Invariant = Invariant {
@@ -85,7 +84,9 @@ impl DamageIsRepaired {
 
     fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
         for (&(broker, tp), since) in &mut self.damaged {
-            if !ledger.is_repairable(broker, tp) || ledger.server_properties.contains(THROTTLE) {
+            if !ledger.is_repairable(broker, tp)
+                || ledger.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
+            {
                 *since = ledger.now;
             }
             if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX + ledger.failover_allowance {

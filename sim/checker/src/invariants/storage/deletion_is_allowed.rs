@@ -12,6 +12,7 @@ use crate::ledger::Exemption;
 use crate::time::{SimTime, whole_millis};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
+use metadata::config::{broker_keys, topic_keys};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use protocol::topic_name::SHARE_STATE_TOPIC;
@@ -148,8 +149,10 @@ impl DeletionIsAllowed {
         let lower = |name: &str, own: Option<u64>, default: Option<u64>| {
             own.into_iter().chain(default.filter(|_| !self.overridden.contains(&(tp.topic_id, name.into())))).min()
         };
-        let retention =
-            Retention { ms: lower("retention.ms", own.ms, ms), bytes: lower("retention.bytes", own.bytes, bytes) };
+        let retention = Retention {
+            ms: lower(topic_keys::RETENTION_MS.name(), own.ms, ms),
+            bytes: lower(topic_keys::RETENTION_BYTES.name(), own.bytes, bytes),
+        };
         let forbids = |age_ms| retention.forbids(is_first.then_some(kept_bytes), age_ms);
         let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
         match forbids(youngest.map(|(age_ms, _)| age_ms)) {
@@ -244,7 +247,7 @@ impl DeletionIsAllowed {
             && let Some(topic) = ledger.image.topic_by_name(topic)
         {
             let Retention { ms, bytes } = self.retention.entry(topic.id).or_default();
-            let shortest = if name == "retention.ms" { ms } else { bytes };
+            let shortest = if name == topic_keys::RETENTION_MS.name() { ms } else { bytes };
             let value = value.parse().unwrap_or(0);
             *shortest = Some(shortest.map_or(value, |shortest| shortest.min(value)));
         }
@@ -303,8 +306,8 @@ impl DeletionIsAllowed {
 /// Returns whether the topic's records may have LogAppendTime timestamps.
 fn uses_log_append_time(ledger: &Ledger, tp: TopicPartition) -> bool {
     let topic = ledger.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
-    let own = topic.and_then(|topic| ledger.image.configs.get(&topic, "message.timestamp.type"));
-    own == Some("LogAppendTime") || ledger.server_properties.contains("log.message.timestamp.type")
+    let own = topic.and_then(|topic| ledger.image.configs.get(&topic, topic_keys::MESSAGE_TIMESTAMP_TYPE.name()));
+    own == Some("LogAppendTime") || ledger.has_property(broker_keys::LOG_MESSAGE_TIMESTAMP_TYPE)
 }
 
 /// Returns the replicas that must apply a new DeleteRecords request. Returns `None` if a broker has stale metadata: it

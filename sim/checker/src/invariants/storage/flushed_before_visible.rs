@@ -5,6 +5,7 @@ use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
+use metadata::config::topic_keys;
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 
@@ -31,7 +32,10 @@ impl FlushedBeforeVisible {
         else {
             return;
         };
-        let Some(topic) = ledger.image.topic_by_name(topic).filter(|_| name == "flush.messages") else { return };
+        let Some(topic) = ledger.image.topic_by_name(topic).filter(|_| name == topic_keys::FLUSH_MESSAGES.name())
+        else {
+            return;
+        };
         let is_empty = ledger
             .committed
             .iter()

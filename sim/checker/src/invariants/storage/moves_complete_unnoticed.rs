@@ -12,6 +12,7 @@ use crate::ledger::Exemption;
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedMap;
+use metadata::config::{BrokerKey, broker_keys};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::time::Duration;
 use storage::event::LogEvent;
@@ -20,11 +21,11 @@ use storage::event::LogEvent;
 const MOVE_MAX: Duration = Duration::from_secs(15);
 /// How long a log must have been frozen before it rejects a Produce request.
 const STALL_MIN: Duration = Duration::from_secs(5);
-/// The property that throttles moves.
-const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The number and the length of the windows in which copied bytes count against the throttle.
-const THROTTLE_WINDOWS: [&str; 2] =
-    ["alter.log.dirs.replication.quota.window.num", "alter.log.dirs.replication.quota.window.size.seconds"];
+const THROTTLE_WINDOWS: [BrokerKey<u64>; 2] = [
+    broker_keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_NUM,
+    broker_keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
+];
 
 /// Detects moves that are given up, do not end, or fail Produce requests.
 pub const INVARIANT: Invariant = Invariant {
@@ -97,9 +98,9 @@ impl Check for MovesCompleteUnnoticed {
             }
             AnyEvent::Log(LogEvent::Deleted { partition }) => drop(self.moves.remove(&(observed.broker, *partition))),
             AnyEvent::Simulator(ClusterEvent::FutureLog { broker, event: LogEvent::Appended { .. } })
-                if ledger.server_properties.contains(THROTTLE) =>
+                if ledger.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND) =>
             {
-                let [count, seconds] = THROTTLE_WINDOWS.map(|name| ledger.property_range(name).1);
+                let [count, seconds] = THROTTLE_WINDOWS.map(|key| ledger.property_range(key).1);
                 self.throttled_until.insert(BrokerId(*broker), ledger.now + Duration::from_secs(count * seconds));
             }
             AnyEvent::Simulator(event) => {

@@ -6,7 +6,8 @@
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use collections::SortedSet;
-use metadata::config::effective::{ConfigLayers, broker_long};
+use metadata::config::effective::{ConfigLayers, broker_value};
+use metadata::config::{BrokerKey, broker_keys};
 use storage::event::{AppendOrigin, BatchKind, LogEvent};
 
 /// Detects producer state that grows without a limit.
@@ -16,7 +17,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Log], check)
 };
 
-const LIMIT: &str = "gregor.producer.ids.max";
+const LIMIT: BrokerKey<u64> = broker_keys::GREGOR_PRODUCER_IDS_MAX;
 
 fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
     let AnyEvent::Log(LogEvent::Appended {
@@ -30,9 +31,9 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    let is_set = |name: &str| ledger.server_properties.contains(name);
-    let may_expire = || is_set("producer.id.expiration.ms") || ledger.faults.contains_key("clock-jump");
-    if producer_id.0 < 0 || !is_set(LIMIT) || may_expire() || ledger.has_coordinator(*partition) {
+    let may_expire =
+        || ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || ledger.faults.contains_key("clock-jump");
+    if producer_id.0 < 0 || !ledger.has_property(LIMIT) || may_expire() || ledger.has_coordinator(*partition) {
         return Ok(());
     }
     let batches = ledger.replica(observed.broker, *partition).map_or(&[][..], |replica| replica.log.all());
@@ -40,10 +41,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let known: SortedSet<_> = earlier.map(|batch| batch.producer_id).collect();
     let properties = ledger.node_properties.get(&observed.broker);
     let limit_in =
-        |image| Some(broker_long(&ConfigLayers::for_broker(image, properties?, Some(observed.broker)), LIMIT));
+        |image| Some(broker_value(&ConfigLayers::for_broker(image, properties?, Some(observed.broker)), LIMIT));
     // The leader may not have the latest value yet.
     let limit = limit_in(&ledger.image).max(limit_in(ledger.image_of(observed.broker)));
-    if known.contains(producer_id) || limit.is_none_or(|limit| (known.len() as i64) < limit) {
+    if known.contains(producer_id) || limit.is_none_or(|limit| (known.len() as u64) < limit) {
         return Ok(());
     }
     Err(format!("{partition}: leader {} admits producer {producer_id} after {} others", observed.broker, known.len()))
@@ -60,8 +61,8 @@ mod tests {
     fn check_fails_when_new_producer_exceeds_the_limit() {
         let verdict = |ids: [i64; 3]| {
             let mut fixture = Fixture::new(INVARIANT).cluster();
-            fixture.ledger.server_properties.insert(LIMIT.to_owned());
-            fixture.ledger.node_properties.insert(BrokerId(1), Properties::new().with(LIMIT, "2").unwrap());
+            fixture.ledger.server_properties.insert(LIMIT.to_string());
+            fixture.ledger.node_properties.insert(BrokerId(1), Properties::new().with(LIMIT.name(), "2").unwrap());
             ids.into_iter().fold(fixture, |fixture, id| fixture.data(producer(id, 0))).verdict
         };
         assert_eq!(verdict([1, 2, 1]), Ok(()));

@@ -9,6 +9,7 @@ use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, 
 use crate::ledger::{Batch, Exemption, PartitionTransaction, PartitionTransactions};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use protocol::ids::{ProducerId, TopicPartition};
 use storage::{event::BatchKind, producer_state::ProducerEntry};
 
@@ -66,7 +67,7 @@ fn difference(
     }
     let Some(entry) = entry else {
         let may_expire =
-            ledger.server_properties.contains("producer.id.expiration.ms") && ledger.exempt(Exemption::ExpiredProducer);
+            ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) && ledger.exempt(Exemption::ExpiredProducer);
         return (!may_expire).then(|| format!("is unknown, but wrote offset {at}"));
     };
     if entry.producer_epoch != last.producer_epoch {

@@ -3,7 +3,9 @@
 //! A range ends where a healthy cluster would stop making progress, or where a run would become much more expensive.
 
 use super::{Row, Values};
+use metadata::config::{BrokerKey, broker_keys};
 use scenario::{Budget, Scenario};
+use std::time::Duration;
 
 const fn between(name: &'static str, least: u64, most: u64) -> Row {
     Row { name, values: Values::Between(least, most), is_always_set: false, is_fixed: false, suits: |_| true }
@@ -38,11 +40,11 @@ fn may_lose_records(scenario: &Scenario) -> bool {
 const OFF: &[&str] = &["false"];
 
 /// The order of timeouts that a cluster needs: the first times the factor is at most the second, on any two nodes.
-pub(super) const ORDER: [(&str, u64, &str); 4] = [
-    ("broker.heartbeat.interval.ms", 3, "broker.session.timeout.ms"),
-    ("group.consumer.heartbeat.interval.ms", 3, "group.consumer.session.timeout.ms"),
-    ("replica.fetch.wait.max.ms", 2, "replica.lag.time.max.ms"),
-    ("replica.fetch.wait.max.ms", 2, "replica.socket.timeout.ms"),
+pub(super) const ORDER: [(BrokerKey<Duration>, u32, BrokerKey<Duration>); 4] = [
+    (broker_keys::BROKER_HEARTBEAT_INTERVAL_MS, 3, broker_keys::BROKER_SESSION_TIMEOUT_MS),
+    (broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS, 3, broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+    (broker_keys::REPLICA_FETCH_WAIT_MAX_MS, 2, broker_keys::REPLICA_LAG_TIME_MAX_MS),
+    (broker_keys::REPLICA_FETCH_WAIT_MAX_MS, 2, broker_keys::REPLICA_SOCKET_TIMEOUT_MS),
 ];
 
 /// The keys of brokers and controllers. Of two keys in [`ORDER`], the longer one comes first.

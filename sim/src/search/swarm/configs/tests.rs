@@ -3,7 +3,7 @@
 use super::*;
 use crate::{search::swarm, world::nodes};
 use collections::SortedSet;
-use metadata::config::keys::KeyTreatment;
+use metadata::config::{broker_keys, keys::KeyTreatment};
 use scenario::ClientOptions;
 use std::sync::LazyLock;
 
@@ -186,14 +186,14 @@ fn list_check_rejects_missing_used_and_unknown_keys() {
 #[test]
 fn drawn_timeouts_have_every_order_that_a_cluster_allows() {
     let timeouts = [
-        "broker.heartbeat.interval.ms",
-        "broker.session.timeout.ms",
-        "controller.quorum.fetch.timeout.ms",
-        "offsets.commit.timeout.ms",
-        "replica.lag.time.max.ms",
-        "replica.socket.timeout.ms",
+        broker_keys::BROKER_HEARTBEAT_INTERVAL_MS,
+        broker_keys::BROKER_SESSION_TIMEOUT_MS,
+        broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS,
+        broker_keys::OFFSETS_COMMIT_TIMEOUT_MS,
+        broker_keys::REPLICA_LAG_TIME_MAX_MS,
+        broker_keys::REPLICA_SOCKET_TIMEOUT_MS,
     ];
-    for (one, other) in timeouts.iter().flat_map(|one| timeouts[1..].iter().map(move |other| (one, other))) {
+    for (&one, &other) in timeouts.iter().flat_map(|one| timeouts[1..].iter().map(move |other| (one, other))) {
         let is_shorter = |scenario: &Scenario| scenario.cluster.longest(one) < scenario.cluster.longest(other);
         assert!(one == other || SCENARIOS.iter().any(is_shorter), "{one} is never shorter than {other}");
     }

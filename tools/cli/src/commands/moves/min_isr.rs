@@ -14,9 +14,9 @@ use client::{
     admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
 };
 use collections::SortedMap;
-use metadata::config::ConfigSource;
+use metadata::config::{ConfigSource, topic_keys};
 
-const KEY: &str = "min.insync.replicas";
+const KEY: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
 /// The number of topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 500;
 

@@ -5,7 +5,7 @@
 
 use super::zookeeper::{self, ControllerAccess, ZooKeeperBroker};
 use crate::{environment, logging::announce, node_process, output::CliError};
-use metadata::config::{Properties, PropertyOrigin};
+use metadata::config::{BrokerKey, Properties, PropertyOrigin, broker_keys};
 use node::{Node, NodeConfig, NodeError};
 use runtime::disk::Disk;
 use security::sasl::scram::random_text;
@@ -25,7 +25,7 @@ const OTHER_DATA_DIRECTORIES: &[&str] = &["/bitnami/kafka/data", "/tmp/kraft-com
 /// which changes with each container.
 const WURSTMEISTER_VOLUME: &str = "/kafka";
 const WURSTMEISTER_DIRECTORY: &str = "/kafka/kafka-logs";
-const ADVERTISED: &str = "advertised.listeners";
+const ADVERTISED: BrokerKey<Vec<String>> = broker_keys::ADVERTISED_LISTENERS;
 
 /// Returns the properties file that is mounted into the container, if any.
 pub fn config_file() -> Option<&'static Path> {
@@ -48,7 +48,7 @@ pub fn load(overrides: &[String]) -> Result<(Properties, Option<ZooKeeperBroker>
     for (key, value) in node.chain(replicas).chain(bitnami) {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
     }
-    if properties.get("log.dir").is_none() {
+    if properties.explicit(broker_keys::LOG_DIR).is_none() {
         properties.set("log.dirs", &default_directory(&mounts()), PropertyOrigin::DevelopmentMode)?;
     }
     let host_name = node_process::host_name();
@@ -60,7 +60,7 @@ pub fn load(overrides: &[String]) -> Result<(Properties, Option<ZooKeeperBroker>
         let access = ControllerAccess { port: free_port(&properties)?, user, password };
         converted = Some(zookeeper::add_controller(&mut properties, &host_name, &access)?);
     }
-    if is_configured && properties.list("process.roles").contains(&"broker") {
+    if is_configured && properties.list(broker_keys::PROCESS_ROLES).contains(&"broker") {
         complete_listeners(&mut properties, &host_name)?;
     }
     Ok((properties, converted))
@@ -72,7 +72,7 @@ fn free_port(properties: &Properties) -> std::io::Result<u16> {
     loop {
         let socket = std::net::TcpListener::bind("127.0.0.1:0")?;
         let port = socket.local_addr()?.port();
-        if !properties.list("listeners").iter().any(|listener| listener.ends_with(&format!(":{port}"))) {
+        if !properties.list(broker_keys::LISTENERS).iter().any(|listener| listener.ends_with(&format!(":{port}"))) {
             return Ok(port);
         }
         held.push(socket);
@@ -88,20 +88,20 @@ pub fn broker_instead_of(connect: &str) -> Option<String> {
 /// Derives `listeners` from `advertised.listeners` (the image's `configure`), and advertises the host name for a
 /// listener without a host (`KafkaConfig.effectiveAdvertisedBrokerListeners`), because other containers are clients.
 fn complete_listeners(properties: &mut Properties, host_name: &str) -> Result<(), CliError> {
-    let source = if properties.get(ADVERTISED).is_some() { ADVERTISED } else { "listeners" };
-    let Some(given) = properties.get(source).cloned() else { return Ok(()) };
-    let controllers = properties.list("controller.listener.names");
+    let source = if properties.explicit(ADVERTISED).is_some() { ADVERTISED } else { broker_keys::LISTENERS };
+    let Some(given) = properties.explicit(source).cloned() else { return Ok(()) };
+    let controllers = properties.list(broker_keys::CONTROLLER_LISTENER_NAMES);
     let is_for_broker = |listener: &&str| {
         let name = listener.split_once("://").unwrap_or_default().0;
         source == ADVERTISED || !controllers.iter().any(|controller| controller.eq_ignore_ascii_case(name))
     };
     let advertised = properties.list(source).into_iter().filter(is_for_broker).collect::<Vec<_>>().join(",");
     let mut derived = Vec::new();
-    if properties.get("listeners").is_none() {
+    if properties.explicit(broker_keys::LISTENERS).is_none() {
         derived.push(("listeners", environment::wildcard_listeners(&advertised)));
     }
     if advertised.contains("://:") {
-        derived.push((ADVERTISED, advertised.replace("://:", &format!("://{host_name}:"))));
+        derived.push((ADVERTISED.name(), advertised.replace("://:", &format!("://{host_name}:"))));
     }
     derived.into_iter().try_for_each(|(key, value)| super::loading::set_like(properties, key, &value, &given))
 }
@@ -154,7 +154,7 @@ fn mounted_directory<'a>(directories: impl Iterator<Item = &'a str>, mounts: &st
 
 /// Warns about a node that remote clients cannot reach, or whose data would be lost with the container.
 pub fn warn(config: &NodeConfig) {
-    let is_advertised = config.properties().get(ADVERTISED).is_some();
+    let is_advertised = config.properties().explicit(ADVERTISED).is_some();
     if config.client_listener().is_some_and(|listener| !is_advertised && listener.advertised_host == "localhost") {
         let advice = "set KAFKA_ADVERTISED_LISTENERS to accept remote clients";
         announce(Level::WARN, &format!("advertising localhost, which only clients on this host can reach; {advice}"));
@@ -255,9 +255,12 @@ mod tests {
             let mut properties =
                 Properties::new().with("controller.listener.names", "c").unwrap().with(key, value).unwrap();
             complete_listeners(&mut properties, "kafka").unwrap();
-            [ADVERTISED, "listeners"].map(|key| properties.text(key).unwrap_or_default().to_owned())
+            [ADVERTISED, broker_keys::LISTENERS].map(|key| properties.text(key).unwrap_or_default().to_owned())
         };
         assert_eq!(advertised("listeners", "A://:1,C://:2"), ["A://kafka:1", "A://:1,C://:2"]);
-        assert_eq!(advertised(ADVERTISED, "A://:1,B://b:2"), ["A://kafka:1,B://b:2", "A://0.0.0.0:1,B://0.0.0.0:2"]);
+        assert_eq!(
+            advertised(ADVERTISED.name(), "A://:1,B://b:2"),
+            ["A://kafka:1,B://b:2", "A://0.0.0.0:1,B://0.0.0.0:2"]
+        );
     }
 }

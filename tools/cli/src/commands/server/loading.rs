@@ -2,7 +2,7 @@
 
 use super::zookeeper;
 use crate::{config_providers::ConfigProviders, environment, output::CliError, properties};
-use metadata::config::{ConfigError, Properties, Property, PropertyOrigin};
+use metadata::config::{ConfigError, Properties, Property, PropertyOrigin, broker_keys};
 use std::path::Path;
 
 /// One key with its value, as the user wrote them.
@@ -41,7 +41,7 @@ pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<Properties, Cli
         settings.push(Setting { key: key.trim().into(), value: value.into(), source: SettingSource::CommandLine });
     }
     if settings.iter().any(|it| it.key == zookeeper::CONNECT) {
-        for setting in settings.iter_mut().filter(|it| it.key == "authorizer.class.name") {
+        for setting in settings.iter_mut().filter(|it| it.key == broker_keys::AUTHORIZER_CLASS_NAME.name()) {
             setting.value = zookeeper::successor_of_authorizer(&setting.value).unwrap_or(&setting.value).to_owned();
         }
     }

@@ -7,30 +7,34 @@
 use super::initial_topics::{self, InitialTopics};
 use crate::{environment, output::CliError};
 use controller::address::host_and_port;
-use metadata::config::{Properties, PropertyOrigin};
+use metadata::config::{BrokerKey, Properties, PropertyOrigin, broker_keys};
 
 /// The key that names the ZooKeeper servers.
 pub const CONNECT: &str = "zookeeper.connect";
-const ADVERTISED: &str = "advertised.listeners";
-const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const ADVERTISED: BrokerKey<Vec<String>> = broker_keys::ADVERTISED_LISTENERS;
+const PROTOCOL_MAP: BrokerKey<Vec<String>> = broker_keys::LISTENER_SECURITY_PROTOCOL_MAP;
 /// The listener of the node's controller. A broker's listener may well be called `CONTROLLER` (KIP-291).
 const CONTROLLER: &str = "LOCAL_CONTROLLER";
 /// The first id that ZooKeeper generates (`reserved.broker.max.id` + 1).
 const GENERATED_ID: i32 = 1001;
 /// With one of these keys, the user has chosen the controllers.
-const KRAFT_KEYS: [&str; 4] =
-    ["process.roles", "controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+const KRAFT_KEYS: [&str; 4] = [
+    broker_keys::PROCESS_ROLES.name(),
+    broker_keys::CONTROLLER_LISTENER_NAMES.name(),
+    broker_keys::CONTROLLER_QUORUM_VOTERS.name(),
+    broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name(),
+];
 /// The keys that preceded `listeners` and `advertised.listeners`, until Kafka 3.0.
 const ADDRESS_KEYS: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
 /// The keys whose value is a number of brokers that the cluster must have.
-const BROKER_COUNT_KEYS: [&str; 7] = [
-    "default.replication.factor",
-    "min.insync.replicas",
-    "offsets.topic.replication.factor",
-    "transaction.state.log.min.isr",
-    "transaction.state.log.replication.factor",
-    "share.coordinator.state.topic.min.isr",
-    "share.coordinator.state.topic.replication.factor",
+const BROKER_COUNT_KEYS: [BrokerKey<i32>; 7] = [
+    broker_keys::DEFAULT_REPLICATION_FACTOR,
+    broker_keys::MIN_INSYNC_REPLICAS,
+    broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR,
+    broker_keys::TRANSACTION_STATE_LOG_MIN_ISR,
+    broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+    broker_keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR,
+    broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR,
 ];
 
 /// A broker that was configured for ZooKeeper.
@@ -117,16 +121,16 @@ pub fn derive_listeners(properties: &mut Properties, is_bitnami: bool) -> Result
     let port = port_of("port")?;
     let advertised_host = given(properties, "advertised.host.name");
     let advertised_port = port_of("advertised.port")?;
-    let advertised = given(properties, ADVERTISED);
+    let advertised = given(properties, ADVERTISED.name());
     let mut derived = Vec::new();
-    if given(properties, "listeners").is_none() {
+    if given(properties, broker_keys::LISTENERS.name()).is_none() {
         // Confluent's image binds the advertised ports, and the others bind the default listener.
         let is_default = |text: &str| text.starts_with("PLAINTEXT://") && !text.contains(',');
         let followed = advertised.filter(|text| !(is_default(text) && (is_bitnami || port.is_some())));
         derived.push(("listeners", followed.map_or_else(|| listener(host, port), environment::wildcard_listeners)));
     }
     if advertised.is_none() && (advertised_host.is_some() || advertised_port.is_some()) {
-        derived.push((ADVERTISED, listener(advertised_host.or(host), advertised_port.or(port))));
+        derived.push((ADVERTISED.name(), listener(advertised_host.or(host), advertised_port.or(port))));
     }
     derived.into_iter().try_for_each(|(key, value)| replace(properties, key, &value))
 }
@@ -138,8 +142,9 @@ pub fn local_address(properties: &Properties) -> Option<String> {
     let is_plaintext = |name: &str| {
         protocols.iter().any(|entry| entry.replace(' ', "").eq_ignore_ascii_case(&format!("{name}:PLAINTEXT")))
     };
-    let inter_broker = given(properties, "inter.broker.listener.name").unwrap_or("PLAINTEXT");
-    let listeners = properties.list("listeners").into_iter().filter_map(|listener| listener.split_once("://"));
+    let inter_broker = given(properties, broker_keys::INTER_BROKER_LISTENER_NAME.name()).unwrap_or("PLAINTEXT");
+    let listeners =
+        properties.list(broker_keys::LISTENERS).into_iter().filter_map(|listener| listener.split_once("://"));
     let open = listeners.filter(|(name, _)| is_plaintext(name));
     let (_, address) = open.min_by_key(|(name, _)| !name.eq_ignore_ascii_case(inter_broker))?;
     Some(match address.rsplit_once(':')? {
@@ -174,48 +179,57 @@ pub fn add_controller(
         "{connect} is set, but gregor uses no ZooKeeper: node {id} is its own controller and a cluster by itself. Other \
          brokers with this ZooKeeper are separate clusters; to form one, set process.roles and controller.quorum.voters"
     );
-    let extended = |key: &str, entry: String| format!("{},{entry}", properties.list(key).join(","));
+    let extended = |key, entry: String| format!("{},{entry}", properties.list(key).join(","));
     let login =
         format!(r#"PlainLoginModule required username="{user}" password="{password}" user_{user}="{password}";"#);
-    let super_users = given(properties, "super.users").map_or(String::new(), |users| format!("{users};"));
+    let super_users =
+        given(properties, broker_keys::SUPER_USERS.name()).map_or(String::new(), |users| format!("{users};"));
     let settings = [
         ("process.roles", "broker,controller".to_owned()),
         ("node.id", id.to_string()),
         ("controller.listener.names", CONTROLLER.to_owned()),
-        ("listeners", extended("listeners", format!("{CONTROLLER}://127.0.0.1:{port}"))),
-        (PROTOCOL_MAP, extended(PROTOCOL_MAP, format!("{CONTROLLER}:SASL_PLAINTEXT"))),
+        ("listeners", extended(broker_keys::LISTENERS, format!("{CONTROLLER}://127.0.0.1:{port}"))),
+        (PROTOCOL_MAP.name(), extended(PROTOCOL_MAP, format!("{CONTROLLER}:SASL_PLAINTEXT"))),
         ("sasl.mechanism.controller.protocol", "PLAIN".to_owned()),
         ("listener.name.local_controller.sasl.enabled.mechanisms", "PLAIN".to_owned()),
         ("listener.name.local_controller.plain.sasl.jaas.config", login),
         ("super.users", format!("{super_users}User:{user}")),
     ];
-    let generated = (properties.int("broker.id") < 0).then(|| ("broker.id", id.to_string()));
+    let generated = (properties.value(broker_keys::BROKER_ID) < 0).then(|| ("broker.id", id.to_string()));
     settings.into_iter().chain(generated).try_for_each(|(key, value)| replace(properties, key, &value))?;
     Ok(ZooKeeperBroker { notice, topics })
 }
 
 /// Describes a setting that a single broker would not have.
 fn sign_of_several_brokers(properties: &Properties, id: i32, topics: Option<&InitialTopics>) -> Option<String> {
-    let count = BROKER_COUNT_KEYS.into_iter().find(|key| given(properties, key).is_some() && properties.int(key) > 1);
+    for key in BROKER_COUNT_KEYS {
+        let count = properties.value(key);
+        if properties.explicit(key).is_some() && count > 1 {
+            return Some(format!("{} is {count}", name(properties, key.name())));
+        }
+    }
+
     // Many files of several brokers differ from that of one only in that they count the brokers.
-    let ordinal =
-        ["node.id", "broker.id"].into_iter().find(|key| matches!(id, 2 | 3) && given(properties, key).is_some());
-    let setting = count.or(ordinal).map(|key| format!("{} is {}", name(properties, key), properties.int(key)));
+    let ordinal = [broker_keys::NODE_ID.name(), broker_keys::BROKER_ID.name()]
+        .into_iter()
+        .find(|key| matches!(id, 2 | 3) && given(properties, key).is_some());
+    let setting = ordinal.map(|key| format!("{} is {id}", name(properties, key)));
     setting.or_else(|| topics?.describe_replicated())
 }
 
 /// Returns the settings that make this broker one of several with both roles, in the spelling that the user has.
 fn kraft_settings(properties: &Properties, id: i32, host_name: &str) -> String {
-    let written =
-        |key: &str| properties.get(key).map(|it| it.as_written()).or(properties.text(key)).unwrap_or_default();
-    let listeners = written("listeners");
+    let written = |key| {
+        properties.explicit(key).map(|property| property.as_written()).or(properties.text(key)).unwrap_or_default()
+    };
+    let listeners = written(broker_keys::LISTENERS);
     let port = (9190..).find(|port| !listeners.contains(&format!(":{port}"))).expect("the listeners are finite");
     let settings = [
         ("process.roles", "broker,controller".to_owned()),
         ("broker.id", id.to_string()),
         ("controller.listener.names", "QUORUM".to_owned()),
         ("listeners", format!("{listeners},QUORUM://:{port}")),
-        (PROTOCOL_MAP, format!("{},QUORUM:PLAINTEXT", written(PROTOCOL_MAP))),
+        (PROTOCOL_MAP.name(), format!("{},QUORUM:PLAINTEXT", written(PROTOCOL_MAP))),
         ("controller.quorum.voters", format!("{id}@{host_name}:{port}")),
     ];
     let line = |(key, value): (&str, String)| match (properties.variable(key), properties.variable(CONNECT)) {
@@ -223,7 +237,7 @@ fn kraft_settings(properties: &Properties, id: i32, host_name: &str) -> String {
         (variable, _) => format!("{}={value}", variable.unwrap_or(key)),
     };
     // The older keys, from which this may be derived, count only with ZooKeeper.
-    let advertised = given(properties, ADVERTISED).map(|_| (ADVERTISED, written(ADVERTISED).to_owned()));
+    let advertised = given(properties, ADVERTISED.name()).map(|_| (ADVERTISED.name(), written(ADVERTISED).to_owned()));
     let lines: Vec<String> = advertised.into_iter().chain(settings).map(line).collect();
     format!("`{}`, with ID@HOST:{port} of every broker among the voters", lines.join(" "))
 }

@@ -9,9 +9,10 @@ use client::{
     admin::{AlterConfigOp, AlterConfigOps, ConfigResource},
 };
 use collections::{SortedMap, SortedSet};
+use metadata::config::broker_keys;
 use protocol::wording::plural;
 
-const LOG_DIR_RATE_KEY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+const LOG_DIR_RATE_KEY: &str = broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name();
 
 impl Invocation<'_> {
     /// Returns the rate of an option. A negative one is no limit.

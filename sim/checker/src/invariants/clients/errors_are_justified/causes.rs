@@ -8,6 +8,7 @@ use crate::{
 };
 use collections::SortedMap;
 use groups::record::{CurrentAssignmentValue, Record, ShareRecord};
+use metadata::config::broker_keys;
 use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
@@ -114,7 +115,7 @@ impl<'a> ErrorResponse<'a> {
                 ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
             }
             Cause::ProducerLimit => self.may_exceed_producer_limit(),
-            Cause::MemberLimit(keys) => keys.iter().any(|key| ledger.server_properties.contains(*key)),
+            Cause::MemberLimit(keys) => keys.iter().any(|key| ledger.has_property(*key)),
             Cause::Quota => ledger.health.has_had_quotas,
             Cause::Injected => {
                 self.entry.group.or(self.entry.transactional_id).is_some() && ledger.injected_at >= Some(from)
@@ -255,7 +256,7 @@ impl<'a> ErrorResponse<'a> {
         let usable = ledger.image.brokers().filter(|(_, broker)| broker.fenced || !broker.controlled_shutdown).count();
         self.entry.group.is_some_and(|group| ledger.offsets_partition(group).is_none())
             && (ledger.deciding_since(&[self.exchange.broker], BrokerId::NONE) >= self.from
-                || ledger.property_range("offsets.topic.replication.factor").1 > usable as u64)
+                || ledger.property_range(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR).1 > usable as i32)
     }
 
     fn lacks_topic(&self) -> bool {
@@ -283,7 +284,7 @@ impl<'a> ErrorResponse<'a> {
             .entry
             .group
             .or(self.entry.transactional_id)
-            .map(|_| self.ledger.property_range("offsets.commit.timeout.ms").0);
+            .map(|_| self.ledger.property_range(broker_keys::OFFSETS_COMMIT_TIMEOUT_MS.in_millis()).0);
         own.into_iter()
             .chain(of_coordinator)
             .any(|ms| self.ledger.now >= self.exchange.sent_at + Duration::from_millis(ms))
@@ -386,10 +387,11 @@ impl<'a> ErrorResponse<'a> {
 
     fn may_exceed_producer_limit(&self) -> bool {
         let Self { ledger, exchange, entry, .. } = self;
-        let is_set = |name: &str| ledger.server_properties.contains(name);
         let sent = entry.partition_in(&ledger.image).zip(batch(exchange, entry).map(|(_, producer)| producer));
-        is_set("gregor.producer.ids.max")
-            && sent.is_some_and(|sent| is_set("producer.id.expiration.ms") || !self.acknowledged.contains_key(&sent))
+        ledger.has_property(broker_keys::GREGOR_PRODUCER_IDS_MAX)
+            && sent.is_some_and(|sent| {
+                ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || !self.acknowledged.contains_key(&sent)
+            })
     }
 
     /// A pipelined batch overtakes a failed one, so only the successor of an acknowledged batch must be accepted.
@@ -398,7 +400,7 @@ impl<'a> ErrorResponse<'a> {
         let Some((header, producer)) = batch(exchange, entry) else { return false };
         let Some(tp) = entry.partition_in(&ledger.image) else { return true };
         let may_be_forgotten = ledger.deleted_below(tp) > Offset::ZERO
-            || ledger.server_properties.contains("producer.id.expiration.ms")
+            || ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
             || ledger.faults.contains_key("clock-jump");
         let is_next = |(last, at): &(Sequence, SimTime)| *at < exchange.sent_at && last.0 == header.base_sequence.0 - 1;
         may_be_forgotten || !self.acknowledged.get(&(tp, producer)).is_some_and(is_next)

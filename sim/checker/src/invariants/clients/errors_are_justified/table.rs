@@ -1,6 +1,7 @@
 //! Pure. The causes that can justify each error code.
 
 use Cause::*;
+use metadata::config::{BrokerKey, broker_keys};
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode as E,
@@ -68,7 +69,7 @@ pub(super) enum Cause {
     /// The scenario limits the producer ids, and the partition has acknowledged no batch of this producer.
     ProducerLimit,
     /// The scenario sets one of these limits, against which a member that has failed counts for a while.
-    MemberLimit(&'static [&'static str]),
+    MemberLimit(&'static [BrokerKey<usize>]),
     /// A quota has been set.
     Quota,
     /// `buggify!` has failed a write of a coordinator or of a transaction.
@@ -168,7 +169,14 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     ),
     // Groups.
     (&[E::MemberIdRequired], &[AnswerOf(&[api::JOIN_GROUP])]),
-    (&[E::GroupMaxSizeReached], &[MemberLimit(&["group.max.size", "group.consumer.max.size", "group.share.max.size"])]),
+    (
+        &[E::GroupMaxSizeReached],
+        &[MemberLimit(&[
+            broker_keys::GROUP_MAX_SIZE,
+            broker_keys::GROUP_CONSUMER_MAX_SIZE,
+            broker_keys::GROUP_SHARE_MAX_SIZE,
+        ])],
+    ),
     (&[E::RebalanceInProgress], &[Rebalance]),
     (&[E::UnknownMemberId], &[MemberRemoved, LostMember]),
     (
@@ -197,7 +205,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, LostOutcome]),
     // Share groups. `one_holder` checks which acknowledgements a leader applies.
     (&[E::ShareSessionNotFound, E::InvalidShareSessionEpoch], &[AnswerOf(&[api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE])]),
-    (&[E::ShareSessionLimitReached], &[MemberLimit(&["group.share.max.share.sessions"])]),
+    (&[E::ShareSessionLimitReached], &[MemberLimit(&[broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS])]),
     (&[E::InvalidRecordState], &[AnswerOf(&[api::SHARE_ACKNOWLEDGE])]),
     // Producers and transactions.
     (&[E::OutOfOrderSequenceNumber, E::UnknownProducerId], &[SequenceGap, LostBatch, LostTransaction]),

@@ -8,7 +8,10 @@ use crate::ledger::Replica;
 use crate::time::{SECOND, SimTime};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
-use metadata::{config::TopicConfig, record::Record};
+use metadata::{
+    config::{TopicConfig, broker_keys},
+    record::Record,
+};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::time::Duration;
 use storage::event::LogEvent;
@@ -17,8 +20,6 @@ use storage::event::LogEvent;
 const BATCH_BYTES_MIN: u64 = 61;
 /// The interval at which a broker looks for logs to flush and for a retention check that is due.
 const TICK: Duration = Duration::from_secs(1);
-/// The pause between two rounds of the cleaner.
-const CLEANER_BACKOFF: &str = "log.cleaner.backoff.ms";
 
 /// The logs to which the running brokers have appended since they started.
 #[derive(Default)]
@@ -26,7 +27,7 @@ pub(super) struct OpenLogs {
     logs: SortedMap<(BrokerId, TopicPartition), OpenLog>,
     /// The logs that are moving to another log directory, which pauses their compaction.
     moving: SortedSet<(BrokerId, TopicPartition)>,
-    /// The highest dynamic value that [`CLEANER_BACKOFF`] has had. The cleaner may still sleep for that long.
+    /// The highest dynamic value that `log.cleaner.backoff.ms` has had. The cleaner may still sleep for that long.
     backoff_ms_max: u64,
 }
 
@@ -81,8 +82,11 @@ impl OpenLogs {
                 }
             }
             AnyEvent::Replica(event) if may_configure(event) => {
-                let backoffs =
-                    ledger.image.configs.iter().filter_map(|(_, it)| it.get(CLEANER_BACKOFF)?.parse::<u64>().ok());
+                let backoffs = ledger
+                    .image
+                    .configs
+                    .iter()
+                    .filter_map(|(_, it)| it.get(broker_keys::LOG_CLEANER_BACKOFF_MS.name())?.parse::<u64>().ok());
                 self.backoff_ms_max = backoffs.fold(self.backoff_ms_max, u64::max);
                 self.logs.iter_mut().filter(|((id, _), _)| *id == broker).for_each(|((_, tp), log)| reset(log, *tp));
             }
@@ -117,14 +121,15 @@ impl OpenLogs {
                 log.config.take().unwrap_or_else(|| TopicConfig::resolve(&ledger.image, properties, &topic.name));
             if replica.synced < replica.log_end_offset {
                 add("flushed its log", replica.synced, SimTime::START, config_span(config.flush_ms) + TICK);
-                let interval_ms = properties.unsigned("gregor.log.background.flush.interval.ms");
+                let interval_ms = properties.value(broker_keys::GREGOR_LOG_BACKGROUND_FLUSH_INTERVAL_MS.in_millis());
                 if interval_ms > 0 {
                     let two_rounds = config_span(interval_ms.saturating_mul(2));
                     add("flushed its log in the background", replica.synced, SimTime::START, two_rounds + TICK);
                 }
             }
             if config.cleanup_policy.delete && !ledger.has_service() {
-                let interval = config_span(properties.unsigned("log.retention.check.interval.ms")) + TICK;
+                let interval =
+                    config_span(properties.value(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS.in_millis())) + TICK;
                 let start = replica.log_start_offset;
                 let age = config_span(config.retention_ms.unwrap_or(u64::MAX)) + interval;
                 if replica.high_watermark == replica.log_end_offset {
@@ -150,12 +155,14 @@ impl OpenLogs {
                 }
             }
             if let Some(lag) = log.compaction_lag(ledger, tp, replica, &config)
-                && properties.boolean("log.cleaner.enable")
+                && properties.value(broker_keys::LOG_CLEANER_ENABLE)
                 && !self.moving.contains(&(broker, tp))
                 // A log that the cleaner once failed to read stays uncleanable.
                 && ledger.health.undisturbed_since(&[broker]) == SimTime::START
             {
-                let backoff = config_span(self.backoff_ms_max.max(properties.unsigned(CLEANER_BACKOFF)));
+                let backoff = config_span(
+                    self.backoff_ms_max.max(properties.value(broker_keys::LOG_CLEANER_BACKOFF_MS.in_millis())),
+                );
                 add("compacted its log", log.first_dirty, SimTime::START, lag + 2 * backoff);
             }
             log.config = Some(config);

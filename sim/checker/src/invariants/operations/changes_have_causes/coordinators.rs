@@ -13,6 +13,7 @@ use broker_events::{ReplicaEvent, TransactionEvent};
 use client::connection::RequestStage;
 use collections::SortedMap;
 use groups::record::{CurrentAssignmentValue, Record};
+use metadata::config::broker_keys;
 use protocol::{
     api,
     ids::{BrokerId, Offset, PartitionIndex, TopicPartition, WallMillis},
@@ -86,7 +87,7 @@ impl CoordinatorCauses {
     ) -> Option<String> {
         let before = before.as_ref().filter(|_| !ledger.has_loss(*partition) && !ledger.transactions.is_incomplete)?;
         let Some(after) = after else {
-            let (period_ms, _) = ledger.property_range("transactional.id.expiration.ms");
+            let (period_ms, _) = ledger.property_range(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.in_millis());
             return self.is_early(ledger, before.last_update, period_ms).then(|| format!("{id} expires"));
         };
         let is_requested = |producer| self.aborts.get(&(id.to_string(), producer)) > Some(&0);
@@ -114,7 +115,7 @@ impl CoordinatorCauses {
         // Only tenants delete groups and offsets, and their groups have no members.
         let last =
             ledger.sessions.groups.get(&**group).and(ledger.logged_offset(broker, log, end, record))?.committed?;
-        let period_ms = 60_000 * ledger.property_range("offsets.retention.minutes").0;
+        let period_ms = 60_000 * ledger.property_range(broker_keys::OFFSETS_RETENTION_MINUTES).0;
         let is_uncaused = !ledger.is_of_deleted_topic(last)
             && !ledger.is_quorum_restored()
             && self.is_early(ledger, last.committed_at, period_ms);

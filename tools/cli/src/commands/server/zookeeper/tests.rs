@@ -39,7 +39,7 @@ fn listeners_follow_rules_of_each_image() {
 #[test]
 fn controller_requires_login_of_added_super_user() {
     let config = convert("SUPER_USERS=User:admin").unwrap();
-    assert_eq!(config.properties().text("super.users"), Some("User:admin;User:own"));
+    assert_eq!(config.properties().text(broker_keys::SUPER_USERS), Some("User:admin;User:own"));
     assert!(config.properties().list(PROTOCOL_MAP).contains(&"LOCAL_CONTROLLER:SASL_PLAINTEXT"));
 }
 
