@@ -144,7 +144,9 @@ impl FakeCluster {
     pub(crate) fn recreate_topic(&self) {
         let mut state = self.shared.state.lock();
         state.topic_id = TopicId(uuid::Uuid::from_u128(state.topic_id.0.as_u128() + 1));
-        state.partitions.values_mut().for_each(|partition| *partition = FakePartition::new(BrokerId(1)));
+        for partition in state.partitions.values_mut() {
+            *partition = FakePartition::new(BrokerId(1));
+        }
     }
 
     /// Runs a closure with mutable access to a partition.

@@ -273,7 +273,8 @@ impl Producer {
     /// Creates a producer and starts its sender task.
     pub fn new(cluster: Cluster, mut options: ProducerOptions) -> Self {
         let transactions = options.transactional_id.is_some().then(|| {
-            (options.acks, options.idempotent) = (Acks::All, true);
+            options.acks = Acks::All;
+            options.idempotent = true;
             Box::new(TransactionManager::new(millis(options.transaction_timeout), options.transaction_version_max))
         });
         let capacity = options.buffer_bytes.min(Semaphore::MAX_PERMITS);

@@ -324,7 +324,9 @@ impl Shared {
             (state.deliveries.take_results(), state.callback.clone())
         };
         if let Some(callback) = callback {
-            results.iter().for_each(&*callback);
+            for result in results.iter() {
+                callback(result);
+            }
         }
         self.progress.notify_waiters();
     }

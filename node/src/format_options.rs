@@ -99,7 +99,9 @@ impl FormatOptions {
                  --initial-controllers or --no-initial-controllers, and without controller.quorum.voters: omit the feature"
             )));
         }
-        features.extend((level == 1).then(|| (KRAFT_VERSION.to_owned(), level)));
+        if level == 1 {
+            features.insert(KRAFT_VERSION.to_owned(), level);
+        }
         Ok(ClusterFormat { features, voters })
     }
 

@@ -479,7 +479,9 @@ async fn write_queued(shared: Arc<Shared>, mut writer: WriteHalf) {
         if let Err(cause) = written {
             return shared.close(CloseCause::Io(cause.to_string()));
         }
-        frames.iter().filter(|frame| frame.is_one_way).for_each(|frame| shared.complete_write(frame.correlation_id));
+        for frame in frames.iter().filter(|frame| frame.is_one_way) {
+            shared.complete_write(frame.correlation_id);
+        }
     }
 }
 

@@ -83,7 +83,9 @@ impl Event for ControllerEvent {
             Self::Founded | Self::Voting => {}
             Self::VotersCommitted { index, voters } => {
                 into.u64(*index);
-                voters.keys().for_each(|id| into.i64(i64::from(id.0)));
+                for id in voters.keys() {
+                    into.i64(i64::from(id.0));
+                }
             }
             Self::Activated { term } | Self::Resigned { term, .. } | Self::LeaderTimedOut { term } => into.u64(*term),
             Self::Applied { offset, record } => {

@@ -86,7 +86,9 @@ where
         let connection: BoxFuture<_> = Box::pin(options.serve_connection(Socket::new(stream), respond));
         connections.push_back(task::spawn("http-connection", async { drop(connection.await) }));
     }
-    connections.iter().for_each(JoinHandle::abort);
+    for connection in &connections {
+        connection.abort();
+    }
 }
 
 fn options() -> http1::Builder {
@@ -149,7 +151,8 @@ impl hyper::rt::Read for Socket {
             let outcome = ready!(self.reading.as_mut().ok_or(io::ErrorKind::NotConnected)?.as_mut().poll(context));
             self.reading = None;
             let (read, received) = outcome?;
-            (self.read, self.received) = (Some(read), received);
+            self.read = Some(read);
+            self.received = received;
         }
         let count = self.received.len().min(buffer.remaining());
         buffer.put_slice(&self.received[..count]);

@@ -61,5 +61,7 @@ fn notify_subscribers(event: &dyn Event) {
     let ordinal = ORDINAL.fetch_add(1, Ordering::Relaxed);
     let envelope = EventEnvelope { at, node: NodeId(0), incarnation: 0, ordinal };
     let subscribers = SUBSCRIBERS.read().unwrap_or_else(PoisonError::into_inner);
-    subscribers.iter().for_each(|subscriber| subscriber(&envelope, event));
+    for subscriber in subscribers.iter() {
+        subscriber(&envelope, event);
+    }
 }

@@ -219,7 +219,9 @@ impl ListenerSecurity {
     /// reloads the keys for OAuth tokens if they are due. Open connections are not affected. Blocks.
     pub fn refresh(&self, settings: &SecuritySettings) {
         self.refresh_certificates(settings);
-        self.mechanisms.iter().for_each(ServerMechanism::refresh);
+        for mechanism in &self.mechanisms {
+            mechanism.refresh();
+        }
     }
 }
 

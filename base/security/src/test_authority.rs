@@ -61,6 +61,7 @@ fn params(name: &str, hosts: &[&str]) -> Option<CertificateParams> {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(runtime::time::wall_now().unsigned_abs());
-    (params.not_before, params.not_after) = (now - Duration::from_secs(3_600), now + VALIDITY);
+    params.not_before = now - Duration::from_secs(3_600);
+    params.not_after = now + VALIDITY;
     Some(params)
 }

@@ -189,8 +189,12 @@ impl NodeSecurity {
         let this = self.clone();
         let settings = self.settings(self.dynamic_configs(image));
         let refresh = move || {
-            this.logins.iter().for_each(|(name, login)| login.refresh(&settings.for_listener(name)));
-            this.listeners.iter().for_each(|listener| listener.refresh(&settings));
+            for (name, login) in &this.logins {
+                login.refresh(&settings.for_listener(name));
+            }
+            for listener in &this.listeners {
+                listener.refresh(&settings);
+            }
             Ok(())
         };
         if let Err(error) = offload(self.needs_refresh(), refresh).await {

@@ -163,7 +163,8 @@ impl SaslSession {
                 (ErrorCode::IllegalSaslState, "the mechanism changed in a re-authentication".to_owned())
             }
             chosen => {
-                (self.mechanism, self.state) = (chosen, SessionState::Exchanging(ServerExchange::default()));
+                self.mechanism = chosen;
+                self.state = SessionState::Exchanging(ServerExchange::default());
                 return response;
             }
         };
@@ -197,8 +198,8 @@ impl SaslSession {
                 let credential =
                     mechanism.scram().and_then(|scram| Some((scram, image.credential(&user, scram)?.created_at)));
                 let expires_at = lifetime.map(|lifetime| time::now() + lifetime);
-                (self.user, self.state) =
-                    (Some(AuthenticatedUser { name: user, expires_at, credential }), SessionState::Idle);
+                self.user = Some(AuthenticatedUser { name: user, expires_at, credential });
+                self.state = SessionState::Idle;
                 let lifetime_ms = lifetime.map_or(0, |lifetime| lifetime.as_millis() as i64);
                 return response
                     .with_error_message(None)

@@ -234,7 +234,9 @@ impl SubscriptionState {
     /// The application seeks by topic name, so the seek also applies if an earlier topic id returns.
     fn seek_under_every_id(&mut self, tp: &PartitionName, state: State) -> bool {
         if let Some(tracked) = self.partitions.get_mut(tp) {
-            tracked.former.values_mut().for_each(|former| *former = (state, LeaderEpoch::UNKNOWN));
+            for former in tracked.former.values_mut() {
+                *former = (state, LeaderEpoch::UNKNOWN);
+            }
         }
         self.seek_in(tp, state)
     }

@@ -103,7 +103,9 @@ impl FakeGroup {
         if self.phase != Phase::Joining {
             self.phase = Phase::Joining;
             self.joining_since = time::now().as_millis();
-            self.members.values_mut().for_each(|member| member.has_joined = false);
+            for member in self.members.values_mut() {
+                member.has_joined = false;
+            }
         }
     }
 
@@ -174,7 +176,11 @@ pub(super) async fn handle(
         }
         api::LEAVE_GROUP => {
             let request: LeaveGroupRequest = body(head);
-            cluster.group(|group| request.members.iter().for_each(|member| group.evict(&member.member_id)));
+            cluster.group(|group| {
+                for member in &request.members {
+                    group.evict(&member.member_id);
+                }
+            });
             encode(head, &LeaveGroupResponse::default().with_error_code(code(ErrorCode::None)))
         }
         api::CONSUMER_GROUP_HEARTBEAT => encode(head, &consumer_group::heartbeat(cluster, &body(head), rejection)),
@@ -333,7 +339,9 @@ fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, rejection: Opt
             }
             None => cluster.group(|group| {
                 let mut all: SortedMap<String, Vec<i32>> = SortedMap::new();
-                group.committed.keys().for_each(|(topic, index)| all.entry(topic.clone()).or_default().push(*index));
+                for (topic, index) in group.committed.keys() {
+                    all.entry(topic.clone()).or_default().push(*index);
+                }
                 all
             }),
         };

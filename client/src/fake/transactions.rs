@@ -64,7 +64,8 @@ impl FakeTransactions {
 
     fn open(&mut self, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
         self.check(producer)?;
-        (self.is_open, self.outcome) = (true, None);
+        self.is_open = true;
+        self.outcome = None;
         Ok(())
     }
 
@@ -106,7 +107,9 @@ impl State {
         }
         let offsets = std::mem::take(&mut transactions.pending_offsets);
         self.group.committed.extend(offsets.into_iter().filter(|_| result.is_commit()));
-        (transactions.is_open, transactions.has_group, transactions.outcome) = (false, false, Some(result));
+        transactions.is_open = false;
+        transactions.has_group = false;
+        transactions.outcome = Some(result);
     }
 
     /// As Kafka's coordinator does, aborts an open transaction before it checks the epoch.

@@ -174,7 +174,9 @@ impl Deliveries {
 
     fn accept_implicitly(&mut self) {
         if self.options.acknowledgement_mode == AcknowledgementMode::Implicit {
-            self.held.values_mut().for_each(|held| held.1 = Progress::Acknowledged(AcknowledgeType::Accept));
+            for held in self.held.values_mut() {
+                held.1 = Progress::Acknowledged(AcknowledgeType::Accept);
+            }
         }
     }
 

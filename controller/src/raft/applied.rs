@@ -121,7 +121,9 @@ impl AppliedMetadata {
     /// waiters.
     pub(super) fn advance(&self, image: Image, records: impl IntoIterator<Item = Bytes>) {
         let mut state = self.0.state.lock();
-        records.into_iter().for_each(|record| state.recent.push(record));
+        for record in records {
+            state.recent.push(record);
+        }
         let end = state.recent.first.0 + state.recent.records.len() as i64;
         assert_eq!(end, image.offset().0, "the records must end at the image's offset");
         state.image = image;

@@ -174,7 +174,9 @@ impl LogStore {
                     (Err(error), _) => state.failed = Some(error.clone()),
                 }
             }
-            waiting.into_iter().for_each(|waiting| waiting.complete(&result));
+            for waiting in waiting {
+                waiting.complete(&result);
+            }
         }
     }
 

@@ -77,7 +77,8 @@ impl<O: Operation> QueuedRequest for Submission<O> {
         let Decision { mut records, mut unclean_elections, mut response } = self.operation.handle(control, image, now);
         let is_from_client = self.responder.is_some() && !O::IS_FROM_BROKER;
         if is_from_client && records.len() > O::RECORDS_MAX {
-            (records, response) = (Vec::new(), self.operation.error_response(ErrorCode::PolicyViolation));
+            records = Vec::new();
+            response = self.operation.error_response(ErrorCode::PolicyViolation);
             unclean_elections.clear();
         }
         let completion = self.responder.map(|responder| -> Completion {
@@ -124,7 +125,9 @@ impl RequestQueue {
     /// Fails all queued requests with `code` and drops the internal ones.
     pub fn reject_all(&mut self, code: ErrorCode) {
         self.internal.clear();
-        self.external.drain(..).for_each(|request| request.reject(code));
+        for request in self.external.drain(..) {
+            request.reject(code);
+        }
     }
 
     /// Returns the next request, skipping those whose caller has stopped waiting.
@@ -176,7 +179,9 @@ impl DecisionBatch {
                 delta::apply(&mut image, offset, record);
             }
             let decision = request.handle(control, &image, now);
-            decision.unclean_elections.iter().for_each(log_unclean_election);
+            for election in &decision.unclean_elections {
+                log_unclean_election(election);
+            }
             batch.unclean_elections += decision.unclean_elections.len() as u64;
             batch.records.extend(decision.records.iter().map(Record::encode).inspect(|record| bytes += record.len()));
             batch.responses.extend(decision.response);
@@ -192,7 +197,9 @@ impl DecisionBatch {
 
     /// Sends every pending response, or the same error to all callers if `outcome` is an error.
     pub fn respond_all(self, outcome: &Result<(), ErrorCode>) {
-        self.responses.into_iter().for_each(|complete| complete(*outcome));
+        for complete in self.responses {
+            complete(*outcome);
+        }
     }
 }
 

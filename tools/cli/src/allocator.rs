@@ -62,7 +62,8 @@ impl TrimSchedule {
     }
 
     fn on_trimmed(&mut self, pages: u64) {
-        (self.level, self.checks_since_trim) = (pages, 0);
+        self.level = pages;
+        self.checks_since_trim = 0;
     }
 }
 

@@ -66,7 +66,9 @@ pub fn print_verdict(health: &ClusterHealth) {
         let partitions: usize = health.topics.values().map(|topic| topic.partitions.len()).sum();
         let mut facts = vec![output::counted(health.brokers.len(), "broker")];
         facts.extend(health.active_controller().map(|id| format!("active controller {id}")));
-        facts.extend((partitions > 0).then(|| format!("{} in sync", output::counted(partitions, "partition"))));
+        if partitions > 0 {
+            facts.push(format!("{} in sync", output::counted(partitions, "partition")));
+        }
         println!("healthy: {}", facts.join(", "));
     }
 }

@@ -160,7 +160,9 @@ pub fn print_changes(
 /// The last failure, which the caller prints.
 pub fn report_failures(mut failures: Vec<CliError>) -> Result<(), CliError> {
     let last = failures.pop();
-    failures.iter().for_each(|failure| eprintln!("gregor: {failure}"));
+    for failure in failures.iter() {
+        eprintln!("gregor: {failure}");
+    }
     last.map_or(Ok(()), Err)
 }
 

@@ -149,7 +149,9 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let base = temporary.path().canonicalize().unwrap();
         let [own, other] = ["own", "other"].map(|name| base.join(name));
-        [&own, &other].into_iter().for_each(|directory| fs::create_dir_all(directory).unwrap());
+        for directory in [&own, &other] {
+            fs::create_dir_all(directory).unwrap();
+        }
         let this = own.join("gregor");
         fs::write(&this, "").unwrap();
         assert_eq!(find(&this, other.as_os_str()), None);

@@ -12,6 +12,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// nothing if the cluster does not answer quickly.
 pub async fn print_blocking(admin: &Admin, partitions: &[PartitionName]) {
     if let Ok(Ok(diagnoses)) = time::timeout(TIMEOUT, Box::pin(open_transactions::blocking(admin, partitions))).await {
-        diagnoses.iter().for_each(|diagnosis| eprintln!("gregor: {diagnosis}"));
+        for diagnosis in diagnoses.iter() {
+            eprintln!("gregor: {diagnosis}");
+        }
     }
 }

@@ -87,7 +87,8 @@ impl Cursor {
     }
 
     fn finish(&mut self) {
-        (self.next, self.floor) = (self.window.end, self.window.start);
+        self.next = self.window.end;
+        self.floor = self.window.start;
     }
 
     /// Moves on to the previous window, if this one has been read.
@@ -322,7 +323,11 @@ impl Scan {
         for (led, response) in by_leader.values().zip(responses) {
             match response.and_then(|it| ClientError::from_code(it.error_code, None).map_or(Ok(it), Err)) {
                 Ok(response) => self.receive(led, response),
-                Err(error) => led.iter().for_each(|index| self.fail(*index, &error.to_string(), error.is_retriable())),
+                Err(error) => {
+                    for index in led.iter() {
+                        self.fail(*index, &error.to_string(), error.is_retriable());
+                    }
+                }
             }
         }
         if self.fetched.is_empty() && !self.has_ended() {
@@ -371,7 +376,9 @@ impl Scan {
                 continue;
             }
             cursor.failing_since = None;
-            self.fetched.extend((!bytes.is_empty()).then_some((index, bytes)));
+            if !bytes.is_empty() {
+                self.fetched.push_back((index, bytes));
+            }
         }
     }
 
@@ -380,7 +387,8 @@ impl Scan {
         let cluster = self.monitor.cluster();
         let cursor = &mut self.cursors[index];
         if let Some((start, end)) = cluster.partition(&cursor.tp).and_then(|it| it.start.zip(it.end)) {
-            (cursor.next, cursor.floor) = (cursor.next.min(end.0).max(start.0), cursor.floor.max(start.0));
+            cursor.next = cursor.next.min(end.0).max(start.0);
+            cursor.floor = cursor.floor.max(start.0);
         }
     }
 

@@ -208,8 +208,8 @@ impl Clients {
                 match result {
                     Ok(_) => ledger.acknowledge(partition as usize, number),
                     Err(error) => {
-                        (ledger.report.failed, ledger.report.error) =
-                            (ledger.report.failed + 1, Some(error.to_string()))
+                        ledger.report.failed += 1;
+                        ledger.report.error = Some(error.to_string());
                     }
                 }
             }

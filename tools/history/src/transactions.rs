@@ -184,7 +184,8 @@ impl TransactionHistory {
             }
             TransactionAction::OffsetsSent { group, offsets } => {
                 if let Some(transaction) = self.current_mut(client) {
-                    (transaction.is_empty, transaction.offsets) = (false, Some((group.clone(), offsets.clone())));
+                    transaction.is_empty = false;
+                    transaction.offsets = Some((group.clone(), offsets.clone()));
                 }
             }
             TransactionAction::OffsetsOverwritten { group, offsets } => self.overwritten(client, group, offsets),
@@ -192,7 +193,8 @@ impl TransactionHistory {
                 let now = self.now;
                 let fenced_by = self.fenced_by(client);
                 if let Some(transaction) = self.current_mut(client) {
-                    (transaction.outcome, transaction.commit_invoked_at) = (Outcome::Unknown, now);
+                    transaction.outcome = Outcome::Unknown;
+                    transaction.commit_invoked_at = now;
                     transaction.fenced_by = fenced_by;
                 }
             }
@@ -304,7 +306,8 @@ impl TransactionHistory {
         if std::mem::replace(&mut transaction.outcome, Outcome::Aborted) == Outcome::Aborted {
             return;
         }
-        (transaction.unread, transaction.offsets) = (SortedMap::new(), None);
+        transaction.unread = SortedMap::new();
+        transaction.offsets = None;
         let was_read = std::mem::take(&mut transaction.is_visible);
         self.stats.aborted += 1;
         if was_read && !self.exempt(name, AnomalyKind::AbortedRead) {

@@ -254,7 +254,10 @@ impl<I: Interceptor> ClientConnection<'_, I> {
                 Effect::Drop if !has_response => return Some(()),
                 Effect::Drop => return end(Pending::Silence(ended)).await,
                 Effect::Error(rejection) => match self.withhold(&rejection, &head, &mut request) {
-                    Ok(withheld) => (is_changed, error) = (true, Some((rejection, withheld))),
+                    Ok(withheld) => {
+                        is_changed = true;
+                        error = Some((rejection, withheld));
+                    }
                     Err(response) if has_response => return queue.send(Pending::Own(exchange, response)).await.ok(),
                     Err(_) => return end(Pending::Close).await,
                 },

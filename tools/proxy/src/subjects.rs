@@ -84,7 +84,9 @@ impl Subjects {
                 self.groups.extend(ids.map(str::to_owned));
             }
             if !TOPIC_LISTS.contains(&field.name) && !TOPIC_NAME_LISTS.contains(&field.name) {
-                structs(Some(value)).for_each(|inner| self.collect(inner, names));
+                for inner in structs(Some(value)) {
+                    self.collect(inner, names);
+                }
                 continue;
             }
             for topic in value.elements() {

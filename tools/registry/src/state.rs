@@ -35,7 +35,9 @@ impl RegistryState {
             Ok(LogEntry::Change(record)) => self.apply(record),
             Ok(LogEntry::DeleteSubject(subject, last)) => {
                 let deleted = self.versions.values_mut().filter(|it| it.subject == subject && it.number <= last);
-                deleted.for_each(|version| version.is_deleted = true);
+                for version in deleted {
+                    version.is_deleted = true;
+                }
             }
             Ok(LogEntry::ClearSubject(scope)) => {
                 self.versions.retain(|_, it| !it.is_deleted || scope.as_ref().is_some_and(|name| *name != it.subject));

@@ -152,7 +152,10 @@ impl Store {
             match time::timeout_at(deadline, Box::pin(self.attempt(client, session, &mut execution))).await {
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(Failure::Final(error))) => return Err(error),
-                Ok(Err(Failure::Reading(latest))) => (*session, reason) = (None, latest),
+                Ok(Err(Failure::Reading(latest))) => {
+                    *session = None;
+                    reason = latest;
+                }
                 Ok(Err(Failure::Writing(latest))) => reason = latest,
                 Err(_) => break,
             }

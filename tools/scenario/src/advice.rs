@@ -232,7 +232,8 @@ impl Trial {
         self.missed =
             OutcomeName::ALL.into_iter().filter(|it| self.missed.contains(it) || other.missed.contains(it)).collect();
         self.seeds.extend(other.seeds);
-        (self.is_repeated, self.passed) = (true, self.passed && other.passed);
+        self.is_repeated = true;
+        self.passed = self.passed && other.passed;
         self.error = self.error.take().or(other.error);
     }
 

@@ -104,7 +104,8 @@ pub(crate) fn line_in(text: &str, path: &[String]) -> Option<usize> {
     for key in path {
         let dotted = || key.split('.').try_fold(value, child);
         let Some(inner) = child(value, key).or_else(dotted) else { break };
-        (value, start) = (inner, Some(inner.span().start));
+        value = inner;
+        start = Some(inner.span().start);
     }
     start.map(|start| line_of(text, start))
 }

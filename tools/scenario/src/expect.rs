@@ -223,7 +223,9 @@ impl Scenario {
 
     /// Removes the outcomes for which the scenario lacks the clients.
     pub fn retain_measured(&self, outcomes: &mut Outcomes) {
-        OutcomeName::ALL.into_iter().filter(|name| !self.measures(*name)).for_each(|name| outcomes.set(name, None));
+        for name in OutcomeName::ALL.into_iter().filter(|name| !self.measures(*name)) {
+            outcomes.set(name, None);
+        }
     }
 
     /// Returns the values of an outcome with which a run passes: the stated ones, or else the default.

@@ -81,7 +81,9 @@ impl Scenario {
     pub fn naming_files(mut self, rebase: &mut dyn FnMut(&str) -> Option<String>) -> Self {
         for PropertySources { config, copied, properties, .. } in self.property_sources() {
             let Some(path) = copied.as_ref().and_then(|copied| rebase(&copied.path)) else { continue };
-            copied.take().into_iter().flat_map(|copied| copied.keys).for_each(|name| drop(properties.remove(&name)));
+            for name in copied.take().into_iter().flat_map(|copied| copied.keys) {
+                properties.remove(&name);
+            }
             *config = Some(path);
         }
         self
@@ -287,7 +289,9 @@ impl Loader<'_> {
             let origin = |name: &String| origins.get(&sources.path_to(&["properties", name]));
             let keys = sources.properties.keys().filter(|name| matches!(origin(name), Some(Origin::File { .. })));
             let keys: Vec<String> = keys.cloned().collect();
-            sources.copied.iter_mut().for_each(|copied| copied.keys.clone_from(&keys));
+            if let Some(copied) = sources.copied {
+                copied.keys.clone_from(&keys);
+            }
         }
         Ok(())
     }
@@ -302,7 +306,9 @@ impl Loader<'_> {
         let tables = std::mem::take(&mut scenario.expect_with);
         for (key, own) in tables.iter().filter(|(key, _)| selects(key, assignments)) {
             let stated = OutcomeName::ALL.into_iter().filter(|name| own.get(*name).is_some());
-            stated.clone().for_each(|name| scenario.expect.set(name, own.get(name)));
+            for name in stated.clone() {
+                scenario.expect.set(name, own.get(name));
+            }
             scenario.expect.settles_within = own.settles_within.or(scenario.expect.settles_within);
             for name in stated.map(|name| name.key()).chain(own.settles_within.map(|_| "settles_within")) {
                 let origin = Origin::Scenario(vec!["expect_with".into(), key.clone(), name.into()]);

@@ -68,7 +68,9 @@ impl IgnoredProperties {
     /// Adds the keys of another scenario.
     pub fn extend(&mut self, other: &Self) {
         for (file, reason, names) in other.groups() {
-            names.iter().for_each(|name| self.insert(file, reason, name));
+            for name in names.iter() {
+                self.insert(file, reason, name);
+            }
         }
     }
 

@@ -94,7 +94,9 @@ impl Scenario {
                 let mut groups =
                     self.workloads.iter_mut().filter(|it| it.kind == crate::WorkloadKind::Share).peekable();
                 groups.peek().ok_or("the scenario has no share group: write the prefix 'server.' or 'consumer.'")?;
-                groups.for_each(|workload| workload.group_properties.set(name, value));
+                for workload in groups {
+                    workload.group_properties.set(name, value);
+                }
             }
             (role @ ("producer" | "consumer"), name) => self.apply_to_clients(key, role, name, value)?,
             (prefix, _) => {

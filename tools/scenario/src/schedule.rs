@@ -159,7 +159,9 @@ impl<F: PlayedFault> Schedule<F> {
     /// [`Self::retry`] for the faults that were taken with it.
     pub fn note_end(&mut self, step: usize, now: u64) {
         self.triggers[step].has_ended = true;
-        self.rolls().for_each(|roll| roll.other_fault_ended(now));
+        for roll in self.rolls() {
+            roll.other_fault_ended(now);
+        }
     }
 
     /// Returns the conditions that steps and faults are waiting for.
@@ -222,7 +224,9 @@ impl<F: PlayedFault> Schedule<F> {
             };
             waiting.extend(reason.map(|reason| (active.step, format!("did not finish: {reason}"))));
         }
-        waiting.into_iter().for_each(|(step, predicate)| self.record(step, now, &predicate));
+        for (step, predicate) in waiting {
+            self.record(step, now, &predicate);
+        }
     }
 
     /// Records that a step, or a part of it, did not happen at this time.

@@ -49,12 +49,16 @@ fn schema() -> Value {
 /// Replaces the internal keys and values with patterns, which accept them but do not offer them, and collects them.
 fn hide_internal(schema: &mut Value, hidden: &mut SortedSet<String>) {
     let Some(object) = schema.as_object_mut() else { return };
-    object.values_mut().for_each(|inner| hide_internal(inner, hidden));
+    for inner in object.values_mut() {
+        hide_internal(inner, hidden);
+    }
     if let Some(Value::Array(values)) = object.get_mut("oneOf") {
         let internal = values.extract_if(.., |value| is_internal(value));
         let names: Vec<String> = internal.filter_map(|value| value["const"].as_str().map(str::to_owned)).collect();
         let pattern = json!({ "type": "string", "pattern": format!("^({})$", names.join("|")) });
-        values.extend((!names.is_empty()).then_some(pattern));
+        if !names.is_empty() {
+            values.push(pattern);
+        }
         hidden.extend(names);
     }
     let Some(Value::Object(keys)) = object.get_mut("properties") else { return };

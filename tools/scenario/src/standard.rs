@@ -315,7 +315,9 @@ impl<'a> Planner<'a> {
         };
         let duration = seconds(timeline.iter().map(end).max().unwrap_or_default() + STEADY);
         let mut expect = Expect::default();
-        OutcomeName::ALL.into_iter().for_each(|name| expect.set(name, Some(Bounds::ANY)));
+        for name in OutcomeName::ALL {
+            expect.set(name, Some(Bounds::ANY));
+        }
         Scenario { title, duration, timeline, expect, ..self.base.clone() }
     }
 

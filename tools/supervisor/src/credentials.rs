@@ -138,7 +138,9 @@ impl LocalSecurity {
             self.write(CA_FILE, &authority.certificate())?;
         }
         let mut librdkafka = vec![pair("bootstrap.servers", bootstrap), self.protocol_property()];
-        librdkafka.extend(self.flags.tls.then(|| pair("ssl.ca.location", self.path(CA_FILE))));
+        if self.flags.tls {
+            librdkafka.push(pair("ssl.ca.location", self.path(CA_FILE)));
+        }
         let mut clients = vec![(ADMIN, CLIENT_FILE.to_owned())];
         if let Some(mechanism) = self.flags.sasl {
             self.write_users(mechanism)?;

@@ -179,7 +179,9 @@ impl Player {
                 self.schedule.omit(step, at, &reason);
             }
         }
-        self.schedule.omitted().iter().for_each(|omitted| (self.setup.log)("OMITTED", &omitted.description));
+        for omitted in self.schedule.omitted().iter() {
+            (self.setup.log)("OMITTED", &omitted.description);
+        }
         PlayedTimeline { omitted: self.schedule.omitted().to_vec(), ..self.played }
     }
 
@@ -203,7 +205,9 @@ impl Player {
     /// Reports a fault that has begun, and schedules its end.
     fn activate(&mut self, step: usize, fault: BegunFault, description: &str) {
         *self.played.faults.entry(fault.name.to_owned()).or_default() += fault.nodes.len().max(1) as u64;
-        self.setup.service.iter().for_each(|service| service.note_fault(description));
+        if let Some(service) = &self.setup.service {
+            service.note_fault(description);
+        }
         (self.setup.log)("FAULT", description);
         self.schedule.activate(step, fault, now(), &|measure| self.setup.measure(measure));
     }
@@ -219,9 +223,13 @@ impl Player {
                 Ok(true) => (self.setup.log)("END", active.fault.name),
                 Err(reason) => self.omit(active.step, &reason),
             }
-            self.setup.service.iter().for_each(|service| service.allow_time());
+            if let Some(service) = &self.setup.service {
+                service.allow_time();
+            }
             ended.push(active.step);
         }
-        ended.into_iter().for_each(|step| self.schedule.note_end(step, now()));
+        for step in ended {
+            self.schedule.note_end(step, now());
+        }
     }
 }

@@ -140,7 +140,9 @@ impl Supervisor {
     }
 
     pub(crate) fn forget_requests(&self) {
-        self.proxy.iter().for_each(|proxy| proxy.log.clear());
+        if let Some(proxy) = &self.proxy {
+            proxy.log.clear();
+        }
     }
 
     /// Returns the variables that a client of the cluster needs. Those without a value must not be inherited, because

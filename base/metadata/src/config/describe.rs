@@ -149,7 +149,9 @@ fn listener_overrides(image: &Image, properties: &Properties, broker: BrokerId) 
     let describe_key = |(name, (key, candidates)): (&str, (_, Vec<ConfigCandidate>))| {
         let mut described = describe(key, candidates.first().cloned(), candidates, !is_listener_store(name));
         described.name = name.to_owned().into();
-        described.synonyms.iter_mut().for_each(|synonym| synonym.name.clone_from(&described.name));
+        for synonym in &mut described.synonyms {
+            synonym.name.clone_from(&described.name);
+        }
         described
     };
     by_name.into_iter().map(describe_key).collect()

@@ -59,7 +59,9 @@ impl AclImage {
         for by_name in self.patterns.values() {
             for acl in by_name.range::<_, str>((bound, bound)).flat_map(|(_, acls)| acls.iter()) {
                 compared += 1;
-                selected.extend(filter.matches(acl).then_some(acl));
+                if filter.matches(acl) {
+                    selected.push(acl);
+                }
             }
         }
         (selected, compared)
@@ -136,7 +138,9 @@ impl AclImage {
 impl FromIterator<AclBinding> for AclImage {
     fn from_iter<I: IntoIterator<Item = AclBinding>>(acls: I) -> Self {
         let mut image = Self::default();
-        acls.into_iter().for_each(|acl| image.insert(acl));
+        for acl in acls {
+            image.insert(acl);
+        }
         image
     }
 }

@@ -193,7 +193,9 @@ impl RequestWriter<'_> {
         let client_id_bytes = if self.shape.long.as_deref() == Some(&CLIENT_ID[..]) { STRING_BYTES_MAX } else { 1 };
         out.bytes.put_i16(client_id_bytes as i16);
         out.bytes.put_bytes(b'c', client_id_bytes);
-        out.bytes.extend(self.is_flexible().then_some(0));
+        if self.is_flexible() {
+            out.bytes.push(0);
+        }
         self.fields(self.api.request.fields, Distinct::Nothing, &mut out)?;
         let length = (out.bytes.len() - LENGTH_BYTES) as i32;
         out.bytes[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
@@ -260,7 +262,9 @@ impl RequestWriter<'_> {
             FieldType::Array(element) => self.array(element, is_nullable, out)?,
             FieldType::Structs(fields) => self.array(&FieldType::Struct(fields), is_nullable, out)?,
             FieldType::Struct(fields) => {
-                out.bytes.extend(is_nullable.then_some(1));
+                if is_nullable {
+                    out.bytes.push(1);
+                }
                 self.fields(fields, distinct, out)?;
             }
         }
@@ -286,7 +290,9 @@ impl RequestWriter<'_> {
         self.put_length(Some(length), length_width, out);
         out.bytes.put_slice(text.as_bytes());
         out.bytes.put_bytes(b'x', length - text.len());
-        out.name_suffixes.extend(has_suffix.then(|| out.bytes.len() - SUFFIX_BYTES));
+        if has_suffix {
+            out.name_suffixes.push(out.bytes.len() - SUFFIX_BYTES);
+        }
     }
 
     fn array(&mut self, element: &FieldType, is_nullable: bool, out: &mut Encoded) -> Option<()> {

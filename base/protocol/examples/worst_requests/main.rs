@@ -46,7 +46,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let &(_, plane) = PLANES.iter().find(|(name, _)| name == plane).ok_or("unknown plane")?;
     let topic_id = TopicId::parse(topic_id).ok_or("invalid topic id")?.0.into_bytes();
     let mut batches = vec![batch(Compression::None, 1)];
-    batches.extend((api.key == PRODUCE).then(|| batch(Compression::Zstd, DECOMPRESSED_BYTES)));
+    if api.key == PRODUCE {
+        batches.push(batch(Compression::Zstd, DECOMPRESSED_BYTES));
+    }
     for records in &batches {
         // The first producer of a cluster has id 0. Topics are only validated, because they would be legitimate state.
         let target = Target { plane, cluster_id, topic_id, producer: (0, 0), records, validates_only: true };

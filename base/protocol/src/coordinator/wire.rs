@@ -232,7 +232,9 @@ impl RecordWriter {
     /// Writes an array, calling `element` for each element.
     pub fn list<T>(&mut self, elements: impl ExactSizeIterator<Item = T>, mut element: impl FnMut(&mut Self, T)) {
         self.length(elements.len(), false);
-        elements.for_each(|each| element(self, each));
+        for each in elements {
+            element(self, each);
+        }
     }
 
     /// Writes a null array.
@@ -258,14 +260,18 @@ impl RecordWriter {
     pub fn tagged_values(&mut self, fields: &[(usize, Option<&[u8]>)]) {
         let present = fields.iter().filter_map(|(tag, value)| Some((*tag, (*value)?)));
         self.varint(present.clone().count());
-        present.for_each(|(tag, value)| self.tagged_field(tag, |writer| writer.bytes.put_slice(value)));
+        for (tag, value) in present {
+            self.tagged_field(tag, |writer| writer.bytes.put_slice(value));
+        }
     }
 
     /// Like [`Self::tagged_values`], for `i64` values.
     pub fn tagged_i64s(&mut self, fields: &[(usize, Option<i64>)]) {
         let present = fields.iter().filter_map(|(tag, value)| Some((*tag, (*value)?)));
         self.varint(present.clone().count());
-        present.for_each(|(tag, value)| self.tagged_field(tag, |writer| writer.bytes.put_i64(value)));
+        for (tag, value) in present {
+            self.tagged_field(tag, |writer| writer.bytes.put_i64(value));
+        }
     }
 
     fn tagged_field(&mut self, tag: usize, field: impl FnOnce(&mut Self)) {

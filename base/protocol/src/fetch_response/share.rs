@@ -77,7 +77,9 @@ impl<S> ShareResponseData<S> {
         for (topic_id, count) in topics {
             writer.out.put_slice(topic_id.0.as_bytes());
             writer.count(count);
-            partitions.by_ref().take(count).for_each(|partition| writer.share_partition(partition, is_fetch, &len));
+            for partition in partitions.by_ref().take(count) {
+                writer.share_partition(partition, is_fetch, &len);
+            }
             writer.end_of_struct();
         }
         writer.endpoints(&self.node_endpoints);

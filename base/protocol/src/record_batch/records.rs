@@ -71,7 +71,8 @@ pub(super) fn first_larger_than(mut payload: &[u8], limit: usize) -> Option<i32>
         if length > limit {
             return Some(index);
         }
-        (payload, index) = (payload.get(length..)?, index + 1);
+        payload = payload.get(length..)?;
+        index += 1;
     }
     None
 }
@@ -116,19 +117,25 @@ impl<'a> RecordViews<'a> {
                 while index < until
                     && let Some((after, timestamp)) = after_simple_record(rest, index as usize, keys_required)
                 {
-                    (before, rest, index, latest) = (rest, after, index + 1, latest.max(timestamp));
+                    before = rest;
+                    rest = after;
+                    index += 1;
+                    latest = latest.max(timestamp);
                 }
                 if index < until || index >= end {
                     break;
                 }
                 let record = &before[..before.len() - rest.len()];
                 let count = count_repeats(record, rest, index..end.min(*TWO_BYTE_DELTAS.end() + 1)).unwrap_or(0);
-                (rest, index) = (&rest[count * record.len()..], index + count as i32);
+                rest = &rest[count * record.len()..];
+                index += count as i32;
                 // If records repeated, parse one more, whose timestamp may differ, and look for repeats again.
                 // Otherwise the sizes vary, so stop looking.
                 until = if count > 0 { index.saturating_add(1).min(end) } else { end };
             }
-            (self.rest, self.next_index, self.offset_delta_min) = (rest, index, index);
+            self.rest = rest;
+            self.next_index = index;
+            self.offset_delta_min = index;
         }
         (index, (latest / 2) as i64)
     }

@@ -106,14 +106,18 @@ impl Format {
         header.put_i16(self.version);
         header.put_i32(correlation_id);
         header.put_i16(-1);
-        header.extend(self.has_tagged_header.then_some(0));
+        if self.has_tagged_header {
+            header.push(0);
+        }
         self.encode(&header, request)
     }
 
     /// Returns the frame of a response, without the length prefix.
     pub fn encode_response(self, correlation_id: i32, response: &Struct) -> Bytes {
         let mut header = correlation_id.to_be_bytes().to_vec();
-        header.extend(self.has_tagged_header.then_some(0));
+        if self.has_tagged_header {
+            header.push(0);
+        }
         self.encode(&header, response).slice(LENGTH_BYTES..)
     }
 
@@ -168,7 +172,9 @@ impl Format {
             (Value::List(elements), _) => {
                 self.put_length(kind, elements.len() as i32, out);
                 let element = if let FieldType::Array(element) = kind { *element } else { kind };
-                elements.iter().for_each(|value| self.put_value(element, value, out));
+                for value in elements {
+                    self.put_value(element, value, out);
+                }
             }
             (Value::Struct(inner), _) => self.put_struct(inner, out),
         }

@@ -151,7 +151,8 @@ impl Executor {
         });
         let mut all: Vec<_> = tasks.filter_map(|task| task.body.map(|(future, _)| (task.process, future))).collect();
         all.append(&mut self.abandoned);
-        (self.queue, self.free) = (BinaryHeap::new(), Vec::new());
+        self.queue = BinaryHeap::new();
+        self.free = Vec::new();
         all
     }
 

@@ -111,8 +111,12 @@ impl Network {
 fn with_net<T>(sim: &Simulation, action: impl FnOnce(&mut Network, &mut NetworkEffects) -> T) -> T {
     let mut effects = sim.effects.take();
     let result = action(&mut sim.net.borrow_mut(), &mut effects);
-    effects.events.drain(..).for_each(|(node, event)| sim.record_network(node, &event));
-    effects.wake.drain(..).for_each(Waker::wake);
+    for (node, event) in effects.events.drain(..) {
+        sim.record_network(node, &event);
+    }
+    for waker in effects.wake.drain(..) {
+        waker.wake();
+    }
     // The next operation reuses the allocations.
     sim.effects.set(effects);
     result
@@ -201,7 +205,9 @@ pub fn heal(from: NodeId, to: NodeId) {
 /// Reopens all links without changing their configuration.
 pub fn heal_all() {
     let blocked = sim(|sim| sim.net.borrow().links.not_open());
-    blocked.into_iter().for_each(|(from, to)| heal(from, to));
+    for (from, to) in blocked {
+        heal(from, to);
+    }
 }
 
 /// Sends the held packets after a random wait below `wait_max` nanoseconds, and delivers the held acknowledgements.

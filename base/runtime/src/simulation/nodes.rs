@@ -104,7 +104,10 @@ fn start_incarnation(sim: &Simulation, node_id: NodeId) -> ProcessId {
     let mut node = node(sim, node_id);
     assert!(!node.running, "{} is already running: crash it or wait for its program to exit", node.name);
     node.incarnation += 1;
-    (node.running, node.powered, node.paused, node.stalled_until) = (true, true, false, 0);
+    node.running = true;
+    node.powered = true;
+    node.paused = false;
+    node.stalled_until = 0;
     ProcessId { node: node_id, incarnation: node.incarnation }
 }
 
@@ -148,7 +151,8 @@ pub fn crash(node_id: NodeId, kind: CrashKind) {
 
 fn end_incarnation(sim: &Simulation, node_id: NodeId, kind: CrashKind) -> ProcessId {
     let mut node = node(sim, node_id);
-    (node.running, node.paused) = (false, false);
+    node.running = false;
+    node.paused = false;
     node.powered &= kind == CrashKind::Process;
     node.waiting.clear();
     ProcessId { node: node_id, incarnation: node.incarnation }
@@ -191,7 +195,9 @@ pub fn resume(node_id: NodeId) {
             node.paused = false;
             std::mem::take(&mut node.waiting)
         };
-        waiting.into_iter().for_each(|id| sim.reschedule(id, sim.now.get()));
+        for id in waiting {
+            sim.reschedule(id, sim.now.get());
+        }
     });
 }
 

@@ -317,7 +317,9 @@ fn deadlocked(sim: &Simulation) -> SimFailure {
 /// Drops the remaining futures, or leaks them after a failure. All nodes are stopped first, so that destructors cannot
 /// perform I/O.
 fn tear_down(sim: &Simulation, drop_all: bool) {
-    sim.nodes.borrow_mut().iter_mut().for_each(|node| node.running = false);
+    for node in sim.nodes.borrow_mut().iter_mut() {
+        node.running = false;
+    }
     let remaining = sim.executor.borrow_mut().take_all();
     let subscribers = std::mem::take(&mut *sim.subscribers.borrow_mut());
     for (process, future) in remaining {

@@ -76,7 +76,9 @@ impl Simulation {
     /// subscribers.
     fn notify(&self, envelope: &EventEnvelope, event: &dyn Event) {
         let mut active = std::mem::take(&mut *self.subscribers.borrow_mut());
-        active.iter_mut().for_each(|subscriber| subscriber(envelope, event));
+        for subscriber in active.iter_mut() {
+            subscriber(envelope, event);
+        }
         let mut subscribers = self.subscribers.borrow_mut();
         let added = std::mem::replace(&mut *subscribers, active);
         subscribers.extend(added);

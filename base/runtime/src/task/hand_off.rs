@@ -208,7 +208,12 @@ pub fn run_in_order(jobs: Vec<BlockingJob>) {
     let runtime = Handle::try_current().ok();
     #[cfg(feature = "simulation")]
     let runtime = runtime.filter(|_| crate::simulation::current_process().is_none());
-    let Some(runtime) = runtime else { return jobs.into_iter().for_each(|job| job()) };
+    let Some(runtime) = runtime else {
+        for job in jobs {
+            job();
+        }
+        return;
+    };
     let mut left = jobs.len();
     let queue = Arc::new(Mutex::new(JobQueue { jobs: jobs.into(), runner: 0 }));
     while left > 0 {
@@ -237,7 +242,11 @@ fn start_runner(runtime: &Handle, queue: Arc<Mutex<JobQueue>>) -> mpsc::Receiver
         let _running = running;
         let _fatal = PanicGuard::new();
         let next = || Some(lock(&queue)).filter(|queue| queue.runner == runner)?.jobs.pop_front();
-        as_blocking_thread(|| std::iter::from_fn(next).for_each(|job| job()));
+        as_blocking_thread(|| {
+            while let Some(job) = next() {
+                job();
+            }
+        });
     });
     ended
 }

@@ -103,9 +103,13 @@ impl TokenValidator {
 
     fn store(&self, fetched: Result<Keys, String>) {
         let mut cache = self.cache.lock();
-        (cache.fetched_at, cache.is_stale) = (time::now(), fetched.is_err());
+        cache.fetched_at = time::now();
+        cache.is_stale = fetched.is_err();
         match fetched {
-            Ok(keys) => (cache.keys, cache.error) = (keys, None),
+            Ok(keys) => {
+                cache.keys = keys;
+                cache.error = None;
+            }
             Err(error) if cache.error.as_ref() == Some(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, keys = cache.keys.len(), "JWKS refresh failed: keeping the previous keys");
@@ -140,7 +144,8 @@ impl TokenValidator {
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         validation.set_issuer(&[&self.issuer]);
         validation.set_audience(&self.audiences);
-        (validation.leeway, validation.validate_nbf) = (self.skew_seconds, true);
+        validation.leeway = self.skew_seconds;
+        validation.validate_nbf = true;
         let (keys, mut error) = (self.cache.lock().keys.clone(), None);
         for (_, key) in keys
             .iter()

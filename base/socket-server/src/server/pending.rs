@@ -61,7 +61,8 @@ impl PendingConnections {
         }
         let id = state.next;
         let evicted = Arc::new(Notify::new());
-        (state.next, state.count) = (id + 1, state.count + 1);
+        state.next = id + 1;
+        state.count += 1;
         state.by_ip.entry(ip).or_default().insert(id, (now, evicted.clone()));
         Some(PendingTicket { owner: self.clone(), ip, id, evicted })
     }

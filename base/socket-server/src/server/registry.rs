@@ -92,7 +92,9 @@ impl ConnectionRegistry {
     /// Signals every connection to close, and waits until all have.
     pub(super) async fn close_all(&self) {
         self.open.lock().is_closing = true;
-        self.open.lock().stop_signals.values().for_each(|stop| stop.notify_one());
+        for stop in self.open.lock().stop_signals.values() {
+            stop.notify_one();
+        }
         self.wait_until(|| self.open.lock().stop_signals.is_empty()).await;
     }
 
@@ -173,7 +175,9 @@ impl ConnectionEntry {
             let mut open = self.registry.open.lock();
             if let Some(ip) = self.ip.take() {
                 let from_ip = open.by_ip.remove(&ip).expect("the address was counted") - 1;
-                open.by_ip.extend((from_ip > 0).then_some((ip, from_ip)));
+                if from_ip > 0 {
+                    open.by_ip.insert(ip, from_ip);
+                }
             }
             if std::mem::take(&mut self.has_slot) {
                 *open.slots.get_mut(&self.listener).expect("the slot was counted") -= 1;

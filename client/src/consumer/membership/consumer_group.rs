@@ -228,7 +228,9 @@ impl ConsumerProtocolMembership {
     /// members may briefly consume the same partition.
     fn reported(&self) -> Assignment {
         let mut reported = self.applying.clone();
-        self.current.iter().chain(&self.target).for_each(|assignment| extend(&mut reported, assignment));
+        for assignment in self.current.iter().chain(&self.target) {
+            extend(&mut reported, assignment);
+        }
         reported
     }
 

@@ -496,7 +496,9 @@ impl TransactionManager {
                 matches!(request, TransactionRequest::AddPartitionsToTxn(_) | TransactionRequest::AddOffsetsToTxn(_));
             if let TransactionRequest::TxnOffsetCommit(group, offsets) = request {
                 let late = self.transaction.late_offsets.entry(group.group_id.clone()).or_default();
-                offsets.iter().for_each(|(tp, offset)| _ = late.entry(tp.clone()).or_insert_with(|| offset.clone()));
+                for (tp, offset) in offsets.iter() {
+                    late.entry(tp.clone()).or_insert_with(|| offset.clone());
+                }
             }
         }
         if is_fatal(&error) || matches!(self.phase, Phase::Fatal(_)) {

@@ -235,7 +235,9 @@ impl<'a> ForwardedRequest<'a> {
         if has_quotas {
             self.context.refund_mutations(operation.refund(&response, &image, properties));
         }
-        removed.into_iter().flatten().for_each(|removed| R::Operation::append(&mut response, removed));
+        for removed in removed.into_iter().flatten() {
+            R::Operation::append(&mut response, removed);
+        }
         if is_standby {
             return self.redirect(&response);
         }

@@ -60,7 +60,9 @@ impl PartitionLag {
                 ..blank(partition.clone())
             }));
         }
-        rows.iter().for_each(|row| drop(committed.remove(&row.partition)));
+        for row in &rows {
+            committed.remove(&row.partition);
+        }
         rows.extend(committed.into_iter().map(|(tp, committed)| Self { committed: Some(committed), ..blank(tp) }));
         let listed: SortedSet<PartitionName> = rows.iter().map(|row| row.partition.clone()).collect();
         for topic in listed.iter().map(|tp| &tp.topic).collect::<SortedSet<_>>() {
@@ -120,7 +122,9 @@ impl ConsumerGroupService {
         let used = stored.iter().chain(assigned);
         let has_leader = self.partitions_of(used.map(|tp| &*tp.topic).collect()).await?;
         let mut counts: SortedMap<&str, usize> = SortedMap::new();
-        has_leader.keys().for_each(|tp| *counts.entry(&tp.topic).or_default() += 1);
+        for tp in has_leader.keys() {
+            *counts.entry(&tp.topic).or_default() += 1;
+        }
         let online: Vec<PartitionName> = has_leader.keys().filter(|tp| has_leader[*tp]).cloned().collect();
         let starts = self.consumer.beginning_offsets(&online, self.timeout).await?;
         let ends = self.consumer.end_offsets(&online, self.timeout).await?;
@@ -129,7 +133,8 @@ impl ConsumerGroupService {
             let mut rows =
                 PartitionLag::of_group(&groups[&group], offsets, |topic| counts.get(topic).copied().unwrap_or(0));
             for row in &mut rows {
-                (row.log_start, row.log_end) = (starts.get(&row.partition).copied(), ends.get(&row.partition).copied());
+                row.log_start = starts.get(&row.partition).copied();
+                row.log_end = ends.get(&row.partition).copied();
             }
             lags.insert(group, rows);
         }

@@ -107,7 +107,8 @@ impl ProbePlan {
     /// Returns a plan that waits for `timeout` at each exchange with a server.
     pub fn new(options: &ClusterOptions, timeout: Duration) -> Self {
         let mut options = options.clone();
-        (options.connection.connect_timeout, options.connection.request_timeout) = (timeout, timeout);
+        options.connection.connect_timeout = timeout;
+        options.connection.request_timeout = timeout;
         Self {
             options,
             asks_quorum: false,

@@ -321,7 +321,9 @@ impl ClusterHealth {
             };
             let faulty: Vec<i32> =
                 local.states.keys().copied().filter(|id| has_fault(*id) && !is_reported(id)).collect();
-            messages.extend((!faulty.is_empty()).then(|| local.explain(&faulty)));
+            if !faulty.is_empty() {
+                messages.push(local.explain(&faulty));
+            }
         }
         let replicas = self.topics.values().flat_map(|topic| &topic.partitions).flat_map(|one| &one.replicas);
         let expected = replicas.map(|id| id.0).chain(local.into_iter().flat_map(|local| local.ports.values().copied()));

@@ -286,7 +286,9 @@ fn select<'a>(
             running.get(&change.tp).is_none_or(|current| current.target.iter().any(|id| drained.contains(id)));
         let has_room = change.adding().all(|id| copying.get(&id).is_none_or(|replicas| *replicas < concurrency));
         if is_free && has_room && is_usable(&change.to) && selected.len() < BATCH_MAX {
-            change.adding().for_each(|id| *copying.entry(id).or_default() += 1);
+            for id in change.adding() {
+                *copying.entry(id).or_default() += 1;
+            }
             selected.push(change);
         }
     }
@@ -315,7 +317,9 @@ async fn bytes_left(
 ) -> u64 {
     let mut copying: SortedMap<BrokerId, Vec<PartitionName>> = SortedMap::new();
     for (tp, reassignment) in running {
-        reassignment.adding().for_each(|id| copying.entry(id).or_default().push(tp.clone()));
+        for id in reassignment.adding() {
+            copying.entry(id).or_default().push(tp.clone());
+        }
     }
     let mut left: u64 = pending.iter().map(|change| survey.bytes_to_copy(change)).sum();
     let admin = Admin::new(session.cluster.clone(), PROGRESS_TIMEOUT);

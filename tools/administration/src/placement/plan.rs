@@ -143,7 +143,9 @@ impl Layout {
     fn place(&mut self) {
         let mut loads = Loads::new(self);
         for (topic, replicas) in self.topics.iter().zip(&self.replicas) {
-            replicas.iter().for_each(|broker| loads.adjust(*topic, *broker, true));
+            for broker in replicas.iter() {
+                loads.adjust(*topic, *broker, true);
+            }
         }
         for partition in 0..self.replicas.len() {
             let topic = self.topics[partition];
@@ -174,7 +176,9 @@ impl Layout {
         let (staying, moving): (Vec<usize>, Vec<usize>) = (0..self.replicas.len()).partition(stays);
         let mut loads = Loads::new(self);
         for partition in staying {
-            self.holders(Unit::Leader, partition).iter().for_each(|it| loads.adjust(self.topics[partition], *it, true));
+            for broker in self.holders(Unit::Leader, partition).iter() {
+                loads.adjust(self.topics[partition], *broker, true);
+            }
         }
         for partition in moving {
             let topic = self.topics[partition];
@@ -307,7 +311,9 @@ impl<'a> Balancer<'a> {
         let none = Offers { partitions: SortedSet::new(), counts: vec![0; brokers], searches };
         let mut balancer =
             Self { loads: Loads::new(layout), layout, unit, offers: vec![[none.clone(), none]; brokers] };
-        (0..partitions).for_each(|partition| balancer.account(partition, true));
+        for partition in 0..partitions {
+            balancer.account(partition, true);
+        }
         balancer
     }
 

@@ -182,10 +182,12 @@ impl RecordDecoder {
         let until = time::now() + RETRY_PAUSE + RETRY_FACTOR * started_at.elapsed();
         if let Err(RegistryError::Unavailable(why)) = &fetched {
             // A local registry may come back at another port.
-            (self.outage, self.registry) = (Some((why.clone(), until)), None);
+            self.outage = Some((why.clone(), until));
+            self.registry = None;
         }
         if self.cache_bytes > CACHE_BYTES_MAX {
-            (self.cache, self.cache_bytes) = (SortedMap::new(), 0);
+            self.cache = SortedMap::new();
+            self.cache_bytes = 0;
         }
         self.cache_bytes += fetched.as_ref().map_or(0, |(_, bytes)| *bytes).max(ENTRY_BYTES_MIN);
         let result = fetched.map(|(schema, _)| schema).map_err(String::from);

@@ -195,7 +195,9 @@ pub(super) fn client_options(servers: Vec<String>, file: Option<&Path>) -> Resul
     let properties = client_config::read(file, &[])?;
     let unused = properties.iter().filter(|(key, _)| !client_config::is_connection_key(key));
     let unused = unused.filter(|(key, value)| !RegistryClient::uses_property(key, value));
-    unused.for_each(|(key, _)| client_config::warn_without_effect(key));
+    for (key, _) in unused {
+        client_config::warn_without_effect(key);
+    }
     client_config::cluster_options(servers, &properties)
 }
 

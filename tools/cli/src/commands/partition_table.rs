@@ -60,7 +60,9 @@ impl InternalTopics {
         let mut facts = vec![counted(self.partitions, "partition")];
         for (number, state) in [(self.without_leader, "without a leader"), (self.under_replicated, "under-replicated")]
         {
-            facts.extend((number > 0).then(|| format!("{number} {state}")));
+            if number > 0 {
+                facts.push(format!("{number} {state}"));
+            }
         }
         if !self.names.is_empty() {
             println!("\ninternal topics ({}): {}", self.names.join(", "), facts.join(", "));

@@ -175,7 +175,8 @@ async fn alter(
     admin.alter_client_quotas(entity, changes).await.map_err(|error| CliError::new(format!("{subject}: {error}")))?;
     let report = |(key, value): &(&str, Option<f64>)| {
         let mut object: Value = names().map(|(entity_type, name)| (output::json_key(entity_type), name)).collect();
-        (object["key"], object["value"]) = (json!(key), value.map(number).into());
+        object["key"] = json!(key);
+        object["value"] = value.map(number).into();
         let action = value.map_or_else(|| format!("deleted {key}"), |value| format!("set {key}={value}"));
         Ok((format!("{action} for {subject}"), object))
     };

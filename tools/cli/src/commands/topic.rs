@@ -306,7 +306,9 @@ async fn elect(
         rows.push(vec![Value::from(name), partition.partition.0.into(), result.into()]);
     }
     output::print_rows(format, &["TOPIC", "PARTITION", "RESULT"], &rows)?;
-    advice.iter().for_each(|line| eprintln!("gregor: {line}"));
+    for line in &advice {
+        eprintln!("gregor: {line}");
+    }
     match failed {
         0 => Ok(()),
         _ => Err(CliError::new(format!("the election failed for {failed} of {} partitions", rows.len()))),
@@ -335,7 +337,9 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
     }
     for (name, topic) in shown() {
         let advice = topic.partitions.iter().filter_map(|partition| leaderless::advise(name, partition));
-        advice.for_each(|line| eprintln!("gregor: {line}"));
+        for line in advice {
+            eprintln!("gregor: {line}");
+        }
     }
     let mut led = Vec::new();
     for (name, topic) in &topics {

@@ -270,8 +270,8 @@ impl VerifyArgs {
         let ((sent, seconds), faults) = self.with_faults(target, &ledger, self.write(cluster, topic, &ledger)).await?;
         progress(|| format!("reading back {} partitions", self.partitions));
         let mut report = self.read(cluster, topic, &ledger, sent).await?;
-        (report.faults_injected, report.acknowledged_per_second) =
-            (faults, (report.acknowledged as f64 / seconds) as u64);
+        report.faults_injected = faults;
+        report.acknowledged_per_second = (report.acknowledged as f64 / seconds) as u64;
         if let Some(error) = &ledger.lock().first_error
             && self.output == OutputFormat::Table
         {
@@ -353,7 +353,8 @@ impl VerifyArgs {
         }
         let ledger = ledger.lock();
         report.acknowledged = ledger.acknowledged.len() as u64;
-        (report.rejected, report.unknown) = (ledger.rejected.len() as u64, ledger.unknown);
+        report.rejected = ledger.rejected.len() as u64;
+        report.unknown = ledger.unknown;
         report.rejected_but_read = ledger.rejected.iter().filter(|number| found.contains_key(number)).count() as u64;
         report.longest_gap_ms = u64::try_from(ledger.longest_gap.as_millis()).unwrap_or(u64::MAX);
         for (number, offset) in &ledger.acknowledged {

@@ -294,7 +294,9 @@ async fn add(admin: &Admin, entries: Entries) -> Result<(), CliError> {
         let existing = admin.describe_acls(&pattern.filter(None), None).await.map_err(command_error)?;
         let (present, missing): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|entry| existing.contains(&binding(entry.clone())));
-        present.iter().for_each(|entry| println!("Acl (pattern={pattern}, entry={entry}) already exists."));
+        for entry in present.iter() {
+            println!("Acl (pattern={pattern}, entry={entry}) already exists.");
+        }
         if !missing.is_empty() {
             println!("Adding ACLs for resource `{pattern}`: \n {}", indented(&missing));
             admin.create_acls(&missing.into_iter().map(binding).collect::<Vec<_>>()).await.map_err(command_error)?;

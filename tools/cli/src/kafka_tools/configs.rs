@@ -107,7 +107,9 @@ fn selection(options: &ToolOptions) -> Result<Vec<(&str, QuotaMatch)>, CliError>
         given.extend(options.get(option).map(|name| (entity_type, QuotaMatch::Exact(name.to_owned()))));
     }
     for &(option, entity_type) in DEFAULT_OPTIONS {
-        given.extend(options.has(option).then_some((entity_type, QuotaMatch::Default)));
+        if options.has(option) {
+            given.push((entity_type, QuotaMatch::Default));
+        }
     }
     let types: Vec<&str> = given.iter().map(|(entity_type, _)| *entity_type).collect();
     let problem = match types[..] {

@@ -260,14 +260,20 @@ async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<()
         groups.admin.list_groups(&states, &types).await.map_err(|error| client_error(GroupKind::Consumer, &error))?;
     let listed: Vec<_> = listed.into_iter().filter(|group| group.is_consumer_group()).collect();
     if !options.has("--state") && !options.has("--type") {
-        listed.iter().for_each(|group| println!("{}", group.group_id));
+        for group in &listed {
+            println!("{}", group.group_id);
+        }
         return Ok(());
     }
     let widths = [column_width(listed.iter().map(|group| &*group.group_id), COLUMN_MIN) + 10, 20, 20];
     let print = |group: &str, kind: &str, state: &str| {
         let mut cells = vec![group];
-        cells.extend(options.has("--type").then_some(kind));
-        cells.extend(options.has("--state").then_some(state));
+        if options.has("--type") {
+            cells.push(kind);
+        }
+        if options.has("--state") {
+            cells.push(state);
+        }
         println!("{}", format_row(&cells, &widths));
     };
     print("GROUP", "TYPE", "STATE");

@@ -131,7 +131,9 @@ impl Invocation<'_> {
     async fn generate(&self, topics: Vec<String>) -> Result<(), CliError> {
         let mut racks = self.racks(parse_brokers(self.options.required("--broker-list")?)?).await?;
         if self.options.has("--disable-rack-aware") {
-            racks.values_mut().for_each(|rack| *rack = None);
+            for rack in racks.values_mut() {
+                *rack = None;
+            }
         } else if racks.values().any(Option::is_some) && racks.values().any(Option::is_none) {
             return Err(CliError::new(
                 "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica \

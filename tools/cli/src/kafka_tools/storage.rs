@@ -144,7 +144,9 @@ fn info(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let list = |heading: &str, plural_suffix: &str, lines: &[String]| {
         if !lines.is_empty() {
             println!("{heading}{}:", if lines.len() == 1 { "" } else { plural_suffix });
-            lines.iter().for_each(|line| println!("  {line}"));
+            for line in lines {
+                println!("  {line}");
+            }
             println!();
         }
     };

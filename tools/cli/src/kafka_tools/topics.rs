@@ -126,7 +126,9 @@ async fn selected_topics(admin: &Admin, options: &ToolOptions) -> Result<Vec<Str
 }
 
 async fn list(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
-    selected_topics(admin, options).await?.iter().for_each(|topic| println!("{topic}"));
+    for topic in selected_topics(admin, options).await?.iter() {
+        println!("{topic}");
+    }
     Ok(())
 }
 

@@ -76,7 +76,8 @@ impl Sampler {
                     let mut topics = topics_of(metadata.insert(response), before);
                     Box::pin(self.add_min_isr(&source, &mut topics, before)).await;
                     Box::pin(self.add_eligible_replicas(&source, &mut topics)).await;
-                    (after.topics, after.described_at) = (Arc::new(topics), after.at);
+                    after.topics = Arc::new(topics);
+                    after.described_at = after.at;
                 }
                 Err(error) => health.topics_error = Some(error),
             }
@@ -185,7 +186,8 @@ impl Sampler {
                 let found = |listed: &ListedOffsets| *listed.get(&tp)?.as_ref().ok()?;
                 let gained = found(&ends).zip(partition.end).map_or(0, |(now, before)| (now.0 - before.0).max(0));
                 partition.rate += weight * (gained as f64 * 1000.0 / elapsed_ms - partition.rate);
-                (partition.start, partition.end) = (found(&starts).or(partition.start), found(&ends).or(partition.end));
+                partition.start = found(&starts).or(partition.start);
+                partition.end = found(&ends).or(partition.end);
             }
         }
     }
@@ -201,7 +203,8 @@ impl Sampler {
             }
         }
         let responses = join_all(calls).await;
-        (cluster.size_error, self.damage) = (None, DamageSurvey::default());
+        cluster.size_error = None;
+        self.damage = DamageSurvey::default();
         let topics = Arc::make_mut(&mut cluster.topics);
         for (id, response) in asked.into_iter().zip(responses) {
             let Ok(response) = response else { continue };

@@ -96,7 +96,9 @@ async fn add_lag(groups: &mut SortedMap<String, GroupStatus>, cluster: &ClusterS
     let mut doubtful = SortedSet::new();
     for row in groups.values_mut().flat_map(|group| &mut group.partitions) {
         (row.log_start, row.log_end) = cluster.partition(&row.partition).map_or((None, None), |it| (it.start, it.end));
-        doubtful.extend(is_ahead(row).then(|| row.partition.clone()));
+        if is_ahead(row) {
+            doubtful.insert(row.partition.clone());
+        }
     }
     let ends =
         offsets::list(brokers, cluster, &Vec::from_iter(doubtful), LATEST, IsolationLevel::ReadUncommitted).await;

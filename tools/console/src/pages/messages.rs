@@ -241,7 +241,8 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
         if chunks.send(Ok(event(&data).into())).await.is_err() || next.is_none() {
             return;
         }
-        (sent_at, is_first) = (time::now(), false);
+        sent_at = time::now();
+        is_first = false;
     }
 }
 

@@ -264,7 +264,8 @@ pub(super) fn indent_json(bytes: &[u8]) -> Option<String> {
     let mut previous = ' ';
     for symbol in text.chars() {
         if is_quoted {
-            (is_quoted, is_escaped) = (is_escaped || symbol != '"', !is_escaped && symbol == '\\');
+            is_quoted = is_escaped || symbol != '"';
+            is_escaped = !is_escaped && symbol == '\\';
         } else if symbol.is_ascii_whitespace() {
             continue;
         } else {
@@ -276,7 +277,8 @@ pub(super) fn indent_json(bytes: &[u8]) -> Option<String> {
             } else if previous == ':' {
                 out.push(' ');
             }
-            (is_quoted, previous) = (symbol == '"', symbol);
+            is_quoted = symbol == '"';
+            previous = symbol;
         }
         out.push(symbol);
     }

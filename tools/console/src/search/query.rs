@@ -97,7 +97,9 @@ impl SearchQuery {
             ScanStart::Time(_) => Some(format!("--from-time={}", given.text("time").trim())),
             ScanStart::Live => None,
         });
-        options.extend((self.start != ScanStart::Live).then(|| "--exit".to_owned()));
+        if self.start != ScanStart::Live {
+            options.push("--exit".to_owned());
+        }
         if self.filter.is_some() {
             options.extend(["--grep".to_owned(), given.text("text").to_owned()]);
             options.extend(["regex", "ignore-case"].into_iter().filter(|it| given.has(it)).map(|it| format!("--{it}")));

@@ -33,7 +33,11 @@ impl CommittedReader {
     /// Polls once.
     pub async fn poll(&self, timeout: Duration) {
         match self.consumer.poll(timeout).await {
-            Ok(records) => records.iter().for_each(|record| emit_polled(record, self.reader)),
+            Ok(records) => {
+                for record in records.iter() {
+                    emit_polled(record, self.reader);
+                }
+            }
             Err(error) => on_poll_error(&self.cluster, &self.consumer, &error).await,
         }
     }
@@ -58,7 +62,8 @@ impl CommittedReader {
         while let Some((tp, end)) = ends.iter().find(|(tp, end)| position(tp) < **end) {
             let total = partitions.iter().map(|tp| position(tp).0).sum();
             if total > reached {
-                (reached, since) = (total, time::now());
+                reached = total;
+                since = time::now();
             } else if since.elapsed() > stall_timeout {
                 if !must_complete {
                     break;

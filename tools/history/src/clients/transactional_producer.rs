@@ -113,7 +113,8 @@ impl TransactionalProducer {
         let producer = identity.producer;
         let version = identity.version;
         self.emit(TransactionAction::Began { number, producer, version, unanswered });
-        (self.begun, self.must_abort) = (number + 1, false);
+        self.begun = number + 1;
+        self.must_abort = false;
         true
     }
 
@@ -161,7 +162,9 @@ impl TransactionalProducer {
     ) {
         let Some(producer) = self.usable() else { return };
         let name = TransactionName { client: self.client, number: self.begun - 1 };
-        offsets.values_mut().for_each(|offset| offset.metadata = name.to_string());
+        for offset in offsets.values_mut() {
+            offset.metadata = name.to_string();
+        }
         let sent = offsets.iter().map(|(tp, sent)| (tp.clone(), sent.offset)).collect();
         self.emit(TransactionAction::OffsetsSent { group: group.group_id.clone(), offsets: sent });
         match complete!(producer.send_offsets_to_transaction(offsets.clone(), group)) {

@@ -67,7 +67,9 @@ impl Event for ReaderEvent {
     fn digest(&self, into: &mut Digest) {
         into.str(&self.application.to_string());
         if let ReaderAction::Reached(positions) = &self.action {
-            positions.values().for_each(|position| into.i64(position.0));
+            for position in positions.values() {
+                into.i64(position.0);
+            }
         }
     }
 }

@@ -128,7 +128,9 @@ impl Event for ShareClientEvent {
         into.str(&self.group);
         into.str(&self.member_id);
         if let Some(ShareDelivery { from, offset, delivery_count, .. }) = self.action.delivery() {
-            [from.partition.0.into(), offset.0, (*delivery_count).into()].into_iter().for_each(|it| into.i64(it));
+            into.i64(from.partition.0.into());
+            into.i64(offset.0);
+            into.i64((*delivery_count).into());
         }
     }
 }

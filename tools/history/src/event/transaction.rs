@@ -167,10 +167,14 @@ impl Event for TransactionEvent {
             TransactionAction::OffsetsSent { offsets, .. }
             | TransactionAction::OffsetsOverwritten { offsets, .. }
             | TransactionAction::InputEnded { ends: offsets, .. } => {
-                offsets.values().for_each(|offset| into.i64(offset.0));
+                for offset in offsets.values() {
+                    into.i64(offset.0);
+                }
             }
             TransactionAction::OffsetsFetched { offsets } => {
-                offsets.values().flatten().for_each(|(offset, _)| into.i64(offset.0));
+                for (offset, _) in offsets.values().flatten() {
+                    into.i64(offset.0);
+                }
             }
             TransactionAction::InitInvoked { .. }
             | TransactionAction::CommitInvoked

@@ -73,7 +73,9 @@ impl Tally {
     /// Counts one more thing, and its fate if there is evidence of one.
     pub fn add(&mut self, fate: Option<Fate>) {
         self.total += 1;
-        fate.into_iter().for_each(|fate| self.add_fate(fate));
+        if let Some(fate) = fate {
+            self.add_fate(fate);
+        }
     }
 
     /// Counts the fate of a thing that is already in the total.

@@ -158,6 +158,8 @@ fn newest_offsets(records: &[&MeasuredRecord], found: &SortedMap<RecordTag, Offs
 /// Groups records by their partition.
 pub(super) fn by_partition(records: &Records) -> SortedMap<PartitionName, Vec<&MeasuredRecord>> {
     let mut partitions: SortedMap<_, Vec<_>> = SortedMap::new();
-    records.values().for_each(|record| partitions.entry(record.partition.name()).or_default().push(record));
+    for record in records.values() {
+        partitions.entry(record.partition.name()).or_default().push(record);
+    }
     partitions
 }

@@ -163,8 +163,10 @@ impl OutcomeMeter {
             }
             ClientEvent::SendAcknowledged { to, tag, offset, safe } => {
                 let Some(record) = self.records.get_mut(tag) else { return };
-                (record.partition, record.offset) = (to.clone(), *offset);
-                (record.acknowledged_at, record.is_acks_all) = (Some(at), *safe);
+                record.partition = to.clone();
+                record.offset = *offset;
+                record.acknowledged_at = Some(at);
+                record.is_acks_all = *safe;
                 if record.transaction.is_none() {
                     record.promised_at = Some(at);
                 }
@@ -181,7 +183,9 @@ impl OutcomeMeter {
     }
 
     fn sent(&mut self, at: u64, to: &NamedPartition, tag: RecordTag, key: Option<RecordKey>) {
-        self.current_mut(tag.writer).into_iter().for_each(|transaction| transaction.records.push(tag));
+        if let Some(transaction) = self.current_mut(tag.writer) {
+            transaction.records.push(tag);
+        }
         let record = MeasuredRecord {
             tag,
             partition: to.clone(),
@@ -271,7 +275,9 @@ impl OutcomeMeter {
                 reads.topics.extend(partitions.iter().map(|partition| partition.topic.to_string()));
             }
             MemberAction::CommitInvoked { offsets, .. } => {
-                offsets.iter().for_each(|(partition, (offset, _))| reads.of(partition).reached(at, *offset));
+                for (partition, (offset, _)) in offsets.iter() {
+                    reads.of(partition).reached(at, *offset);
+                }
             }
             _ => {}
         }
@@ -353,7 +359,9 @@ impl OutcomeMeter {
                 sent.iter().any(|(partition, sent)| fetched.get(partition).is_some_and(|value| is_older(value, *sent)));
         }
         for (partition, (offset, metadata)) in fetched.iter().filter_map(|(tp, value)| Some((tp, value.as_ref()?))) {
-            self.readers.of(client).into_iter().for_each(|reads| reads.of(partition).reached(at, *offset));
+            if let Some(reads) = self.readers.of(client) {
+                reads.of(partition).reached(at, *offset);
+            }
             if let Some(sender) = TransactionName::parse(metadata).and_then(|name| self.transactions.get_mut(&name)) {
                 sender.are_offsets_visible = true;
                 sender.were_offsets_read_early |= sender.result.is_none();
@@ -391,7 +399,9 @@ impl OutcomeMeter {
         }
         let Some(final_log) = final_log else { return all };
         let counted = OutcomeName::ALL.into_iter().filter(|name| name.is_harm() && *name != OutcomeName::Offline);
-        counted.for_each(|name| all.outcomes.set(name, Some(0)));
+        for name in counted {
+            all.outcomes.set(name, Some(0));
+        }
         let partitions = by_partition(&self.records);
         let mut in_log = SortedMap::new();
         for (name, records) in &partitions {
@@ -489,7 +499,9 @@ impl OutcomeMeter {
                             reads.passed_at(record).unwrap_or(self.last_event_at)
                         }
                         _ => {
-                            awaited.extend(reads.share.failed.contains(&record.tag).then_some(*record));
+                            if reads.share.failed.contains(&record.tag) {
+                                awaited.push(*record);
+                            }
                             continue;
                         }
                     };

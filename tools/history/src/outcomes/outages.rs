@@ -99,7 +99,9 @@ impl WriteWaits {
     /// Returns the longest outage. A send or a call without a result waits until `end`.
     pub fn longest(&self, end: u64) -> Option<Outage> {
         let mut ended = self.clone();
-        self.coordinators.keys().for_each(|client| ended.coordinator_wait_ended(end, *client));
+        for client in self.coordinators.keys() {
+            ended.coordinator_wait_ended(end, *client);
+        }
         let mut longest = ended.longest;
         for ((_, partition), (_, since)) in self.sends.iter().filter(|(_, (sends, _))| *sends > 0) {
             Outage::keep_longest(&mut longest, partition, since.unwrap_or(end), end);

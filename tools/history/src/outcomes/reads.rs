@@ -112,7 +112,11 @@ impl ApplicationReads {
                 self.topics.insert(topic.clone());
                 self.starts_at_beginning |= starts_at_beginning;
             }
-            ReaderAction::Reached(positions) => positions.iter().for_each(|(tp, to)| self.of(tp).reached(at, *to)),
+            ReaderAction::Reached(positions) => {
+                for (tp, to) in positions.iter() {
+                    self.of(tp).reached(at, *to);
+                }
+            }
             ReaderAction::Finished => self.has_finished = true,
             ReaderAction::Departed => self.has_departed = true,
         }

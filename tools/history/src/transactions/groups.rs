@@ -79,7 +79,8 @@ impl TransactionHistory {
     pub fn offset_deleted(&mut self, group: &str, tp: &PartitionName) {
         self.now += 1;
         let known = self.groups.entry(&group.into(), tp);
-        (known.committed, known.deleted_at) = (None, self.now);
+        known.committed = None;
+        known.deleted_at = self.now;
         self.groups.deletions.entry((group.into(), tp.clone())).or_default().push(self.now);
     }
 
@@ -127,7 +128,8 @@ impl TransactionHistory {
                 let message = format!("{}, after offset {committed} was committed during {name}", what());
                 if let Some(anomaly) = self.report(AnomalyKind::StaleOffset, &[name], message) {
                     let record = (NamedPartition::new(tp.clone(), TopicId::ZERO), committed);
-                    (anomaly.record, anomaly.group) = (Some(record), Some(group.clone()));
+                    anomaly.record = Some(record);
+                    anomaly.group = Some(group.clone());
                 }
             }
         }
@@ -169,7 +171,8 @@ impl TransactionHistory {
                 Some(last) if !self.exempt_offsets(&[*name, last], AnomalyKind::ProcessedTwice) => {
                     let message = format!("{last} and {name} of {group} both processed {tp} offset {}", run.start);
                     if let Some(anomaly) = self.report(AnomalyKind::ProcessedTwice, &[*name, last], message) {
-                        (anomaly.record, anomaly.group) = (Some((tp.clone(), run.start)), Some(group.clone()));
+                        anomaly.record = Some((tp.clone(), run.start));
+                        anomaly.group = Some(group.clone());
                     }
                 }
                 Some(_) => {}
@@ -207,7 +210,8 @@ impl TransactionHistory {
         if let Some((offset, name)) = missing {
             let message = format!("the record at {tp} offset {offset} is committed, but {group} never processed it");
             if let Some(anomaly) = self.report(AnomalyKind::NotProcessed, name.as_slice(), message) {
-                (anomaly.record, anomaly.group) = (Some((tp.clone(), offset)), Some(group.into()));
+                anomaly.record = Some((tp.clone(), offset));
+                anomaly.group = Some(group.into());
             }
         }
     }

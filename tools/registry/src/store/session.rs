@@ -122,7 +122,8 @@ impl Session {
 
     /// Acquires the transactional id, which ends the open transaction of any registry.
     pub(super) async fn fence(&mut self) -> Result<(), Failure> {
-        (self.writer, self.current_at) = (None, None);
+        self.writer = None;
+        self.current_at = None;
         let options = ProducerOptions { transactional_id: Some(TRANSACTIONAL_ID.to_owned()), ..producer_options() };
         let writer = Producer::new(self.cluster.clone(), options);
         writer.init_transactions().await.map_err(|error| {
@@ -160,7 +161,9 @@ impl Session {
         transaction.writer.commit_transaction().await?;
         self.writer = Some(transaction.writer);
         self.complete_until = self.complete_until.max(transaction.last_offset);
-        records.into_iter().for_each(|record| Arc::make_mut(&mut self.state).apply(record));
+        for record in records {
+            Arc::make_mut(&mut self.state).apply(record);
+        }
         Ok(())
     }
 }

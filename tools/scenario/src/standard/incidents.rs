@@ -59,7 +59,9 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
         };
         own.retain(|name, _| name != varied && SCALES.iter().any(|end| name.ends_with(end)) && !is_set(name));
         assumed.extend(own.iter().map(|(name, value)| format!("{prefix}.{name}={value}")));
-        users.iter().for_each(|(name, value)| own.set(name, value));
+        for (name, value) in users.iter() {
+            own.set(name, value);
+        }
     };
     merge("server", &mut scenario.cluster.properties, &base.cluster.properties);
     scenario.cluster.defaults = base.cluster.defaults;
@@ -69,7 +71,8 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
     let replicas = replicas.max(base.replicas(&base.topics[0]).into()).min(base.cluster.brokers);
     scenario.cluster.brokers = scenario.cluster.brokers.max(replicas);
     for topic in &mut scenario.topics {
-        (topic.replicas, topic.min_insync_replicas) = (base.topics[0].replicas, None);
+        topic.replicas = base.topics[0].replicas;
+        topic.min_insync_replicas = None;
         merge("topic", &mut topic.properties, &PropertyMap::new());
     }
     for workload in &mut scenario.workloads {
@@ -77,12 +80,18 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
         let group = workload.properties.get("group.id").cloned();
         let mut users = PropertyMap::new();
         for (client, has_role) in base.workloads.iter().zip([kind.produces(), kind.consumes()]) {
-            client.properties.iter().filter(|_| has_role).for_each(|(name, value)| users.set(name, value));
+            if has_role {
+                for (name, value) in client.properties.iter() {
+                    users.set(name, value);
+                }
+            }
         }
         // The timeline may name the group.
         users.remove("group.id");
         merge(if kind.produces() { "producer" } else { "consumer" }, &mut workload.properties, &users);
-        group.into_iter().for_each(|id| workload.properties.set("group.id", id));
+        if let Some(id) = group {
+            workload.properties.set("group.id", id);
+        }
         workload.keys = workload.keys.or(base.workloads[0].keys.filter(|_| kind.produces()));
     }
     let time = |key: &str, time: TimeSpan| (!time.0.is_zero()).then(|| format!("{key}={time}"));

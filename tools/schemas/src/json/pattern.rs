@@ -159,7 +159,9 @@ impl PropertyMatcher {
             }
             let (pattern, regex) = &compiled[text];
             pattern.spend_on_match(name, budget)?;
-            schemas.extend(regex.is_match(name).then_some(id));
+            if regex.is_match(name) {
+                schemas.push(id);
+            }
         }
         if schemas.is_empty() {
             schemas.push(node.child_or_anything("additionalProperties"));

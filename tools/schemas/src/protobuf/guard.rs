@@ -25,7 +25,10 @@ pub(super) fn check_text(text: &str) -> Result<()> {
     for character in code.chars() {
         match character {
             '{' | '<' | '[' => depth += 1,
-            '}' | '>' | ']' => (depth, dots) = (depth.saturating_sub(1), 0),
+            '}' | '>' | ']' => {
+                depth = depth.saturating_sub(1);
+                dots = 0;
+            }
             '.' => dots += 1,
             ';' | '=' | ',' | ':' => dots = 0,
             _ => {}

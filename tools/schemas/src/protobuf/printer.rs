@@ -116,10 +116,16 @@ impl Printer<'_> {
             self.line(import);
         }
         self.option_lines(&file.options());
-        file.messages().zip(&written.message_type).for_each(|(message, written)| self.message(&message, written));
-        file.enums().for_each(|enumeration| self.enumeration(&enumeration));
+        for (message, written) in file.messages().zip(&written.message_type) {
+            self.message(&message, written);
+        }
+        for enumeration in file.enums() {
+            self.enumeration(&enumeration);
+        }
         self.extensions(file.extensions().collect());
-        file.services().zip(&written.service).for_each(|(service, written)| self.service(&service, written));
+        for (service, written) in file.services().zip(&written.service) {
+            self.service(&service, written);
+        }
     }
 
     fn message(&mut self, message: &MessageDescriptor, written: &DescriptorProto) {
@@ -151,7 +157,9 @@ impl Printer<'_> {
                 self.message(&nested, declaration);
             }
         }
-        message.child_enums().for_each(|enumeration| self.enumeration(&enumeration));
+        for enumeration in message.child_enums() {
+            self.enumeration(&enumeration);
+        }
         self.extensions(message.child_extensions().collect());
         self.close();
     }
@@ -257,7 +265,9 @@ impl Printer<'_> {
 
     fn option_lines(&mut self, options: &DynamicMessage) {
         self.wants_gap = true;
-        self.options(options).iter().for_each(|option| self.line(format!("option {option};")));
+        for option in self.options(options).iter() {
+            self.line(format!("option {option};"));
+        }
         self.wants_gap = true;
     }
 

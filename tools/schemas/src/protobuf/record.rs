@@ -28,7 +28,9 @@ impl ProtobufSchema {
             [_, 0] => put_count(0, output),
             path => {
                 put_count(path.len() / 2, output);
-                path.chunks(2).for_each(|step| put_long(step[1].into(), output));
+                for step in path.chunks(2) {
+                    put_long(step[1].into(), output);
+                }
             }
         }
         output.extend(write(&message));
@@ -156,7 +158,9 @@ fn write(message: &DynamicMessage) -> Vec<u8> {
         write_field(&message.descriptor(), field.number(), value, &mut output);
     }
     let mut extensions = DynamicMessage::new(message.descriptor());
-    message.extensions().for_each(|(extension, value)| extensions.set_extension(&extension, value.clone()));
+    for (extension, value) in message.extensions() {
+        extensions.set_extension(&extension, value.clone());
+    }
     output.extend(extensions.encode_to_vec());
     output
 }
@@ -183,7 +187,11 @@ fn write_field(parent: &MessageDescriptor, number: u32, value: &Value, output: &
 fn tidy(json: &mut Json, kind: &Kind) {
     let name = kind.as_message().map_or("", MessageDescriptor::full_name);
     match (&mut *json, kind) {
-        (Json::Array(items), _) => items.iter_mut().for_each(|item| tidy(item, kind)),
+        (Json::Array(items), _) => {
+            for item in items.iter_mut() {
+                tidy(item, kind);
+            }
+        }
         (Json::Number(number), _) if *kind == Kind::Float || name == "google.protobuf.FloatValue" => {
             *json = number.as_f64().map(|number| widened(number as f32)).into();
         }

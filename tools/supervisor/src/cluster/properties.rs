@@ -85,7 +85,9 @@ impl LocalCluster {
         for node in &self.nodes {
             let mut pairs = self.read_properties(node.id)?;
             let is_changed = set_all(&mut pairs, properties.clone());
-            outdated.extend((is_changed && self.pid(node.id).is_some()).then_some(node.id));
+            if is_changed && self.pid(node.id).is_some() {
+                outdated.push(node.id);
+            }
             self.save_properties(node.id, pairs)?;
         }
         Ok(outdated)
@@ -178,7 +180,9 @@ impl LocalCluster {
             let controller = |port| format!("CONTROLLER://127.0.0.1:{port}");
             listeners.push(controller(controller_port + behind));
             // Kafka's quorum leader tells the other nodes this address, which must not lead past the proxy.
-            advertised.extend((*behind > 0).then(|| controller(*controller_port)));
+            if *behind > 0 {
+                advertised.push(controller(*controller_port));
+            }
         }
         let voter = |node: &LocalNode| format!("{}@127.0.0.1:{}", node.id, node.controller_port);
         let directory = |name: String| self.node_folder(*id).join(name).display().to_string();

@@ -230,9 +230,15 @@ impl BegunFault {
             Ending::Resume(pids) => {
                 let same =
                     self.nodes.iter().filter(|id| setup.cluster.pid(**id).is_some_and(|pid| pids.contains(&pid)));
-                same.for_each(|id| _ = setup.cluster.resume(*id));
+                for id in same {
+                    _ = setup.cluster.resume(*id);
+                }
             }
-            Ending::Service(started) => setup.service.iter().for_each(|service| service.end_fault(started)),
+            Ending::Service(started) => {
+                if let Some(service) = &setup.service {
+                    service.end_fault(started);
+                }
+            }
             Ending::Client(client, fault) => setup.clients.iter().try_for_each(|it| it.end_fault(*client, *fault))?,
             Ending::Reconnect { proxy, links, fault, toggles_left } => {
                 *toggles_left -= 1;

@@ -34,7 +34,11 @@ impl Default for NetworkFaults {
 impl NetworkFaults {
     /// Adds a fault to each link. Faults are counted, and each must be removed separately.
     pub fn add(&self, links: &[Link], fault: LinkFault) {
-        self.0.send_modify(|faults| links.iter().for_each(|link| faults.entry(*link).or_default().push(fault)));
+        self.0.send_modify(|faults| {
+            for link in links {
+                faults.entry(*link).or_default().push(fault);
+            }
+        });
     }
 
     /// Removes a fault that [`Self::add`] has added.

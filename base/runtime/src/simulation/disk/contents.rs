@@ -221,7 +221,8 @@ impl FileContents {
                     } else {
                         self.written.truncate(to);
                         self.written.extend_from_slice(&old);
-                        (self.synced, reverted) = (to + old.len(), true);
+                        self.synced = to + old.len();
+                        reverted = true;
                     }
                 }
                 Undo::Overwrite { position, old, dropped, .. } => {

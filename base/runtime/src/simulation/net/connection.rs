@@ -272,12 +272,14 @@ impl Connection {
         if ctx.links.loses(ctx.sim, sender, receiver, key) {
             flow.backoff_ns = (2 * flow.backoff_ns).clamp(BACKOFF_MIN_NS, BACKOFF_MAX_NS);
             let at = earliest_send_time(sender) + flow.backoff_ns;
-            (flow.last_at, flow.retransmits_at) = (HELD, Some(at));
+            flow.last_at = HELD;
+            flow.retransmits_at = Some(at);
             let action = ScheduledAction::Retransmit { connection: ctx.id, end: (1 - to) as u8 };
             ctx.sim.executor.borrow_mut().push(at, key, action);
             return HELD;
         }
-        (flow.backoff_ns, flow.retransmits_at) = (0, None);
+        flow.backoff_ns = 0;
+        flow.retransmits_at = None;
         let at = ctx.links.arrival(ctx.sim, sender, receiver, bytes as u64, key).unwrap_or(HELD);
         flow.last_at = flow.last_at.max(at.saturating_add(flow.departs_at.saturating_sub(ctx.sim.now.get())));
         flow.last_at
@@ -303,8 +305,11 @@ impl Connection {
         if at != HELD {
             let at = at + wait;
             let flow = &mut self.flows[to];
-            (flow.last_at, flow.unacked_since) = (at, None);
-            flow.segments.iter_mut().filter(|segment| segment.at == HELD).for_each(|segment| segment.at = at);
+            flow.last_at = at;
+            flow.unacked_since = None;
+            for segment in flow.segments.iter_mut().filter(|segment| segment.at == HELD) {
+                segment.at = at;
+            }
             self.schedule_delivery(ctx, to, at);
         }
     }
@@ -426,7 +431,8 @@ impl Connection {
     fn discard(&mut self, to: usize) {
         let flow = &mut self.flows[to];
         flow.segments.drain(..flow.delivered);
-        (flow.delivered, flow.unread) = (0, 0);
+        flow.delivered = 0;
+        flow.unread = 0;
     }
 
     fn abort(&mut self, ctx: &mut NetContext<'_>, end: usize, kind: ErrorKind) {

@@ -64,7 +64,9 @@ pub(super) struct Links(Vec<Vec<Link>>);
 impl Links {
     pub(super) fn add_node(&mut self) {
         let new = || Link { config: LinkConfig::default(), state: LinkState::Open, free_at: 0 };
-        self.0.iter_mut().for_each(|row| row.push(new()));
+        for row in &mut self.0 {
+            row.push(new());
+        }
         let count = self.0.len() + 1;
         self.0.push((0..count).map(|_| new()).collect());
     }

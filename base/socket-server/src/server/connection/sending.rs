@@ -165,7 +165,8 @@ fn next_part(body: &mut VecDeque<BodySlice>) -> Vec<BodySlice> {
             BodySlice::Bytes(bytes) => bytes.split_to(length as usize).into(),
             BodySlice::File(rest) => {
                 let first = FileSlice { length, ..rest.clone() };
-                (rest.position, rest.length) = (rest.position + length, rest.length - length);
+                rest.position += length;
+                rest.length -= length;
                 first.into()
             }
         });

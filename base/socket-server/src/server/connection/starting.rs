@@ -139,7 +139,8 @@ impl ServerConnection {
             return Ok(());
         }
         if self.client_id.as_deref() != head.client_id.as_deref() {
-            (self.client_id, self.quotas) = (head.client_id.as_deref().map(Arc::from), None);
+            self.client_id = head.client_id.as_deref().map(Arc::from);
+            self.quotas = None;
         }
         let security = runtime::mutated!(
             "connection-caches-acls",

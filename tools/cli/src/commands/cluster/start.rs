@@ -78,7 +78,9 @@ impl ShapeArgs {
         ] {
             spec.properties.set(key, value);
         }
-        defaults.iter().for_each(|(key, value)| spec.properties.set(key, value));
+        for (key, value) in defaults {
+            spec.properties.set(key, value);
+        }
         self.plan_of(spec, ports, has_proxy)
     }
 
@@ -87,7 +89,9 @@ impl ShapeArgs {
     /// # Errors
     /// A property is invalid.
     pub fn plan_of(&self, mut spec: ClusterSpec, ports: PortChoice, has_proxy: bool) -> Result<ClusterPlan, CliError> {
-        self.properties()?.iter().for_each(|(key, value)| spec.properties.set(key, value));
+        for (key, value) in self.properties()?.iter() {
+            spec.properties.set(key, value);
+        }
         Ok(ClusterPlan { spec, ports, security: self.security.flags(), has_proxy, external: None, kafka: None })
     }
 

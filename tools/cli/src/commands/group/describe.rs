@@ -90,7 +90,9 @@ async fn print_lags(
         lags.sort_by(|one, other| one.partition.cmp(&other.partition));
         let ages = groups.unread_ages(&lags).await;
         rows.extend(lags.iter().map(|lag| row(&group, lag, ages.get(&lag.partition))));
-        lags.iter().filter_map(PartitionLag::failure).for_each(|failure| eprintln!("group {group}: {failure}"));
+        for failure in lags.iter().filter_map(PartitionLag::failure) {
+            eprintln!("group {group}: {failure}");
+        }
         lagging.extend(lags.into_iter().filter(|lag| lag.lag() > Some(0)).map(|lag| lag.partition));
         match described[&group].state {
             GroupState::Empty => eprintln!("group {group} has no active members"),

@@ -60,7 +60,9 @@ impl DumpArgs {
         {
             return Err(error.into());
         }
-        problems.iter().for_each(|problem| eprintln!("{problem}"));
+        for problem in problems.iter() {
+            eprintln!("{problem}");
+        }
         Ok(ExitCode::from(u8::from(!problems.is_empty())))
     }
 

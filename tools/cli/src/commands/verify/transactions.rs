@@ -134,7 +134,9 @@ impl Findings for TransactionReport {
         }
         for Contradiction { kind, message, transactions } in &self.contradictions {
             println!("\n{}: {message}", kind.replace('_', " "));
-            transactions.iter().for_each(|transaction| println!("  {transaction}"));
+            for transaction in transactions.iter() {
+                println!("  {transaction}");
+            }
         }
     }
 }

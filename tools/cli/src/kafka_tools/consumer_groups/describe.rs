@@ -137,7 +137,9 @@ fn members(group: &str, members: &[MemberDescription], description: &GroupDescri
         .iter()
         .map(|member| {
             let mut cells = vec![group.to_owned(), member.member_id.to_string()];
-            cells.extend(has_instances.then(|| member.instance_id.clone().unwrap_or_default()));
+            if has_instances {
+                cells.push(member.instance_id.clone().unwrap_or_default());
+            }
             cells.extend([member.client_host.clone(), member.client_id.clone()]);
             cells.push(member.assignment.len().to_string());
             if is_verbose {
@@ -147,17 +149,23 @@ fn members(group: &str, members: &[MemberDescription], description: &GroupDescri
                     or_missing(description.target_assignment_epoch),
                     member.target_assignment.as_ref().map_or_else(|| MISSING.to_owned(), assignment),
                 ]);
-                cells.extend(is_migrating.then(|| or_missing(member.is_upgraded)));
+                if is_migrating {
+                    cells.push(or_missing(member.is_upgraded));
+                }
             }
             cells
         })
         .collect();
     let mut headings = vec!["GROUP", "CONSUMER-ID"];
-    headings.extend(has_instances.then_some("GROUP-INSTANCE-ID"));
+    if has_instances {
+        headings.push("GROUP-INSTANCE-ID");
+    }
     headings.extend(["HOST", "CLIENT-ID", "#PARTITIONS"]);
     if is_verbose {
         headings.extend(["CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT"]);
-        headings.extend(is_migrating.then_some("UPGRADED"));
+        if is_migrating {
+            headings.push("UPGRADED");
+        }
     }
     let min = |heading: &str| match heading {
         "GROUP-INSTANCE-ID" => 17,

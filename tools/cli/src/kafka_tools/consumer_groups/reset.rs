@@ -67,7 +67,9 @@ pub(super) async fn run(groups: &ConsumerGroupService, kind: GroupKind, options:
         false => print!("{}", table(&resets)),
     }
     let last = errors.pop();
-    errors.iter().for_each(|message| eprintln!("{message}"));
+    for message in &errors {
+        eprintln!("{message}");
+    }
     last.map_or(Ok(()), |message| Err(CliError::new(message)))
 }
 
@@ -85,7 +87,9 @@ async fn reset(
         Err(ResetError::NoCommittedOffsets(_)) => Vec::new(),
         planned => planned?,
     };
-    plan.iter().for_each(print_warning);
+    for planned in plan.iter() {
+        print_warning(planned);
+    }
     if is_executed {
         groups.commit_plan(group, kind, &plan).await?;
     }

@@ -38,7 +38,9 @@ pub(super) async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -
     let listed = groups.admin.list_groups(&states, &SortedSet::from([GroupType::Share])).await;
     let listed = listed.map_err(|error| client_error(GroupKind::Share, &error))?;
     if !options.has("--state") {
-        listed.iter().for_each(|group| println!("{}", group.group_id));
+        for group in listed.iter() {
+            println!("{}", group.group_id);
+        }
         return Ok(());
     }
     let widths = [column_width(listed.iter().map(|group| &*group.group_id), COLUMN_MIN)];
@@ -56,7 +58,9 @@ pub(super) async fn describe(groups: &ConsumerGroupService, options: &ToolOption
     if !options.has("--members") && !options.has("--state") {
         for (group, rows) in groups.lags(&described).await.map_err(failed)? {
             print!("{}", offsets(&group, &rows, is_verbose));
-            rows.iter().filter_map(PartitionLag::failure).for_each(|failure| eprintln!("WARN {failure}"));
+            for failure in rows.iter().filter_map(PartitionLag::failure) {
+                eprintln!("WARN {failure}");
+            }
         }
         return Ok(());
     }

@@ -76,7 +76,9 @@ impl Invocation<'_> {
         let live = self.admin.describe_cluster().await?.brokers;
         let (up, down): (Vec<BrokerId>, Vec<BrokerId>) =
             ids.iter().partition(|id| live.iter().any(|broker| broker.broker_id == **id));
-        down.iter().for_each(|id| eprintln!("Warning: broker {id} is down, so its throttle is unchanged."));
+        for id in down.iter() {
+            eprintln!("Warning: broker {id} is down, so its throttle is unchanged.");
+        }
         let changes: AlterConfigOps = keys.iter().map(|key| ((*key).to_owned(), change.clone())).collect();
         self.alter(up.into_iter().map(|id| (ConfigResource::Broker(Some(id)), changes.clone())).collect()).await
     }

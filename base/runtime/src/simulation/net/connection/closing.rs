@@ -42,7 +42,10 @@ impl Connection {
         if !side.is_owned() {
             return; // already closed
         }
-        (side.reads, side.writes, side.reader, side.writer) = (false, false, None, None);
+        side.reads = false;
+        side.writes = false;
+        side.reader = None;
+        side.writer = None;
         self.discard(end);
         if !self.ends[to].is_owned() {
             return; // the peer is closed too
@@ -91,7 +94,11 @@ impl Connection {
         if side.powered_off {
             return;
         }
-        (side.reads, side.writes, side.reader, side.writer, side.powered_off) = (false, false, None, None, true);
+        side.reads = false;
+        side.writes = false;
+        side.reader = None;
+        side.writer = None;
+        side.powered_off = true;
         self.discard(end);
         self.lose_undelivered(ctx, end);
         if self.flows[end].unacknowledged > 0 {
