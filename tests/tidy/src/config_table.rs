@@ -28,6 +28,8 @@ const EXCLUDED_PATHS: &[&str] = &[
     "tools/cli/src/client_config.rs",
     "tools/cli/src/kafka_tools",
 ];
+/// The crate that reads keys by name, because its TLS and SASL settings also come from clients' files.
+const READS_BY_NAME: &str = "base/security/";
 /// Keys that validation alone honours: it accepts only Kafka's own classes, whose behaviour is built in, and only the
 /// formats of stores that are recognized by their contents.
 const VALIDATED_ONLY: &[&str] =
@@ -71,44 +73,98 @@ fn has_word(text: &str, word: &str) -> bool {
     })
 }
 
+/// Returns the name of a key's constant.
+fn constant_name(key: &str) -> String {
+    key.to_uppercase().replace('.', "_")
+}
+
+/// Returns whether some file uses the constant of a key.
+fn uses_constant(sources: &SortedMap<String, String>, scope: ConfigScope, key: &str) -> bool {
+    let constant = format!("{scope}_keys::{}", constant_name(key));
+    sources.values().any(|text| has_word(text, &constant))
+}
+
+/// Returns whether a file whose path starts with `folder` has the name of a key as a string.
+fn has_literal(sources: &SortedMap<String, String>, folder: &str, key: &str) -> bool {
+    let literal = format!("\"{key}\"");
+    sources.iter().any(|(path, text)| path.starts_with(folder) && text.contains(&literal))
+}
+
+/// Returns whether a crate other than `metadata` uses the field that the resolved topic config has for a key.
+fn uses_field(sources: &SortedMap<String, String>, key: &str) -> bool {
+    let field = match key {
+        "internal.segment.bytes" => "segment_bytes".to_owned(),
+        "unclean.leader.election.enable" => "unclean_recovery_strategy".to_owned(),
+        _ => key.replace(".replication.throttled.", ".throttled.").replace('.', "_"),
+    };
+    sources.iter().any(|(path, text)| !path.starts_with("base/metadata/") && has_word(text, &field))
+}
+
+fn is_read(sources: &SortedMap<String, String>, scope: ConfigScope, key: &str) -> bool {
+    if uses_constant(sources, scope, key) {
+        return true;
+    }
+    match scope {
+        ConfigScope::Topic => uses_field(sources, key),
+        ConfigScope::Broker => {
+            VALIDATED_ONLY.contains(&key)
+                || has_literal(sources, READS_BY_NAME, key)
+                || uses_field(sources, key)
+                || is_default_of_honoured_topic_key(key)
+        }
+        ConfigScope::Group | ConfigScope::ClientMetrics => false,
+    }
+}
+
+fn is_default_of_honoured_topic_key(broker_key: &str) -> bool {
+    keys::topic_keys_for(broker_key).any(|name| {
+        let topic_key = keys::find(ConfigScope::Topic, name).expect("a broker default maps to a topic key");
+        topic_key.treatment == KeyTreatment::Honoured
+    })
+}
+
 #[test]
 fn every_honoured_key_is_read() {
     let sources = sources();
     assert!(sources.len() > 100, "{}", sources.len());
-    let has_literal = |name: &str| sources.values().any(|text| text.contains(&format!("\"{name}\"")));
-    // The resolved topic config has a field for each key. Some crate other than `metadata` must read that field.
-    let field = |name: &str| {
-        let field = name.trim_start_matches("internal.").replace('.', "_");
-        let field = field.replace("_replication_throttled_", "_throttled_");
-        // This key is resolved into an unclean recovery strategy.
-        let field = field.replace("unclean_leader_election_enable", "unclean_recovery_strategy");
-        sources.iter().any(|(path, text)| !path.starts_with("metadata/") && has_word(text, &field))
-    };
-    let honoured = |scope| keys::all(scope).filter(|key| key.treatment == KeyTreatment::Honoured);
+
     let mut unread = Vec::new();
-    for key in honoured(ConfigScope::Topic) {
-        if !has_literal(key.name) && !field(key.name) {
-            unread.push(key.name);
+    for scope in [ConfigScope::Broker, ConfigScope::Topic, ConfigScope::Group] {
+        for key in keys::all(scope).filter(|key| key.treatment == KeyTreatment::Honoured) {
+            if !is_read(&sources, scope, key.name) {
+                unread.push((scope, key.name));
+            }
         }
     }
-    for key in honoured(ConfigScope::Broker).filter(|key| !VALIDATED_ONLY.contains(&key.name)) {
-        let through_topics = keys::topic_keys_for(key.name).any(|topic_key| {
-            let key = keys::find(ConfigScope::Topic, topic_key).expect("a broker default maps to a topic key");
-            key.treatment == KeyTreatment::Honoured && (has_literal(topic_key) || field(topic_key))
-        });
-        if !has_literal(key.name) && !field(key.name) && !through_topics {
-            unread.push(key.name);
-        }
-    }
-    unread.extend(honoured(ConfigScope::Group).map(|key| key.name).filter(|name| !has_literal(name)));
     assert!(unread.is_empty(), "keys marked as honoured are never read: {unread:#?}");
 }
 
 #[test]
 fn no_ignored_key_is_read() {
     let sources = sources();
-    let ignored = keys::all(ConfigScope::Broker).filter(|key| key.treatment == KeyTreatment::Ignored);
-    let named = |name: &str| sources.iter().find(|(_, text)| text.contains(&format!("\"{name}\"")));
-    let read: Vec<_> = ignored.filter_map(|key| Some((key.name, named(key.name)?.0))).collect();
+    let mut read = Vec::new();
+    for key in keys::all(ConfigScope::Broker).filter(|key| key.treatment == KeyTreatment::Ignored) {
+        if uses_constant(&sources, ConfigScope::Broker, key.name) || has_literal(&sources, "", key.name) {
+            read.push(key.name);
+        }
+    }
     assert!(read.is_empty(), "keys marked as ignored are read: {read:#?}");
+}
+
+/// The other tests find the readers of a key by this spelling, and so do people.
+#[test]
+fn constant_has_name_of_its_key_and_is_used_with_its_module() {
+    for entry in fs::read_dir(root().join("base/metadata/src/config/keys")).expect("the tables are readable") {
+        let table = fs::read_to_string(entry.expect("the tables are readable").path()).expect("a table is UTF-8");
+        let words: Vec<&str> = table.split_whitespace().collect();
+        for row in words.windows(4) {
+            if let ["honoured" | "mapped" | "ignored", key, "as", constant] = row {
+                assert_eq!(constant.trim_end_matches(':'), constant_name(key.trim_matches('"')));
+            }
+        }
+    }
+    for (path, text) in sources() {
+        let imports_keys = text.contains("broker_keys::{") || text.contains("broker_keys::*");
+        assert!(!imports_keys, "{path} imports keys: write broker_keys::NAME where it is read");
+    }
 }
