@@ -324,11 +324,11 @@ impl Recording {
                 self.add(
                     at,
                     SIMULATOR,
-                    RecordedEvent::Fault { id: *id, fault: (*kind).into(), description: what.clone(), nodes },
+                    RecordedEvent::Fault { id: *id, fault: kind.name().into(), description: what.clone(), nodes },
                 );
             }
             ClusterEvent::FaultEnded { id, kind } => {
-                self.add(at, SIMULATOR, RecordedEvent::FaultEnd { id: *id, fault: (*kind).into() });
+                self.add(at, SIMULATOR, RecordedEvent::FaultEnd { id: *id, fault: kind.name().into() });
             }
             ClusterEvent::Operation { what } => {
                 let description = format!("admin operation: {what}");

@@ -8,7 +8,7 @@ use crate::{
     recording::traffic::PeriodTraffic,
     run::{self, RunOptions},
 };
-use scenario::{Scenario, ScenarioError};
+use scenario::{Scenario, ScenarioError, fault::FaultKind};
 use serde::Serialize;
 use std::{ops::Range, time::Duration};
 
@@ -84,11 +84,11 @@ impl ClusterSize {
         let broker = "leader of orders-0";
         let controller = "active controller";
         let steps = [
-            (BROKER_CRASH, "kill", broker),
-            (BROKER_ISOLATION, "isolate", broker),
-            (CONTROLLER_CRASH, "kill", controller),
-            (DOUBLE_CRASH, "kill", controller),
-            (DOUBLE_CRASH, "kill", broker),
+            (BROKER_CRASH, FaultKind::Kill, broker),
+            (BROKER_ISOLATION, FaultKind::Isolate, broker),
+            (CONTROLLER_CRASH, FaultKind::Kill, controller),
+            (DOUBLE_CRASH, FaultKind::Kill, controller),
+            (DOUBLE_CRASH, FaultKind::Kill, broker),
         ];
         let steps = steps.map(|(Range { start, end }, fault, node)| {
             format!(r#"{{ at = "{start}s", fault = "{fault}", node = "{node}", duration = "{}s" }}"#, end - start)

@@ -21,6 +21,7 @@ use protocol::{
     ids::{Offset, TopicPartition},
 };
 use runtime::observe::{Digest, Event};
+use scenario::fault::FaultKind;
 
 /// The lowest node id of a client.
 pub const FIRST_CLIENT: i32 = 1001;
@@ -74,8 +75,8 @@ pub enum ClusterEvent {
     FaultBegan {
         /// The fault's id, counted from one.
         id: u32,
-        /// The fault's kind, as named in scenario files.
-        kind: &'static str,
+        /// The fault's kind, which has its effects.
+        kind: FaultKind,
         /// A human-readable description of the fault and its target.
         what: String,
         /// The nodes or the link that the fault impairs while it lasts.
@@ -86,7 +87,7 @@ pub enum ClusterEvent {
         /// The id from the matching `FaultBegan`.
         id: u32,
         /// The same kind as in the matching `FaultBegan`.
-        kind: &'static str,
+        kind: FaultKind,
     },
     /// An operator action started.
     Operation {
@@ -215,7 +216,7 @@ impl Event for ClusterEvent {
             }
             Self::FaultBegan { id, kind, impairs, what: _ } => {
                 into.u64(u64::from(*id));
-                into.str(kind);
+                into.str(kind.name());
                 let hosts = impairs.hosts();
                 if !impairs.is_link() {
                     into.u64(hosts.len() as u64);
@@ -224,7 +225,7 @@ impl Event for ClusterEvent {
             }
             Self::FaultEnded { id, kind } => {
                 into.u64(u64::from(*id));
-                into.str(kind);
+                into.str(kind.name());
             }
             Self::QuorumRestored { offset } => into.i64(offset.0),
             // The hash covers the operation's requests as network events.
@@ -270,8 +271,8 @@ mod tests {
             ClusterEvent::FaultBegan { id: 1, kind, what: what.into(), impairs }.digest(&mut digest);
             digest
         };
-        assert_eq!(digest("kill", 1, "kill 1"), digest("kill", 1, "node 1 is killed"));
-        assert_ne!(digest("kill", 1, ""), digest("kill", 2, ""));
-        assert_ne!(digest("kill", 1, ""), digest("pause", 1, ""));
+        assert_eq!(digest(FaultKind::Kill, 1, "kill 1"), digest(FaultKind::Kill, 1, "node 1 is killed"));
+        assert_ne!(digest(FaultKind::Kill, 1, ""), digest(FaultKind::Kill, 2, ""));
+        assert_ne!(digest(FaultKind::Kill, 1, ""), digest(FaultKind::Pause, 1, ""));
     }
 }

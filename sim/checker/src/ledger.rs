@@ -21,7 +21,7 @@ use metadata::{
 use protocol::ids::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
 };
-use scenario::AdminOperation;
+use scenario::{AdminOperation, fault::FaultKind};
 use std::{cell::RefCell, time::Duration};
 
 mod access;
@@ -233,7 +233,7 @@ pub struct Ledger {
     /// The latest voters that a dynamic quorum has committed, with the index of their Raft entry.
     committed_voters: Option<(u64, SortedSet<BrokerId>)>,
     /// The number of faults started, by kind.
-    pub faults: SortedMap<&'static str, u64>,
+    pub faults: SortedMap<FaultKind, u64>,
     /// For each topic, the number of times that the leadership of a partition moved to a different broker.
     pub leader_changes: SortedMap<TopicId, u64>,
     last_leader: SortedMap<TopicPartition, BrokerId>,
@@ -387,7 +387,7 @@ impl Ledger {
                 (self.controllers, self.budget) = (*controllers as usize, *budget);
             }
             ClusterEvent::QuorumRestored { offset } => self.quorum_restored(*offset),
-            ClusterEvent::FaultBegan { id, kind, impairs, .. } => self.fault_began(*id, kind, impairs),
+            ClusterEvent::FaultBegan { id, kind, impairs, .. } => self.fault_began(*id, *kind, impairs),
             ClusterEvent::FaultEnded { id, .. } => self.fault_ended(*id),
             ClusterEvent::Crashed { broker, power } => {
                 self.interrupt_repairs(BrokerId(*broker));

@@ -7,7 +7,7 @@ use sim::{
     batch::{BatchError, bench::cpu_seconds, folder},
     built_in, invariants, mutants,
     run::RunOptions,
-    scenario::{fault, schema},
+    scenario::{fault::FaultKind, schema},
     search::{driver, token::SimJob},
 };
 use std::{path::PathBuf, process::ExitCode};
@@ -217,11 +217,14 @@ fn list(all: bool, format: OutputFormat) -> Result<ExitCode, CliError> {
     let mut rows = Vec::new();
     let mut add =
         |kind: &str, name: &str, about: &str| rows.push(vec![kind.to_string(), name.to_string(), about.to_string()]);
-    fault::for_users().for_each(|spec| add("fault", spec.name, &spec.summary()));
+    for kind in FaultKind::for_users() {
+        add("fault", kind.name(), &kind.summary());
+    }
     schema::workload_kinds(false).iter().for_each(|(name, about)| add("workload", name, about));
     if all {
-        let internal = fault::ALL.iter().filter(|spec| spec.is_internal);
-        internal.for_each(|spec| add("fault", spec.name, &spec.summary()));
+        for kind in FaultKind::ALL.into_iter().filter(|kind| kind.spec().is_internal) {
+            add("fault", kind.name(), &kind.summary());
+        }
         schema::workload_kinds(true).iter().for_each(|(name, about)| add("workload", name, about));
         for (name, _) in built_in::scenarios() {
             add("scenario", name, &driver::load(name).map_err(CliError::new)?.variants[0].scenario.title);

@@ -8,7 +8,9 @@ mod errors;
 
 use errors::{ApiErrors, errors_of};
 use protocol::{api::API_TABLE, error_code::ErrorCode};
-use scenario::{Budget, DeliverySemantics, Generated, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind};
+use scenario::{
+    Budget, DeliverySemantics, Generated, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind, fault::FaultKind,
+};
 use sim::{external::ServiceProfile, search::swarm::KeyedRng};
 
 /// The name of the failure of a service that makes no progress.
@@ -35,8 +37,17 @@ const DELAY_MS: u64 = 2_000;
 const OUTAGES_MS: [u64; 2] = [45_000, 15_000];
 /// Longer than the controller takes to replace a leader.
 const FAILOVER_MS: u64 = 3_500;
-const CLUSTER_FAULTS: [&str; 9] =
-    ["isolate", "kill", "power-loss", "pause", "restart", "client-cut", "disk-stall", "disk-full", "disk-error"];
+const CLUSTER_FAULTS: [FaultKind; 9] = [
+    FaultKind::Isolate,
+    FaultKind::Kill,
+    FaultKind::PowerLoss,
+    FaultKind::Pause,
+    FaultKind::Restart,
+    FaultKind::ClientCut,
+    FaultKind::DiskStall,
+    FaultKind::DiskFull,
+    FaultKind::DiskError,
+];
 
 /// The part of a search that a plan belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,27 +106,31 @@ impl Trigger {
         }
     }
 
-    fn step(self, fault: &str, duration_ms: Option<u64>) -> TimelineStep {
+    fn step(self, fault: FaultKind, duration_ms: Option<u64>) -> TimelineStep {
         let when = Some(self.condition());
         let duration = duration_ms.map(TimeSpan::millis);
-        TimelineStep { when, fault: Some(fault.into()), duration, optional: true, ..TimelineStep::default() }
+        TimelineStep { when, fault: Some(fault), duration, optional: true, ..TimelineStep::default() }
     }
 
-    fn on_messages(self, fault: &str, api: &str) -> TimelineStep {
+    fn on_messages(self, fault: FaultKind, api: &str) -> TimelineStep {
         TimelineStep { api: Some(api.into()), ..self.step(fault, None) }
     }
 
     fn reject(self, api: &str, error: ErrorCode) -> TimelineStep {
-        TimelineStep { error: Some(error.name().into()), ..self.on_messages("reject-request", api) }
+        TimelineStep { error: Some(error.name().into()), ..self.on_messages(FaultKind::RejectRequest, api) }
     }
 
     fn kill(self) -> TimelineStep {
-        self.step("client-kill", Some(DOWNTIME_MS))
+        self.step(FaultKind::ClientKill, Some(DOWNTIME_MS))
     }
 
     fn hold(self, api: &str, delay_ms: u64) -> TimelineStep {
         let delay = TimeSpan::millis(delay_ms);
-        TimelineStep { delay: Some(delay.to_string()), duration: Some(delay), ..self.on_messages("hold-requests", api) }
+        TimelineStep {
+            delay: Some(delay.to_string()),
+            duration: Some(delay),
+            ..self.on_messages(FaultKind::HoldRequests, api)
+        }
     }
 }
 
@@ -212,24 +227,27 @@ impl Planner<'_> {
         };
         let fetch = self.trigger(Trigger::After, self.fetch_api(), round);
         if let Some(at) = fetch.filter(|_| round == 0 && self.tries_aborted_input()) {
-            add("abort an input transaction", at, at.step("aborted-input", None));
+            add("abort an input transaction", at, at.step(FaultKind::AbortedInput, None));
         }
         let around = |api| [Trigger::Before, Trigger::After].map(|at| self.trigger(at, api, round));
         for at in DECISIVE.into_iter().flat_map(around).flatten().chain(fetch) {
             add("kill", at, at.kill());
         }
         if let Some((at, lock_ms)) = fetch.zip(self.profile.lock_ms) {
-            add("pause until the locks expire", at, at.step("client-pause", Some(lock_ms + DELAY_MS)));
+            add("pause until the locks expire", at, at.step(FaultKind::ClientPause, Some(lock_ms + DELAY_MS)));
         }
         if let Some(at) = self.trigger(Trigger::Before, "Produce", round).or(fetch) {
-            add("SIGTERM", at, at.step("client-restart", Some(DOWNTIME_MS)));
+            add("SIGTERM", at, at.step(FaultKind::ClientRestart, Some(DOWNTIME_MS)));
         }
         if let Some(at) = self.trigger(Trigger::Before, "Produce", round) {
             // It arrives once the next process has begun to write, too late for any look at the output.
             let delay = TimeSpan::millis(TIMELINE_MS).to_string();
             let until = "requests(Produce) changes".to_owned();
-            let late =
-                TimelineStep { delay: Some(delay), until: Some(until), ..at.on_messages("late-requests", "Produce") };
+            let late = TimelineStep {
+                delay: Some(delay),
+                until: Some(until),
+                ..at.on_messages(FaultKind::LateRequests, "Produce")
+            };
             all.push(self.plan(Stage::Process, "kill, and deliver late its Produce".into(), at, [late, at.kill()]));
         }
         all
@@ -328,7 +346,7 @@ impl Planner<'_> {
         let reject = |error: ErrorCode| (format!("{} for {name}", error.name()), vec![at.reject(name, error)]);
         let mut all = Vec::from_iter(errors.as_ref().map(|errors| reject(errors.permanent)));
         if name != "Produce" || self.count(Trigger::After(name, 1)) > 0 {
-            all.push((format!("lose the response to {name}"), vec![at.on_messages("lose-response", name)]));
+            all.push((format!("lose the response to {name}"), vec![at.on_messages(FaultKind::LoseResponse, name)]));
         }
         if let Some(ApiErrors { retriable, permanent, of_records, fencing }) = errors {
             let (kind, mut steps) = reject(retriable);
@@ -363,16 +381,18 @@ impl Planner<'_> {
         let mut all =
             Vec::from_iter(faults.filter_map(|fault| Some(leader(written.as_ref().or(read.as_ref())?, fault))));
         if round == 0 {
-            all.extend(written.and(read).map(|read| leader(&read, "kill")));
+            all.extend(written.and(read).map(|read| leader(&read, FaultKind::Kill)));
             let acknowledge = self.trigger(Trigger::Before, "ShareAcknowledge", 0);
-            all.extend(acknowledge.map(|at| (at, format!("share coordinator of {}-0", self.service().topic), "kill")));
+            all.extend(
+                acknowledge.map(|at| (at, format!("share coordinator of {}-0", self.service().topic), FaultKind::Kill)),
+            );
             let coordinators = [(self.commit_api(), "group coordinator"), ("EndTxn", "transaction coordinator")];
             for (api, node) in coordinators.into_iter().filter(|(api, _)| *api == "EndTxn" || self.profile.joins_group)
             {
-                all.extend(self.trigger(Trigger::Before, api, 0).map(|at| (at, node.to_owned(), "kill")));
+                all.extend(self.trigger(Trigger::Before, api, 0).map(|at| (at, node.to_owned(), FaultKind::Kill)));
             }
         }
-        let plan = |(at, node, fault): (Trigger, String, &str)| {
+        let plan = |(at, node, fault): (Trigger, String, FaultKind)| {
             let kind = format!("{}: {fault} {}", node.split(" of ").next().unwrap_or(&node), at.describe());
             self.plan(Stage::Cluster, kind, at, [on(node, at.step(fault, Some(FAILOVER_MS)))])
         };
@@ -388,14 +408,14 @@ impl Planner<'_> {
         let before = DECISIVE.into_iter().filter_map(|api| self.trigger(Trigger::Before, api, round));
         for at in before.chain([fetch]) {
             let kind = format!("pause an instance {}", at.describe());
-            all.push(self.plan(Stage::Rebalances, kind, at, [at.step("client-pause", Some(REBALANCE_MS))]));
+            all.push(self.plan(Stage::Rebalances, kind, at, [at.step(FaultKind::ClientPause, Some(REBALANCE_MS))]));
         }
         let survivor = format!("service {}", round % 2 + 1);
         let other = format!("service {}", (round + 1) % 2 + 1);
         // The hold keeps the survivor in the middle of a batch until it learns of the rebalance.
         let hold = self.uses("Produce").then(|| on(&survivor, fetch.hold("Produce", REBALANCE_MS)));
         for (verb, fault, downtime) in
-            [("restart", "client-restart", DOWNTIME_MS), ("kill", "client-kill", REBALANCE_MS)]
+            [("restart", FaultKind::ClientRestart, DOWNTIME_MS), ("kill", FaultKind::ClientKill, REBALANCE_MS)]
         {
             let steps = [on(&other, fetch.step(fault, Some(downtime)))].into_iter().chain(hold.clone());
             let kind = format!("{verb} an instance while another is busy {}", fetch.describe());
@@ -409,8 +429,8 @@ impl Planner<'_> {
         let draws = KeyedRng { seed };
         let steps: Vec<TimelineStep> =
             (0..draws.between("steps", 0, 2, 4)).filter_map(|nth| self.draw_step(&draws, nth)).collect();
-        let names: Vec<&str> = steps.iter().filter_map(|step| step.fault.as_deref()).collect();
-        let has_kill = names.contains(&"client-kill");
+        let names: Vec<&str> = steps.iter().filter_map(|step| step.fault).map(FaultKind::name).collect();
+        let has_kill = steps.iter().any(|step| step.fault == Some(FaultKind::ClientKill));
         let name = format!("seed {seed}: {}", names.join(", "));
         let scenario = self.with_timeline(steps.clone());
         let mut plan = Plan { stage: Stage::Combinations, kind: None, name, may_not_fire: false, scenario };
@@ -439,21 +459,20 @@ impl Planner<'_> {
         let duration_ms = draws.log_between("duration", nth, 200, REBALANCE_MS) / 100 * 100;
         let is_of_cluster = self.base.cluster.brokers >= 3 && (nth == 0 || draws.chance("cluster", nth, 30));
         Some(match draws.draw("fault", nth) % 8 {
-            _ if is_of_cluster => on(
-                self.draw_node(draws, nth),
-                at.step(draws.pick::<&str>("kind", nth, &CLUSTER_FAULTS), Some(duration_ms)),
-            ),
+            _ if is_of_cluster => {
+                on(self.draw_node(draws, nth), at.step(*draws.pick("kind", nth, &CLUSTER_FAULTS), Some(duration_ms)))
+            }
             0 | 1 => at.kill(),
-            2 => at.step("client-restart", Some(DOWNTIME_MS)),
-            3 => at.step("client-pause", Some(duration_ms)),
+            2 => at.step(FaultKind::ClientRestart, Some(DOWNTIME_MS)),
+            3 => at.step(FaultKind::ClientPause, Some(duration_ms)),
             4 => at.hold(api, duration_ms),
             5 => {
                 let mut faults = self.faults_of(api, at);
                 faults.retain(|(_, steps)| steps[0].duration.is_none());
                 draws.pick("error", nth, &faults).1[0].clone()
             }
-            6 if self.tries_aborted_input() => at.step("aborted-input", None),
-            _ => at.on_messages("lose-response", api),
+            6 if self.tries_aborted_input() => at.step(FaultKind::AbortedInput, None),
+            _ => at.on_messages(FaultKind::LoseResponse, api),
         })
     }
 

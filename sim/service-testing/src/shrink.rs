@@ -1,7 +1,7 @@
 //! Pure. Proposes smaller scenarios for a service that fails, and ones in which its failure may repeat more often.
 
 use crate::search::Planner;
-use scenario::{OutputCounts, Scenario, TimelineStep, WorkloadKind};
+use scenario::{OutputCounts, Scenario, TimelineStep, WorkloadKind, fault::FaultKind};
 use sim::external::ServiceProfile;
 
 /// An input is not shortened below this, because later requests must still exist.
@@ -71,7 +71,7 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let steady = in_lockstep.as_ref().unwrap_or(base);
     let planner = Planner { base: steady, profile, aborts_input: false, outage: None };
     let is_alike = |step: &TimelineStep| {
-        let holds_until_commit = step.fault.as_deref() == Some("hold-requests") && step.until.is_some();
+        let holds_until_commit = step.fault == Some(FaultKind::HoldRequests) && step.until.is_some();
         holds_until_commit
             || base
                 .timeline
@@ -113,7 +113,7 @@ command = ["x"]
 output = ["out"]
 expected = { out = { gr-000024 = 1, gr-000025 = 1 } }
 "#;
-        let still_fails = |one: &Scenario| one.timeline.iter().any(|step| step.fault.as_deref() == Some("client-kill"));
+        let still_fails = |one: &Scenario| one.timeline.iter().any(|step| step.fault == Some(FaultKind::ClientKill));
         let steps =
             std::iter::successors(Scenario::parse(text).ok(), |best| smaller(best).into_iter().find(still_fails));
         let best = steps.last().unwrap();

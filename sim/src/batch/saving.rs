@@ -2,7 +2,7 @@
 
 use super::{BatchError, folder};
 use crate::loading;
-use scenario::{Scenario, TimelineStep};
+use scenario::{Scenario, TimelineStep, fault::FaultKind};
 use std::path::Path;
 
 /// Makes each step optional that may need a state which only the failure reaches: a condition, a leader, or a node that
@@ -13,7 +13,7 @@ pub fn allowing_a_fix(mut scenario: Scenario) -> Scenario {
     let waits = |step: &TimelineStep| {
         step.until.is_some()
             || step.every.is_some()
-            || matches!(step.fault.as_deref(), Some("rolling-restart" | "listener-change"))
+            || matches!(step.fault, Some(FaultKind::RollingRestart | FaultKind::ListenerChange))
     };
     // The steps of a generated timeline are all optional.
     for (index, step) in scenario.timeline.iter_mut().enumerate().filter(|_| scenario.generated.is_none()) {

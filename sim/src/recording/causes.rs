@@ -18,6 +18,7 @@ use protocol::{
     ids::{BrokerId, Offset, ProducerId, TopicPartition},
     transaction::TransactionResult,
 };
+use scenario::fault::FaultKind;
 use std::{ops::RangeInclusive, sync::Arc};
 use storage::event::{AppendOrigin, BatchKind, LogEvent};
 
@@ -25,7 +26,7 @@ use storage::event::{AppendOrigin, BatchKind, LogEvent};
 #[derive(Clone, Debug)]
 pub struct FaultSpan {
     /// The fault's kind, as named in scenario files.
-    pub kind: &'static str,
+    pub kind: FaultKind,
     /// The fault and its target, as the event log shows them.
     pub what: String,
     /// The nodes that it affects.
@@ -232,7 +233,8 @@ impl Causes {
         let (broker, cause, from, partitions): (_, _, _, Vec<TopicPartition>) = match event {
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
                 let nodes = impairs.hosts();
-                self.faults.insert(*id, FaultSpan { kind, what: what.clone(), nodes, from: at, to: SimTime::NEVER });
+                self.faults
+                    .insert(*id, FaultSpan { kind: *kind, what: what.clone(), nodes, from: at, to: SimTime::NEVER });
                 return;
             }
             ClusterEvent::FaultEnded { id, .. } => {

@@ -100,7 +100,7 @@ impl StateRecorder {
     pub fn observe(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger) {
         use {LogEvent as Log, ReplicaEvent as Replica};
         match observed.event {
-            AnyEvent::Simulator(ClusterEvent::FaultBegan { kind, .. }) => self.feature(kind),
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { kind, .. }) => self.feature(kind.name()),
             AnyEvent::Simulator(ClusterEvent::Operation { what }) => {
                 self.feature(what.split(' ').next().unwrap_or(what))
             }

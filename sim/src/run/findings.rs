@@ -23,7 +23,7 @@ use protocol::{
     ids::{Offset, TopicPartition},
     wording::plural,
 };
-use scenario::{DeliverySemantics, Scenario};
+use scenario::{DeliverySemantics, Scenario, fault::FaultKind};
 use std::{cmp::Reverse, time::Duration};
 
 /// Shorter outages need no explanation.
@@ -59,10 +59,14 @@ struct Affected<'a> {
 /// Completes "while it ...", for a fault that lets a leader go on acknowledging.
 fn condition_under(fault: &FaultSpan) -> Option<&'static str> {
     match fault.kind {
-        "isolate" => Some("was isolated from the other nodes but not from its clients"),
-        "data-cut" | "partition" | "one-way-cut" | "bridge" | "flapping-link" => Some("could not reach other nodes"),
-        "heartbeat-cut" => Some("could not reach the controllers"),
-        "clog" | "slow-link" | "narrow-link" | "loss" => Some("had a slow link"),
+        FaultKind::Isolate => Some("was isolated from the other nodes but not from its clients"),
+        FaultKind::DataCut
+        | FaultKind::Partition
+        | FaultKind::OneWayCut
+        | FaultKind::Bridge
+        | FaultKind::FlappingLink => Some("could not reach other nodes"),
+        FaultKind::HeartbeatCut => Some("could not reach the controllers"),
+        FaultKind::Clog | FaultKind::SlowLink | FaultKind::NarrowLink | FaultKind::Loss => Some("had a slow link"),
         _ => None,
     }
 }
@@ -461,7 +465,7 @@ impl Explainer<'_> {
             return Some(format!("From {at} the ISR had size {count}, but min.insync.replicas requires {min_isr}."));
         }
         let outlasted = trigger
-            .filter(|fault| fault.kind != "node-loss")
+            .filter(|fault| fault.kind != FaultKind::NodeLoss)
             .is_some_and(|fault| fault.to <= to && fault.to + REACTION_TIME >= to);
         let elected = changes.windows(2).rfind(|pair| pair[0].leader != pair[1].leader).map(|pair| pair[1]);
         let shrunk = changes.windows(2).rfind(|pair| pair[1].in_sync < pair[0].in_sync).map(|pair| pair[1]);

@@ -93,10 +93,8 @@ impl Runner {
     /// Returns the faults that can stay. A client with a quota need not make progress, so then none does.
     fn lasting_faults(&self, active: &[ActiveFault<BegunFault>]) -> LastingFaults {
         let ledger = self.cluster.ledger();
-        let can_last = |it: &&BegunFault| {
-            let has_duration = scenario::fault::find(it.kind).is_some_and(|spec| spec.has_duration);
-            has_duration && it.fault.roll.is_none() && !ledger.health.has_had_quotas
-        };
+        let can_last =
+            |it: &&BegunFault| it.kind.spec().has_duration && it.fault.roll.is_none() && !ledger.health.has_had_quotas;
         let ids: Vec<u32> = active.iter().map(|it| &it.fault).filter(can_last).map(|it| it.id).collect();
         ledger.faults_outside_core(&ids, self.scenario.has_transactions() || self.scenario.has_share_groups())
     }

@@ -15,7 +15,7 @@ use runtime::{
 };
 use scenario::{
     Step, StepAction, StepFault,
-    fault::TargetKind,
+    fault::{FaultKind, TargetKind},
     rolling_restart::RollingRestart,
     schedule::{ActiveFault, PlayedFault, Schedule},
 };
@@ -23,7 +23,7 @@ use scenario::{
 /// A fault in progress.
 pub(super) struct BegunFault {
     pub id: u32,
-    pub kind: &'static str,
+    pub kind: FaultKind,
     pub fault: Fault,
 }
 
@@ -68,7 +68,7 @@ impl Runner {
             }
             let next = self.schedule.next_wakeup(now);
             let waits_for_change = self.schedule.waits_for_change(now);
-            // A step must not affect the run before its time, or a branch would not repeat its parent.
+            // A step must not affect the run before its time, so that shrinking can remove it and keep the past.
             let apis = self.schedule.polled(now).filter_map(|condition| condition.measure.api());
             self.cluster.shared().borrow_mut().awaited_apis = apis.collect();
             runtime::select! {
@@ -96,7 +96,7 @@ impl Runner {
             StepAction::Fault(fault) => return self.inject(number, step, fault),
             StepAction::ServiceFault(fault) => {
                 let begun = faults::service::begin(&self.cluster, number)?;
-                self.activate(number, fault.spec.name, begun);
+                self.activate(number, fault.kind, begun);
             }
             StepAction::Operation(operation) => {
                 let result = workloads::operate(&mut self.cluster, operation.clone());
@@ -115,7 +115,7 @@ impl Runner {
 
     fn inject(&mut self, number: usize, step: &Step, fault: &StepFault) -> Result<(), String> {
         let is_scripted = self.scenario.generated.is_none();
-        let is_of_client = fault.spec.target == TargetKind::Client;
+        let is_of_client = fault.kind.target() == TargetKind::Client;
         let sender = step.when.as_ref().and_then(|when| self.cluster.messages(&when.measure).client);
         let mut nodes = match sender.filter(|_| is_of_client && step.written.node.is_none()) {
             Some(client) => vec![client.0],
@@ -127,7 +127,7 @@ impl Runner {
             Ok(Some(ids)) => ids.into_iter().map(Some).collect(),
             _ => vec![None],
         };
-        let kind = faults::find(fault.spec.name).expect("the simulator has every fault");
+        let injector = faults::injector(fault.kind).expect("only the faults of a service have no injector");
         let amount = fault.amount.unwrap_or_default();
         let clients = step.written.clients;
         let api = step.written.api_key();
@@ -141,7 +141,9 @@ impl Runner {
                     FaultTarget { node, remaining_nodes: &mut nodes, other, amount, flush_delay_ms, clients, api };
                 let began = match is_scripted && other == Some(node) {
                     true => Err("'node' and 'other' select the same node"),
-                    false => (kind.begin)(&mut self.cluster, target).map(|it| self.activate(number, kind.name, it)),
+                    false => {
+                        (injector.begin)(&mut self.cluster, target).map(|it| self.activate(number, fault.kind, it))
+                    }
                 };
                 let name = match self.cluster.is_client(node) {
                     true => format!("on client {}, ", node - FIRST_CLIENT),
@@ -155,7 +157,7 @@ impl Runner {
     }
 
     /// Reports a fault that has begun, and schedules its end.
-    fn activate(&mut self, number: usize, kind: &'static str, fault: Fault) {
+    fn activate(&mut self, number: usize, kind: FaultKind, fault: Fault) {
         let what = fault.description.clone();
         if let Some(service) = &self.cluster.external {
             let role =
@@ -169,7 +171,7 @@ impl Runner {
     }
 
     /// Ends all faults that can end now, and returns the kind of one that cannot.
-    pub(super) fn end_all_faults(&mut self) -> Option<&'static str> {
+    pub(super) fn end_all_faults(&mut self) -> Option<FaultKind> {
         let all = self.schedule.take_all();
         self.end_faults(all);
         self.schedule.active().next().map(|begun| begun.kind)

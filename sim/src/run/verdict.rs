@@ -9,7 +9,7 @@ use crate::{
 };
 use collections::SortedMap;
 use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeMeter, OutcomeName};
-use scenario::{RunEvidence, Scenario, schedule::OmittedStep};
+use scenario::{RunEvidence, Scenario, fault::FaultKind, schedule::OmittedStep};
 
 impl RunOutcome {
     /// Returns the verdict of a run, simulated or real, whose timeline `began_at` this time. It adds to the `evidence` what
@@ -84,7 +84,8 @@ impl Runner {
     fn count_withheld(&self, omitted: &[OmittedStep]) -> SortedMap<String, u64> {
         let mut counts = SortedMap::new();
         for OmittedStep { step, .. } in omitted.iter().filter(|omitted| omitted.description.ends_with(OVER_BUDGET)) {
-            *counts.entry(self.scenario.timeline[*step].fault.clone().unwrap_or_default()).or_default() += 1;
+            let name = self.scenario.timeline[*step].fault.map_or("", FaultKind::name);
+            *counts.entry(name.to_owned()).or_default() += 1;
         }
         counts
     }

@@ -10,6 +10,7 @@ use crate::{
 use collections::{SortedMap, SortedSet};
 use protocol::api::API_TABLE;
 use runtime::observe::{Site, SiteKind, sites};
+use scenario::fault::FaultKind;
 
 /// The number of runs from which a sweep fails if it misses a coverage point.
 pub const MIN_RUNS: usize = 10_000;
@@ -129,8 +130,8 @@ fn required() -> SortedSet<String> {
     let points =
         sites().into_iter().filter(|site| is_point(site) && is_required(site)).map(|site| site.name.to_string());
     // Generated scenarios lose nodes through their fault budget, and not in a step.
-    let drawn = faults::all().iter().filter(|kind| kind.name != faults::node_loss::KIND.name);
-    points.chain(drawn.map(|kind| fault_point(kind.name))).chain(API_TABLE.iter().map(request_point)).collect()
+    let drawn = faults::INJECTABLE.iter().filter(|kind| **kind != FaultKind::NodeLoss);
+    points.chain(drawn.map(|kind| fault_point(kind.name()))).chain(API_TABLE.iter().map(request_point)).collect()
 }
 
 #[cfg(test)]

@@ -13,11 +13,20 @@ mod maintenance;
 
 use super::swarm::KeyedRng;
 use history::outcomes::OutcomeName;
-use scenario::{Bounds, Defaults, Scenario};
+use scenario::{Bounds, Defaults, Scenario, fault::FaultKind};
 
 /// The faults of one node after which its replicas are intact, or are copied again.
-const NODE_FAULTS: [&str; 9] =
-    ["kill", "power-loss", "pause", "restart", "isolate", "client-cut", "disk-replaced", "disk-full", "disk-hang"];
+const NODE_FAULTS: [FaultKind; 9] = [
+    FaultKind::Kill,
+    FaultKind::PowerLoss,
+    FaultKind::Pause,
+    FaultKind::Restart,
+    FaultKind::Isolate,
+    FaultKind::ClientCut,
+    FaultKind::DiskReplaced,
+    FaultKind::DiskFull,
+    FaultKind::DiskHang,
+];
 const ONE_NODE: [&str; 4] = ["leader of orders-0", "follower of orders-0", "active controller", "2"];
 const SEVERAL_NODES: [&str; 3] = ["all brokers", "[1, 2]", "all"];
 /// The time in which the ISRs are complete again after a fault, in seconds.
@@ -161,7 +170,7 @@ impl PlainFile {
                 0..3 => {
                     // A session and then an offset must expire.
                     lasts_s += if draws.chance("outlasts", nth, 35) { 125 } else { 0 };
-                    let fault = draws.pick("fault", nth, &["client-kill", "client-pause"]);
+                    let fault = draws.pick("fault", nth, &[FaultKind::ClientKill, FaultKind::ClientPause]);
                     format!(
                         "fault = '{fault}', node = 'client {}'",
                         draws.between("client", nth, 1, kinds.len() as u64)
@@ -173,9 +182,9 @@ impl PlainFile {
                 }
                 _ => {
                     let fault = *draws.pick("fault", nth, &NODE_FAULTS);
-                    let is_wide = !is_careful && fault != "isolate" && draws.chance("several", nth, 30);
+                    let is_wide = !is_careful && fault != FaultKind::Isolate && draws.chance("several", nth, 30);
                     let node = match fault {
-                        "disk-replaced" => *draws.pick("node", nth, &ONE_NODE[..2]),
+                        FaultKind::DiskReplaced => *draws.pick("node", nth, &ONE_NODE[..2]),
                         _ if is_wide => *draws.pick("node", nth, &SEVERAL_NODES),
                         _ => *draws.pick("node", nth, &ONE_NODE),
                     };

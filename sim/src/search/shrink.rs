@@ -9,6 +9,7 @@ use crate::world::faults;
 use history::outcomes::OutcomeName;
 use scenario::{
     Bounds, ClientSplit, ClusterSpec, MissedExpectation, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind,
+    fault::FaultKind,
 };
 use std::time::Duration;
 
@@ -229,17 +230,17 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
 
 /// Pairs of a fault and a milder fault to try in its place, with `stress`. In a user's scenario, another fault may cost
 /// the same for another reason, which needs another fix.
-const MILDER: &[(&str, &str)] = &[
-    ("power-loss", "kill"),
-    ("crash-loop", "kill"),
-    ("kill", "restart"),
-    ("disk-replaced", "power-loss"),
-    ("lost-files", "kill"),
-    ("isolate", "partition"),
-    ("bridge", "partition"),
-    ("flapping-link", "partition"),
-    ("partition", "one-way-cut"),
-    ("disk-stall", "disk-slow"),
+const MILDER: &[(FaultKind, FaultKind)] = &[
+    (FaultKind::PowerLoss, FaultKind::Kill),
+    (FaultKind::CrashLoop, FaultKind::Kill),
+    (FaultKind::Kill, FaultKind::Restart),
+    (FaultKind::DiskReplaced, FaultKind::PowerLoss),
+    (FaultKind::LostFiles, FaultKind::Kill),
+    (FaultKind::Isolate, FaultKind::Partition),
+    (FaultKind::Bridge, FaultKind::Partition),
+    (FaultKind::FlappingLink, FaultKind::Partition),
+    (FaultKind::Partition, FaultKind::OneWayCut),
+    (FaultKind::DiskStall, FaultKind::DiskSlow),
 ];
 
 /// Replaces faults with milder ones, and reduces their duration and strength.
@@ -253,10 +254,10 @@ fn weaker(base: &Scenario) -> Vec<Scenario> {
                 candidates.push(one);
             }
         };
-        let kind = step.fault.as_deref();
-        if let Some((_, milder)) = MILDER.iter().find(|(worse, _)| base.stress && kind == Some(worse)) {
+        let kind = step.fault;
+        if let Some((_, milder)) = MILDER.iter().find(|(worse, _)| base.stress && kind == Some(*worse)) {
             with(&|step| {
-                (step.fault, step.clients) = (Some((*milder).into()), ClientSplit::All);
+                (step.fault, step.clients) = (Some(*milder), ClientSplit::All);
                 step.set_amount(None);
             });
         }
@@ -268,7 +269,7 @@ fn weaker(base: &Scenario) -> Vec<Scenario> {
             with(&|step| step.duration = Some(TimeSpan(rounded(lasts.0 / 4).max(DURATION_MIN).min(lasts.0))));
             with(&|step| step.duration = Some(TimeSpan(rounded(lasts.0 / 2).max(DURATION_MIN).min(lasts.0))));
         }
-        let least = kind.and_then(faults::find).and_then(|kind| kind.strength).map(|(least, _)| least);
+        let least = kind.and_then(faults::strength).map(|(least, _)| least);
         if let Some((amount, least)) = step.amount().zip(least).filter(|(amount, least)| amount.unsigned_abs() > *least)
         {
             with(&|step| step.set_amount(Some(amount.signum() * (amount.abs() / 2).max(least as i64))));
@@ -322,17 +323,17 @@ mod tests {
         }
     }
 
-    fn faults_of(scenario: &Scenario) -> Vec<&str> {
-        scenario.timeline.iter().filter_map(|step| step.fault.as_deref()).collect()
+    fn faults_of(scenario: &Scenario) -> Vec<FaultKind> {
+        scenario.timeline.iter().filter_map(|step| step.fault).collect()
     }
 
     #[test]
     fn shrinker_removes_everything_irrelevant_to_failure() {
         let is_large = |one: &Scenario| one.timeline.len() > 12 && one.cluster.brokers >= 3;
-        let busy = (0..).map(swarm::scenario).find(|one| is_large(one) && faults_of(one).contains(&"loss"));
-        let fails = |one: &Scenario| faults_of(one).contains(&"loss") && !one.workloads.is_empty();
+        let busy = (0..).map(swarm::scenario).find(|one| is_large(one) && faults_of(one).contains(&FaultKind::Loss));
+        let fails = |one: &Scenario| faults_of(one).contains(&FaultKind::Loss) && !one.workloads.is_empty();
         let small = shrunk(busy.expect("some seed generates a matching scenario"), fails).best;
-        assert_eq!((faults_of(&small), small.workloads.len()), (vec!["loss"], 1));
+        assert_eq!((faults_of(&small), small.workloads.len()), (vec![FaultKind::Loss], 1));
         assert_eq!((small.workloads[0].clients, small.topics.len(), small.cluster.brokers), (1, 1, 3));
         assert!(
             small.cluster.properties.is_empty() && small.duration <= TimeSpan::millis(2_000),
@@ -345,13 +346,13 @@ mod tests {
     fn shrinker_keeps_faults_that_fail_only_in_combination() {
         let both = |one: &Scenario| {
             let faults = faults_of(one);
-            let kills = faults.iter().filter(|fault| ["kill", "restart"].contains(fault)).count();
-            kills >= 2 && faults.contains(&"pause")
+            let kills = faults.iter().filter(|fault| [FaultKind::Kill, FaultKind::Restart].contains(fault)).count();
+            kills >= 2 && faults.contains(&FaultKind::Pause)
         };
         let busy = (0..).map(swarm::scenario).find(|one| both(one)).expect("some seed generates a matching scenario");
         let small = shrunk(busy, both).best;
         assert_eq!(faults_of(&small).len(), 3, "{}", small.to_toml());
-        assert!(!faults_of(&small).contains(&"kill"), "the milder restart also reproduces the failure");
+        assert!(!faults_of(&small).contains(&FaultKind::Kill), "the milder restart also reproduces the failure");
     }
 
     #[test]

@@ -5,11 +5,11 @@
 //! of faults and of admin operations. The `timeline` repeats these at random times and on random nodes. No part
 //! describes a sequence of events. Longer sequences come from [`branch`], and from the `variation` of built-in scenarios.
 
-use crate::world::faults::FaultKind;
+use crate::world::faults;
 pub use draws::KeyedRng;
 use scenario::{
     Budget, ClusterSpec, Defaults, Generated, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload, WorkloadKind,
-    fault::Parameter,
+    fault::{FaultKind, Parameter},
 };
 
 mod actions;
@@ -160,14 +160,13 @@ fn with_strength(mut step: TimelineStep, strength: Option<u64>) -> TimelineStep 
 }
 
 /// Draws the magnitude of a fault's parameter, if it has one.
-fn draw_strength(draws: &KeyedRng, key: &str, nth: u64, kind: &FaultKind) -> Option<u64> {
-    kind.strength.map(|(least, most)| draws.log_between(key, nth, least, most))
+fn draw_strength(draws: &KeyedRng, key: &str, nth: u64, kind: FaultKind) -> Option<u64> {
+    faults::strength(kind).map(|(least, most)| draws.log_between(key, nth, least, most))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::world::faults;
     use collections::SortedSet;
 
     #[test]
@@ -179,11 +178,11 @@ mod tests {
 
     #[test]
     fn swarm_generates_every_fault_kind() {
-        let drawn: SortedSet<String> =
+        let drawn: SortedSet<FaultKind> =
             (0..1_000).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
         // Generated scenarios lose nodes through the budget `edge`, after their timeline.
-        let kinds = faults::all().iter().map(|kind| kind.name).filter(|name| *name != faults::node_loss::KIND.name);
-        assert_eq!(drawn, kinds.map(String::from).collect());
+        let kinds = faults::INJECTABLE.iter().copied().filter(|kind| *kind != FaultKind::NodeLoss);
+        assert_eq!(drawn, kinds.collect());
     }
 
     #[test]

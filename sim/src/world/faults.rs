@@ -1,16 +1,17 @@
-//! Fault injection. Each kind of fault has one file, one entry in [`all`], and one in [`scenario::fault::ALL`].
+//! Fault injection. Each [`FaultKind`] has an [`Injector`] in a file of its own or of its family, and one line in
+//! `injectors!` below. `tools/scenario/src/fault/table.rs` says how to add a fault.
 //!
 //! A fault begins, lasts for a while, and ends; both transitions act only on the [`SimCluster`]. The cluster handles
 //! overlapping faults: it reference-counts blocked links and tracks which nodes are down.
 
 use crate::{event::Impairment, world::SimCluster};
 use protocol::api::ApiKey;
-use scenario::{ClientSplit, rolling_restart::RollingRestart};
+use scenario::{ClientSplit, fault::FaultKind, rolling_restart::RollingRestart};
 
 mod bridge;
 mod client_cut;
-pub mod client_kill;
-pub mod client_loss;
+mod client_kill;
+mod client_loss;
 mod client_pause;
 mod clock_jump;
 mod clock_skew;
@@ -23,7 +24,7 @@ mod directory_away;
 mod directory_offline;
 mod disk_error;
 mod disk_full;
-pub(crate) mod disk_hang;
+mod disk_hang;
 mod disk_offline;
 mod disk_replaced;
 mod disk_slow;
@@ -33,7 +34,7 @@ mod disks_swapped;
 pub(super) mod dns;
 mod flapping_link;
 mod heartbeat_cut;
-pub mod hold;
+mod hold;
 mod isolate;
 mod kill;
 mod listener_change;
@@ -41,7 +42,7 @@ mod loss;
 mod lost_files;
 mod maintenance;
 mod narrow_link;
-pub mod node_loss;
+mod node_loss;
 mod one_way_cut;
 mod partition;
 mod pause;
@@ -174,10 +175,8 @@ impl Fault {
     }
 }
 
-/// A kind of fault: its name, how it begins, and its limits in generated scenarios.
-pub struct FaultKind {
-    /// The name used in scenario files.
-    pub name: &'static str,
+/// How the simulator begins a kind of fault, and the limits of that fault in generated scenarios.
+pub struct Injector {
     /// Injects the fault.
     pub begin: fn(&mut SimCluster, FaultTarget<'_>) -> BeginResult,
     /// The least and the greatest magnitude of the parameter that the swarm draws, if the fault has one.
@@ -186,93 +185,107 @@ pub struct FaultKind {
     pub max_duration_ms: u64,
 }
 
-/// Returns every kind of fault.
-pub fn all() -> &'static [FaultKind] {
-    &[
-        kill::KIND,
-        power_loss::KIND,
-        pause::KIND,
-        restart::KIND,
-        partition::KIND,
-        one_way_cut::KIND,
-        isolate::KIND,
-        client_cut::KIND,
-        slow_link::KIND,
-        loss::KIND,
-        clog::KIND,
-        heartbeat_cut::KIND,
-        data_cut::KIND,
-        control_delay::KIND,
-        crash_loop::KIND,
-        disk_slow::KIND,
-        disk_stall::KIND,
-        clock_skew::KIND,
-        hold::REQUESTS,
-        hold::RESPONSES,
-        hold::LATE,
-        sync_fails::KIND,
-        disk_full::KIND,
-        disk_error::KIND,
-        corruption::BIT_FLIP,
-        corruption::HEADER_FLIP,
-        corruption::MISDIRECTED_WRITE,
-        lost_files::KIND,
-        disk_replaced::KIND,
-        disk_offline::KIND,
-        clock_jump::KIND,
-        slow_cpu::KIND,
-        reset::KIND,
-        bridge::KIND,
-        flapping_link::KIND,
-        narrow_link::KIND,
-        dns::SLOW,
-        dns::FAILURE,
-        dns::STALE,
-        client_pause::KIND,
-        client_kill::KIND,
-        client_loss::LOSS,
-        client_loss::EXIT,
-        directory_offline::KIND,
-        disks_swapped::KIND,
-        maintenance::REPLACE_DISK,
-        maintenance::REMOVE_DIRECTORY,
-        maintenance::RESTORE_DISK,
-        maintenance::REPLACE_METADATA_DISK,
-        maintenance::RESTORE_METADATA_DISK,
-        maintenance::UPGRADE,
-        maintenance::LOSE_METADATA_LOG,
-        quorum::FORMAT_STANDALONE,
-        quorum::LOGS_AWAY,
-        quorum::RESTORE,
-        rolling_restart::KIND,
-        listener_change::KIND,
-        node_loss::KIND,
-        maintenance::CORRUPT_FILES,
-        directory_away::UNREADABLE,
-        directory_away::LEFT_OUT,
-        disk_hang::DIRECTORY,
-        disk_hang::DISKS,
-        disk_throttled::KIND,
-        quorum::REMOVE_VOTER,
-    ]
+/// Makes a list and a `match` from the same lines, so that the compiler proves the list complete.
+macro_rules! injectors {
+    ($($kind:ident => $injector:path,)*) => {
+        /// The faults that have an [`Injector`]. Their order decides which of them a seed draws.
+        pub const INJECTABLE: &[FaultKind] = &[$(FaultKind::$kind),*];
+
+        /// Returns how the simulator injects a fault, or `None` for one that only a [`service`] can get.
+        pub fn injector(kind: FaultKind) -> Option<&'static Injector> {
+            match kind {
+                $(FaultKind::$kind => Some(&$injector),)*
+                FaultKind::ClientRestart
+                | FaultKind::LoseResponse
+                | FaultKind::RejectRequest
+                | FaultKind::AbortedInput => None,
+            }
+        }
+    };
 }
 
-/// Looks up a kind of fault by name.
-pub fn find(name: &str) -> Option<&'static FaultKind> {
-    all().iter().find(|kind| kind.name == name)
+injectors! {
+    Kill => kill::INJECTOR,
+    PowerLoss => power_loss::INJECTOR,
+    Pause => pause::INJECTOR,
+    Restart => restart::INJECTOR,
+    Partition => partition::INJECTOR,
+    OneWayCut => one_way_cut::INJECTOR,
+    Isolate => isolate::INJECTOR,
+    ClientCut => client_cut::INJECTOR,
+    SlowLink => slow_link::INJECTOR,
+    Loss => loss::INJECTOR,
+    Clog => clog::INJECTOR,
+    HeartbeatCut => heartbeat_cut::INJECTOR,
+    DataCut => data_cut::INJECTOR,
+    ControlDelay => control_delay::INJECTOR,
+    CrashLoop => crash_loop::INJECTOR,
+    DiskSlow => disk_slow::INJECTOR,
+    DiskStall => disk_stall::INJECTOR,
+    ClockSkew => clock_skew::INJECTOR,
+    HoldRequests => hold::REQUESTS,
+    HoldAnswers => hold::RESPONSES,
+    LateRequests => hold::LATE,
+    SyncFails => sync_fails::INJECTOR,
+    DiskFull => disk_full::INJECTOR,
+    DiskError => disk_error::INJECTOR,
+    BitFlip => corruption::BIT_FLIP,
+    HeaderFlip => corruption::HEADER_FLIP,
+    MisdirectedWrite => corruption::MISDIRECTED_WRITE,
+    LostFiles => lost_files::INJECTOR,
+    DiskReplaced => disk_replaced::INJECTOR,
+    DiskOffline => disk_offline::INJECTOR,
+    ClockJump => clock_jump::INJECTOR,
+    SlowCpu => slow_cpu::INJECTOR,
+    Reset => reset::INJECTOR,
+    Bridge => bridge::INJECTOR,
+    FlappingLink => flapping_link::INJECTOR,
+    NarrowLink => narrow_link::INJECTOR,
+    DnsSlow => dns::SLOW,
+    DnsFailure => dns::FAILURE,
+    DnsStale => dns::STALE,
+    ClientPause => client_pause::INJECTOR,
+    ClientKill => client_kill::INJECTOR,
+    ClientLoss => client_loss::LOSS,
+    ClientExit => client_loss::EXIT,
+    DirectoryOffline => directory_offline::INJECTOR,
+    DisksSwapped => disks_swapped::INJECTOR,
+    StopAndReplaceDisk => maintenance::REPLACE_DISK,
+    StopAndRemoveDirectory => maintenance::REMOVE_DIRECTORY,
+    RestoreDisk => maintenance::RESTORE_DISK,
+    ReplaceMetadataDisk => maintenance::REPLACE_METADATA_DISK,
+    RestoreMetadataDisk => maintenance::RESTORE_METADATA_DISK,
+    Upgrade => maintenance::UPGRADE,
+    LoseMetadataLog => maintenance::LOSE_METADATA_LOG,
+    FormatStandalone => quorum::FORMAT_STANDALONE,
+    MetadataLogsAway => quorum::LOGS_AWAY,
+    RestoreQuorum => quorum::RESTORE,
+    RollingRestart => rolling_restart::INJECTOR,
+    ListenerChange => listener_change::INJECTOR,
+    NodeLoss => node_loss::INJECTOR,
+    CorruptFiles => maintenance::CORRUPT_FILES,
+    DirectoryUnreadable => directory_away::UNREADABLE,
+    DirectoryLeftOut => directory_away::LEFT_OUT,
+    DirectoryHang => disk_hang::DIRECTORY,
+    DiskHang => disk_hang::DISKS,
+    DiskThrottled => disk_throttled::INJECTOR,
+    RemoveVoter => quorum::REMOVE_VOTER,
+}
+
+/// Returns the [`Injector::strength`] of a fault, if it has one.
+pub fn strength(kind: FaultKind) -> Option<(u64, u64)> {
+    injector(kind)?.strength
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use collections::SortedMap;
 
     #[test]
-    fn every_fault_of_scenario_files_has_one_implementation_with_its_parameter() {
-        let specs = || scenario::fault::ALL.iter().filter(|spec| !spec.needs_service);
-        let named: SortedMap<_, _> = specs().map(|spec| (spec.name, spec.parameter.is_some())).collect();
-        let built: SortedMap<_, _> = all().iter().map(|kind| (kind.name, kind.strength.is_some())).collect();
-        assert_eq!((named.len(), built.len()), (specs().count(), all().len()));
-        assert_eq!(named, built);
+    fn injectors_agree_with_the_table_of_faults() {
+        for kind in FaultKind::ALL {
+            assert_eq!(injector(kind).is_none(), kind.spec().needs_service(), "{kind}");
+            assert_eq!(strength(kind).is_some(), kind.spec().parameter.is_some(), "{kind}");
+        }
     }
 }

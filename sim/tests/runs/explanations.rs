@@ -3,7 +3,7 @@
 use gregor_sim::{
     loading,
     run::{RunOptions, run},
-    scenario::Scenario,
+    scenario::{Scenario, fault::FaultKind},
 };
 
 /// Returns the first variant of a scenario in `scenarios/outcomes`.
@@ -22,7 +22,7 @@ fn read_outage_names_open_transaction_unless_leader_was_paused() {
     let mut scenario = load("open-transaction");
     let text = explanations(&scenario);
     assert!(text.contains("A transaction was open") && text.contains("until it was aborted"), "{text}");
-    (scenario.timeline[0].fault, scenario.timeline[0].node) = (Some("pause".into()), Some("1".into()));
+    (scenario.timeline[0].fault, scenario.timeline[0].node) = (Some(FaultKind::Pause), Some("1".into()));
     let text = explanations(&scenario);
     assert!(!text.is_empty() && !text.contains("A transaction was open"), "{text}");
 }

@@ -5,9 +5,9 @@ use gregor_sim::{
     run::{RunOptions, RunOutcome, run},
     scenario::{
         Scenario, TimeSpan, TimelineStep,
-        fault::{self, TargetKind},
+        fault::{FaultKind, NetworkEffect, TargetKind},
     },
-    world::{faults, faults::FaultKind},
+    world::faults,
 };
 
 /// A producer and a consumer on a topic with small segments and time-based retention, so that clocks and closed
@@ -56,40 +56,39 @@ fn every_fault_kind_changes_node_or_client_events() {
     let restart = "[[timeline]]\nat = '5s'\nfault = 'kill'\nnode = 'leader of orders-0'\nduration = '500ms'";
     let restarting = Scenario::parse(&format!("{SCENARIO}{restart}")).expect("the scenario is valid");
     let (_, with_restart) = node_events(&restarting);
-    let has_no_effect = |kind: &&FaultKind| {
-        let is_for_controllers = fault::find(kind.name).expect("the fault exists").target == TargetKind::Controller;
+    let has_no_effect = |&kind: &FaultKind| {
+        let is_for_controllers = kind.target() == TargetKind::Controller;
         let node = if is_for_controllers { "active controller" } else { "leader of orders-0" };
         let mut step = TimelineStep {
             at: Some(TimeSpan::millis(4_000)),
-            fault: Some(kind.name.into()),
+            fault: Some(kind),
             node: Some(node.into()),
             duration: Some(TimeSpan::millis(3_000)),
-            api: (fault::find(kind.name).expect("the fault exists").target == TargetKind::Messages)
-                .then(|| "Fetch".into()),
+            api: (kind.target() == TargetKind::Messages).then(|| "Fetch".into()),
             ..TimelineStep::default()
         };
         // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may take
         // to recover.
-        step.set_amount(kind.strength.map(|(least, most)| (most / 2).max(least) as i64));
-        if kind.name.starts_with("client-") && kind.strength.is_some() {
+        step.set_amount(faults::strength(kind).map(|(least, most)| (most / 2).max(least) as i64));
+        if kind.target() == TargetKind::Client {
             step.node = None;
         }
-        let (mut scenario, without) = match kind.name.starts_with("dns-") {
+        let (mut scenario, without) = match kind.effects().network == NetworkEffect::DnsFaulty {
             true => (restarting.clone(), &with_restart),
             false => (fault_free.clone(), &without),
         };
         scenario.timeline.push(step);
         let (outcome, with) = node_events(&scenario);
-        assert_eq!(outcome.faults.get(kind.name), Some(&1), "{} did not start", kind.name);
+        assert_eq!(outcome.faults.get(kind.name()), Some(&1), "{kind} did not start");
         with == *without
     };
-    let check = |kinds: &[FaultKind]| kinds.iter().filter(has_no_effect).map(|kind| kind.name).collect::<Vec<_>>();
-    let (first, second) = faults::all().split_at(faults::all().len() / 2);
+    let check = |kinds: &[FaultKind]| kinds.iter().copied().filter(has_no_effect).collect::<Vec<_>>();
+    let (first, second) = faults::INJECTABLE.split_at(faults::INJECTABLE.len() / 2);
     let ineffective = std::thread::scope(|scope| {
         let on_second_core = scope.spawn(|| check(second));
         [check(first), on_second_core.join().expect("the runs pass")].concat()
     });
-    assert_eq!(ineffective, Vec::<&str>::new());
+    assert_eq!(ineffective, Vec::<FaultKind>::new());
 }
 
 /// Runs a scenario that has these lines and a producer of `orders`, and asserts that it passes.

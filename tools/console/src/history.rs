@@ -10,6 +10,7 @@ use administration::health::NodeState;
 use client::{BrokerId, LeaderEpoch, PartitionName, TopicId, admin::GroupDescription};
 use collections::SortedMap;
 use protocol::wording::counted;
+use scenario::fault::FaultKind;
 use std::collections::VecDeque;
 
 /// How far the history reaches back.
@@ -55,11 +56,35 @@ pub(crate) struct LeaderAndIsr {
     pub(crate) isr: Vec<BrokerId>,
 }
 
+/// Why a node did not work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FaultCause {
+    /// A fault of a local cluster, which a scenario can repeat.
+    Known(FaultKind),
+    /// The console has only seen the node's condition, which these words describe.
+    Unknown(&'static str),
+}
+
+impl FaultCause {
+    pub(crate) fn fault(self) -> Option<FaultKind> {
+        match self {
+            Self::Known(kind) => Some(kind),
+            Self::Unknown(_) => None,
+        }
+    }
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Known(kind) => kind.name(),
+            Self::Unknown(condition) => condition,
+        }
+    }
+}
+
 /// A time in which a node did not work.
 #[derive(Clone, Debug)]
 pub(crate) struct FaultPeriod {
-    /// The name in scenario files. For a cluster that is not local, the condition of the node instead.
-    pub(crate) kind: &'static str,
+    pub(crate) cause: FaultCause,
     pub(crate) node: i32,
     pub(crate) from: i64,
     pub(crate) to: Option<i64>,
@@ -83,14 +108,14 @@ pub(crate) enum LagTrend {
     Falling,
 }
 
-fn fault_of(condition: NodeCondition) -> Option<&'static str> {
+fn fault_of(condition: NodeCondition) -> Option<FaultCause> {
     match condition {
         NodeCondition::Running | NodeCondition::Starting | NodeCondition::Faulty(NodeState::Running) => None,
-        NodeCondition::Faulty(NodeState::Down) => Some("kill"),
-        NodeCondition::Faulty(NodeState::Paused) => Some("pause"),
-        NodeCondition::Faulty(NodeState::Isolated) => Some("isolate"),
-        NodeCondition::Faulty(NodeState::CutFromClients) => Some("client-cut"),
-        NodeCondition::Missing | NodeCondition::Unreachable => Some(condition.words()),
+        NodeCondition::Faulty(NodeState::Down) => Some(FaultCause::Known(FaultKind::Kill)),
+        NodeCondition::Faulty(NodeState::Paused) => Some(FaultCause::Known(FaultKind::Pause)),
+        NodeCondition::Faulty(NodeState::Isolated) => Some(FaultCause::Known(FaultKind::Isolate)),
+        NodeCondition::Faulty(NodeState::CutFromClients) => Some(FaultCause::Known(FaultKind::ClientCut)),
+        NodeCondition::Missing | NodeCondition::Unreachable => Some(FaultCause::Unknown(condition.words())),
     }
 }
 
@@ -175,10 +200,10 @@ impl ClusterHistory {
         }
     }
 
-    /// Makes `kind` the only fault of a node from `at` on. `cluster` has the roles before it.
-    fn set_fault(&mut self, node: i32, kind: Option<&'static str>, at: i64, cluster: &ClusterSnapshot) {
+    /// Makes `cause` the only fault of a node from `at` on. `cluster` has the roles before it.
+    fn set_fault(&mut self, node: i32, cause: Option<FaultCause>, at: i64, cluster: &ClusterSnapshot) {
         let open = self.faults.iter_mut().find(|fault| fault.node == node && fault.to.is_none());
-        if open.as_ref().map(|fault| fault.kind) == kind {
+        if open.as_ref().map(|fault| fault.cause) == cause {
             return;
         }
         if let Some(fault) = open {
@@ -189,13 +214,20 @@ impl ClusterHistory {
             Some(PartitionName::new(name, led.description.partition))
         });
         let was_active_controller = cluster.active_controller == Some(node);
-        self.faults.extend(kind.map(|kind| FaultPeriod { kind, node, from: at, to: None, led, was_active_controller }));
+        self.faults.extend(cause.map(|cause| FaultPeriod {
+            cause,
+            node,
+            from: at,
+            to: None,
+            led,
+            was_active_controller,
+        }));
     }
 
     /// Notes that the console starts to inject a fault. Samples do not change the node's faults until
     /// [`Self::end_injection`].
-    pub(crate) fn begin_injection(&mut self, kind: &'static str, node: i32, at: i64, cluster: &ClusterSnapshot) {
-        self.set_fault(node, Some(kind), at, cluster);
+    pub(crate) fn begin_injection(&mut self, kind: FaultKind, node: i32, at: i64, cluster: &ClusterSnapshot) {
+        self.set_fault(node, Some(FaultCause::Known(kind)), at, cluster);
         self.acted_until.insert(node, i64::MAX);
     }
 
@@ -264,14 +296,14 @@ mod tests {
     use crate::snapshot::fixture::{cluster, with_down};
 
     fn periods(history: &ClusterHistory) -> Vec<(&str, i64, Option<i64>)> {
-        history.faults.iter().map(|fault| (fault.kind, fault.from, fault.to)).collect()
+        history.faults.iter().map(|fault| (fault.cause.label(), fault.from, fault.to)).collect()
     }
 
     #[test]
     fn injected_fault_outlasts_sample_that_began_before_it() {
         let mut history = ClusterHistory::default();
         let healthy = |at| cluster(at, &[&[2, 1, 3]]);
-        history.begin_injection("kill", 2, 10, &healthy(5));
+        history.begin_injection(FaultKind::Kill, 2, 10, &healthy(5));
         history.end_injection(2, 10, 12, false);
         history.record_cluster(&healthy(5), &healthy(9), 13);
         history.record_cluster(&healthy(9), &with_down(healthy(20), 2), 21);

@@ -34,7 +34,7 @@ use runtime::{
     sync::{AsyncMutex, Semaphore, Shutdown},
     task,
 };
-use scenario::ClusterSpec;
+use scenario::{ClusterSpec, fault::FaultKind};
 use std::{io, sync::Arc};
 
 /// The port of the console of a cluster at Kafka's default port.
@@ -71,7 +71,7 @@ pub trait LocalControl: Send + Sync {
     /// Returns the current state of the nodes, unless the cluster has been deleted.
     fn observe(&self) -> BoxFuture<'_, Option<LocalObservation>>;
     /// Injects the fault with this name in scenario files.
-    fn inject(&self, fault: &'static str, node: i32) -> BoxFuture<'_, Result<(), String>>;
+    fn inject(&self, fault: FaultKind, node: i32) -> BoxFuture<'_, Result<(), String>>;
     /// Ends every fault, and waits until every replica is in sync.
     fn heal(&self) -> BoxFuture<'_, Result<(), String>>;
     /// Returns the nodes, their racks and their server properties, as a scenario has them.

@@ -27,7 +27,7 @@ pub(crate) fn topic(cluster: &ClusterSnapshot) -> Option<(&str, &TopicStatus)> {
 /// # Errors
 /// There is no fault, or a scenario cannot have this cluster.
 pub(crate) fn write(spec: ClusterSpec, cluster: &ClusterSnapshot, faults: &[FaultPeriod]) -> Result<String, String> {
-    let mut faults: Vec<&FaultPeriod> = faults.iter().filter(|it| scenario::fault::find(it.kind).is_some()).collect();
+    let mut faults: Vec<&FaultPeriod> = faults.iter().filter(|period| period.cause.fault().is_some()).collect();
     faults.sort_by_key(|fault| fault.from);
     let first = faults.first().ok_or("no node has had a fault in the last ten minutes: kill or pause one first")?.from;
     let topic = topic(cluster).map_or_else(
@@ -41,7 +41,7 @@ pub(crate) fn write(spec: ClusterSpec, cluster: &ClusterSnapshot, faults: &[Faul
     let time = |at: i64| LEAD_MS + (at - first - idle_before(at, &faults)).unsigned_abs() / 100 * 100;
     let step = |fault: &&FaultPeriod| TimelineStep {
         at: Some(TimeSpan::millis(time(fault.from))),
-        fault: Some(fault.kind.to_owned()),
+        fault: fault.cause.fault(),
         node: Some(selector(fault, &faults, &topic.name)),
         duration: fault.to.map(|to| TimeSpan::millis((time(to) - time(fault.from)).max(100))),
         ..TimelineStep::default()
@@ -85,18 +85,25 @@ fn selector(fault: &FaultPeriod, all: &[&FaultPeriod], topic: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::fixture::cluster;
+    use crate::{history::FaultCause, snapshot::fixture::cluster};
     use client::{PartitionIndex, PartitionName};
+    use scenario::fault::FaultKind;
 
     #[test]
     fn scenario_names_roles_unless_faults_overlap_and_has_no_credentials() {
         let led = Some(PartitionName::new("orders", PartitionIndex(0)));
-        let fault =
-            |kind, node, from, to| FaultPeriod { kind, node, from, to, led: led.clone(), was_active_controller: false };
+        let fault = |kind, node, from, to| FaultPeriod {
+            cause: FaultCause::Known(kind),
+            node,
+            from,
+            to,
+            led: led.clone(),
+            was_active_controller: false,
+        };
         let faults = [
-            fault("kill", 2, 1_000, Some(4_000)),
-            fault("pause", 1, 90_000, None),
-            fault("restart", 3, 90_500, Some(90_510)),
+            fault(FaultKind::Kill, 2, 1_000, Some(4_000)),
+            fault(FaultKind::Pause, 1, 90_000, None),
+            fault(FaultKind::Restart, 3, 90_500, Some(90_510)),
         ];
         let mut spec = ClusterSpec::default();
         spec.properties.set("ssl.keystore.password", "hunter2");

@@ -1,7 +1,7 @@
 //! Pure. The behaviours in which gregor differs from Apache Kafka on purpose, and what `defaults = "kafka"` does about
 //! each. The table is the source of that mode's properties, of the caveats beside a result, and of `docs/differences.md`.
 
-use crate::{Defaults, Scenario};
+use crate::{Defaults, Scenario, fault::FaultKind};
 use collections::SortedSet;
 use history::outcomes::{OutcomeName, Outcomes};
 
@@ -36,7 +36,13 @@ const WEAK_ACKS: &str = "acks=1";
 const TRANSACTIONAL: &[&str] = &["transact", "pipeline"];
 
 /// The faults that can leave a partition without a working leader for seconds.
-const OUTAGES: &[&str] = &["kill", "power-loss", "pause", "isolate", "clog"];
+const OUTAGES: &[&str] = &[
+    FaultKind::Kill.name(),
+    FaultKind::PowerLoss.name(),
+    FaultKind::Pause.name(),
+    FaultKind::Isolate.name(),
+    FaultKind::Clog.name(),
+];
 
 /// Each comment names the source of Kafka's behaviour.
 const ALL: &[Difference] = &[
@@ -105,42 +111,52 @@ const ALL: &[Difference] = &[
         subject: "a hang of one of several log directories",
         gregor: "goes on serving the other directories",
         kafka: "blocks a request handler thread with each write, until the broker serves no request",
-        treatment: NotModelled(&[&["directory-hang"]]),
+        treatment: NotModelled(&[&[FaultKind::DirectoryHang.name()]]),
     },
     // `LogDirFailureChannel`, `LogManager.handleLogDirFailure`.
     Difference {
         subject: "a full disk",
         gregor: "keeps a reserve of space, and first deletes what exceeds retention",
         kafka: "takes the log directory offline, and needs an operator to free space",
-        treatment: NotModelled(&[&["disk-full"]]),
+        treatment: NotModelled(&[&[FaultKind::DiskFull.name()]]),
     },
     // `LogSegment.read` returns a slice of the file, and `LogSegment.recover` truncates.
     Difference {
         subject: "corrupt files",
         gregor: "verifies what it reads, and repairs the log from another replica",
         kafka: "sends corrupt batches to consumers and followers, and in log recovery truncates at the first one",
-        treatment: NotModelled(&[&["bit-flip", "header-flip", "misdirected-write", "corrupt-files", "lost-files"]]),
+        treatment: NotModelled(&[&[
+            FaultKind::BitFlip.name(),
+            FaultKind::HeaderFlip.name(),
+            FaultKind::MisdirectedWrite.name(),
+            FaultKind::CorruptFiles.name(),
+            FaultKind::LostFiles.name(),
+        ]]),
     },
     // `PartitionChangeBuilder.canElectLastKnownLeader`, `ReplicationControlManager.handleAssignReplicasToDirs`.
     Difference {
         subject: "a replica that returns with an empty disk to a partition without a leader",
         gregor: "does not elect it unless the election may be unclean",
         kafka: "can elect it as the last known leader, and so lose every record",
-        treatment: NotModelled(&[&["disk-replaced", "stop-and-replace-disk"]]),
+        treatment: NotModelled(&[&[FaultKind::DiskReplaced.name(), FaultKind::StopAndReplaceDisk.name()]]),
     },
     // `Partition.isReplicaIsrEligible`.
     Difference {
         subject: "a follower whose log directory has failed",
         gregor: "keeps it out of the ISR",
         kafka: "can add it again, and then waits for it for replica.lag.time.max.ms",
-        treatment: NotModelled(&[&["directory-offline", "disk-error", "sync-fails"]]),
+        treatment: NotModelled(&[&[
+            FaultKind::DirectoryOffline.name(),
+            FaultKind::DiskError.name(),
+            FaultKind::SyncFails.name(),
+        ]]),
     },
     // `Partition.maybeIncrementLeaderHW`, `ReplicaState.isCaughtUp`.
     Difference {
         subject: "a follower that returns with an empty disk within replica.lag.time.max.ms",
         gregor: "commits records while it copies the log",
         kafka: "can wait for it for the rest of that time",
-        treatment: NotModelled(&[&["disk-replaced", "stop-and-replace-disk"]]),
+        treatment: NotModelled(&[&[FaultKind::DiskReplaced.name(), FaultKind::StopAndReplaceDisk.name()]]),
     },
     // `Cleaner`.
     Difference {
@@ -161,7 +177,15 @@ const ALL: &[Difference] = &[
         subject: "a transaction that has timed out",
         gregor: "aborts it at once",
         kafka: "aborts it at the next check, up to 10 s later",
-        treatment: NotModelled(&[TRANSACTIONAL, &["client-kill", "client-pause", "client-loss", "client-exit"]]),
+        treatment: NotModelled(&[
+            TRANSACTIONAL,
+            &[
+                FaultKind::ClientKill.name(),
+                FaultKind::ClientPause.name(),
+                FaultKind::ClientLoss.name(),
+                FaultKind::ClientExit.name(),
+            ],
+        ]),
     },
     // `producer.id.expiration.check.interval.ms`.
     Difference {
@@ -175,21 +199,25 @@ const ALL: &[Difference] = &[
         subject: "a delayed copy of a transaction's marker",
         gregor: "ignores it",
         kafka: "ignores it only with transaction.version=2, and otherwise ends the next transaction",
-        treatment: NotModelled(&[TRANSACTIONAL, &["late-requests", "clog"]]),
+        treatment: NotModelled(&[TRANSACTIONAL, &[FaultKind::LateRequests.name(), FaultKind::Clog.name()]]),
     },
     // `GroupCoordinatorService.fetchOffsets`.
     Difference {
         subject: "a fetch of stable offsets from a coordinator that cannot commit",
         gregor: "lets the client retry",
         kafka: "responds, with old offsets if the coordinator has been replaced",
-        treatment: NotModelled(&[TRANSACTIONAL, &["isolate", "heartbeat-cut"]]),
+        treatment: NotModelled(&[TRANSACTIONAL, &[FaultKind::Isolate.name(), FaultKind::HeartbeatCut.name()]]),
     },
     // `ClusterConnectionStates`, and Java's `networkaddress.cache.ttl`.
     Difference {
         subject: "slow, stale or failing DNS",
         gregor: "looks a name up again after 1 s, and meanwhile uses the last answer",
         kafka: "keeps an answer for 30 s and a failure for 10 s, and waits for each lookup",
-        treatment: NotModelled(&[&["dns-slow", "dns-failure", "dns-stale"]]),
+        treatment: NotModelled(&[&[
+            FaultKind::DnsSlow.name(),
+            FaultKind::DnsFailure.name(),
+            FaultKind::DnsStale.name(),
+        ]]),
     },
     // `ShareGroupDLQStateManager`.
     Difference {
@@ -210,7 +238,7 @@ const ALL: &[Difference] = &[
         subject: "a delayed copy of a request that initializes or deletes a share group's state",
         gregor: "ignores it",
         kafka: "can discard newer acknowledgements",
-        treatment: NotModelled(&[&["share"], &["late-requests", "clog"]]),
+        treatment: NotModelled(&[&["share"], &[FaultKind::LateRequests.name(), FaultKind::Clog.name()]]),
     },
     // `Sender.completeBatch`, `RecordAccumulator.splitAndReenqueue`.
     Difference {
@@ -231,21 +259,21 @@ const ALL: &[Difference] = &[
         subject: "the handover of a partition in a clean shutdown",
         gregor: "has brokers that learn of it within milliseconds of each other",
         kafka: "can let the old leader acknowledge a few more records, which are lost",
-        treatment: NotModelled(&[&["restart", "rolling-restart"], &[WEAK_ACKS]]),
+        treatment: NotModelled(&[&[FaultKind::Restart.name(), FaultKind::RollingRestart.name()], &[WEAK_ACKS]]),
     },
     // `QuorumState.initialize`, and the motivation of KIP-853.
     Difference {
         subject: "controllers with empty metadata logs",
         gregor: "founds a quorum only once, and only when all of its voters run",
         kafka: "starts a new log with any majority of them",
-        treatment: NotModelled(&[&["metadata-logs-away"]]),
+        treatment: NotModelled(&[&[FaultKind::MetadataLogsAway.name()]]),
     },
     // `RemoveVoterHandler`.
     Difference {
         subject: "a change after which the running voters are no majority",
         gregor: "refuses it",
         kafka: "makes it",
-        treatment: NotModelled(&[&["remove-voter"]]),
+        treatment: NotModelled(&[&[FaultKind::RemoveVoter.name()]]),
     },
     Difference {
         subject: "timeouts and sizes below Kafka's limits",
@@ -346,7 +374,7 @@ pub fn page() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fault, schema};
+    use crate::schema;
     use metadata::config::keys::{self, ConfigScope};
 
     #[test]
@@ -365,7 +393,7 @@ mod tests {
         let lists = ALL.iter().flat_map(|row| if let NotModelled(lists) = row.treatment { lists } else { &[] });
         let reference = schema::reference();
         for word in lists.copied().flatten() {
-            let is_known = fault::find(word).is_some()
+            let is_known = FaultKind::from_name(word).is_some()
                 || *word == WEAK_ACKS
                 || [ConfigScope::Broker, ConfigScope::Topic].into_iter().any(|scope| keys::find(scope, word).is_some())
                 || [format!("`{word}`"), format!("`\"{word}\"`")].iter().any(|quoted| reference.contains(quoted));

@@ -1,7 +1,16 @@
-//! Pure. The faults that a timeline can name, with the target and the parameter of each.
+//! Pure. The faults that a timeline can name, with the target, the parameter and the effects of each.
+//!
+//! `fault/table.rs` declares them, and says how to add one.
 
-use crate::{TimeSpan, quantity::parse_with_unit};
-use std::ops::RangeInclusive;
+mod effects;
+mod table;
+
+pub use effects::{ClockEffect, DiskEffect, FaultEffects, NetworkEffect, ProcessEffect};
+pub use table::FaultKind;
+
+use crate::{TimeSpan, error::unknown, quantity::parse_with_unit};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use std::{fmt, ops::RangeInclusive};
 
 /// What the `node` of a fault selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,39 +123,42 @@ impl Parameter {
     }
 }
 
-/// A fault as a scenario file names it.
+/// What a scenario must have before its timeline can name a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prerequisite {
+    /// A `service` workload.
+    Service,
+    /// Controllers that are not brokers.
+    DedicatedControllers,
+    /// More than one log directory on each broker.
+    SeveralDirectories,
+}
+
+/// How a timeline step writes a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultSpec {
     /// The value of `fault`.
-    pub name: &'static str,
-    /// What happens, in one line.
-    pub description: &'static str,
+    name: &'static str,
     /// What `node` may select.
     pub target: TargetKind,
     /// The parameter, if the fault has one, and its default in the parameter's unit.
     pub parameter: Option<(Parameter, i64)>,
     /// Whether the step's `duration` or `until` ends the fault. Other faults end by themselves, or never.
     pub has_duration: bool,
-    /// Whether only a `service` workload can get the fault.
-    pub needs_service: bool,
+    /// What the scenario must have, besides the target.
+    pub prerequisite: Option<Prerequisite>,
     /// Whether the fault exists to test gregor itself. It is valid in any scenario, but no message suggests it.
     pub is_internal: bool,
 }
 
-const fn fault(name: &'static str, target: TargetKind, description: &'static str) -> FaultSpec {
-    FaultSpec {
-        name,
-        description,
-        target,
-        parameter: None,
-        has_duration: true,
-        needs_service: false,
-        is_internal: false,
-    }
+/// Starts the row of a fault that is meant for users.
+const fn fault(name: &'static str, target: TargetKind) -> FaultSpec {
+    FaultSpec { name, target, parameter: None, has_duration: true, prerequisite: None, is_internal: false }
 }
 
-const fn internal(name: &'static str, target: TargetKind, description: &'static str) -> FaultSpec {
-    FaultSpec { is_internal: true, ..fault(name, target, description) }
+/// Starts the row of a fault that exists to test gregor itself.
+const fn internal(name: &'static str, target: TargetKind) -> FaultSpec {
+    FaultSpec { is_internal: true, ..fault(name, target) }
 }
 
 impl FaultSpec {
@@ -158,193 +170,106 @@ impl FaultSpec {
         Self { has_duration: false, ..self }
     }
 
-    const fn of_service(self) -> Self {
-        Self { needs_service: true, ..self }
+    const fn needs(self, prerequisite: Prerequisite) -> Self {
+        Self { prerequisite: Some(prerequisite), ..self }
+    }
+
+    /// Returns whether only a `service` workload can get the fault.
+    pub fn needs_service(&self) -> bool {
+        self.prerequisite == Some(Prerequisite::Service)
+    }
+}
+
+impl FaultKind {
+    /// Returns the faults that are meant for users.
+    pub fn for_users() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().filter(|kind| !kind.spec().is_internal)
+    }
+
+    /// Looks up a fault by its name in scenario files.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+
+    /// Returns the value of `fault` in a scenario file, such as `power-loss`.
+    pub const fn name(self) -> &'static str {
+        self.spec().name
+    }
+
+    /// Returns what the `node` of a step may select.
+    pub fn target(self) -> TargetKind {
+        self.spec().target
     }
 
     /// Returns the description, followed by the parameter and its default.
-    pub fn summary(&self) -> String {
-        match self.parameter {
+    pub fn summary(self) -> String {
+        let description = self.description();
+        match self.spec().parameter {
             Some((parameter, default)) => {
-                format!("{} (default {} = {})", self.description, parameter.key(), parameter.format(default))
+                format!("{description} (default {} = {})", parameter.key(), parameter.format(default))
             }
-            None => self.description.to_owned(),
+            None => description.to_owned(),
         }
+    }
+
+    /// Returns whether the fault pauses a broker or a controller, as opposed to a client.
+    pub fn pauses_node(self) -> bool {
+        self.target() != TargetKind::Client && self.effects().process == ProcessEffect::Paused
+    }
+
+    /// Returns whether a client's process ends without warning, whether or not a new one follows.
+    pub fn crashes_client(self) -> bool {
+        self.target() == TargetKind::Client && self.effects().process.is_crash()
     }
 }
 
-use {
-    Parameter::{Bandwidth, By, Delay, Drift, Loss, Pick, Rate, Slowdown},
-    TargetKind::{Broker, Client, Cluster, Controller, Link, Messages, Node},
-};
-
-/// All faults: those of processes, of the network, of clients, of disks, of clocks, and maintenance.
-pub const ALL: &[FaultSpec] = &[
-    fault("kill", Node, "the process is killed; the page cache survives"),
-    fault("power-loss", Node, "the node loses power, and with it some or all of what it has not flushed"),
-    fault("node-loss", Node, "the node loses power and never returns").without_duration(),
-    fault("pause", Node, "the process is paused, as by a long garbage collection, and then resumes"),
-    fault("restart", Node, "the node is shut down cleanly and restarted"),
-    fault(
-        "rolling-restart",
-        Node,
-        "each node in turn is shut down cleanly, stays down for the delay, and rejoins its ISRs before the next stops",
-    )
-    .with(Delay, 2_000)
-    .without_duration(),
-    internal("crash-loop", Node, "the process is killed, and killed three more times just after it restarts"),
-    internal("slow-cpu", Node, "the node is short of CPU: each task waits longer to be scheduled").with(Slowdown, 50),
-    fault("isolate", Node, "the nodes cannot reach the other nodes; clients still reach all of them"),
-    fault("partition", Link, "two nodes cannot reach each other"),
-    internal("one-way-cut", Link, "traffic from one node to another is dropped; the opposite direction is unaffected"),
-    internal("bridge", Node, "two halves of the other nodes cannot reach each other; this node reaches both"),
-    internal("flapping-link", Link, "the link between two nodes goes down, and at the end flaps eight times"),
-    fault("client-cut", Node, "clients cannot reach the node; traffic between nodes is unaffected"),
-    internal("heartbeat-cut", Broker, "traffic from the broker to the dedicated controllers is dropped"),
-    internal(
-        "data-cut",
-        Broker,
-        "the broker cannot reach the other brokers; the dedicated controllers reach all of them",
-    ),
-    internal("control-delay", Broker, "traffic between the broker and the dedicated controllers is delayed")
-        .with(Delay, 1_000),
-    fault("slow-link", Link, "traffic from one node to another is delayed").with(Delay, 200),
-    fault("loss", Link, "packets between two nodes are lost and retransmitted").with(Loss, 10),
-    fault("narrow-link", Link, "the bandwidth from one node to another is limited").with(Bandwidth, 20),
-    internal("clog", Link, "traffic from one node to another is buffered, and then arrives in one burst"),
-    internal("reset", Link, "all connections between two nodes are reset; new connections succeed").without_duration(),
-    fault("dns-slow", Node, "each DNS lookup of the node takes the delay").with(Delay, 5_000),
-    fault("dns-failure", Node, "each DNS lookup of the node fails"),
-    fault("dns-stale", Node, "the node's name leads to an address where nothing answers; open connections stay"),
-    fault("hold-requests", Messages, "requests of one API leave a node or client late; with Fetch, a follower lags")
-        .with(Delay, 1_000),
-    internal("hold-answers", Messages, "responses of one API reach a node or client late").with(Delay, 1_000),
-    internal("late-requests", Messages, "some requests of one API arrive after their retry, by up to the delay; a service's are held, and outlive its process")
-        .with(Delay, 1_000),
-    fault("client-pause", Client, "a client is paused and later resumes").with(Pick, 1),
-    fault("client-kill", Client, "a client's host crashes, and a new process starts later").with(Pick, 1),
-    internal("client-loss", Client, "a client's host vanishes for good, and its connections stay open")
-        .with(Pick, 1)
-        .without_duration(),
-    internal("client-exit", Client, "a client's process is killed for good, and its connections close")
-        .with(Pick, 1)
-        .without_duration(),
-    fault("client-restart", Client, "an instance of a service gets SIGTERM, and starts again later").of_service(),
-    fault(
-        "lose-response",
-        Messages,
-        "a service's next request succeeds, but its connection closes before the response",
-    )
-    .without_duration()
-    .of_service(),
-    fault(
-        "reject-request",
-        Messages,
-        "a service's next request gets the step's error; with `duration`, so do all that follow in that time",
-    )
-    .of_service(),
-    fault("aborted-input", Cluster, "a transaction writes to a service's input topics, and is aborted")
-        .without_duration()
-        .of_service(),
-    fault("disk-replaced", Broker, "the node loses power and its data disks; it restarts with empty ones"),
-    fault(
-        "disk-slow",
-        Node,
-        "every flush takes `delay` longer; without that key, some flushes take up to 3 s and some reads 0.1 s",
-    )
-    .with(Rate, 100),
-    internal("disk-stall", Node, "every sync on the node blocks"),
-    internal("disk-throttled", Broker, "each append of a producer keeps its partition busy for 200 ms"),
-    fault("disk-full", Node, "the disks are full: writes fail with ENOSPC"),
-    internal("disk-error", Node, "some reads and writes fail with EIO, some after a partial write").with(Rate, 20),
-    fault("disk-offline", Node, "every operation on the node's data disks fails with EIO"),
-    internal("directory-offline", Broker, "every operation on one of several log directories fails with EIO"),
-    fault("disk-hang", Node, "no operation on the node's disks returns, so they time out"),
-    internal("directory-hang", Broker, "no operation on one of several log directories returns, so it times out"),
-    internal("sync-fails", Node, "syncs fail with EIO and drop the dirty pages").with(Rate, 1_000),
-    fault("bit-flip", Broker, "one bit of a closed segment flips on disk").with(Pick, 1).without_duration(),
-    internal("header-flip", Broker, "one bit of a batch's offset, length, leader epoch or version flips on disk")
-        .with(Pick, 1)
-        .without_duration(),
-    internal("misdirected-write", Broker, "a sector of a closed segment is overwritten with another sector's bytes")
-        .with(Pick, 1)
-        .without_duration(),
-    internal(
-        "lost-files",
-        Broker,
-        "the process is killed, and indexes, snapshots and checkpoints are lost or corrupted",
-    )
-    .with(Pick, 1),
-    internal("corrupt-files", Node, "the node is stopped or killed, and a bit flips in some of its files, of any kind")
-        .with(Pick, 1),
-    internal("directory-unreadable", Broker, "the node restarts while a log directory fails, and at the end with it")
-        .with(Pick, 1),
-    internal("directory-left-out", Broker, "the node restarts without one of its log.dirs, and at the end with it")
-        .with(Pick, 1),
-    internal("clock-jump", Node, "the node's wall clock jumps, and jumps back at the end").with(By, 60_000),
-    internal("clock-skew", Node, "the node's clocks are offset and run too fast or too slowly").with(Drift, 20_000),
-    internal("disks-swapped", Link, "two brokers are restarted with each other's data disks, and then with their own"),
-    internal("stop-and-replace-disk", Broker, "the node is stopped cleanly, and starts again with empty data disks"),
-    internal(
-        "stop-and-remove-directory",
-        Broker,
-        "the node is stopped cleanly, and starts again without one of its several log directories",
-    ),
-    internal("restore-disk", Broker, "the data disks are backed up; at the end the node restarts with that backup"),
-    internal(
-        "replace-metadata-disk",
-        Controller,
-        "a controller is stopped, and starts again with an empty metadata disk",
-    ),
-    internal(
-        "restore-metadata-disk",
-        Controller,
-        "the metadata is backed up; at the end the node restarts with that backup",
-    ),
-    internal(
-        "listener-change",
-        Cluster,
-        "three rolling restarts add a listener, make it the inter-broker listener, and remove the old one",
-    )
-    .with(Delay, 100)
-    .without_duration(),
-    internal("upgrade", Node, "the node restarts without its gregor.metadata.version.max, as a newer build"),
-    internal(
-        "lose-metadata-log",
-        Controller,
-        "a controller is stopped, and starts again without its metadata log; the other files of the disk stay",
-    ),
-    internal(
-        "format-standalone",
-        Controller,
-        "a dedicated controller restarts on an empty disk, formatted with --standalone; at the end its own disk is back",
-    ),
-    internal(
-        "metadata-logs-away",
-        Cluster,
-        "all dedicated controllers restart without their metadata logs; at the end the logs are back",
-    ),
-    internal(
-        "remove-voter",
-        Controller,
-        "an operator removes the voter, and at the end adds it back; a static quorum is upgraded first",
-    ),
-    internal("restore-quorum", Cluster, "all controllers are backed up; at the end they restart with that backup"),
-];
-
-/// Returns the faults that are meant for users.
-pub fn for_users() -> impl Iterator<Item = &'static FaultSpec> {
-    ALL.iter().filter(|spec| !spec.is_internal)
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
 }
 
-/// Looks up a fault by name.
-pub fn find(name: &str) -> Option<&'static FaultSpec> {
-    ALL.iter().find(|spec| spec.name == name)
+/// A trace prints events with `Debug`, and its reader searches it for the name in the scenario file.
+impl fmt::Debug for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.name(), f)
+    }
+}
+
+impl Serialize for FaultKind {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+impl<'de> Deserialize<'de> for FaultKind {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        let suggestions = Self::for_users().map(Self::name);
+        Self::from_name(&name).ok_or_else(|| de::Error::custom(unknown("fault", &name, suggestions)))
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{
+        Parameter::{By, Delay, Drift, Loss},
+        *,
+    };
+
+    #[test]
+    fn every_fault_has_its_own_name() {
+        for kind in FaultKind::ALL {
+            assert_eq!(FaultKind::from_name(kind.name()), Some(kind));
+        }
+    }
+
+    #[test]
+    fn misspelt_fault_is_reported_with_its_line_and_the_nearest_name() {
+        let error = crate::Scenario::parse("[[timeline]]\nat = '1s'\nfault = 'power-los'").unwrap_err();
+        assert_eq!(error.line, Some(3));
+        assert!(error.message.contains("did you mean 'power-loss'"), "{error}");
+    }
 
     #[test]
     fn parameter_parses_its_own_format_and_rejects_values_out_of_range() {

@@ -213,7 +213,7 @@ impl Scenario {
 
     /// Returns whether the metadata log never loses ACLs.
     pub fn can_keep_acls(&self) -> bool {
-        self.timeline.iter().all(|step| step.fault.as_deref() != Some("restore-quorum"))
+        self.timeline.iter().all(|step| step.fault != Some(fault::FaultKind::RestoreQuorum))
     }
 
     /// Returns the time within which the cluster must recover after the faults have ended, unless it has a bug.

@@ -3,7 +3,10 @@
 //! A key or value whose description starts with `INTERNAL` exists to test gregor itself. It is valid in any scenario,
 //! but has its own page, and neither an editor nor a message suggests it.
 
-use crate::{Scenario, clients, fault};
+use crate::{
+    Scenario, clients,
+    fault::{self, FaultKind},
+};
 use collections::SortedSet;
 use schemars::{Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
 use serde_json::{Value, json};
@@ -28,17 +31,18 @@ const TABLES: [(&str, &str); 8] = [
 ];
 
 pub(crate) fn fault_names(_: &mut SchemaGenerator) -> Schema {
-    let one = |spec: &fault::FaultSpec| {
-        let mark = if spec.is_internal { INTERNAL } else { "" };
-        json_schema!({ "const": spec.name, "description": format!("{mark}{}", spec.summary()) })
+    let one = |kind: FaultKind| {
+        let mark = if kind.spec().is_internal { INTERNAL } else { "" };
+        json_schema!({ "const": kind.name(), "description": format!("{mark}{}", kind.summary()) })
     };
-    json_schema!({ "oneOf": fault::ALL.iter().map(one).collect::<Vec<_>>() })
+    json_schema!({ "oneOf": FaultKind::ALL.into_iter().map(one).collect::<Vec<_>>() })
 }
 
 /// Returns the schema with all keys and values.
 fn schema() -> Value {
     let mut root = SchemaSettings::draft07().into_generator().into_root_schema_for::<Scenario>().to_value();
-    let is_for_users = |parameter| fault::for_users().any(|spec| spec.parameter.is_some_and(|(it, _)| it == parameter));
+    let is_for_users =
+        |parameter| FaultKind::for_users().any(|kind| kind.spec().parameter.is_some_and(|(it, _)| it == parameter));
     for parameter in fault::Parameter::ALL.into_iter().filter(|parameter| !is_for_users(*parameter)) {
         let key = &mut root["definitions"]["TimelineStep"]["properties"][parameter.key()];
         key["description"] = format!("{INTERNAL}{}", description(key)).into();
@@ -133,9 +137,10 @@ fn write_tables(page: &mut String, internal: bool) -> std::fmt::Result {
     }
     let introduction = if internal { INTERNAL_FAULTS_INTRODUCTION } else { "" };
     writeln!(page, "\n## Faults\n{introduction}\n| Fault | Target | What happens |\n|---|---|---|")?;
-    for spec in fault::ALL.iter().filter(|spec| spec.is_internal == internal) {
+    for kind in FaultKind::ALL.into_iter().filter(|kind| kind.spec().is_internal == internal) {
+        let spec = kind.spec();
         let target = match spec.target {
-            _ if spec.needs_service => "a service",
+            _ if spec.needs_service() => "a service",
             fault::TargetKind::Node => "any node",
             fault::TargetKind::Broker => "a broker",
             fault::TargetKind::Controller => "a controller",
@@ -146,7 +151,7 @@ fn write_tables(page: &mut String, internal: bool) -> std::fmt::Result {
         };
         let api = if spec.target == fault::TargetKind::Messages { ", and `api`" } else { "" };
         let end = if spec.has_duration { "" } else { "; takes no `duration`" };
-        writeln!(page, "| `{}` | {target}{api} | {}{end} |", spec.name, spec.summary())?;
+        writeln!(page, "| `{}` | {target}{api} | {}{end} |", kind.name(), kind.summary())?;
     }
     Ok(())
 }

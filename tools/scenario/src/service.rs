@@ -4,7 +4,7 @@ use crate::{
     DeliverySemantics, InvalidValue, NodeSelector, Scenario, TimelineStep, Workload, WorkloadKind,
     condition::{Measure, StepCondition},
     error::unknown,
-    fault::TargetKind,
+    fault::{FaultKind, FaultSpec, ProcessEffect, TargetKind},
     time_span::LONGEST,
 };
 use collections::SortedMap;
@@ -237,7 +237,7 @@ impl Scenario {
     pub fn strikes_service(&self, step: &TimelineStep) -> bool {
         let Some(spec) = step.fault_spec().filter(|_| self.service().is_some()) else { return false };
         let is_of_messages = spec.target == TargetKind::Messages && (step.node.is_none() || step.selects_service());
-        spec.needs_service || spec.target == TargetKind::Client || is_of_messages
+        spec.needs_service() || spec.target == TargetKind::Client || is_of_messages
     }
 
     /// Returns what the conditions of all steps test.
@@ -351,8 +351,7 @@ impl Scenario {
     /// Checks the parts of a step that need a service, or that a service rules out.
     pub(crate) fn check_step_of_service(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
         let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
-        let name = step.fault.as_deref().unwrap_or_default();
-        if step.error.is_some() && name != "reject-request" {
+        if step.error.is_some() && step.fault != Some(FaultKind::RejectRequest) {
             return fail("error", "'error' has no effect on this step: remove it");
         }
         if let Some(topic) = &step.topic {
@@ -363,7 +362,7 @@ impl Scenario {
         }
         let Some(service) = self.service() else {
             let has_record = step.measures().any(|measure| matches!(measure, Measure::Carrying { .. }));
-            let needs_service = has_record || step.fault_spec().is_some_and(|spec| spec.needs_service);
+            let needs_service = has_record || step.fault_spec().is_some_and(FaultSpec::needs_service);
             let message = "this step needs a program under test: add a [[workload]] of kind \"service\"";
             return if needs_service { fail("fault", message) } else { Ok(()) };
         };
@@ -372,7 +371,7 @@ impl Scenario {
             return fail("error", &unknown("error", step.error.as_deref().unwrap_or_default(), names));
         }
         let is_of_clients = |api: &api::Api| api.is_on(api::Plane::Client) && api.key != api::FETCH;
-        match name {
+        match step.fault {
             _ if !self.strikes_service(step) && step.api_key().and_then(api::find).is_some_and(is_of_clients) => {
                 fail("node", "only the service sends these requests: write node = \"service 1\", or remove it")
             }
@@ -380,15 +379,19 @@ impl Scenario {
             _ if step.node.is_some() && !step.selects_service() => {
                 fail("node", "this fault targets the service: write node = \"service 1\", or remove it")
             }
-            "client-loss" | "client-exit" if service.clients == 1 => {
+            Some(kind) if kind.effects().process == ProcessEffect::Lost && service.clients == 1 => {
                 fail("fault", "no instance would be left: raise 'clients', or write 'client-kill'")
             }
-            "aborted-input" if service.topic.is_empty() => fail("fault", "the service has no input topic: remove it"),
-            "reject-request" if step.until.is_some() => fail("until", "an outage ends by time: write 'duration'"),
-            "reject-request" if step.error_code().map(ErrorClaim::of) == Some(ErrorClaim::Records) => {
+            Some(FaultKind::AbortedInput) if service.topic.is_empty() => {
+                fail("fault", "the service has no input topic: remove it")
+            }
+            Some(FaultKind::RejectRequest) if step.until.is_some() => {
+                fail("until", "an outage ends by time: write 'duration'")
+            }
+            Some(FaultKind::RejectRequest) if step.error_code().map(ErrorClaim::of) == Some(ErrorClaim::Records) => {
                 fail("error", "this error is about records in the log, which would contradict it: write another")
             }
-            "reject-request" if step.error.is_none() && step.api_key() != Some(api::PRODUCE) => {
+            Some(FaultKind::RejectRequest) if step.error.is_none() && step.api_key() != Some(api::PRODUCE) => {
                 fail("fault", "name the error for this API, such as error = \"NOT_COORDINATOR\"")
             }
             _ => Ok(()),

@@ -8,7 +8,7 @@ mod incidents;
 
 pub use incidents::{AppliedIncident, apply_incident};
 
-use crate::{Bounds, ClusterSpec, Defaults, Expect, Scenario, TimeSpan, TimelineStep, WorkloadKind};
+use crate::{Bounds, ClusterSpec, Defaults, Expect, Scenario, TimeSpan, TimelineStep, WorkloadKind, fault::FaultKind};
 use client::producer::Acks;
 use history::outcomes::{OutcomeName, Outcomes};
 use metadata::config::{broker_keys, file::split_list};
@@ -215,11 +215,14 @@ pub fn failures(base: &Scenario) -> Vec<StandardFailure> {
     let of_leader =
         |kind, what: &str, length| Ok((format!("{what} {length} s"), vec![fault(STEADY, kind, LEADER, length)]));
     let plans: [(&str, Plan); 12] = [
-        ("broker-crash", of_leader("kill", "A leader is killed, and is down for", short)),
-        ("power-loss", of_leader("power-loss", "A leader has no power for", long)),
-        ("lost-disk", of_leader("disk-replaced", "A leader fails, and returns with an empty disk after", long)),
-        ("isolated-leader", planner.several_nodes().and(of_leader("isolate", "Only clients reach a leader for", long))),
-        ("long-pause", of_leader("pause", "A leader is paused for", long)),
+        ("broker-crash", of_leader(FaultKind::Kill, "A leader is killed, and is down for", short)),
+        ("power-loss", of_leader(FaultKind::PowerLoss, "A leader has no power for", long)),
+        ("lost-disk", of_leader(FaultKind::DiskReplaced, "A leader fails, and returns with an empty disk after", long)),
+        (
+            "isolated-leader",
+            planner.several_nodes().and(of_leader(FaultKind::Isolate, "Only clients reach a leader for", long)),
+        ),
+        ("long-pause", of_leader(FaultKind::Pause, "A leader is paused for", long)),
         ("zone-outage", planner.zone_outage()),
         ("rolling-restart", Ok(("Each node in turn is restarted".into(), vec![rolling_restart()]))),
         ("crash-during-restart", planner.crash_during_restart()),
@@ -240,10 +243,10 @@ fn seconds(count: u64) -> TimeSpan {
     TimeSpan(Duration::from_secs(count))
 }
 
-fn fault(at: u64, kind: &str, node: &str, length: u64) -> TimelineStep {
+fn fault(at: u64, kind: FaultKind, node: &str, length: u64) -> TimelineStep {
     TimelineStep {
         at: Some(seconds(at)),
-        fault: Some(kind.into()),
+        fault: Some(kind),
         node: Some(node.into()),
         duration: Some(seconds(length)),
         ..TimelineStep::default()
@@ -257,7 +260,7 @@ fn after_lag(in_sync: u64, step: TimelineStep) -> TimelineStep {
 }
 
 fn rolling_restart() -> TimelineStep {
-    TimelineStep { at: Some(seconds(STEADY)), fault: Some("rolling-restart".into()), ..TimelineStep::default() }
+    TimelineStep { at: Some(seconds(STEADY)), fault: Some(FaultKind::RollingRestart), ..TimelineStep::default() }
 }
 
 fn replica(number: u64) -> String {
@@ -341,14 +344,14 @@ impl<'a> Planner<'a> {
         let brokers = share((1..=cluster.brokers).collect());
         let voters = share(cluster.initial_voters());
         let title = format!("{brokers} brokers and {voters} controllers have no power for {} s", self.long);
-        Ok((title, vec![fault(STEADY, "power-loss", &format!("rack {rack}"), self.long)]))
+        Ok((title, vec![fault(STEADY, FaultKind::PowerLoss, &format!("rack {rack}"), self.long)]))
     }
 
     fn crash_during_restart(&self) -> Plan {
         self.several_replicas()?;
-        let restart = fault(STEADY, "restart", &replica(2), STEADY + self.short);
+        let restart = fault(STEADY, FaultKind::Restart, &replica(2), STEADY + self.short);
         let title = format!("A leader is killed while a follower restarts; both are down for {} s", self.short);
-        Ok((title, vec![restart, fault(2 * STEADY, "kill", &replica(1), self.short)]))
+        Ok((title, vec![restart, fault(2 * STEADY, FaultKind::Kill, &replica(1), self.short)]))
     }
 
     /// Returns the steps that keep the replicas after the first `in_sync` from fetching until the next fault.
@@ -360,7 +363,7 @@ impl<'a> Planner<'a> {
         let hold = |number| TimelineStep {
             api: Some("Fetch".into()),
             delay: Some(seconds(self.lag + 1).to_string()),
-            ..fault(STEADY, "hold-requests", &replica(number), self.lag + 1)
+            ..fault(STEADY, FaultKind::HoldRequests, &replica(number), self.lag + 1)
         };
         Ok((in_sync + 1..=self.replicas).map(hold).collect())
     }
@@ -370,8 +373,9 @@ impl<'a> Planner<'a> {
         let in_sync = (self.base.cluster.longest(broker_keys::MIN_INSYNC_REPLICAS) as u64).min(self.replicas - 1);
         let mut steps = self.lagging(in_sync)?;
         steps.extend(
-            (1..=in_sync)
-                .map(|number| after_lag(in_sync, fault(STEADY + self.lag, "kill", &replica(number), self.long))),
+            (1..=in_sync).map(|number| {
+                after_lag(in_sync, fault(STEADY + self.lag, FaultKind::Kill, &replica(number), self.long))
+            }),
         );
         let lagging = self.replicas - in_sync;
         let killed = if in_sync == 1 { "the leader is" } else { "the others are" };
@@ -382,7 +386,7 @@ impl<'a> Planner<'a> {
     /// The leader is the only in-sync replica when its disk fails. Only `min.insync.replicas` prevents a loss.
     fn lag_then_lost_disk(&self) -> Plan {
         let mut steps = self.lagging(1)?;
-        steps.push(after_lag(1, fault(STEADY + self.lag, "disk-replaced", &replica(1), STEADY)));
+        steps.push(after_lag(1, fault(STEADY + self.lag, FaultKind::DiskReplaced, &replica(1), STEADY)));
         Ok((format!("All followers lag for {} s, then the leader loses its disk", self.lag), steps))
     }
 
@@ -390,12 +394,15 @@ impl<'a> Planner<'a> {
         self.several_nodes()?;
         let voters = self.base.cluster.initial_voters().len();
         let title = format!("{} of {voters} controllers are killed for {} s", voters / 2 + 1, self.short);
-        Ok((title, vec![fault(STEADY, "kill", "majority of controllers", self.short)]))
+        Ok((title, vec![fault(STEADY, FaultKind::Kill, "majority of controllers", self.short)]))
     }
 
     fn blackout(&self) -> Plan {
         self.several_nodes()?;
-        Ok((format!("No node has power for {} s", self.short), vec![fault(STEADY, "power-loss", "all", self.short)]))
+        Ok((
+            format!("No node has power for {} s", self.short),
+            vec![fault(STEADY, FaultKind::PowerLoss, "all", self.short)],
+        ))
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::{
     AdminOperation, ClusterSpec, NodeSelector, Scenario, TimeSpan, TimelineStep,
     condition::StepCondition,
-    fault::{FaultSpec, TargetKind},
+    fault::{FaultKind, TargetKind},
 };
 
 /// A [`TimelineStep`] whose texts have been parsed.
@@ -40,7 +40,7 @@ pub enum StepAction {
 #[derive(Clone, Debug)]
 pub struct StepFault {
     /// The kind of fault.
-    pub spec: &'static FaultSpec,
+    pub kind: FaultKind,
     /// The target. The default is all nodes for a rolling restart, and else node 1.
     pub node: NodeSelector,
     /// The other end of a link.
@@ -55,7 +55,7 @@ impl StepFault {
     /// # Errors
     /// None has it.
     pub fn eligible(&self, cluster: &ClusterSpec, mut nodes: Vec<i32>) -> Result<Vec<i32>, String> {
-        let (role, eligible) = match self.spec.target {
+        let (role, eligible) = match self.kind.target() {
             TargetKind::Broker => ("broker", (1..=cluster.brokers).collect()),
             TargetKind::Controller => ("controller", cluster.initial_voters()),
             _ => return Ok(nodes),
@@ -77,19 +77,18 @@ impl TimelineStep {
         const VALID: &str = "the step was validated";
         let condition = |text: &Option<String>| text.as_deref().map(|text| StepCondition::parse(text).expect(VALID));
         let selector = |text: &Option<String>| text.as_deref().map(|text| NodeSelector::parse(text).expect(VALID));
-        let rolls = self.fault.as_deref() == Some("rolling-restart");
-        let action = match (self.fault_spec(), &self.operation) {
-            (Some(spec), _) => {
+        let rolls = self.fault == Some(FaultKind::RollingRestart);
+        let action = match (self.fault, &self.operation) {
+            (Some(kind), _) => {
                 let default = if rolls { NodeSelector::All } else { NodeSelector::Ids(vec![1]) };
                 let node = selector(&self.node).unwrap_or(default);
                 let other = selector(&self.other);
-                StepAction::Fault(StepFault { spec, node, other, amount: self.amount() })
+                StepAction::Fault(StepFault { kind, node, other, amount: self.amount() })
             }
             (None, Some(text)) => StepAction::Operation(AdminOperation::parse(text).expect(VALID)),
             (None, None) => StepAction::Restart(selector(&self.restart).expect(VALID)),
         };
-        let duration =
-            if rolls || self.fault.as_deref() == Some("listener-change") { Some(BRIEF) } else { self.duration };
+        let duration = if rolls || self.fault == Some(FaultKind::ListenerChange) { Some(BRIEF) } else { self.duration };
         Step {
             written: self.clone(),
             when: condition(&self.when),
@@ -109,7 +108,9 @@ impl Scenario {
             step.is_generated = self.generated.is_some();
             if let StepAction::Fault(fault) = step.action.clone() {
                 // A service's timeline must not wait for a fault without end. An outage counts from its first request.
-                if self.service().is_some() && (!fault.spec.has_duration || fault.spec.name == "reject-request") {
+                if self.service().is_some()
+                    && (!fault.kind.spec().has_duration || fault.kind == FaultKind::RejectRequest)
+                {
                     step.duration = Some(BRIEF);
                 }
                 if self.strikes_service(written) {

@@ -4,7 +4,7 @@ use crate::{
     AdminOperation, InvalidValue, NodeSelector, Scenario, TimeSpan,
     condition::StepCondition,
     error::unknown,
-    fault::{self, FaultSpec, Parameter, TargetKind},
+    fault::{FaultKind, FaultSpec, Parameter, Prerequisite, TargetKind},
     is_default,
     quantity::Scalar,
     time_span::LONGEST,
@@ -41,7 +41,7 @@ pub struct TimelineStep {
     /// The fault to inject.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::fault_names")]
-    pub fault: Option<String>,
+    pub fault: Option<FaultKind>,
     /// The target of the fault: `2`, `[1, 2]`, `all`, `all brokers`, `all controllers`, `rack a`,
     /// `leader of orders-0`, `follower of orders-0`, `replica 2 of orders-0`, `active controller`,
     /// `majority of controllers`, `group coordinator`, `transaction coordinator`, `share coordinator of orders-0`,
@@ -129,9 +129,9 @@ pub enum ClientSplit {
 }
 
 impl TimelineStep {
-    /// Returns the fault that the step injects.
+    /// Returns the target, the parameter and the other rules of the step's fault.
     pub fn fault_spec(&self) -> Option<&'static FaultSpec> {
-        self.fault.as_deref().and_then(fault::find)
+        self.fault.map(FaultKind::spec)
     }
 
     /// Returns the end of the step's first fault, if it has a duration and starts as early as it can.
@@ -156,7 +156,7 @@ impl TimelineStep {
     }
 
     fn slows_disk(&self) -> bool {
-        self.fault.as_deref() == Some("disk-slow")
+        self.fault == Some(FaultKind::DiskSlow)
     }
 
     fn parsed(&self, parameter: Parameter) -> Option<i64> {
@@ -194,7 +194,8 @@ impl TimelineStep {
     /// Checks the rules that need no other part of the scenario.
     fn check_syntax(&self) -> Result<(), InvalidValue> {
         let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
-        if [&self.fault, &self.restart, &self.operation].into_iter().flatten().count() != 1 {
+        let actions = [self.fault.is_some(), self.restart.is_some(), self.operation.is_some()];
+        if actions.into_iter().filter(|is_set| *is_set).count() != 1 {
             return fail("fault", "a timeline step needs exactly one of 'fault', 'restart' and 'operation'");
         }
         if self.at.is_none() && self.when.is_none() {
@@ -209,9 +210,6 @@ impl TimelineStep {
         let times = [("at", self.at), ("after", self.after), ("every", self.every), ("duration", self.duration)];
         if let Some((key, _)) = times.into_iter().find(|(_, time)| time.is_some_and(|time| time.0 > LONGEST)) {
             return fail(key, "a time must be at most 24h");
-        }
-        if let Some(name) = self.fault.as_deref().filter(|_| self.fault_spec().is_none()) {
-            return fail("fault", &unknown("fault", name, fault::for_users().map(|spec| spec.name)));
         }
         let own = self.fault_spec().and_then(|spec| spec.parameter).map(|(parameter, _)| parameter);
         for parameter in Parameter::ALL {
@@ -242,7 +240,7 @@ impl TimelineStep {
             ("other", self.other.is_some() && spec.is_none_or(|spec| spec.target != TargetKind::Link)),
             ("duration", self.duration.is_some() && !has_duration),
             ("until", self.until.is_some() && !has_duration),
-            ("clients", self.clients == ClientSplit::Half && self.fault.as_deref() != Some("isolate")),
+            ("clients", self.clients == ClientSplit::Half && self.fault != Some(FaultKind::Isolate)),
         ];
         match unused.into_iter().find(|(_, is_unused)| *is_unused) {
             Some((key, _)) => Err(InvalidValue::at(&[key], format!("'{key}' has no effect on this step: remove it"))),
@@ -256,7 +254,7 @@ impl fmt::Display for TimelineStep {
         match (&self.fault, &self.operation, &self.restart) {
             (Some(fault), ..) => match &self.node {
                 Some(node) => write!(f, "{fault} of {node}"),
-                None => f.write_str(fault),
+                None => f.write_str(fault.name()),
             },
             (_, Some(operation), _) => f.write_str(operation),
             (.., restart) => write!(f, "restart of {}", restart.as_deref().unwrap_or_default()),
@@ -334,16 +332,17 @@ impl Scenario {
             let message = format!("the fault would end at {end}, after the timeline: raise the scenario's 'duration'");
             return fail("duration", &format!("{message}, or shorten the fault"));
         }
-        let Some(spec) = step.fault_spec() else { return Ok(()) };
+        let Some(kind) = step.fault else { return Ok(()) };
+        let spec = kind.spec();
         let nodes = self.cluster.nodes().len();
         let selected = step.node.as_deref().and_then(|text| self.check_selector(&NodeSelector::parse(text).ok()?).ok());
         let selects_all = selected.flatten().is_some_and(|ids| ids.len() == nodes);
-        match spec.name {
-            "rolling-restart" => Ok(()),
+        match kind {
+            FaultKind::RollingRestart => Ok(()),
             _ if self.strikes_service(step) => Ok(()),
             _ if step.node.is_none() && !matches!(spec.target, TargetKind::Client | TargetKind::Cluster) => {
                 let topic = &self.topics[0].name;
-                fail("fault", &format!("'{}' needs a target: write node = \"leader of {topic}-0\"", spec.name))
+                fail("fault", &format!("'{kind}' needs a target: write node = \"leader of {topic}-0\""))
             }
             _ if spec.target == TargetKind::Client && self.workloads.is_empty() => {
                 fail("fault", "this fault needs a client: add a [[workload]]")
@@ -351,19 +350,13 @@ impl Scenario {
             _ if spec.target == TargetKind::Link && (nodes == 1 || step.other.is_some() && step.other == step.node) => {
                 fail("other", "this fault needs two different nodes")
             }
-            "isolate" if nodes == 1 || selects_all => {
+            FaultKind::Isolate if nodes == 1 || selects_all => {
                 fail("node", "no node would be on the other side: write 'client-cut' to cut the clients off")
             }
-            "heartbeat-cut" | "data-cut" | "control-delay" if self.cluster.combined => {
+            _ if spec.prerequisite == Some(Prerequisite::DedicatedControllers) && self.cluster.combined => {
                 fail("fault", "this fault needs dedicated controllers: write combined = false in [cluster]")
             }
-            "directory-offline"
-            | "directory-hang"
-            | "directory-unreadable"
-            | "directory-left-out"
-            | "stop-and-remove-directory"
-                if self.cluster.log_directories < 2 =>
-            {
+            _ if spec.prerequisite == Some(Prerequisite::SeveralDirectories) && self.cluster.log_directories < 2 => {
                 fail("fault", "this fault needs several log directories: write log_directories = 2 in [cluster]")
             }
             _ => Ok(()),

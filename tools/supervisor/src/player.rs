@@ -159,9 +159,9 @@ impl Player {
         loop {
             let all = self.schedule.take_all();
             self.end_faults(all).await;
-            let Some(name) = self.schedule.active().next().map(|fault| fault.name) else { return Ok(()) };
+            let Some(kind) = self.schedule.active().next().map(|fault| fault.kind) else { return Ok(()) };
             if now() >= deadline {
-                return Err(format!("fault {name} did not end in time"));
+                return Err(format!("fault {kind} did not end in time"));
             }
             time::sleep(PLAYER_TICK).await;
         }
@@ -188,7 +188,7 @@ impl Player {
     async fn execute(&mut self, index: usize, step: Step) -> Result<(), String> {
         match step.action {
             StepAction::Fault(fault) => self.inject(index, &fault).await,
-            StepAction::ServiceFault(fault) => self.strike_service(index, fault.spec.name),
+            StepAction::ServiceFault(fault) => self.strike_service(index, fault.kind),
             StepAction::Operation(operation) => {
                 (self.setup.log)("OPERATOR", &operation.to_string());
                 let operator = self.setup.operator.as_ref().ok_or("there is no admin client")?;
@@ -204,7 +204,7 @@ impl Player {
 
     /// Reports a fault that has begun, and schedules its end.
     fn activate(&mut self, step: usize, fault: BegunFault, description: &str) {
-        *self.played.faults.entry(fault.name.to_owned()).or_default() += fault.nodes.len().max(1) as u64;
+        *self.played.faults.entry(fault.kind.name().to_owned()).or_default() += fault.nodes.len().max(1) as u64;
         if let Some(service) = &self.setup.service {
             service.note_fault(description);
         }
@@ -220,7 +220,7 @@ impl Player {
                     self.schedule.retry(active, now());
                     continue;
                 }
-                Ok(true) => (self.setup.log)("END", active.fault.name),
+                Ok(true) => (self.setup.log)("END", active.fault.kind.name()),
                 Err(reason) => self.omit(active.step, &reason),
             }
             if let Some(service) = &self.setup.service {

@@ -23,6 +23,7 @@ use runtime::{
     sync::{AsyncMutex, AsyncMutexGuard, Lock, LockRank, ShutdownTrigger, shutdown},
     task,
 };
+use scenario::fault::FaultKind;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
@@ -236,9 +237,9 @@ impl Supervisor {
     /// The fault would have no effect, needs a proxy, or does not complete in time.
     pub async fn inject(&self, fault: NodeFault, ids: &[i32]) -> Result<(), SupervisorError> {
         let cluster = self.cluster();
-        let name = match fault {
-            NodeFault::Isolate => "isolate",
-            NodeFault::ClientCut => "client-cut",
+        let kind = match fault {
+            NodeFault::Isolate => FaultKind::Isolate,
+            NodeFault::ClientCut => FaultKind::ClientCut,
             NodeFault::Restart => return self.restart(ids).await,
             NodeFault::Kill | NodeFault::Pause => {
                 if let Some(id) = ids.iter().find(|id| cluster.pid(**id).is_none()) {
@@ -248,7 +249,7 @@ impl Supervisor {
                 return if is_kill { cluster.kill_all(ids).await } else { cluster.pause_all(ids).await }.map(drop);
             }
         };
-        let links: Vec<_> = ids.iter().flat_map(|id| links(&cluster.shape(), name, (*id, ids), None)).collect();
+        let links: Vec<_> = ids.iter().flat_map(|id| links(&cluster.shape(), kind, (*id, ids), None)).collect();
         if links.is_empty() {
             return Err(SupervisorError::conflict("no other node would be on the other side: select fewer nodes"));
         }

@@ -395,6 +395,7 @@ mod tests {
         invariants::fixture::{Fixture, orders},
     };
     use metadata::record::Record;
+    use scenario::fault::FaultKind;
     use storage::event::AppendOrigin;
 
     /// Returns a fixture with three replicas of one partition, led by broker 1.
@@ -425,7 +426,7 @@ mod tests {
         assert!(!tolerates_loss_of(&crashed(committed()).ledger, 2, &[]));
         let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) };
         assert!(!tolerates_loss_of(&committed().inject(corrupted).ledger, 2, &[]));
-        let kind = "directory-unreadable";
+        let kind = FaultKind::DirectoryUnreadable;
         let impairs = Impairment::Nodes(vec![1]);
         let lacks_directory =
             committed().inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs });
@@ -442,8 +443,8 @@ mod tests {
             let ledger = fixture().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).inject(began).ledger;
             ledger.may_lose_disk(BrokerId(broker), &SortedMap::new())
         };
-        assert!(!may_lose_disk("directory-unreadable", 2));
-        assert!(may_lose_disk("directory-unreadable", 3) && may_lose_disk("pause", 2));
+        assert!(!may_lose_disk(FaultKind::DirectoryUnreadable, 2));
+        assert!(may_lose_disk(FaultKind::DirectoryUnreadable, 3) && may_lose_disk(FaultKind::Pause, 2));
     }
 
     #[test]

@@ -4,10 +4,8 @@ use super::{DiskChange, Ledger, Replica};
 use crate::event::Impairment;
 use broker_events::DirectoryAction;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
+use scenario::fault::{ClockEffect, DiskEffect, FaultKind, ProcessEffect};
 use storage::event::LogEvent;
-
-/// The faults during which a broker runs without one of its log directories.
-const DIRECTORY_FAULTS: [&str; 2] = ["directory-unreadable", "directory-left-out"];
 
 impl Replica {
     /// Returns this replica after the loss of its log. It counts as having lost data until it rejoins the ISR.
@@ -30,13 +28,18 @@ impl Ledger {
         replicas.into_iter().any(|replica| replica.log_end_offset > replica.synced)
     }
 
-    pub(super) fn fault_began(&mut self, id: u32, kind: &'static str, impairs: &Impairment) {
+    /// Returns whether a fault has made the wall clock of any node jump.
+    pub fn has_had_clock_jump(&self) -> bool {
+        self.faults.keys().any(|kind| kind.effects().clock == ClockEffect::Jumps)
+    }
+
+    pub(super) fn fault_began(&mut self, id: u32, kind: FaultKind, impairs: &Impairment) {
         *self.faults.entry(kind).or_default() += 1;
-        if kind == "remove-voter" {
+        if kind.effects().process == ProcessEffect::RemovedFromQuorum {
             self.leaving_voters.extend(impairs.hosts().into_iter().map(BrokerId));
         }
         if let Impairment::Nodes(nodes) = impairs
-            && DIRECTORY_FAULTS.contains(&kind)
+            && kind.effects().disk == DiskEffect::DirectoryAway
         {
             nodes.iter().for_each(|node| self.nodes.entry(BrokerId(*node)).or_default().directory_fault = Some(id));
         }
@@ -192,6 +195,9 @@ mod tests {
             let ledger = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).ledger;
             ledger.replica(BrokerId(2), orders()).is_some_and(|replica| replica.unclean)
         };
-        assert_eq!(["directory-unreadable", "directory-left-out", "restart"].map(is_unclean), [true, true, false]);
+        assert_eq!(
+            [FaultKind::DirectoryUnreadable, FaultKind::DirectoryLeftOut, FaultKind::Restart].map(is_unclean),
+            [true, true, false]
+        );
     }
 }

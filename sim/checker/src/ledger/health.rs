@@ -28,7 +28,10 @@ use protocol::{
     ids::{BrokerId, LeaderEpoch, MetadataOffset, Offset, TopicPartition},
     transaction::TRANSACTION_STATE_TOPIC,
 };
-use scenario::{ClusterSpec, Scenario};
+use scenario::{
+    ClusterSpec, Scenario,
+    fault::{DiskEffect, FaultKind, NetworkEffect},
+};
 use std::time::Duration;
 
 /// How long after a fault has ended a message that it delayed may still arrive.
@@ -51,14 +54,6 @@ const TIMEOUTS: [BrokerKey<Duration>; 3] = [
     broker_keys::BROKER_SESSION_TIMEOUT_MS,
     broker_keys::REPLICA_LAG_TIME_MAX_MS,
 ];
-/// The kind of disturbance of a node whose process does not run.
-const DOWN: &str = "down";
-/// The kind of disturbance of a node whose clocks are ahead, behind, too fast or too slow.
-const WRONG_CLOCK: &str = "wrong clock";
-/// The faults that end a client's process. They delay none of its messages.
-const CLIENT_ENDS: [&str; 3] = ["client-kill", "client-loss", "client-exit"];
-/// The faults that damage files without naming the batch.
-const DAMAGING: [&str; 1] = ["corrupt-files"];
 /// The server properties and topic configs that limit the size of a batch.
 const BATCH_LIMITS: [&str; 4] = [
     broker_keys::LOG_SEGMENT_BYTES.name(),
@@ -66,14 +61,40 @@ const BATCH_LIMITS: [&str; 4] = [
     topic_keys::SEGMENT_BYTES.name(),
     topic_keys::MAX_MESSAGE_BYTES.name(),
 ];
-/// The disturbances during which no message of a node reaches the other nodes.
-const SILENCING: [&str; 3] = [DOWN, "pause", "isolate"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DisturbanceKind {
+    Fault(FaultKind),
+    /// The node's process does not run.
+    Down,
+    /// The node's clocks are ahead, behind, too fast or too slow.
+    WrongClock,
+}
+
+impl DisturbanceKind {
+    fn pauses_node(self) -> bool {
+        matches!(self, Self::Fault(fault) if fault.pauses_node())
+    }
+
+    fn holds_messages(self) -> bool {
+        matches!(self, Self::Fault(fault) if fault.effects().network == NetworkEffect::MessagesHeld)
+    }
+
+    /// Returns whether no message of the node reaches the other nodes.
+    fn silences_node(self) -> bool {
+        match self {
+            Self::Fault(fault) => fault.pauses_node() || fault.effects().network == NetworkEffect::Isolated,
+            Self::Down => true,
+            Self::WrongClock => false,
+        }
+    }
+}
 
 #[derive(Clone, Debug)]
 struct Disturbance {
-    /// The id of the fault, or `None` for [`DOWN`] and [`WRONG_CLOCK`].
+    /// The id of the fault, if it is one.
     id: Option<u32>,
-    kind: &'static str,
+    kind: DisturbanceKind,
     impairs: Impairment,
     began_at: SimTime,
     /// When its last effect ends.
@@ -93,7 +114,7 @@ impl Disturbance {
 
     /// TCP's backoff doubles, so a retransmission can follow the end of a fault by as long as the fault has lasted.
     fn end(&mut self, now: SimTime, allowance: Duration) {
-        let delays_messages = self.kind.starts_with("hold-") || self.kind.starts_with("late-");
+        let delays_messages = self.kind.holds_messages();
         let aftermath = if delays_messages { AFTERMATH_MAX } else { (now - self.began_at).min(AFTERMATH_MAX) };
         let cached = if matches!(self.impairs, Impairment::Connecting(..)) { DNS_AFTERMATH } else { Duration::ZERO };
         self.until = now + aftermath + cached + allowance;
@@ -230,11 +251,13 @@ impl Health {
         // An isolation can also cut off a group of nodes, which may include the controller.
         let is_alone = |it: &Disturbance| self.voters.iter().all(|id| *id == node || !it.affects(&[*id]));
         // A restart ends a pause early.
-        let may_end = |pause: &Disturbance, other: &Disturbance| other.kind == DOWN && other.until > pause.began_at;
-        let lasts = |it: &Disturbance| {
-            it.until == SimTime::NEVER && (it.kind != "pause" || !of_node().any(|other| may_end(it, other)))
+        let may_end = |pause: &Disturbance, other: &Disturbance| {
+            other.kind == DisturbanceKind::Down && other.until > pause.began_at
         };
-        let silences = of_node().filter(|it| lasts(it) && SILENCING.contains(&it.kind) && is_alone(it));
+        let lasts = |it: &Disturbance| {
+            it.until == SimTime::NEVER && (!it.kind.pauses_node() || !of_node().any(|other| may_end(it, other)))
+        };
+        let silences = of_node().filter(|it| lasts(it) && it.kind.silences_node() && is_alone(it));
         let began_at = silences.map(|it| it.began_at).min().unwrap_or(SimTime::NEVER);
         // A faulty link to a controller may still deliver what the node has sent before.
         let delays = |it: &&Disturbance| {
@@ -254,42 +277,43 @@ impl Health {
         value_at(self.high_watermarks.get(&(broker, tp)), at)
     }
 
-    fn begin(&mut self, id: Option<u32>, kind: &'static str, impairs: Impairment, now: SimTime) {
+    fn begin(&mut self, id: Option<u32>, kind: DisturbanceKind, impairs: Impairment, now: SimTime) {
         self.disturbances.push(Disturbance { id, kind, impairs, began_at: now, until: SimTime::NEVER });
     }
 
-    fn end_all(&mut self, kind: &str, node: BrokerId, now: SimTime) {
+    fn end_all(&mut self, kind: DisturbanceKind, node: BrokerId, now: SimTime) {
         let lasts = |it: &&mut Disturbance| it.kind == kind && it.until == SimTime::NEVER && it.affects(&[node]);
         self.disturbances.iter_mut().filter(lasts).for_each(|it| it.until = now);
     }
 
     fn cluster_event(&mut self, event: &ClusterEvent, now: SimTime) {
         match event {
-            ClusterEvent::FaultBegan { id, kind, impairs, .. } if !CLIENT_ENDS.contains(kind) => {
+            // The crash of a client delays none of its messages.
+            ClusterEvent::FaultBegan { id, kind, impairs, .. } if !kind.crashes_client() => {
                 match self.slight_delay(impairs) {
                     Some(delay) => self.added_delay = self.added_delay.max(delay),
-                    None => self.begin(Some(*id), kind, impairs.clone(), now),
+                    None => self.begin(Some(*id), DisturbanceKind::Fault(*kind), impairs.clone(), now),
                 }
-                self.has_corruption |= DAMAGING.contains(kind);
+                self.has_corruption |= kind.effects().disk == DiskEffect::FilesCorrupted;
             }
             ClusterEvent::Corrupted { .. } => self.has_corruption = true,
             ClusterEvent::FaultEnded { id, .. } => {
                 self.disturbances.iter_mut().filter(|it| it.id == Some(*id)).for_each(|it| it.end(now, self.allowance));
             }
             ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => {
-                self.begin(None, DOWN, Impairment::Nodes(vec![*broker]), now);
+                self.begin(None, DisturbanceKind::Down, Impairment::Nodes(vec![*broker]), now);
                 self.active_controller.take_if(|(active, _)| active.0 == *broker);
             }
             ClusterEvent::Started { broker } => {
                 let broker = BrokerId(*broker);
-                self.end_all(DOWN, broker, now);
+                self.end_all(DisturbanceKind::Down, broker, now);
                 self.published.entry(broker).or_default().push((now, MetadataOffset(0)));
                 self.loaded.retain(|(host, _), _| *host != broker);
             }
             ClusterEvent::ClockSet { broker, offset_ms, rate_ppm } => {
-                self.end_all(WRONG_CLOCK, BrokerId(*broker), now);
+                self.end_all(DisturbanceKind::WrongClock, BrokerId(*broker), now);
                 if (*offset_ms, *rate_ppm) != (0, 0) {
-                    self.begin(None, WRONG_CLOCK, Impairment::Nodes(vec![*broker]), now);
+                    self.begin(None, DisturbanceKind::WrongClock, Impairment::Nodes(vec![*broker]), now);
                 }
             }
             ClusterEvent::Healed => self.injects_until = self.injects_until.min(now),
@@ -553,7 +577,8 @@ mod tests {
                 .high_watermark(1, 0, 0, &[1, 2], &[1, 2])
                 .wait(5);
             fixture.ledger.health.replica_lag_max = 2 * SECOND;
-            let slow = ClusterEvent::FaultBegan { id: 1, kind: "slow-link", what: String::new(), impairs: link };
+            let slow =
+                ClusterEvent::FaultBegan { id: 1, kind: FaultKind::SlowLink, what: String::new(), impairs: link };
             let fetched = || ReplicaEvent::FollowerFetched {
                 partition: orders(),
                 leader_epoch: LeaderEpoch(0),

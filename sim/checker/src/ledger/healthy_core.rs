@@ -27,20 +27,19 @@ use protocol::{
     api::{self, ApiKey},
     ids::{BrokerId, TopicPartition},
 };
+use scenario::fault::{DiskEffect, FaultKind, NetworkEffect};
 use std::time::Duration;
 
 /// The longest client backoff before a retry: `reconnect.backoff.max.ms` plus `retry.backoff.max.ms`,
 /// each with its jitter. A node that is back for less time may never receive a request.
 pub const BACKOFF: Duration = Duration::from_millis(2_500);
-/// The faults that make a log directory fail, whose partitions a running broker then gives up.
-const FAILING: [&str; 4] = ["directory-offline", "directory-unreadable", "directory-left-out", "disk-offline"];
 
 /// A fault, as what it takes away from a core.
 #[derive(Clone, Debug)]
 pub(super) struct Obstacle {
     /// The id of the fault, or `None` for a lost node.
     id: Option<u32>,
-    kind: &'static str,
+    kind: FaultKind,
     nodes: Vec<BrokerId>,
     /// The faulty links, each in both directions.
     links: Vec<(BrokerId, BrokerId)>,
@@ -50,6 +49,17 @@ pub(super) struct Obstacle {
     delayed_api: Option<ApiKey>,
     began_at: SimTime,
     ended_at: SimTime,
+}
+
+impl Obstacle {
+    /// Returns whether it slows the disk of an in-sync replica, or the link between one and the leader.
+    fn slows_replication(&self, leader: Option<BrokerId>, isr: &[BrokerId]) -> bool {
+        let effects = self.kind.effects();
+        let slows_disk = effects.disk == DiskEffect::Slow && self.nodes.iter().any(|id| isr.contains(id));
+        let slows_link = effects.network == NetworkEffect::Slow
+            && self.links.iter().any(|(from, to)| Some(*from) == leader && isr.contains(to));
+        slows_disk || slows_link
+    }
 }
 
 /// How soon a partition can serve a client.
@@ -105,7 +115,7 @@ impl Faulted<'_> {
 
     fn is_silent(&self, node: BrokerId) -> bool {
         let is_down = self.ledger.nodes.get(&node).is_some_and(|node| !node.running);
-        self.obstacles.iter().any(|it| it.nodes.contains(&node) && (is_down || it.kind == "pause"))
+        self.obstacles.iter().any(|it| it.nodes.contains(&node) && (is_down || it.kind.pauses_node()))
     }
 
     fn may_reach(&self, from: BrokerId, to: BrokerId) -> bool {
@@ -177,11 +187,7 @@ impl Faulted<'_> {
         };
         let sets = [(&voters[..], spare_voters), (&replicas[..], spare), candidates];
         // A replica that is slow but keeps up stays in the ISR, and delays every commit.
-        let is_slowed = self.obstacles.iter().any(|it| match it.kind {
-            "disk-slow" => it.nodes.iter().any(|id| state.isr.contains(id)),
-            "slow-link" | "narrow-link" => it.links.iter().any(|(a, b)| Some(*a) == leader && state.isr.contains(b)),
-            _ => false,
-        });
+        let is_slowed = self.obstacles.iter().any(|obstacle| obstacle.slows_replication(leader, &state.isr));
         !ledger.is_exposed(tp)
             && !needs_operator
             && !is_slowed
@@ -227,7 +233,8 @@ impl Faulted<'_> {
                 true => is_client(one) && serves(other) || spans_leaders && leads(one) && leads(other),
                 false => is_needed(one) && is_needed(other),
             };
-            it.links.iter().any(matters) || !FAILING.contains(&it.kind) && it.nodes.iter().any(is_needed)
+            let gives_up_partitions = it.kind.effects().disk.takes_directory_offline();
+            it.links.iter().any(matters) || !gives_up_partitions && it.nodes.iter().any(is_needed)
         };
         !self.obstacles.iter().any(delays)
             && partitions().all(|(tp, _)| self.status(tp, BrokerId::NONE) != CoreStatus::Missing)
@@ -240,7 +247,7 @@ impl Ledger {
         self.obstacles.retain(|it| now <= it.ended_at + BACKOFF);
         let (id, kind, impairs) = match event {
             ClusterEvent::FaultBegan { id, kind, impairs, .. } => (Some(*id), *kind, impairs),
-            ClusterEvent::NodeLost { broker } => (None, "node-loss", &Impairment::Nodes(vec![*broker])),
+            ClusterEvent::NodeLost { broker } => (None, FaultKind::NodeLoss, &Impairment::Nodes(vec![*broker])),
             ClusterEvent::FaultEnded { id, .. } => {
                 let ended = self.obstacles.iter_mut().filter(|it| it.id == Some(*id));
                 return ended.for_each(|it| (it.ended_at, it.is_cut) = (now, false));
@@ -248,8 +255,8 @@ impl Ledger {
             // The new process is not paused, although the fault has not ended yet.
             ClusterEvent::Started { broker } => {
                 let ended =
-                    self.obstacles.iter_mut().filter(|it| it.kind == "pause" && it.nodes == [BrokerId(*broker)]);
-                return ended.for_each(|it| it.kind = "restart");
+                    self.obstacles.iter_mut().filter(|it| it.kind.pauses_node() && it.nodes == [BrokerId(*broker)]);
+                return ended.for_each(|it| it.kind = FaultKind::Restart);
             }
             _ => return,
         };
@@ -269,10 +276,10 @@ impl Ledger {
                 .into_iter()
                 .flat_map(|(a, b)| [(BrokerId(a), BrokerId(b)), (BrokerId(b), BrokerId(a))])
                 .collect(),
-            is_cut: matches!(impairs, Impairment::Cut(..)) || ["partition", "one-way-cut", "clog"].contains(&kind),
+            is_cut: matches!(impairs, Impairment::Cut(..)) || kind.effects().network.blocks_links(),
             delayed_api: if let Impairment::Messages(_, key) = impairs { Some(*key) } else { None },
             began_at: now,
-            ended_at: if kind == "reset" { now } else { SimTime::NEVER },
+            ended_at: if kind.effects().network == NetworkEffect::Reset { now } else { SimTime::NEVER },
         });
     }
 
@@ -323,7 +330,7 @@ mod tests {
         fixture.ledger.health.voters = [101, 102, 103].map(BrokerId).into();
         let fixture = fixture.observe(101, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));
         (1..).zip(faults.iter().cloned()).fold(fixture, |fixture, (id, impairs)| {
-            fixture.inject(ClusterEvent::FaultBegan { id, kind: "fault", what: String::new(), impairs })
+            fixture.inject(ClusterEvent::FaultBegan { id, kind: FaultKind::Loss, what: String::new(), impairs })
         })
     }
 

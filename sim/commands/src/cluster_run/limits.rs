@@ -3,6 +3,7 @@
 use sim::scenario::{
     ClientSplit, ClusterSpec, Defaults, NodeSelector, Scenario, Step, StepAction, StepFault, WorkloadKind,
     condition::{Measure, StepCondition},
+    fault::FaultKind,
 };
 use supervisor::{KafkaInstallation, ProcessFault};
 
@@ -36,9 +37,9 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
     if is_kafka {
         check_for_kafka(scenario)?;
     }
-    let has_fault = |name| scenario.timeline.iter().any(|step| step.fault.as_deref() == Some(name));
+    let has_fault = |kind| scenario.timeline.iter().any(|step| step.fault == Some(kind));
     let notes = [
-        (has_fault("power-loss"), "power-loss is injected as a kill, which loses no unsynced bytes"),
+        (has_fault(FaultKind::PowerLoss), "power-loss is injected as a kill, which loses no unsynced bytes"),
         (scenario.stress, "'stress' has no effect on real processes"),
         (scenario.seeds.len() > 1, "'seeds' has no effect on real processes: the scenario runs once"),
         (
@@ -61,13 +62,13 @@ fn unsupported_part(scenario: &Scenario, step: &Step, has_program: bool) -> Opti
         Measure::HighWatermark(_) | Measure::LeaderEpoch(_) | Measure::Isr(_) => false,
         measure => scenario.service().is_none() || measure.api().is_none(),
     };
-    let is_supported = |fault: &StepFault| match ProcessFault::of(fault.spec) {
+    let is_supported = |fault: &StepFault| match ProcessFault::of(fault.kind) {
         Some(ProcessFault::Client(_)) => has_program && matches!(fault.node, NodeSelector::Client(_)),
         effect => effect.is_some(),
     };
     let has_hidden_role = match &step.action {
         StepAction::Fault(fault) if !is_supported(fault) => {
-            return Some(format!("the fault '{}'", fault.spec.name));
+            return Some(format!("the fault '{}'", fault.kind));
         }
         _ if step.written.clients == ClientSplit::Half => return Some("clients = \"half\"".into()),
         StepAction::Fault(fault) => fault.node == hidden_role || fault.other.as_ref() == Some(&hidden_role),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sim::{
     batch::{self, folder, selection::SelectedScenario},
     external::ServiceSummary,
-    scenario::{advice::Trial, fault},
+    scenario::{advice::Trial, fault::FaultKind},
     search::{
         driver::JobResult,
         token::{ReplayToken, SWARM},
@@ -325,7 +325,7 @@ impl<'a> BatchReport<'a> {
 
     /// Returns how often each kind of fault was injected.
     fn injected_faults(&self) -> SortedMap<&str, u64> {
-        let mut injected: SortedMap<&str, u64> = fault::ALL.iter().map(|spec| (spec.name, 0)).collect();
+        let mut injected: SortedMap<&str, u64> = FaultKind::ALL.iter().map(|kind| (kind.name(), 0)).collect();
         for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.faults) {
             *injected.entry(kind).or_default() += count;
         }

@@ -12,7 +12,8 @@ use proxy::{
     subjects::Subjects,
 };
 use scenario::{
-    ErrorClaim, NodeSelector, Step, StepAction, StepFault, TimeSpan, TimelineStep, WorkloadKind, fault::TargetKind,
+    ErrorClaim, NodeSelector, Step, StepAction, StepFault, TimeSpan, TimelineStep, WorkloadKind,
+    fault::{FaultKind, ProcessEffect, TargetKind},
 };
 use sim::external::StartedFault;
 use std::time::Duration;
@@ -168,10 +169,12 @@ impl State {
     }
 }
 
+const UNSUPPORTED: &str = "a service cannot get this fault";
+
 impl Shared {
     pub(super) fn begin_fault(&self, state: &mut State, index: usize) -> Result<StartedFault, &'static str> {
         let step = &self.scenario.timeline[index];
-        let Step { when, action: StepAction::Fault(StepFault { spec, node, .. }), .. } = step.parse() else {
+        let Step { when, action: StepAction::Fault(StepFault { kind, node, .. }), .. } = step.parse() else {
             return Err("the step has no fault");
         };
         let mut instance = match node {
@@ -179,41 +182,51 @@ impl Shared {
             _ => when.and_then(|when| state.traffic.sender(&when.measure)),
         };
         state.last_fault += 1;
-        let description = match spec.target {
+        let description = match kind.target() {
             TargetKind::Client => {
                 let picked = (step.amount().unwrap_or(1) - 1).rem_euclid(self.service.clients.into()) as usize + 1;
-                self.inject_process_fault(state, spec.name, *instance.get_or_insert(picked))?
+                self.inject_process_fault(state, kind.effects().process, *instance.get_or_insert(picked))?
             }
-            TargetKind::Messages => inject_message_fault(state, (index, step), instance)?,
-            _ => {
-                (state.aborts_due, instance) = (state.aborts_due + 1, None);
+            TargetKind::Messages => inject_message_fault(state, kind, (index, step), instance)?,
+            _ if kind == FaultKind::AbortedInput => {
+                state.aborts_due += 1;
+                instance = None;
                 "write input in a transaction, and abort it".into()
             }
+            _ => return Err(UNSUPPORTED),
         };
         let before = self.scenario.clients().take_while(|load| load.kind != WorkloadKind::Service).count();
         Ok(StartedFault { id: state.last_fault, description, client: instance.map(|number| (before + number) as i32) })
     }
 
-    fn inject_process_fault(&self, state: &mut State, name: &str, instance: usize) -> Result<String, &'static str> {
+    fn inject_process_fault(
+        &self,
+        state: &mut State,
+        effect: ProcessEffect,
+        instance: usize,
+    ) -> Result<String, &'static str> {
         let own = &mut state.instances[instance];
         let fault = Some(state.last_fault);
         if !state.journal.instances[&instance].is_running || own.has_been_stopped {
             return Err("the instance is not running");
         }
-        let (signal, description) = match name {
-            "client-pause" | "client-restart" if own.paused_by.is_some() => return Err("the instance is paused"),
-            "client-pause" => {
+        let (signal, description) = match effect {
+            ProcessEffect::None | ProcessEffect::Slow | ProcessEffect::RemovedFromQuorum => return Err(UNSUPPORTED),
+            ProcessEffect::Paused | ProcessEffect::Restarted if own.paused_by.is_some() => {
+                return Err("the instance is paused");
+            }
+            ProcessEffect::Paused => {
                 own.paused_by = fault;
                 own.actions.push_back(InstanceAction::Paused);
                 (ProcessSignal::Stop, format!("pause service {instance}"))
             }
-            "client-restart" => {
+            ProcessEffect::Restarted => {
                 (own.stopped_by, own.has_been_stopped) = (fault, true);
                 own.actions.push_back(InstanceAction::Terminated);
                 (ProcessSignal::Terminate, format!("send SIGTERM to service {instance}"))
             }
-            _ => {
-                let is_for_good = name != "client-kill";
+            ProcessEffect::Killed | ProcessEffect::Lost => {
+                let is_for_good = effect == ProcessEffect::Lost;
                 if is_for_good && state.journal.instances.values().filter(|status| !status.is_finished).count() == 1 {
                     return Err("no other instance is left");
                 }
@@ -259,6 +272,7 @@ impl Shared {
 
 fn inject_message_fault(
     state: &mut State,
+    kind: FaultKind,
     (index, step): (usize, &TimelineStep),
     instance: Option<usize>,
 ) -> Result<String, &'static str> {
@@ -274,15 +288,17 @@ fn inject_message_fault(
         let lasts = lasts.0;
         state.armed.push(ArmedFault { step, filter, when, effect, claim, lasts, hit: None });
     };
-    match step.fault.as_deref().unwrap_or_default() {
-        "lose-response" => {
+    match kind {
+        FaultKind::LoseResponse => {
             arm(When::After, Effect::Close, ErrorClaim::Nothing);
             Ok(format!("lose a response to {} of {whose}", api.name))
         }
-        "reject-request" if !rejection::only_reads(api) && !rejection::can_withhold(api, step.topic.is_some()) => {
+        FaultKind::RejectRequest
+            if !rejection::only_reads(api) && !rejection::can_withhold(api, step.topic.is_some()) =>
+        {
             Err("a request of this API cannot be rejected before it takes effect")
         }
-        "reject-request" => {
+        FaultKind::RejectRequest => {
             let code = step.error_code().expect("the scenario was validated");
             let claim = ErrorClaim::of(code);
             let when = if claim == ErrorClaim::Appended { When::After } else { When::Before };
@@ -292,8 +308,8 @@ fn inject_message_fault(
                 false => format!("reject each {} of {whose} with {} for {lasts}", api.name, code.name()),
             })
         }
-        name => {
-            let (direction, messages) = if name != "hold-answers" {
+        FaultKind::HoldRequests | FaultKind::HoldAnswers | FaultKind::LateRequests => {
+            let (direction, messages) = if kind != FaultKind::HoldAnswers {
                 (Direction::Request, "requests")
             } else {
                 (Direction::Response, "responses")
@@ -307,11 +323,12 @@ fn inject_message_fault(
                 filter,
                 direction,
                 delay: delay.0,
-                outlives_process: name == "late-requests",
+                outlives_process: kind == FaultKind::LateRequests,
                 has_fired: false,
             };
             state.holds.push(hold);
             Ok(format!("hold the {} {messages} of {whose} for up to {delay}", api.name))
         }
+        _ => Err(UNSUPPORTED),
     }
 }

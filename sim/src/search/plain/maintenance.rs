@@ -5,7 +5,7 @@
 
 use super::RECOVERY_S;
 use crate::search::swarm::KeyedRng;
-use scenario::Scenario;
+use scenario::{Scenario, fault::FaultKind};
 
 /// When the first broker fails, in seconds. Kafka's session timeout has fenced the absent one by then.
 const FIRST_FAULT_S: u64 = 15;
@@ -15,7 +15,7 @@ pub(super) fn scenario(draws: &KeyedRng) -> Scenario {
     let mut steps = String::new();
     let mut at_s = FIRST_FAULT_S;
     for nth in 0..draws.between("steps", 0, 1, 2) {
-        let fault = draws.pick("fault", nth, &["kill", "kill", "restart", "pause"]);
+        let fault = draws.pick("fault", nth, &[FaultKind::Kill, FaultKind::Kill, FaultKind::Restart, FaultKind::Pause]);
         let node = draws.pick("node", nth, &["2", "3", "[2, 3]", "[2, 3]"]);
         let lasts_s = draws.log_between("lasts", nth, 1, 20);
         steps += &format!("{{ at = '{at_s}s', fault = '{fault}', node = {node}, duration = '{lasts_s}s' }},\n");
@@ -25,7 +25,7 @@ pub(super) fn scenario(draws: &KeyedRng) -> Scenario {
     let seed = draws.seed;
     let file_seed = seed as i64 & i64::MAX;
     let end_s = at_s + 5;
-    let absence = draws.pick("absence", 0, &["restart", "kill"]);
+    let absence = draws.pick("absence", 0, &[FaultKind::Restart, FaultKind::Kill]);
     let is_combined = draws.chance("combined", 0, 40);
     let (replicas, min_isr) = draws.pick("replicas", 0, &[(3, 2), (3, 1), (2, 1)]);
     let reader = draws.pick("reader", 0, &["consume", "group"]);

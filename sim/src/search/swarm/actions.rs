@@ -9,15 +9,19 @@ use super::{
     senders::{self, UsedApi},
     transactions::INITIAL_VERSION,
 };
-use crate::world::faults::{self, FaultKind};
+use crate::world::faults;
 use client::PartitionName;
 use metadata::config::topic_keys;
 use metadata::image::{METADATA_VERSION, METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
-use scenario::{AdminOperation, Budget, Scenario, VERSION_LIMIT, fault::TargetKind};
+use scenario::{
+    AdminOperation, Budget, Scenario, VERSION_LIMIT,
+    fault::{FaultKind, Prerequisite, TargetKind},
+};
 
 /// The faults that replace a leader. Most timelines have one of them.
-pub const FAILOVERS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
+pub const FAILOVERS: [FaultKind; 5] =
+    [FaultKind::Kill, FaultKind::PowerLoss, FaultKind::Pause, FaultKind::Restart, FaultKind::Isolate];
 /// The percentage of timelines that have only operations, so that nothing excuses an error.
 const FAULTLESS_PERCENT: u64 = 8;
 
@@ -28,9 +32,9 @@ const FOCUS_FACTOR: u64 = 4;
 #[derive(Clone)]
 pub enum Action {
     /// A fault of nodes, links or clients.
-    Fault(&'static FaultKind),
+    Fault(FaultKind),
     /// A fault of the messages of one API.
-    Messages(&'static FaultKind, UsedApi),
+    Messages(FaultKind, UsedApi),
     /// An admin operation.
     Operation(OperationKind),
 }
@@ -65,68 +69,70 @@ pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
     if is_faultless {
         return actions;
     }
-    let weights: Vec<_> = faults::all().iter().map(|kind| (fault_weight(kind.name, scenario), kind)).collect();
+    let weights: Vec<_> = faults::INJECTABLE.iter().map(|&kind| (fault_weight(kind, scenario), kind)).collect();
     for draws in (0..draws.between("faults", 0, 1, 3)).map(|nth| draws.fork("fault", nth)) {
         let kind = draws.weighted("kind", &weights);
-        actions.push(match target_of(kind.name) {
+        actions.push(match kind.target() {
             TargetKind::Messages => Action::Messages(kind, senders::draw(&draws, scenario, kind)),
             _ => Action::Fault(kind),
         });
     }
-    let failover =
-        faults::find(draws.pick::<&str>("failover", 0, &FAILOVERS)).filter(|_| draws.chance("fails-over", 0, 75));
-    actions.extend(failover.map(Action::Fault));
+    if draws.chance("fails-over", 0, 75) {
+        actions.push(Action::Fault(*draws.pick("failover", 0, &FAILOVERS)));
+    }
     // A node that is only partly cut off is the hardest one for the others to do without.
-    let cuts = ["partition", "one-way-cut"].into_iter().filter(|_| scenario.lasting_faults);
-    actions.extend(cuts.filter_map(faults::find).map(Action::Fault));
+    if scenario.lasting_faults {
+        actions.extend([FaultKind::Partition, FaultKind::OneWayCut].map(Action::Fault));
+    }
     actions
 }
 
-/// Returns what a fault of the simulator strikes.
-pub fn target_of(name: &str) -> TargetKind {
-    scenario::fault::find(name).expect("the fault exists").target
+/// Returns whether a restore of the quorum keeps what the scenario relies on. It undoes changes to ACLs and topics, and
+/// may delete `__transaction_state`.
+fn survives_restore(scenario: &Scenario) -> bool {
+    let has_operator = scenario.workloads.iter().any(|load| load.kind.is_operator());
+    let elects_cleanly = !scenario.topics[0].properties.contains_key(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name());
+    let keeps_records = scenario.budget() == Budget::Within && elects_cleanly;
+    keeps_records && !has_operator && !scenario.has_transactions() && scenario.timeline.is_empty()
 }
 
-fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
+fn fault_weight(kind: FaultKind, scenario: &Scenario) -> u64 {
     let cluster = &scenario.cluster;
     let is_old = cluster.properties.contains_key(VERSION_LIMIT);
     let has_coordinator = scenario.first_group().is_some() || scenario.has_transactions();
-    let (weight, is_possible) = match (name, target_of(name)) {
+    let prerequisite = kind.spec().prerequisite;
+
+    let (weight, is_possible) = match (kind, kind.target()) {
         // The budget `edge` loses nodes, after the timeline.
-        ("node-loss", _) => (0, false),
-        ("upgrade", _) => (150, is_old),
-        // A restore undoes changes to ACLs and topics, and may delete `__transaction_state`.
-        ("restore-quorum", _) => {
-            let has_operator = scenario.workloads.iter().any(|load| load.kind.is_operator());
-            let elects_cleanly =
-                !scenario.topics[0].properties.contains_key(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name());
-            let keeps_records = scenario.budget() == Budget::Within && elects_cleanly;
-            (
-                8,
-                keeps_records
-                    && !is_old
-                    && !has_operator
-                    && !scenario.has_transactions()
-                    && scenario.timeline.is_empty(),
-            )
-        }
-        ("format-standalone", _) => (6, !cluster.combined),
-        ("metadata-logs-away", _) => (2, !cluster.combined),
+        (FaultKind::NodeLoss, _) => (0, false),
+        (FaultKind::Upgrade, _) => (150, is_old),
+        (FaultKind::RestoreQuorum, _) => (8, !is_old && survives_restore(scenario)),
+        (FaultKind::FormatStandalone, _) => (6, !cluster.combined),
+        (FaultKind::MetadataLogsAway, _) => (2, !cluster.combined),
         (_, TargetKind::Controller) => (6, !is_old && cluster.controllers > 1),
-        ("heartbeat-cut" | "data-cut" | "control-delay", _) => (5, !cluster.combined),
-        _ if name.contains("directory") => (6, cluster.log_directories > 1),
+        _ if prerequisite == Some(Prerequisite::DedicatedControllers) => (5, !cluster.combined),
+        _ if prerequisite == Some(Prerequisite::SeveralDirectories) => (6, cluster.log_directories > 1),
         (_, TargetKind::Messages) => (8, true),
         (_, TargetKind::Client) => (if has_coordinator { 4 } else { 1 }, true),
-        ("partition" | "corrupt-files" | "bit-flip" | "lost-files" | "clock-jump", _) => (6, true),
-        _ if FAILOVERS.contains(&name) => (4, true),
+        (
+            FaultKind::Partition
+            | FaultKind::CorruptFiles
+            | FaultKind::BitFlip
+            | FaultKind::LostFiles
+            | FaultKind::ClockJump,
+            _,
+        ) => (6, true),
+        _ if FAILOVERS.contains(&kind) => (4, true),
         _ => (2, true),
     };
-    weight * u64::from(is_possible) * if is_in_focus(name, Focus::of(scenario)) { FOCUS_FACTOR } else { 1 }
+
+    let factor = if is_in_focus(kind, Focus::of(scenario)) { FOCUS_FACTOR } else { 1 };
+    if is_possible { weight * factor } else { 0 }
 }
 
-fn is_in_focus(name: &str, focus: Focus) -> bool {
-    let target = target_of(name);
-    let is_of_storage = ["disk", "directory", "flip", "files", "write", "sync"].iter().any(|word| name.contains(word));
+fn is_in_focus(kind: FaultKind, focus: Focus) -> bool {
+    let target = kind.target();
+    let is_of_storage = kind.effects().disk.impairs_log_directories();
     match focus {
         Focus::Replication => {
             matches!(target, TargetKind::Node | TargetKind::Broker | TargetKind::Messages) && !is_of_storage

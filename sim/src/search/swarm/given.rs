@@ -1,30 +1,32 @@
 //! Pure. Generates random faults for a cluster and workloads that a user's scenario gives.
 
 use super::{KeyedRng, actions::FAILOVERS, draw_strength, with_strength};
-use crate::world::faults;
 use history::outcomes::OutcomeName;
 use metadata::config::broker_keys;
-use scenario::{Budget, Generated, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
+use scenario::{
+    Budget, Generated, Scenario, TimeSpan, TimelineStep,
+    fault::{FaultKind, TargetKind},
+};
 
 /// The faults besides failovers that a production cluster meets, and that need no special configuration.
-const OTHERS: [&str; 17] = [
-    "rolling-restart",
-    "crash-loop",
-    "partition",
-    "one-way-cut",
-    "client-cut",
-    "slow-link",
-    "loss",
-    "clog",
-    "reset",
-    "flapping-link",
-    "disk-slow",
-    "disk-stall",
-    "disk-full",
-    "disk-error",
-    "disk-replaced",
-    "client-pause",
-    "client-kill",
+const OTHERS: [FaultKind; 17] = [
+    FaultKind::RollingRestart,
+    FaultKind::CrashLoop,
+    FaultKind::Partition,
+    FaultKind::OneWayCut,
+    FaultKind::ClientCut,
+    FaultKind::SlowLink,
+    FaultKind::Loss,
+    FaultKind::Clog,
+    FaultKind::Reset,
+    FaultKind::FlappingLink,
+    FaultKind::DiskSlow,
+    FaultKind::DiskStall,
+    FaultKind::DiskFull,
+    FaultKind::DiskError,
+    FaultKind::DiskReplaced,
+    FaultKind::ClientPause,
+    FaultKind::ClientKill,
 ];
 /// The shortest fault, in milliseconds.
 const DURATION_MS_MIN: u64 = 500;
@@ -45,13 +47,11 @@ pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
         .map(|key| given.cluster.longest(key.in_millis()));
     let longest_ms = (3 * timeouts[0].max(timeouts[1]) / 2).min(total_ms / 2).max(DURATION_MS_MIN);
     let has_others = given.cluster.nodes().len() > 1;
-    let is_possible = |name: &&str| {
-        let spec = scenario::fault::find(name).expect("the fault exists");
-        has_others || (spec.target != TargetKind::Link && *name != "isolate")
-    };
-    let failovers: Vec<&str> = FAILOVERS.into_iter().filter(is_possible).collect();
-    let others = OTHERS.into_iter().filter(|name| is_possible(name) && draws.chance(name, 0, 50));
-    let enabled: Vec<&str> = failovers.iter().copied().chain(others).collect();
+    let is_possible =
+        |kind: &FaultKind| has_others || (kind.target() != TargetKind::Link && *kind != FaultKind::Isolate);
+    let failovers: Vec<FaultKind> = FAILOVERS.into_iter().filter(is_possible).collect();
+    let others = OTHERS.into_iter().filter(|kind| is_possible(kind) && draws.chance(kind.name(), 0, 50));
+    let enabled: Vec<FaultKind> = failovers.iter().copied().chain(others).collect();
     let gap_ms = draws.log_between("gap", 0, total_ms / 20, total_ms / 4).max(1);
     let mut at = draws.between("first", 0, total_ms / 20, total_ms / 5);
     scenario.timeline.clear();
@@ -71,21 +71,21 @@ pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
 }
 
 /// Returns a fault on a random target. `at` and `duration` are in milliseconds.
-fn step(draws: &KeyedRng, given: &Scenario, (nth, name): (u64, &str), (at, duration): (u64, u64)) -> TimelineStep {
+fn step(draws: &KeyedRng, given: &Scenario, (nth, kind): (u64, FaultKind), (at, duration): (u64, u64)) -> TimelineStep {
     let pick = |key, count: usize| draws.draw(key, nth) as usize % count;
-    let (spec, kind) = scenario::fault::find(name).zip(faults::find(name)).expect("the fault exists");
+    let spec = kind.spec();
     let nodes =
         if spec.target == TargetKind::Broker { (1..=given.cluster.brokers).collect() } else { given.cluster.nodes() };
     let topic = &given.topics[pick("topic", given.topics.len())];
     let leader = format!("leader of {}-{}", topic.name, pick("partition", topic.partitions as usize));
     let racks = given.cluster.rack_names();
     let node = match pick("target", 8) {
-        _ if spec.target == TargetKind::Client || name == "rolling-restart" => None,
+        _ if spec.target == TargetKind::Client || kind == FaultKind::RollingRestart => None,
         _ if nth == 0 => Some(leader),
         0..=2 => Some(leader),
         3 if given.first_group().is_some() => Some("group coordinator".into()),
         4 if spec.target != TargetKind::Broker => Some("active controller".into()),
-        5 if racks.len() > 1 && FAILOVERS.contains(&name) => Some(format!("rack {}", racks[pick("rack", racks.len())])),
+        5 if racks.len() > 1 && FAILOVERS.contains(&kind) => Some(format!("rack {}", racks[pick("rack", racks.len())])),
         6 if given.share_groups_by_topic().contains_key(&topic.name) => {
             Some(leader.replacen("leader", "share coordinator", 1))
         }
@@ -93,7 +93,7 @@ fn step(draws: &KeyedRng, given: &Scenario, (nth, name): (u64, &str), (at, durat
     };
     let step = TimelineStep {
         at: Some(TimeSpan::millis(at)),
-        fault: Some(name.into()),
+        fault: Some(kind),
         node,
         other: (spec.target == TargetKind::Link).then(|| nodes[pick("other", nodes.len())].to_string()),
         duration: spec.has_duration.then(|| TimeSpan::millis(duration)),

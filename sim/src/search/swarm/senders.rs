@@ -1,13 +1,10 @@
 //! Pure. Says who sends each API, so that a fault of messages, or a step that waits for one, meets traffic.
 
 use super::KeyedRng;
-use crate::{
-    access::requests::TENANT_APIS,
-    world::faults::{FaultKind, hold},
-};
+use crate::access::requests::TENANT_APIS;
 use Sender::*;
 use protocol::api::{self, ApiKey};
-use scenario::{Scenario, Workload, WorkloadKind, WorkloadKind::*};
+use scenario::{Scenario, Workload, WorkloadKind, WorkloadKind::*, fault::FaultKind};
 
 /// The APIs on whose timing replication depends.
 const REPLICATION: [ApiKey; 4] = [api::ALTER_PARTITION, api::FETCH, api::BROKER_HEARTBEAT, api::METADATA_FETCH];
@@ -203,8 +200,8 @@ fn draw_among(draws: &KeyedRng, scenario: &Scenario, is_wanted: impl Fn(&UsedApi
 }
 
 /// Draws the API for a fault of messages.
-pub fn draw(draws: &KeyedRng, scenario: &Scenario, fault: &FaultKind) -> UsedApi {
-    let is_possible = |it: &UsedApi| fault.name != hold::LATE.name || !HANDSHAKES.contains(&it.key);
+pub fn draw(draws: &KeyedRng, scenario: &Scenario, fault: FaultKind) -> UsedApi {
+    let is_possible = |it: &UsedApi| fault != FaultKind::LateRequests || !HANDSHAKES.contains(&it.key);
     draw_among(draws, scenario, is_possible).expect("every cluster has heartbeats")
 }
 

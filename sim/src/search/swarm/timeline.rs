@@ -4,16 +4,27 @@
 
 use super::{
     KeyedRng,
-    actions::{Action, OperationKind, draw_partition, target_of},
+    actions::{Action, OperationKind, draw_partition},
     draw_strength, millis, senders, with_strength,
 };
-use crate::world::faults::FaultKind;
-use scenario::{ClientSplit, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
+use crate::world::faults;
+use scenario::{
+    ClientSplit, Scenario, TimeSpan, TimelineStep,
+    fault::{FaultKind, TargetKind},
+};
 use transactions::metadata::TransactionState;
 
 /// The faults that may accompany a restore of the quorum: they change leaders and ISRs, but destroy no data.
-const RESTORE_SAFE_FAULTS: [&str; 8] =
-    ["kill", "restart", "pause", "isolate", "partition", "data-cut", "heartbeat-cut", "reset"];
+const RESTORE_SAFE_FAULTS: [FaultKind; 8] = [
+    FaultKind::Kill,
+    FaultKind::Restart,
+    FaultKind::Pause,
+    FaultKind::Isolate,
+    FaultKind::Partition,
+    FaultKind::DataCut,
+    FaultKind::HeartbeatCut,
+    FaultKind::Reset,
+];
 /// The period after a restore in which no fault starts, in milliseconds.
 const RESTORE_QUIET_MS: u64 = 10_000;
 
@@ -41,6 +52,10 @@ pub fn extend(
     restrict_for_restore(scenario);
 }
 
+fn max_duration_ms(kind: FaultKind) -> u64 {
+    faults::injector(kind).expect("the search draws only faults with an injector").max_duration_ms
+}
+
 /// Draws the steps for one use of an action.
 #[derive(Clone, Copy)]
 struct StepDraw<'a> {
@@ -58,7 +73,7 @@ struct StepDraw<'a> {
 impl StepDraw<'_> {
     fn steps(&self, action: &Action) -> Vec<TimelineStep> {
         let Self { draws, at_ms, .. } = self;
-        match action {
+        match *action {
             Action::Operation(kind) => {
                 // A second operation may meet the first one in progress.
                 let second =
@@ -66,25 +81,25 @@ impl StepDraw<'_> {
                 [*self]
                     .into_iter()
                     .chain(draws.chance("twice", 0, 30).then_some(second))
-                    .map(|it| it.operation(*kind))
+                    .map(|it| it.operation(kind))
                     .collect()
             }
-            Action::Messages(kind, traffic) => {
+            Action::Messages(kind, ref traffic) => {
                 // Some APIs are sent only at the start, or rarely.
                 let is_lasting = draws.chance("lasting", 0, 15);
                 let at = Some(TimeSpan::millis(if is_lasting { self.first_ms } else { *at_ms }));
                 let step = TimelineStep {
-                    duration: (!is_lasting).then(|| self.time("lasts", 2_000, kind.max_duration_ms)),
+                    duration: (!is_lasting).then(|| self.time("lasts", 2_000, max_duration_ms(kind))),
                     api: Some(traffic.api.into()),
                     node: Some(draws.pick("sender", 0, &traffic.senders).clone()),
-                    fault: Some(kind.name.into()),
+                    fault: Some(kind),
                     at,
                     ..TimelineStep::default()
                 };
                 // The longest delays exceed the timeouts of requests and sessions.
                 vec![with_strength(step, Some(draws.log_between("delay", 0, 100, 8_000)))]
             }
-            Action::Fault(kind) => match target_of(kind.name) {
+            Action::Fault(kind) => match kind.target() {
                 TargetKind::Client => vec![self.client_fault(kind)],
                 TargetKind::Cluster => {
                     vec![Self { waits: false, at_ms: self.first_ms.max(at_ms / 4), ..*self }.fault(kind, None)]
@@ -139,7 +154,7 @@ impl StepDraw<'_> {
     }
 
     /// Returns a fault of any client, or of the one that sends or receives a message.
-    fn client_fault(&self, kind: &FaultKind) -> TimelineStep {
+    fn client_fault(&self, kind: FaultKind) -> TimelineStep {
         let step = self.fault(kind, None);
         TimelineStep {
             when: self.message(&self.draws).filter(|_| self.draws.chance("at-message", 0, 50)),
@@ -148,19 +163,19 @@ impl StepDraw<'_> {
         }
     }
 
-    fn fault(&self, kind: &FaultKind, node: Option<String>) -> TimelineStep {
+    fn fault(&self, kind: FaultKind, node: Option<String>) -> TimelineStep {
         let draws = &self.draws;
-        let longest = kind.max_duration_ms.clamp(100, 10_000);
+        let longest = max_duration_ms(kind).clamp(100, 10_000);
         // Half of the faults end before a timeout can, and the others around the timeouts.
         let least = if draws.chance("brief", 0, 45) { 20 } else { longest / 3 };
         let other = Self { draws: draws.fork("other", 0), ..*self };
         let stays =
-            self.scenario.lasting_faults && target_of(kind.name) != TargetKind::Cluster && draws.chance("stays", 0, 40);
-        let splits_clients = kind.name == "isolate" && draws.chance("splits-clients", 0, 70);
+            self.scenario.lasting_faults && kind.target() != TargetKind::Cluster && draws.chance("stays", 0, 40);
+        let splits_clients = kind == FaultKind::Isolate && draws.chance("splits-clients", 0, 70);
         let step = TimelineStep {
-            fault: Some(kind.name.into()),
+            fault: Some(kind),
             node,
-            other: (target_of(kind.name) == TargetKind::Link).then(|| other.peer()),
+            other: (kind.target() == TargetKind::Link).then(|| other.peer()),
             duration: (!stays).then(|| self.time("lasts", least, longest)),
             until: (self.waits && draws.chance("until", 0, 30)).then(|| self.condition(&other.draws)),
             clients: if splits_clients { ClientSplit::Half } else { ClientSplit::All },
@@ -170,9 +185,9 @@ impl StepDraw<'_> {
     }
 
     /// Returns a fault for each of the nodes, or for all but one, one after another.
-    fn in_turn(&self, kind: &FaultKind) -> Vec<TimelineStep> {
+    fn in_turn(&self, kind: FaultKind) -> Vec<TimelineStep> {
         let gap_ms = self.draws.log_between("turn", 0, 20, 2_000);
-        let nodes = self.draws.shuffled("order", self.candidates(target_of(kind.name)));
+        let nodes = self.draws.shuffled("order", self.candidates(kind.target()));
         let fault = |(nth, id): (u64, i32)| {
             let draws = self.draws.fork("turn", nth);
             let at_ms = self.at_ms + nth * gap_ms;
@@ -226,7 +241,7 @@ impl StepDraw<'_> {
 /// backup, and preserves all records only if the brokers are reachable afterwards (docs/upgrading.md). The scenario
 /// therefore keeps only some faults: between the backup and the restore, or postponed until well after it.
 fn restrict_for_restore(scenario: &mut Scenario) {
-    let restores = scenario.timeline.iter().filter(|step| step.fault.as_deref() == Some("restore-quorum"));
+    let restores = scenario.timeline.iter().filter(|step| step.fault == Some(FaultKind::RestoreQuorum));
     let Some(restore) = restores.max_by_key(|step| step.duration).cloned() else { return };
     let end = restore.first_end().unwrap_or(scenario.duration);
     let quiet_end = TimeSpan::millis(millis(end) + RESTORE_QUIET_MS);
@@ -240,7 +255,7 @@ fn restrict_for_restore(scenario: &mut Scenario) {
         }
         step.when.is_none()
             && step.every.is_none()
-            && step.fault.as_deref().is_some_and(|kind| RESTORE_SAFE_FAULTS.contains(&kind))
+            && step.fault.is_some_and(|kind| RESTORE_SAFE_FAULTS.contains(&kind))
     });
     scenario.duration = scenario.timeline.iter().filter_map(TimelineStep::first_end).fold(scenario.duration, Ord::max);
     scenario.timeline.insert(0, restore);

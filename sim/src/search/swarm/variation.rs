@@ -9,8 +9,8 @@ use super::{KeyedRng, actions, configs, draw_strength, millis, timeline, with_st
 use crate::{
     built_in,
     scenario::{Budget, Expect, Generated, Scenario, TimeSpan, TimelineStep},
-    world::faults,
 };
+use scenario::fault::FaultKind;
 use std::time::Duration;
 
 /// The folders that are not in the corpus: scenarios that were generated from a failing seed, and those with the
@@ -31,7 +31,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
     let mut timeline: Vec<TimelineStep> =
         steps.filter_map(|(nth, step)| vary(draws, nth as u64, step, &base)).collect();
     // The random faults must not meet a lost node, so nodes are lost at the end instead.
-    let loses_node = |step: &TimelineStep| step.fault.as_deref() == Some(faults::node_loss::KIND.name);
+    let loses_node = |step: &TimelineStep| step.fault == Some(FaultKind::NodeLoss);
     timeline.retain(|step| !loses_node(step));
     let budget = match base.timeline.iter().any(loses_node) {
         true => Budget::Edge,
@@ -81,7 +81,7 @@ fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Opt
     if step.fault.is_some() && draws.chance("other-node", nth, 8) {
         varied.node = Some(draws.between("other-node-is", nth, 1, base.cluster.brokers as u64).to_string());
     }
-    let kind = step.fault.as_deref().and_then(faults::find).filter(|_| draws.chance("other-strength", nth, 30));
+    let kind = step.fault.filter(|_| draws.chance("other-strength", nth, 30));
     if let Some(strength) = kind.and_then(|kind| draw_strength(draws, "strength-is", nth, kind)) {
         varied = with_strength(varied, Some(strength));
     }

@@ -1,10 +1,10 @@
 //! Bridge network partition: the nodes are split into two halves, and only one node can reach both.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `bridge` fault. The target node is the one that reaches both halves.
-pub const KIND: FaultKind = FaultKind { name: "bridge", begin, strength: None, max_duration_ms: 12_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 12_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let others: Vec<i32> = cluster.nodes().into_iter().filter(|id| *id != node).collect();

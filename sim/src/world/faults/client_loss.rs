@@ -4,22 +4,20 @@
 //! The end of a run needs some clients, so they are spared: the last producer of a topic, a group's last reader of a
 //! topic, and the workloads that must undo their changes (`recreate`, `throttle`, `acls` and `quotas`).
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::{event::FIRST_CLIENT, world::SimCluster};
 use runtime::simulation::CrashKind;
 
 /// The `client-loss` fault, which leaves the client's connections half-open. `pick` selects the client unless the
 /// target is a client.
-pub const LOSS: FaultKind = FaultKind {
-    name: "client-loss",
+pub const LOSS: Injector = Injector {
     begin: |cluster, target| lose(cluster, target, CrashKind::Power),
     strength: Some((1, 1 << 20)),
     max_duration_ms: 0,
 };
 
 /// The `client-exit` fault, in which the client's kernel closes its connections.
-pub const EXIT: FaultKind =
-    FaultKind { name: "client-exit", begin: |cluster, target| lose(cluster, target, CrashKind::Process), ..LOSS };
+pub const EXIT: Injector = Injector { begin: |cluster, target| lose(cluster, target, CrashKind::Process), ..LOSS };
 
 fn lose(cluster: &mut SimCluster, target: FaultTarget<'_>, how: CrashKind) -> BeginResult {
     let client = cluster.lose_client(target.client(cluster), target.magnitude(), how)?;

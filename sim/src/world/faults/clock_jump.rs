@@ -1,11 +1,10 @@
 //! Wall clock jump on one node, as caused by an operator or a time server. The monotonic clock never jumps.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::{event::Impairment, world::SimCluster};
 
 /// The `clock-jump` fault. The clock is set back to the correct time when the fault ends.
-pub const KIND: FaultKind =
-    FaultKind { name: "clock-jump", begin, strength: Some((1_000, 3_600_000)), max_duration_ms: 25_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((1_000, 3_600_000)), max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

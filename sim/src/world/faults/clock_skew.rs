@@ -2,15 +2,14 @@
 //!
 //! The wall clock jumps by 12 ms for each ppm of drift.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::{event::Impairment, world::SimCluster};
 
 /// The wall clock offset per ppm of drift, in milliseconds: ten minutes at 5 % drift.
 const WALL_MS: i64 = 12;
 
 /// The `clock-skew` fault, with a default drift of 2 %.
-pub const KIND: FaultKind =
-    FaultKind { name: "clock-skew", begin, strength: Some((500, 50_000)), max_duration_ms: 25_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((500, 50_000)), max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

@@ -1,10 +1,10 @@
 //! Clogged link: all traffic from one node to another is buffered, and then delivered in one burst.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `clog` fault, which affects one direction of a link.
-pub const KIND: FaultKind = FaultKind { name: "clog", begin, strength: None, max_duration_ms: 5_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 5_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

@@ -3,12 +3,11 @@
 //!
 //! Requires dedicated controllers: in combined mode the same links carry replication traffic.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::{SimCluster, Strength};
 
 /// The `control-delay` fault, which delays both directions.
-pub const KIND: FaultKind =
-    FaultKind { name: "control-delay", begin, strength: Some((50, 2_500)), max_duration_ms: 20_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((50, 2_500)), max_duration_ms: 20_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

@@ -3,28 +3,25 @@
 //!
 //! For the durability guarantee the replica counts as lost until it has been re-replicated.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// Flips one bit of a closed segment.
-pub const BIT_FLIP: FaultKind = FaultKind {
-    name: "bit-flip",
+pub const BIT_FLIP: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, SimCluster::flip_bit),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,
 };
 
 /// Flips one bit of a batch header field that the CRC does not cover.
-pub const HEADER_FLIP: FaultKind = FaultKind {
-    name: "header-flip",
+pub const HEADER_FLIP: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, SimCluster::flip_header_bit),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,
 };
 
 /// Overwrites one sector with the contents of another.
-pub const MISDIRECTED_WRITE: FaultKind = FaultKind {
-    name: "misdirected-write",
+pub const MISDIRECTED_WRITE: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, SimCluster::misdirect_write),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 1_000,

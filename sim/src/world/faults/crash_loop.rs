@@ -1,13 +1,13 @@
 //! Crash loop: a process is killed, and is killed again during recovery on each of its next three starts.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The number of kills after the first one.
 const EXTRA_KILLS: u32 = 3;
 
 /// The `crash-loop` fault. It ends early if another kill would exceed the fault budget.
-pub const KIND: FaultKind = FaultKind { name: "crash-loop", begin, strength: None, max_duration_ms: 3_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 3_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.crash_within_budget(node, false)?;

@@ -3,11 +3,11 @@
 //!
 //! Requires dedicated controllers: in combined mode the same links carry heartbeats.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `data-cut` fault, which blocks replication in both directions.
-pub const KIND: FaultKind = FaultKind { name: "data-cut", begin, strength: None, max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let brokers = cluster.brokers();

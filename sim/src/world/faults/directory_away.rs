@@ -4,20 +4,18 @@
 //! without it when that fault ends. At the end the broker is shut down cleanly and restarted with all its disks. It may
 //! then find two logs of a partition.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::world::{Absence, SimCluster};
 
 /// The log directory that `pick` selects cannot be read.
-pub const UNREADABLE: FaultKind = FaultKind {
-    name: "directory-unreadable",
+pub const UNREADABLE: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, Absence::Unreadable),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 12_000,
 };
 
 /// The log directory that `pick` selects is not in `log.dirs`.
-pub const LEFT_OUT: FaultKind = FaultKind {
-    name: "directory-left-out",
+pub const LEFT_OUT: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, Absence::LeftOut),
     strength: Some((1, 1 << 40)),
     max_duration_ms: 12_000,

@@ -1,12 +1,12 @@
 //! Intermittent I/O errors: some reads and writes on a node's disks fail, and some writes are partial. No stored data
 //! is lost.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `disk-error` fault, which affects the data disks.
-pub const KIND: FaultKind = FaultKind { name: "disk-error", begin, strength: Some((1, 100)), max_duration_ms: 8000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((1, 100)), max_duration_ms: 8000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

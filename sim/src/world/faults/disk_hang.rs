@@ -1,13 +1,12 @@
 //! Hung disks: operations neither complete nor fail. A hang that outlasts `gregor.log.dir.io.timeout.ms` fails the
 //! directory, and the node is restarted when the fault ends. No stored data is lost.
 
-use super::{BeginResult, FaultKind, FaultTarget, disk_error::fail_operations};
+use super::{BeginResult, FaultTarget, Injector, disk_error::fail_operations};
 use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `directory-hang` fault, which affects the broker's last log directory.
-pub const DIRECTORY: FaultKind = FaultKind {
-    name: "directory-hang",
+pub const DIRECTORY: Injector = Injector {
     begin: |cluster, FaultTarget { node, .. }| {
         hang(cluster, node, DiskSelector::LastDirectory, format!("a log directory of {node} hangs"))
     },
@@ -16,8 +15,7 @@ pub const DIRECTORY: FaultKind = FaultKind {
 };
 
 /// The `disk-hang` fault, which affects the metadata disk too.
-pub const DISKS: FaultKind = FaultKind {
-    name: "disk-hang",
+pub const DISKS: Injector = Injector {
     begin: |cluster, FaultTarget { node, .. }| {
         hang(cluster, node, DiskSelector::All, format!("the disks of {node} hang"))
     },

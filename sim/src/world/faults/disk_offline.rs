@@ -1,12 +1,12 @@
 //! Disk failure: all I/O on a broker's data disk fails, as if it had been unplugged. Its data is intact when it
 //! returns.
 
-use super::{BeginResult, FaultKind, FaultTarget, disk_error::fail_operations};
+use super::{BeginResult, FaultTarget, Injector, disk_error::fail_operations};
 use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `disk-offline` fault, which affects the data disks.
-pub const KIND: FaultKind = FaultKind { name: "disk-offline", begin, strength: None, max_duration_ms: 8_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 8_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let faults = DiskFaults { offline: true, ..DiskFaults::default() };

@@ -2,11 +2,11 @@
 //!
 //! For the durability guarantee it counts as a power loss that no data survives (KIP-966, KIP-858).
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `disk-replaced` fault. The node stays down until the fault ends.
-pub const KIND: FaultKind = FaultKind { name: "disk-replaced", begin, strength: None, max_duration_ms: 8_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 8_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.replace_disk(node)?;

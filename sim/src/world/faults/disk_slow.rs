@@ -1,12 +1,12 @@
 //! Slow disks: some fsyncs take up to three seconds, and some reads block the whole node. With a `delay`, the
 //! fsyncs take that much longer, and reads are unaffected.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 use runtime::simulation::disk::DiskFaults;
 
 /// The `disk-slow` fault. Slow reads are a tenth as frequent as slow fsyncs.
-pub const KIND: FaultKind = FaultKind { name: "disk-slow", begin, strength: Some((10, 500)), max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((10, 500)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

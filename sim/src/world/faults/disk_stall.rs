@@ -1,11 +1,11 @@
 //! Disk stall: every fsync on a node blocks for seconds, and then all of them complete.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 use runtime::simulation::disk::DiskFaults;
 
 /// The `disk-stall` fault. Reads and writes are unaffected.
-pub const KIND: FaultKind = FaultKind { name: "disk-stall", begin, strength: None, max_duration_ms: 8_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 8_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let faults = DiskFaults { stalled_sync: true, ..DiskFaults::default() };

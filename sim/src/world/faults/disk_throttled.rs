@@ -1,11 +1,11 @@
 //! Throttled writes: Linux pauses a writer whose dirty pages the device cannot keep up with (`balance_dirty_pages`).
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 use runtime::simulation::disk::DiskFaults;
 
 /// The `disk-throttled` fault. It affects only the appends of Produce requests.
-pub const KIND: FaultKind = FaultKind { name: "disk-throttled", begin, strength: None, max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 15_000 };
 
 /// The longest pause of Linux, in milliseconds.
 const PAUSE_MS: u64 = 200;

@@ -1,12 +1,12 @@
 //! Swapped disks: two brokers are shut down cleanly and started with each other's data disks. Both must reject the
 //! disks. Each is then restarted with its own.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::event::Impairment;
 use crate::world::{OVER_BUDGET, SimCluster};
 
 /// The `disks-swapped` fault. The swap happens at its end, after both brokers have stopped.
-pub const KIND: FaultKind = FaultKind { name: "disks-swapped", begin, strength: None, max_duration_ms: 4_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 4_000 };
 
 /// How long the brokers have the wrong disks, in ticks of 50 ms.
 const TICKS: u32 = 20;

@@ -1,6 +1,6 @@
 //! Slow, failing and stale DNS. Only new connections notice these faults, as after a restart or a failover.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::{
     event::Impairment,
     world::{SimCluster, Strength, nodes::node_name},
@@ -10,14 +10,11 @@ use runtime::simulation::dns;
 use std::time::Duration;
 
 /// The `dns-slow` fault. With the defaults of `resolv.conf`, a name server that is down costs each lookup 5 s.
-pub const SLOW: FaultKind =
-    FaultKind { name: "dns-slow", begin: begin_slow, strength: Some((50, 6_000)), max_duration_ms: 25_000 };
+pub const SLOW: Injector = Injector { begin: begin_slow, strength: Some((50, 6_000)), max_duration_ms: 25_000 };
 /// The `dns-failure` fault.
-pub const FAILURE: FaultKind =
-    FaultKind { name: "dns-failure", begin: begin_failure, strength: None, max_duration_ms: 25_000 };
+pub const FAILURE: Injector = Injector { begin: begin_failure, strength: None, max_duration_ms: 25_000 };
 /// The `dns-stale` fault: the DNS caches of all hosts that exist by then have a former address of the node.
-pub const STALE: FaultKind =
-    FaultKind { name: "dns-stale", begin: begin_stale, strength: None, max_duration_ms: 25_000 };
+pub const STALE: Injector = Injector { begin: begin_stale, strength: None, max_duration_ms: 25_000 };
 
 /// The DNS faults in progress, which may overlap.
 #[derive(Default)]

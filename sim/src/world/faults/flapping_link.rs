@@ -1,13 +1,13 @@
 //! Flapping link: the link between two nodes repeatedly goes down and comes back up.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The number of state changes after the link first goes down.
 const TOGGLES: u32 = 15;
 
 /// The `flapping-link` fault. Each call to [`Fault::end`] toggles the link until no changes are left.
-pub const KIND: FaultKind = FaultKind { name: "flapping-link", begin, strength: None, max_duration_ms: 2_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 2_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

@@ -3,11 +3,11 @@
 //!
 //! Requires dedicated controllers: in combined mode the same links carry replication traffic.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `heartbeat-cut` fault. The target must be a broker.
-pub const KIND: FaultKind = FaultKind { name: "heartbeat-cut", begin, strength: None, max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let controllers = cluster.dedicated_controllers();

@@ -6,31 +6,28 @@
 //! connection: the sender sees the connection close and retries, and the original arrives afterwards (KAFKA-17754).
 //! It also arrives if its sender has crashed meanwhile.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::event::{FIRST_CLIENT, Impairment};
 use crate::world::{SimCluster, Strength};
 use protocol::api::{self, ApiKey};
 use runtime::hold::HoldPoint;
 
 /// The `hold-requests` fault, which delays outgoing requests.
-pub const REQUESTS: FaultKind = FaultKind {
-    name: "hold-requests",
+pub const REQUESTS: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, HoldPoint::Outbound),
     strength: Some((50, 3_000)),
     max_duration_ms: 10_000,
 };
 
 /// The `hold-answers` fault, which delays incoming responses.
-pub const RESPONSES: FaultKind = FaultKind {
-    name: "hold-answers",
+pub const RESPONSES: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, HoldPoint::Inbound),
     strength: Some((50, 3_000)),
     max_duration_ms: 10_000,
 };
 
 /// The `late-requests` fault, which delivers requests after their connection was closed.
-pub const LATE: FaultKind = FaultKind {
-    name: "late-requests",
+pub const LATE: Injector = Injector {
     begin: |cluster, target| begin(cluster, target, HoldPoint::Abandoned),
     strength: Some((100, 8_000)),
     max_duration_ms: 20_000,

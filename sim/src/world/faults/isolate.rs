@@ -1,12 +1,12 @@
 //! Network partition that isolates some nodes from all other nodes. Clients reach both sides, or else every second
 //! client is on the side of the isolated nodes and reaches only them.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::{event::Impairment, world::SimCluster};
 use scenario::ClientSplit;
 
 /// The `isolate` fault. The nodes of one step are on one side, and reach each other.
-pub const KIND: FaultKind = FaultKind { name: "isolate", begin, strength: None, max_duration_ms: 25_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {
     let nodes = target.take_nodes();

@@ -1,10 +1,10 @@
 //! Process crash, as with SIGKILL. The host stays up, closes the process's sockets and keeps its page cache.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `kill` fault. The node restarts when the fault ends.
-pub const KIND: FaultKind = FaultKind { name: "kill", begin, strength: None, max_duration_ms: 6_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 6_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.crash_within_budget(node, false)?;

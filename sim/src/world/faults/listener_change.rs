@@ -1,7 +1,7 @@
 //! A change of the inter-broker listener in three rolling restarts, as Kafka documents it for adding TLS
 //! ("Incorporating Security Features in a Running Cluster"). If the run ends earlier, the nodes keep their settings.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::{
     event::Impairment,
     world::{SimCluster, nodes::ListenerStage},
@@ -9,8 +9,7 @@ use crate::{
 use scenario::rolling_restart::RollingRestart;
 
 /// The `listener-change` fault. Its parameter is each node's downtime.
-pub const KIND: FaultKind =
-    FaultKind { name: "listener-change", begin, strength: Some((10, 500)), max_duration_ms: 1_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((10, 500)), max_duration_ms: 1_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     if !cluster.listener_stages.is_empty() {

@@ -1,11 +1,11 @@
 //! Packet loss between two nodes. Retransmission delays the data, and a connection that loses too many packets is
 //! reset.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::{SimCluster, Strength};
 
 /// The `loss` fault, which affects both directions.
-pub const KIND: FaultKind = FaultKind { name: "loss", begin, strength: Some((1, 40)), max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((1, 40)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

@@ -1,12 +1,11 @@
 //! Process crash after which some auxiliary files are missing, truncated or corrupt: indexes, producer snapshots and
 //! checkpoints. They can be rebuilt from the logs and hold no acknowledged data.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `lost-files` fault. `pick` selects the affected files.
-pub const KIND: FaultKind =
-    FaultKind { name: "lost-files", begin, strength: Some((1, 1 << 40)), max_duration_ms: 6_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((1, 1 << 40)), max_duration_ms: 6_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

@@ -3,29 +3,26 @@
 //! For the durability guarantee, data that is removed with a disk counts as lost (KIP-966), even after a clean
 //! shutdown.
 
-use super::{BeginResult, EndResult, Fault, FaultKind};
+use super::{BeginResult, EndResult, Fault, Injector};
 use crate::world::SimCluster;
 use runtime::simulation::disk::SimDisk;
 
 /// Replaces the data disks with empty ones.
-pub const REPLACE_DISK: FaultKind = FaultKind {
-    name: "stop-and-replace-disk",
+pub const REPLACE_DISK: Injector = Injector {
     begin: |cluster, target| Maintenance::new(target.node, SimCluster::replace_disks).begin(cluster),
     strength: None,
     max_duration_ms: 6_000,
 };
 
 /// Removes one log directory from the configuration.
-pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
-    name: "stop-and-remove-directory",
+pub const REMOVE_DIRECTORY: Injector = Injector {
     begin: |cluster, target| Maintenance::new(target.node, SimCluster::remove_directory).begin(cluster),
     strength: None,
     max_duration_ms: 6_000,
 };
 
 /// Backs up the data disks when the fault begins, and restores them when it ends.
-pub const RESTORE_DISK: FaultKind = FaultKind {
-    name: "restore-disk",
+pub const RESTORE_DISK: Injector = Injector {
     begin: |cluster, target| {
         Maintenance { backup: Backup::Partitions, ..Maintenance::new(target.node, SimCluster::restore_disks) }
             .begin(cluster)
@@ -35,8 +32,7 @@ pub const RESTORE_DISK: FaultKind = FaultKind {
 };
 
 /// Replaces a controller's metadata disk with an empty one.
-pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
-    name: "replace-metadata-disk",
+pub const REPLACE_METADATA_DISK: Injector = Injector {
     begin: |cluster, target| {
         Maintenance::new(target.node, |cluster, id| cluster.lose_metadata(id, None)).begin(cluster)
     },
@@ -45,16 +41,14 @@ pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
 };
 
 /// Deletes a controller's metadata log.
-pub const LOSE_METADATA_LOG: FaultKind = FaultKind {
-    name: "lose-metadata-log",
+pub const LOSE_METADATA_LOG: Injector = Injector {
     begin: |cluster, target| Maintenance::new(target.node, SimCluster::lose_metadata_log).begin(cluster),
     strength: None,
     max_duration_ms: 6_000,
 };
 
 /// Backs up a controller's metadata disk when the fault begins, and restores it when it ends.
-pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
-    name: "restore-metadata-disk",
+pub const RESTORE_METADATA_DISK: Injector = Injector {
     begin: |cluster, target| {
         Maintenance { backup: Backup::Metadata(None), ..Maintenance::new(target.node, |_, _| Ok(())) }.begin(cluster)
     },
@@ -63,8 +57,7 @@ pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
 };
 
 /// Upgrades a node to the newest build.
-pub const UPGRADE: FaultKind = FaultKind {
-    name: "upgrade",
+pub const UPGRADE: Injector = Injector {
     begin: |cluster, target| {
         Maintenance::new(target.node, |cluster, id| {
             cluster.upgrade(id);
@@ -77,8 +70,7 @@ pub const UPGRADE: FaultKind = FaultKind {
 };
 
 /// Stops the node, or kills it if `pick` is odd, and flips bits in the files that `pick` selects.
-pub const CORRUPT_FILES: FaultKind = FaultKind {
-    name: "corrupt-files",
+pub const CORRUPT_FILES: Injector = Injector {
     begin: |cluster, target| {
         let pick = target.magnitude();
         let corrupt = move |cluster: &mut SimCluster, id| {

@@ -1,10 +1,10 @@
 //! Limited bandwidth from one node to another, so that traffic queues up.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::{SimCluster, Strength};
 
 /// The `narrow-link` fault, which affects one direction of a link.
-pub const KIND: FaultKind = FaultKind { name: "narrow-link", begin, strength: Some((4, 500)), max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((4, 500)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

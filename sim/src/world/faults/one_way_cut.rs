@@ -1,10 +1,10 @@
 //! Asymmetric network partition: traffic from one node to another is dropped, and the opposite direction works.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `one-way-cut` fault, which blocks traffic from the target to its peer.
-pub const KIND: FaultKind = FaultKind { name: "one-way-cut", begin, strength: None, max_duration_ms: 25_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

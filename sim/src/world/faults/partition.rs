@@ -1,10 +1,10 @@
 //! Network partition between two nodes, in both directions. All other nodes and clients can reach both.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `partition` fault, between the target and its peer.
-pub const KIND: FaultKind = FaultKind { name: "partition", begin, strength: None, max_duration_ms: 25_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 25_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

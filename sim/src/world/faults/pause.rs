@@ -1,10 +1,10 @@
 //! Process pause, as in a long GC pause or under SIGSTOP. Sockets stay open and the clock keeps running.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `pause` fault. The process resumes when the fault ends.
-pub const KIND: FaultKind = FaultKind { name: "pause", begin, strength: None, max_duration_ms: 8_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 8_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let pause = cluster.pause(node).ok_or("the node is not running")?;

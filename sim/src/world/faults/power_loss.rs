@@ -3,11 +3,11 @@
 //! The fault budget withholds a generated power loss if one more lossy replica would violate the
 //! `min.insync.replicas` guarantee of any partition (KIP-966).
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `power-loss` fault. The node restarts when the fault ends.
-pub const KIND: FaultKind = FaultKind { name: "power-loss", begin, strength: None, max_duration_ms: 8_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 8_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.crash_within_budget(node, true)?;

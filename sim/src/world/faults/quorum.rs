@@ -1,25 +1,21 @@
 //! Controller quorum maintenance: an operator removes a voter while the cluster runs, restores all controllers from a
 //! backup, or starts controllers without their metadata.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::{event::Impairment, world::SimCluster};
 use protocol::ids::BrokerId;
 
 /// Makes a controller found a second quorum, until the fault ends.
-pub const FORMAT_STANDALONE: FaultKind =
-    FaultKind { name: "format-standalone", begin: format_standalone, strength: None, max_duration_ms: 12_000 };
+pub const FORMAT_STANDALONE: Injector = Injector { begin: format_standalone, strength: None, max_duration_ms: 12_000 };
 
 /// Runs all controllers without their metadata logs, until the fault ends.
-pub const LOGS_AWAY: FaultKind =
-    FaultKind { name: "metadata-logs-away", begin: take_logs_away, strength: None, max_duration_ms: 12_000 };
+pub const LOGS_AWAY: Injector = Injector { begin: take_logs_away, strength: None, max_duration_ms: 12_000 };
 
 /// Removes a voter from a dynamic quorum, and adds it back at the end.
-pub const REMOVE_VOTER: FaultKind =
-    FaultKind { name: "remove-voter", begin: remove_voter, strength: None, max_duration_ms: 8_000 };
+pub const REMOVE_VOTER: Injector = Injector { begin: remove_voter, strength: None, max_duration_ms: 8_000 };
 
 /// Restores all controllers from a backup, which loses the metadata that was committed while the fault lasted.
-pub const RESTORE: FaultKind =
-    FaultKind { name: "restore-quorum", begin: restore, strength: None, max_duration_ms: 12_000 };
+pub const RESTORE: Injector = Injector { begin: restore, strength: None, max_duration_ms: 12_000 };
 
 /// How long to wait for a clean shutdown before killing the nodes (if the fault budget allows), in ticks of 50 ms.
 const SHUTDOWN_TICKS: u32 = 200;

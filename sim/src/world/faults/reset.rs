@@ -1,11 +1,11 @@
 //! Connection reset: all connections between two nodes are aborted, as by a middlebox that lost its state. Both ends
 //! see a reset.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `reset` fault. It is instantaneous, so there is nothing to heal.
-pub const KIND: FaultKind = FaultKind { name: "reset", begin, strength: None, max_duration_ms: 1_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 1_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

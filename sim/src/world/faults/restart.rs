@@ -1,10 +1,10 @@
 //! Graceful restart: an operator shuts the node down cleanly, and starts it again when the fault ends.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::world::SimCluster;
 
 /// The `restart` fault. A node that is still shutting down when the fault ends may be killed.
-pub const KIND: FaultKind = FaultKind { name: "restart", begin, strength: None, max_duration_ms: 6_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 6_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.stop_within_budget(node)?;

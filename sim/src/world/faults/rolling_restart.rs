@@ -1,14 +1,13 @@
 //! Carries out a [`RollingRestart`] in the simulated cluster.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::{event::Impairment, world::SimCluster};
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::simulation::now_ns;
 use scenario::rolling_restart::{GAVE_UP, RollAction, RolledNode, RollingRestart};
 
 /// The `rolling-restart` fault. Its parameter is each node's downtime.
-pub const KIND: FaultKind =
-    FaultKind { name: "rolling-restart", begin, strength: Some((100, 3_000)), max_duration_ms: 1_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((100, 3_000)), max_duration_ms: 1_000 };
 
 /// Returns whether a node serves again: it has the metadata, and is in the ISR of each partition that has a leader.
 fn has_rejoined(cluster: &SimCluster, id: i32) -> bool {

@@ -1,10 +1,10 @@
 //! CPU contention on one node: every task waits longer to be scheduled.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::{SimCluster, Strength};
 
 /// The `slow-cpu` fault, with a default slowdown factor of 50.
-pub const KIND: FaultKind = FaultKind { name: "slow-cpu", begin, strength: Some((2, 1_000)), max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((2, 1_000)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

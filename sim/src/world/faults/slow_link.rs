@@ -1,11 +1,11 @@
 //! High network latency from one node to another.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::event::Impairment;
 use crate::world::{SimCluster, Strength};
 
 /// The `slow-link` fault, which affects one direction of a link.
-pub const KIND: FaultKind = FaultKind { name: "slow-link", begin, strength: Some((5, 1_500)), max_duration_ms: 15_000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((5, 1_500)), max_duration_ms: 15_000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

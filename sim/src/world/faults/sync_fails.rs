@@ -5,12 +5,12 @@
 //! writing them. A broker must therefore never retry a failed fsync, and the node loses the data that was not on the
 //! device.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, Fault, FaultTarget, Injector};
 use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `sync-fails` fault. By default every fsync of the data disks fails.
-pub const KIND: FaultKind = FaultKind { name: "sync-fails", begin, strength: Some((50, 1_000)), max_duration_ms: 8000 };
+pub const INJECTOR: Injector = Injector { begin, strength: Some((50, 1_000)), max_duration_ms: 8000 };
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;

@@ -14,6 +14,7 @@ use crate::{
 use clap::Subcommand;
 use nodes::SelectorArgs;
 use runtime::task::block_on_real;
+use scenario::fault::FaultKind;
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
@@ -110,9 +111,9 @@ impl ClusterArgs {
                 Command::Logs(logs) => logs.run(&open()?).await?,
                 Command::Kill(selector) => nodes::kill(&open()?, &selector).await?,
                 Command::Pause(selector) => nodes::pause(&open()?, &selector).await?,
-                Command::Isolate(selector) => nodes::cut(&open()?, &selector, "isolate", "isolated").await?,
+                Command::Isolate(selector) => nodes::cut(&open()?, &selector, FaultKind::Isolate, "isolated").await?,
                 Command::ClientCut(selector) => {
-                    nodes::cut(&open()?, &selector, "client-cut", "cut from clients").await?
+                    nodes::cut(&open()?, &selector, FaultKind::ClientCut, "cut from clients").await?
                 }
                 Command::Restart { nodes, rolling: false } => nodes::restart(&open()?, &nodes).await?,
                 Command::Restart { nodes, rolling: true } => nodes::rolling_restart(&open()?, &nodes).await?,

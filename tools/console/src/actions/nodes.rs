@@ -14,6 +14,7 @@ use administration::health::NodeState;
 use futures_util::future::BoxFuture;
 use maud::html;
 use runtime::time;
+use scenario::fault::FaultKind;
 
 const NOT_LOCAL: &str = "this needs a local cluster: start one with `gregor cluster start`";
 
@@ -35,8 +36,8 @@ pub(super) static KINDS: [ActionKind; 3] = [
 
 /// A fault that the console offers.
 struct FaultChoice {
-    /// The name in the control API, in `gregor cluster` and in scenario files.
-    name: &'static str,
+    /// Its name is also that in the control API and in `gregor cluster`.
+    kind: FaultKind,
     verb: &'static str,
     past: &'static str,
     explanation: &'static str,
@@ -44,25 +45,25 @@ struct FaultChoice {
 
 static FAULTS: [FaultChoice; 4] = [
     FaultChoice {
-        name: "kill",
+        kind: FaultKind::Kill,
         verb: "Kill",
         past: "Killed",
         explanation: "The process gets SIGKILL, and stays down until you start it.",
     },
     FaultChoice {
-        name: "pause",
+        kind: FaultKind::Pause,
         verb: "Pause",
         past: "Paused",
         explanation: "The process freezes, as in a long garbage collection, until you heal the cluster.",
     },
     FaultChoice {
-        name: "restart",
+        kind: FaultKind::Restart,
         verb: "Restart",
         past: "Started",
         explanation: "The node hands its partitions over, shuts down cleanly, and starts again.",
     },
     FaultChoice {
-        name: "isolate",
+        kind: FaultKind::Isolate,
         verb: "Isolate",
         past: "Isolated",
         explanation: "The node cannot reach the other nodes until you heal the cluster. Clients still reach it.",
@@ -85,7 +86,7 @@ fn subject<'a>(
     cluster: &'a ClusterSnapshot,
     given: &Parameters,
 ) -> Result<(&'static FaultChoice, &'a NodeStatus), String> {
-    let fault = FAULTS.iter().find(|fault| fault.name == given.text("fault"));
+    let fault = FAULTS.iter().find(|fault| fault.kind.name() == given.text("fault"));
     let node = given.number::<i32>("node")?.and_then(|id| cluster.nodes.get(&id));
     Ok((
         fault.ok_or("invalid fault: write kill, pause, restart or isolate")?,
@@ -117,7 +118,7 @@ fn parse_fault(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn 
 
 impl Action for Fault {
     fn command(&self, _: &Console) -> String {
-        format!("gregor cluster {} {}{}", self.fault.name, self.node.id, self.dir_option)
+        format!("gregor cluster {} {}{}", self.fault.kind, self.node.id, self.dir_option)
     }
 
     fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
@@ -130,9 +131,9 @@ impl Action for Fault {
             // To restart a node that is down only ends its fault.
             let is_new = self.node.condition != NodeCondition::Faulty(NodeState::Down);
             if is_new {
-                history.lock().begin_injection(self.fault.name, id, began_at, &cluster);
+                history.lock().begin_injection(self.fault.kind, id, began_at, &cluster);
             }
-            let result = control.inject(self.fault.name, id).await;
+            let result = control.inject(self.fault.kind, id).await;
             if is_new {
                 history.lock().end_injection(id, began_at, time::wall_now(), result.is_err());
             }

@@ -62,11 +62,11 @@ pub(crate) async fn recording(visit: Visit) -> Response {
     let events = events(&history, &mut hosts);
     let faults = history.faults.iter().map(|fault| {
         let name = visit.cluster.nodes.get(&fault.node).map(|node| node.name()).unwrap_or_default();
-        let description = format!("{name} {}", fault.kind);
+        let description = format!("{name} {}", fault.cause.label());
         let nodes = [lane(fault.node)];
         let from = micros(fault.from);
         let to = fault.to.map(micros);
-        json!({"kind": fault.kind, "description": description, "nodes": nodes, "from": from, "to": to})
+        json!({"kind": fault.cause.label(), "description": description, "nodes": nodes, "from": from, "to": to})
     });
     let mut data = json!({
         "start": micros(start), "end": micros(now), "hosts": hosts, "events": events, "faults": Vec::from_iter(faults),

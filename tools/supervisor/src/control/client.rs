@@ -3,6 +3,7 @@
 use crate::{FailureKind, NodeState, SelectorContext, SupervisorError};
 use collections::SortedMap;
 use runtime::task;
+use scenario::fault::FaultKind;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -58,8 +59,8 @@ impl ControlClient {
         self.nodes(Method::GET, &format!("nodes/{encoded}?{query}"), None).await
     }
 
-    /// Injects the fault of nodes with this name.
-    pub async fn inject(&self, fault: &str, ids: &[i32]) -> Result<(), SupervisorError> {
+    /// Injects a fault into these nodes.
+    pub async fn inject(&self, fault: FaultKind, ids: &[i32]) -> Result<(), SupervisorError> {
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
         self.nodes(Method::POST, &format!("nodes/{}/{fault}", ids.join(",")), None).await.map(drop)
     }

@@ -11,7 +11,7 @@ use rustix::process::Pid;
 use scenario::{
     NodeSelector, PartitionView, StepFault,
     external::StartedFault,
-    fault::FaultSpec,
+    fault::FaultKind,
     rolling_restart::{GAVE_UP, RollAction, RolledNode, RollingRestart},
     schedule::PlayedFault,
 };
@@ -59,18 +59,26 @@ pub trait ClientProcesses: Send + Sync {
 
 impl ProcessFault {
     /// Returns `None` for a fault that needs the simulator.
-    pub fn of(spec: &FaultSpec) -> Option<Self> {
-        Some(match spec.name {
-            "kill" | "power-loss" => Self::Kill(0),
-            "crash-loop" => Self::Kill(3),
-            "pause" => Self::Pause,
-            "restart" => Self::Restart,
-            "rolling-restart" => Self::RollingRestart,
-            "client-kill" => Self::Client(ClientFault::Kill),
-            "client-pause" => Self::Client(ClientFault::Pause),
-            "flapping-link" => Self::Network(7),
-            "isolate" | "partition" | "one-way-cut" | "bridge" | "client-cut" | "heartbeat-cut" | "data-cut"
-            | "control-delay" | "slow-link" | "clog" => Self::Network(0),
+    pub fn of(kind: FaultKind) -> Option<Self> {
+        Some(match kind {
+            FaultKind::Kill | FaultKind::PowerLoss => Self::Kill(0),
+            FaultKind::CrashLoop => Self::Kill(3),
+            FaultKind::Pause => Self::Pause,
+            FaultKind::Restart => Self::Restart,
+            FaultKind::RollingRestart => Self::RollingRestart,
+            FaultKind::ClientKill => Self::Client(ClientFault::Kill),
+            FaultKind::ClientPause => Self::Client(ClientFault::Pause),
+            FaultKind::FlappingLink => Self::Network(7),
+            FaultKind::Isolate
+            | FaultKind::Partition
+            | FaultKind::OneWayCut
+            | FaultKind::Bridge
+            | FaultKind::ClientCut
+            | FaultKind::HeartbeatCut
+            | FaultKind::DataCut
+            | FaultKind::ControlDelay
+            | FaultKind::SlowLink
+            | FaultKind::Clog => Self::Network(0),
             _ => return None,
         })
     }
@@ -78,7 +86,7 @@ impl ProcessFault {
 
 /// A fault in progress.
 pub(super) struct BegunFault {
-    pub name: &'static str,
+    pub kind: FaultKind,
     /// The nodes that it has struck. A fault of a client or a service has none.
     pub nodes: Vec<i32>,
     /// The shutdowns that it has requested.
@@ -115,11 +123,11 @@ impl Player {
     /// Injects a fault into as many of its nodes as possible, and says why not into one of them.
     pub(super) async fn inject(&mut self, step: usize, fault: &StepFault) -> Result<(), String> {
         let setup = &self.setup;
-        let name = fault.spec.name;
+        let kind = fault.kind;
         let shape = self.setup.cluster.shape();
-        let effect = ProcessFault::of(fault.spec).ok_or("it needs the simulator")?;
+        let effect = ProcessFault::of(kind).ok_or("it needs the simulator")?;
         if let (ProcessFault::Client(effect), NodeSelector::Client(client)) = (effect, &fault.node) {
-            return self.strike_client(step, name, *client, effect);
+            return self.strike_client(step, kind, *client, effect);
         }
         let selected = fault.eligible(&shape, setup.resolve(&fault.node).await?)?;
         let mut nodes = selected.clone();
@@ -152,8 +160,8 @@ impl Player {
                     others = setup.resolve(selector).await?;
                 }
                 let of_node = |id: &i32| match others.is_empty() {
-                    true => links(&shape, name, (*id, &nodes), None),
-                    false => others.iter().flat_map(|other| links(&shape, name, (*id, &nodes), Some(*other))).collect(),
+                    true => links(&shape, kind, (*id, &nodes), None),
+                    false => others.iter().flat_map(|other| links(&shape, kind, (*id, &nodes), Some(*other))).collect(),
                 };
                 let of_nodes: Vec<Vec<Link>> = nodes.iter().map(of_node).collect();
                 if of_nodes.iter().any(Vec::is_empty) {
@@ -169,35 +177,29 @@ impl Player {
         let missed = selected.iter().find(|id| !nodes.contains(id));
         if !nodes.is_empty() {
             let and_others = if others.is_empty() { String::new() } else { format!(" and {}", list(&others)) };
-            let description = format!("{name} {}{and_others}", list(&nodes));
-            self.activate(step, BegunFault { name, nodes, stops, ending }, &description);
+            let description = format!("{kind} {}{and_others}", list(&nodes));
+            self.activate(step, BegunFault { kind, nodes, stops, ending }, &description);
         }
         missed.map_or(Ok(()), |id| Err(format!("on node {id}, the node is not running")))
     }
 
-    fn strike_client(
-        &mut self,
-        step: usize,
-        name: &'static str,
-        client: i32,
-        fault: ClientFault,
-    ) -> Result<(), String> {
+    fn strike_client(&mut self, step: usize, kind: FaultKind, client: i32, fault: ClientFault) -> Result<(), String> {
         let clients = self.setup.clients.as_ref().ok_or("the clients are not processes")?;
         if self.schedule.active().any(|other| matches!(other.ending, Ending::Client(struck, _) if struck == client)) {
             return Err("the client is paused or not running".into());
         }
         clients.begin_fault(client, fault)?;
-        let begun = BegunFault { name, nodes: Vec::new(), stops: Vec::new(), ending: Ending::Client(client, fault) };
-        self.activate(step, begun, &format!("{name} {client}"));
+        let begun = BegunFault { kind, nodes: Vec::new(), stops: Vec::new(), ending: Ending::Client(client, fault) };
+        self.activate(step, begun, &format!("{kind} {client}"));
         Ok(())
     }
 
     /// Begins a fault of the user's service.
-    pub(super) fn strike_service(&mut self, step: usize, name: &'static str) -> Result<(), String> {
+    pub(super) fn strike_service(&mut self, step: usize, kind: FaultKind) -> Result<(), String> {
         let started = self.setup.service.as_ref().ok_or("there is no service")?.begin_fault(step)?;
         let description = started.description.clone();
         let ending = Ending::Service(started);
-        self.activate(step, BegunFault { name, nodes: Vec::new(), stops: Vec::new(), ending }, &description);
+        self.activate(step, BegunFault { kind, nodes: Vec::new(), stops: Vec::new(), ending }, &description);
         Ok(())
     }
 }

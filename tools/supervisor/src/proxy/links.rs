@@ -2,7 +2,7 @@
 
 use collections::SortedMap;
 use runtime::{sync::watch, time};
-use scenario::ClusterSpec;
+use scenario::{ClusterSpec, fault::FaultKind};
 use std::time::Duration;
 
 /// The sender id of all clients.
@@ -82,8 +82,8 @@ fn blocks(faults: &FaultsByLink, link: Link) -> bool {
 /// Returns the links that a network fault affects for node `id`, which is one of the `selected`.
 ///
 /// # Panics
-/// If `fault` is not the name of a network fault in scenario files.
-pub fn links(cluster: &ClusterSpec, fault: &str, (id, selected): (i32, &[i32]), other: Option<i32>) -> Vec<Link> {
+/// If `fault` is not a network fault that the proxy can inject.
+pub fn links(cluster: &ClusterSpec, fault: FaultKind, (id, selected): (i32, &[i32]), other: Option<i32>) -> Vec<Link> {
     let all = cluster.nodes();
     let others = || all.iter().copied().filter(move |node| *node != id);
     let next = others().find(|node| *node > id).or_else(|| others().next());
@@ -92,14 +92,14 @@ pub fn links(cluster: &ClusterSpec, fault: &str, (id, selected): (i32, &[i32]), 
     let to = |node| (id, node);
     let both = |node| [(id, node), (node, id)];
     match fault {
-        "isolate" => others().filter(|node| !selected.contains(node)).flat_map(both).collect(),
-        "client-cut" => both(CLIENTS).into(),
-        "partition" | "flapping-link" => peer.flat_map(both).collect(),
-        "one-way-cut" | "clog" | "slow-link" => peer.map(to).collect(),
-        "heartbeat-cut" => controllers.map(to).collect(),
-        "control-delay" => controllers.flat_map(both).collect(),
-        "data-cut" => others().filter(|node| *node <= cluster.brokers).flat_map(both).collect(),
-        "bridge" => {
+        FaultKind::Isolate => others().filter(|node| !selected.contains(node)).flat_map(both).collect(),
+        FaultKind::ClientCut => both(CLIENTS).into(),
+        FaultKind::Partition | FaultKind::FlappingLink => peer.flat_map(both).collect(),
+        FaultKind::OneWayCut | FaultKind::Clog | FaultKind::SlowLink => peer.map(to).collect(),
+        FaultKind::HeartbeatCut => controllers.map(to).collect(),
+        FaultKind::ControlDelay => controllers.flat_map(both).collect(),
+        FaultKind::DataCut => others().filter(|node| *node <= cluster.brokers).flat_map(both).collect(),
+        FaultKind::Bridge => {
             let across = |a: i32| others().skip(1).step_by(2).flat_map(move |b| [(a, b), (b, a)]);
             others().step_by(2).flat_map(across).collect()
         }
@@ -113,12 +113,12 @@ mod tests {
 
     #[test]
     fn isolation_keeps_links_to_clients_and_between_selected_nodes() {
-        assert_eq!(links(&ClusterSpec::default(), "isolate", (1, &[1, 2]), None), [(1, 3), (3, 1)]);
+        assert_eq!(links(&ClusterSpec::default(), FaultKind::Isolate, (1, &[1, 2]), None), [(1, 3), (3, 1)]);
     }
 
     #[test]
     fn link_fault_takes_next_node_when_other_is_not_set() {
-        let cut = |id, other| links(&ClusterSpec::default(), "one-way-cut", (id, &[id]), other);
+        let cut = |id, other| links(&ClusterSpec::default(), FaultKind::OneWayCut, (id, &[id]), other);
         assert_eq!([cut(1, None), cut(3, None), cut(1, Some(3))], [[(1, 2)], [(3, 1)], [(1, 3)]]);
         assert!(cut(1, Some(1)).is_empty());
     }
@@ -127,8 +127,8 @@ mod tests {
     fn faults_tell_brokers_from_dedicated_controllers() {
         let cluster = ClusterSpec { brokers: 2, controllers: 1, combined: false, ..ClusterSpec::default() };
         let of = |fault| links(&cluster, fault, (1, &[1]), None);
-        assert_eq!(of("heartbeat-cut"), [(1, 101)]);
-        assert_eq!(of("data-cut"), [(1, 2), (2, 1)]);
-        assert_eq!(of("bridge"), [(2, 101), (101, 2)]);
+        assert_eq!(of(FaultKind::HeartbeatCut), [(1, 101)]);
+        assert_eq!(of(FaultKind::DataCut), [(1, 2), (2, 1)]);
+        assert_eq!(of(FaultKind::Bridge), [(2, 101), (101, 2)]);
     }
 }

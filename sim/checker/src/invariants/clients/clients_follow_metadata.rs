@@ -14,6 +14,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, TopicId},
 };
+use scenario::fault::ProcessEffect;
 use std::time::Duration;
 
 /// The errors after which a client must look up the leader, the coordinator or the topic again.
@@ -101,7 +102,9 @@ impl Check for ClientsFollowMetadata {
                 self.check_topic_ids(ledger, observed.broker, exchange)?;
                 self.check_repetitions(ledger, observed.broker, exchange)
             }
-            AnyEvent::Simulator(ClusterEvent::FaultBegan { kind: "client-kill", impairs, .. }) => {
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { kind, impairs, .. })
+                if kind.crashes_client() && kind.effects().process == ProcessEffect::Killed =>
+            {
                 self.latest.retain(|(client, _), _| *impairs != Impairment::Nodes(vec![client.0]));
                 Ok(())
             }

@@ -9,6 +9,7 @@ use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::config::broker_keys;
 use protocol::ids::BrokerId;
+use scenario::fault::DiskEffect;
 
 /// Detects brokers that stay in service with a hung log directory.
 pub const INVARIANT: Invariant = Invariant {
@@ -55,7 +56,11 @@ impl Check for HungDirectoriesFail {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs, .. }) => {
                 let nodes = impairs.hosts();
-                let directories_max = ["disk-hang", "directory-hang"].iter().position(|hang| hang == kind);
+                let directories_max = match kind.effects().disk {
+                    DiskEffect::Hung => Some(0),
+                    DiskEffect::DirectoryHung => Some(1),
+                    _ => None,
+                };
                 self.faults.insert(*id, ActiveFault { nodes, directories_max });
                 self.changed_at = observed.at;
             }
@@ -79,6 +84,7 @@ mod tests {
     use metadata::event::ControllerEvent;
     use metadata::record::Record;
     use protocol::ids::DirectoryId;
+    use scenario::fault::FaultKind;
 
     #[test]
     fn check_fails_when_hung_directory_stays_registered() {
@@ -87,7 +93,7 @@ mod tests {
             if let Record::RegisterBroker { directories, .. } = &mut registration {
                 directories.extend((1..=count).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
             }
-            let kind = "directory-hang";
+            let kind = FaultKind::DirectoryHang;
             let impairs = crate::event::Impairment::Nodes(vec![3]);
             let fixture = Fixture::new(INVARIANT).cluster().record(registration);
             let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));

@@ -115,10 +115,11 @@ mod tests {
     use super::*;
     use crate::{event::Impairment, invariants::fixture::Fixture};
     use ControllerEvent::{Activated, LeaderTimedOut, Resigned, Voting};
+    use scenario::fault::FaultKind;
 
     /// Controller 1 leads term 1 of three voters. Each event follows a minute after the one before.
     fn holds(impairs: Impairment, events: &[(i32, ControllerEvent)]) -> bool {
-        let fault = ClusterEvent::FaultBegan { id: 1, kind: "partition", what: String::new(), impairs };
+        let fault = ClusterEvent::FaultBegan { id: 1, kind: FaultKind::Partition, what: String::new(), impairs };
         let mut fixture = Fixture::new(INVARIANT).cluster().inject(fault);
         for (node, event) in [(1, Voting), (2, Voting), (3, Voting), (1, Activated { term: 1 })].iter().chain(events) {
             fixture = fixture.observe(*node, AnyEvent::Controller(event)).wait(60);

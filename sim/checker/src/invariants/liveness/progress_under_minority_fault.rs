@@ -170,6 +170,7 @@ mod tests {
         invariants::fixture::{Fixture, in_sync, named_partition, orders, tag},
     };
     use protocol::ids::{Offset, TopicId};
+    use scenario::fault::FaultKind;
 
     /// One producer has sent a record to a partition with three replicas and `min.insync.replicas=2`.
     fn fixture() -> Fixture {
@@ -178,7 +179,7 @@ mod tests {
     }
 
     fn fault(id: u32, impairs: Impairment) -> ClusterEvent {
-        ClusterEvent::FaultBegan { id, kind: "kill", what: String::new(), impairs }
+        ClusterEvent::FaultBegan { id, kind: FaultKind::Kill, what: String::new(), impairs }
     }
 
     fn nodes(ids: &[i32]) -> Impairment {

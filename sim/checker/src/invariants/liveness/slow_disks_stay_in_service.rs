@@ -13,6 +13,7 @@ use collections::SortedSet;
 use metadata::config::{BrokerKey, broker_keys};
 use metadata::image::Image;
 use protocol::{error_code::ErrorCode, ids::BrokerId};
+use scenario::fault::DiskEffect;
 use std::time::Duration;
 
 /// Detects brokers that take a slow disk for a hung one.
@@ -94,9 +95,10 @@ impl Check for SlowDisksStayInService {
             }
             _ => {}
         }
-        match ledger.faults.keys().next().filter(|_| ledger.faults.len() == 1) {
-            Some(&"disk-throttled") if !self.active.is_empty() => check_throttled(ledger, observed),
-            Some(&"directory-hang") => self.check_hung(ledger),
+        let only_fault = ledger.faults.keys().next().filter(|_| ledger.faults.len() == 1);
+        match only_fault.map(|kind| kind.effects().disk) {
+            Some(DiskEffect::Throttled) if !self.active.is_empty() => check_throttled(ledger, observed),
+            Some(DiskEffect::DirectoryHung) => self.check_hung(ledger),
             _ => Ok(()),
         }
     }
@@ -109,15 +111,16 @@ mod tests {
     use crate::invariants::fixture::{Fixture, list_offsets, orders, register, set};
     use metadata::record::Record;
     use protocol::ids::{DirectoryId, LeaderEpoch};
+    use scenario::fault::FaultKind;
 
-    fn under(kind: &'static str) -> Fixture {
+    fn under(kind: FaultKind) -> Fixture {
         let began = ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![1]) };
         Fixture::new(INVARIANT).cluster().wait(100).inject(began)
     }
 
     #[test]
     fn check_fails_when_throttled_disk_fails_request_or_shrinks_isr() {
-        for (kind, is_allowed) in [("disk-throttled", false), ("disk-hang", true)] {
+        for (kind, is_allowed) in [(FaultKind::DiskThrottled, false), (FaultKind::DiskHang, true)] {
             let failed = under(kind).exchange(1, list_offsets(ErrorCode::KafkaStorageError, -1));
             let partition = orders();
             let leader_epoch = LeaderEpoch(0);
@@ -137,7 +140,8 @@ mod tests {
             }
             registration
         };
-        let fails_after = |seconds| under("directory-hang").record(with(2)).wait(seconds).record(with(1)).verdict;
+        let fails_after =
+            |seconds| under(FaultKind::DirectoryHang).record(with(2)).wait(seconds).record(with(1)).verdict;
         assert!(fails_after(5).is_err());
         assert_eq!(fails_after(30), Ok(()));
     }

@@ -85,12 +85,9 @@ impl Check for DelayedProducesComplete {
                     self.waiting.remove(&wait);
                 }
             }
-            AnyEvent::Simulator(ClusterEvent::FaultBegan {
-                id,
-                kind: "pause",
-                impairs: Impairment::Nodes(nodes),
-                ..
-            }) => {
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs: Impairment::Nodes(nodes), .. })
+                if kind.pauses_node() =>
+            {
                 self.paused.insert(*id, nodes.clone());
             }
             AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => self.resume(*id, observed.at),
@@ -107,6 +104,7 @@ impl Check for DelayedProducesComplete {
 mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, orders};
+    use scenario::fault::FaultKind;
 
     #[test]
     fn check_fails_when_delayed_produce_outlives_its_timeout() {
@@ -134,8 +132,8 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).wait(seconds);
             fixture.replica(1, ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) }).verdict
         };
-        assert!(with_fault("pause", 0).is_ok());
-        assert!(with_fault("pause", 1).is_err());
-        assert!(with_fault("disk-slow", 0).is_err());
+        assert!(with_fault(FaultKind::Pause, 0).is_ok());
+        assert!(with_fault(FaultKind::Pause, 1).is_err());
+        assert!(with_fault(FaultKind::DiskSlow, 0).is_err());
     }
 }

@@ -38,6 +38,7 @@ mod tests {
         invariants::fixture::{Fixture, named_partition},
     };
     use protocol::ids::Offset;
+    use scenario::fault::FaultKind;
 
     fn verdict(request: RawRequest, reply: RawReply) -> Result<(), String> {
         let at = named_partition();
@@ -76,8 +77,12 @@ mod tests {
             request: RawRequest::Batch(BadBatch::KeyLength),
             reply: RawReply::TimedOut,
         };
-        let fault =
-            ClusterEvent::FaultBegan { id: 1, kind: "kill", what: String::new(), impairs: Impairment::Nodes(vec![1]) };
+        let fault = ClusterEvent::FaultBegan {
+            id: 1,
+            kind: FaultKind::Kill,
+            what: String::new(),
+            impairs: Impairment::Nodes(vec![1]),
+        };
         assert!(Fixture::new(INVARIANT).client(timed_out()).verdict.is_err());
         assert!(Fixture::new(INVARIANT).inject(fault).client(timed_out()).verdict.is_ok());
     }

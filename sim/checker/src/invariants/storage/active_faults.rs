@@ -8,10 +8,6 @@ use collections::{SortedMap, SortedSet};
 use protocol::ids::BrokerId;
 use std::time::Duration;
 
-/// The faults that make disk operations fail.
-const DISK_ERRORS: [&str; 7] =
-    ["disk-hang", "directory-hang", "disk-error", "disk-full", "disk-offline", "directory-offline", "sync-fails"];
-
 /// Tracks since when no fault has been active, and which brokers have failing disks.
 #[derive(Default)]
 pub struct ActiveFaults {
@@ -25,12 +21,11 @@ pub struct ActiveFaults {
 
 impl ActiveFaults {
     pub fn observe(&mut self, at: SimTime, event: &ClusterEvent) {
-        let is_momentary = |kind| scenario::fault::find(kind).is_some_and(|spec| !spec.has_duration);
         match event {
             // The simulator reports its end only when it heals all faults.
-            ClusterEvent::FaultBegan { kind, .. } if is_momentary(*kind) => {}
+            ClusterEvent::FaultBegan { kind, .. } if !kind.spec().has_duration => {}
             ClusterEvent::FaultBegan { id, kind, impairs: Impairment::Nodes(nodes), .. }
-                if DISK_ERRORS.contains(kind) =>
+                if kind.effects().disk.fails_operations() =>
             {
                 self.active.insert(*id, nodes.clone());
             }

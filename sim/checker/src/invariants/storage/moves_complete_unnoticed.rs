@@ -124,6 +124,7 @@ mod tests {
         event::Impairment,
         invariants::fixture::{Fixture, orders},
     };
+    use scenario::fault::FaultKind;
 
     fn act(fixture: Fixture, action: DirectoryAction) -> Fixture {
         fixture.replica(1, ReplicaEvent::Directory { partition: orders(), action })
@@ -136,7 +137,7 @@ mod tests {
     #[test]
     fn check_fails_when_move_is_given_up_or_late_without_disk_errors() {
         let impairs = Impairment::Nodes(vec![1]);
-        let disk_full = ClusterEvent::FaultBegan { id: 1, kind: "disk-full", what: String::new(), impairs };
+        let disk_full = ClusterEvent::FaultBegan { id: 1, kind: FaultKind::DiskFull, what: String::new(), impairs };
         assert!(act(moving(), DirectoryAction::MoveAborted).verdict.is_err());
         assert!(act(moving().inject(disk_full), DirectoryAction::MoveAborted).verdict.is_ok());
         assert!(moving().wait(20).inject(ClusterEvent::Settled).verdict.is_err());

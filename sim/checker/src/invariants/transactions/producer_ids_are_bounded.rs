@@ -31,8 +31,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    let may_expire =
-        || ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || ledger.faults.contains_key("clock-jump");
+    let may_expire = || ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || ledger.has_had_clock_jump();
     if producer_id.0 < 0 || !ledger.has_property(LIMIT) || may_expire() || ledger.has_coordinator(*partition) {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 
 use crate::output::{CliError, comma_list};
 use runtime::time;
-use scenario::{ClusterView, NodeSelector};
+use scenario::{ClusterView, NodeSelector, fault::FaultKind};
 use std::{path::Path, pin::pin, time::Duration};
 use supervisor::{DirectoryLock, LocalCluster, NodeState, SelectorContext, detached};
 
@@ -91,11 +91,11 @@ pub(super) async fn pause(cluster: &LocalCluster, selector: &SelectorArgs) -> Re
     Ok(())
 }
 
-/// Injects the network fault with this name, which leaves the nodes in the `state`.
+/// Injects a network fault, which leaves the nodes in the `state`.
 pub(super) async fn cut(
     cluster: &LocalCluster,
     selector: &SelectorArgs,
-    fault: &str,
+    fault: FaultKind,
     state: &str,
 ) -> Result<(), CliError> {
     if !cluster.has_proxy() {

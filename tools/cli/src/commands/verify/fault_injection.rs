@@ -9,7 +9,7 @@ use runtime::{
     sync::{self, Lock, Shutdown},
     time,
 };
-use scenario::{TimeSpan, TimelineStep, external::ServiceProgress};
+use scenario::{TimeSpan, TimelineStep, external::ServiceProgress, fault::FaultKind};
 use std::{sync::Arc, time::Duration};
 use supervisor::{Player, PlayerSetup};
 
@@ -99,15 +99,17 @@ impl Target {
         let role = if controller == Some(victim) { " (the active controller)" } else { "" };
         let one = victim.to_string();
         let all = comma_list(&self.nodes);
-        let (name, node, duration, description) = match fault {
-            NodeFault::Kill => ("kill", one, Some(downtime), format!("killed node {victim}{role}")),
+        let (kind, node, duration, description) = match fault {
+            NodeFault::Kill => (FaultKind::Kill, one, Some(downtime), format!("killed node {victim}{role}")),
             NodeFault::Pause => {
-                ("pause", one, Some(PAUSE), format!("paused node {victim}{role} for {} s", PAUSE.as_secs()))
+                (FaultKind::Pause, one, Some(PAUSE), format!("paused node {victim}{role} for {} s", PAUSE.as_secs()))
             }
-            NodeFault::Blackout => ("kill", all, Some(downtime), "killed all nodes".into()),
-            NodeFault::RollingRestart => ("rolling-restart", all, None, "restarted all nodes one at a time".into()),
+            NodeFault::Blackout => (FaultKind::Kill, all, Some(downtime), "killed all nodes".into()),
+            NodeFault::RollingRestart => {
+                (FaultKind::RollingRestart, all, None, "restarted all nodes one at a time".into())
+            }
         };
-        let fault = Some(name.into());
+        let fault = Some(kind);
         let node = Some(node);
         let duration = duration.map(TimeSpan);
         let mut step = TimelineStep { fault, node, duration, ..TimelineStep::default() };

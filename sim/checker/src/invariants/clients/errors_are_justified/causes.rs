@@ -401,7 +401,7 @@ impl<'a> ErrorResponse<'a> {
         let Some(tp) = entry.partition_in(&ledger.image) else { return true };
         let may_be_forgotten = ledger.deleted_below(tp) > Offset::ZERO
             || ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
-            || ledger.faults.contains_key("clock-jump");
+            || ledger.has_had_clock_jump();
         let is_next = |(last, at): &(Sequence, SimTime)| *at < exchange.sent_at && last.0 == header.base_sequence.0 - 1;
         may_be_forgotten || !self.acknowledged.get(&(tp, producer)).is_some_and(is_next)
     }
