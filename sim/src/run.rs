@@ -7,7 +7,11 @@ use crate::{
     clock,
     event::{Budget, ClusterEvent},
     invariants::RunEnd,
-    recording::{Recorder, Recording, RunPhase, logs, traffic::TrafficMeter},
+    recording::{
+        Recorder, Recording, RunPhase, logs,
+        states::{ReachedState, StateRecorder},
+        traffic::TrafficMeter,
+    },
     time::{SimTime, in_seconds},
     workloads::{self, ProgramUnderTest, RunningClients, SetupError},
     world::SimCluster,
@@ -107,10 +111,13 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
     });
     let began_at = began_at.get().copied().unwrap_or(SimTime::START);
     let ended_at = SimTime::from_nanos(run.virtual_ns);
-    let outcome = run.result.unwrap_or_else(|failure| RunOutcome {
+    let mut outcome = run.result.unwrap_or_else(|failure| RunOutcome {
         failure: Some(runtime_failure(&failure, ended_at - began_at)),
         ..RunOutcome::default()
     });
+    if scenario.generated.is_some() {
+        outcome.states.extend(run.reached.keys().copied().map(ReachedState::coverage_point));
+    }
     let recorded = recorder.map(|recorder| {
         let mut recording = recorder.lock();
         if let Some(failure) = outcome.failure.as_ref().filter(|failure| failure.kind == FailureKind::Violation) {
@@ -209,9 +216,8 @@ async fn play(
         }
     };
     let periods = runner.cluster.shared().borrow_mut().traffic.take().map(TrafficMeter::finish).unwrap_or_default();
-    let timeline = runner.began_at..runner.began_at + runner.scenario.duration.0;
     let states = runner.cluster.shared().borrow_mut().states.take();
-    let states = states.map(|states| states.finish(&simulation::first_reached(), timeline)).unwrap_or_default();
+    let states = states.map(StateRecorder::finish).unwrap_or_default();
     RunOutcome { reached: message_points(), periods, states, ..runner.verdict(&end) }
 }
 

@@ -1,11 +1,9 @@
-//! The search for failing runs: [`swarm`] and [`plain`] generate scenarios, the [`explorer`] chooses among them and their
-//! branches, [`driver`] runs them in parallel, [`coverage`] measures what they reach, [`shrink`] minimizes a failure,
-//! and a [`token`] replays it.
+//! The search for failing runs: [`swarm`] and [`plain`] generate scenarios, [`driver`] runs them in parallel,
+//! [`coverage`] measures what they reach, [`shrink`] minimizes a failure, and a [`token`] replays it.
 //! [`repin`] finds new seeds for scenarios that no longer catch their mutants.
 
 pub mod coverage;
 pub mod driver;
-pub mod explorer;
 #[cfg(test)]
 mod keyed_draws;
 pub mod plain;

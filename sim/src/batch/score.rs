@@ -8,10 +8,9 @@ use crate::{
     run::RunOutcome,
     search::{
         driver::{self, JobPlan},
-        explorer::Explorer,
         repin::catching_failure,
         swarm::KeyedRng,
-        token::SimJob,
+        token::{SWARM, SimJob},
     },
 };
 use collections::SortedMap;
@@ -63,7 +62,7 @@ pub struct Scoreboard {
     /// The CPU time of all runs.
     pub cpu_seconds: f64,
     cpu_seconds_max: f64,
-    explorer: Explorer,
+    first_seed: u64,
     /// How many mutants a run enables. It falls after a failure, so that no pair of mutants can end every run early.
     at_once: usize,
     /// The inquiries, each under its run without mutants.
@@ -72,8 +71,8 @@ pub struct Scoreboard {
 }
 
 impl Scoreboard {
-    /// Starts a benchmark of a search.
-    pub fn new(mutants: Vec<String>, explorer: Explorer, cpu_time: Duration) -> Self {
+    /// Starts a benchmark of a search that counts its seeds up from `first_seed`.
+    pub fn new(mutants: Vec<String>, first_seed: u64, cpu_time: Duration) -> Self {
         let at_once = mutants.len();
         let cpu_seconds_max = cpu_time.as_secs_f64();
         let mutants = mutants.into_iter().map(|name| (name, MutantScore::default())).collect();
@@ -85,7 +84,7 @@ impl Scoreboard {
             deaths: 0,
             cpu_seconds: 0.0,
             cpu_seconds_max,
-            explorer,
+            first_seed,
             at_once,
             inquiries,
             repetitions,
@@ -121,20 +120,16 @@ impl Scoreboard {
         if let Some(job) = self.repetitions.pop() {
             return Some(job);
         }
-        let job = self.explorer.next_job()?;
+        let seed = self.first_seed + self.runs;
         self.runs += 1;
         let mut enabled: Vec<&str> = self.survivors().collect();
-        enabled.sort_by_key(|name| KeyedRng { seed: job.seed }.draw(name, 0));
-        match &job.mutant {
-            // With other mutants, a branch would not reach its parent's state.
-            Some(inherited) => enabled.retain(|name| inherited.split(',').any(|other| other == *name)),
-            None => enabled.truncate(self.at_once),
-        }
-        Some(SimJob { mutant: (!enabled.is_empty()).then(|| enabled.join(",")), ..job })
+        enabled.sort_by_key(|name| KeyedRng { seed }.draw(name, 0));
+        enabled.truncate(self.at_once);
+        let mutant = (!enabled.is_empty()).then(|| enabled.join(","));
+        Some(SimJob { source: SWARM.into(), seed, mutant })
     }
 
     fn record(&mut self, job: &SimJob, outcome: &RunOutcome) {
-        self.explorer.record(job, outcome);
         let has_died = driver::process_failure(outcome).is_some();
         self.deaths += u64::from(has_died);
         self.cpu_seconds += if has_died { RUN_CPU_MAX.as_secs_f64() } else { outcome.cpu_seconds };
@@ -190,11 +185,7 @@ mod tests {
 
     /// Scores the mutants a to d with 100 runs, which fail if `fails` says so for their seed and their mutants.
     fn score(fails: impl Fn(u64, &str) -> bool) -> Scoreboard {
-        let mut board = Scoreboard::new(
-            ["a", "b", "c", "d"].map(String::from).into(),
-            Explorer::new(1.., 0),
-            Duration::from_secs(100),
-        );
+        let mut board = Scoreboard::new(["a", "b", "c", "d"].map(String::from).into(), 1, Duration::from_secs(100));
         while let Some(job) = board.next_job() {
             let names = job.mutant.clone().unwrap_or_default();
             let failure = RunFailure { kind: FailureKind::Violation, ..RunFailure::default() };

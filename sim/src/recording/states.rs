@@ -1,4 +1,4 @@
-//! Pure. The abstract states that a run reaches. A sweep counts them, and branches from the rare ones.
+//! Pure. The abstract states that a run reaches. A sweep counts them, to show whether its coverage still grows.
 //!
 //! A state leaves out ids, offsets and times, so that two runs in the same situation have the same state.
 
@@ -8,7 +8,6 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
-    time::{SimTime, whole_millis},
 };
 use broker::event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -22,10 +21,7 @@ use protocol::{
 use runtime::observe::Event;
 use scenario::Scenario;
 use serde::{Deserialize, Serialize};
-use std::{
-    hash::{Hash, Hasher},
-    ops::Range,
-};
+use std::hash::{Hash, Hasher};
 use storage::event::LogEvent;
 
 /// What a state describes.
@@ -61,21 +57,25 @@ impl StateKind {
 }
 
 /// A state that a run has reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReachedState {
     /// What the state describes.
     pub kind: StateKind,
     /// A hash of the state.
     pub id: u32,
-    /// The first millisecond of the timeline by which the run had reached it, if a branch can start there.
-    pub at_ms: Option<u64>,
+}
+
+impl ReachedState {
+    /// Returns the state of a run that has reached the coverage point with this name.
+    pub fn coverage_point(name: &str) -> Self {
+        Self { kind: StateKind::CoveragePoint, id: hash(name) }
+    }
 }
 
 /// Collects the states of one run.
 #[derive(Default)]
 pub struct StateRecorder {
-    /// The virtual time at which each state was first reached.
-    reached: SortedMap<(StateKind, u32), SimTime>,
+    reached: SortedSet<ReachedState>,
     features: SortedSet<String>,
     changes: SortedMap<(BrokerId, TopicPartition), [u32; 3]>,
     responses: SortedMap<BrokerId, u32>,
@@ -109,7 +109,7 @@ impl StateRecorder {
             AnyEvent::Controller(event) => {
                 let is_down = |id: &&i32| ledger.nodes.get(&BrokerId(**id)).is_none_or(|node| !node.running);
                 let down = self.controllers.iter().filter(is_down).count();
-                self.reach(StateKind::Quorum, (event.kind(), down, ledger.catching_up.len()), observed.at);
+                self.reach(StateKind::Quorum, (event.kind(), down, ledger.catching_up.len()));
             }
             AnyEvent::Log(Log::Appended { .. } | Log::Synced { .. } | Log::Epochs { .. } | Log::Recovered { .. }) => {}
             AnyEvent::Log(event) => self.change(observed, hash(event.kind())),
@@ -133,21 +133,19 @@ impl StateRecorder {
         }
     }
 
-    /// Returns the states, including these coverage points with their times. A branch can start within `timeline`.
-    pub fn finish(mut self, points: &SortedMap<&str, u64>, timeline: Range<SimTime>) -> Vec<ReachedState> {
-        points.iter().for_each(|(name, at)| self.reach(StateKind::CoveragePoint, name, SimTime::from_nanos(*at)));
-        let at_ms = |at| timeline.contains(&at).then(|| whole_millis(at - timeline.start) + 1);
-        self.reached.into_iter().map(|((kind, id), at)| ReachedState { kind, id, at_ms: at_ms(at) }).collect()
+    /// Returns the states, except the coverage points, which the runtime counts.
+    pub fn finish(self) -> Vec<ReachedState> {
+        self.reached.into_iter().collect()
     }
 
-    fn reach(&mut self, kind: StateKind, state: impl Hash, at: SimTime) {
-        self.reached.entry((kind, hash(state))).or_insert(at);
+    fn reach(&mut self, kind: StateKind, state: impl Hash) {
+        self.reached.insert(ReachedState { kind, id: hash(state) });
     }
 
     fn feature(&mut self, name: &str) {
         if !self.features.contains(name) {
             for other in self.features.clone() {
-                self.reach(StateKind::FeaturePair, (name.min(&other), name.max(&other)), SimTime::START);
+                self.reach(StateKind::FeaturePair, (name.min(&other), name.max(&other)));
             }
             self.features.insert(name.to_owned());
         }
@@ -159,7 +157,7 @@ impl StateRecorder {
         if last[2] != change {
             let changes = [last[1], last[2], change];
             *last = changes;
-            self.reach(StateKind::Replica, changes, observed.at);
+            self.reach(StateKind::Replica, changes);
         }
     }
 
@@ -172,7 +170,7 @@ impl StateRecorder {
         let error = answers.iter().map(|entry| entry.error()).find(|error| *error != ErrorCode::None);
         let Some(response) = subject.map(|_| hash((exchange.api.name, error))) else { return };
         let last = self.responses.insert(observed.broker, response);
-        self.reach(StateKind::Client, (last, response), observed.at);
+        self.reach(StateKind::Client, (last, response));
     }
 
     /// Notes the state of a partition. `expands` describes a change of the ISR that its leader has just proposed.
@@ -185,6 +183,6 @@ impl StateRecorder {
             hash((lists.map(|list| list.contains(id)), own.unwrap_or_default(), is_running))
         };
         let replicas: SortedSet<u32> = state.replicas.iter().map(of_replica).collect();
-        self.reach(StateKind::Partition, (Vec::from_iter(replicas), expands), ledger.now);
+        self.reach(StateKind::Partition, (Vec::from_iter(replicas), expands));
     }
 }

@@ -40,26 +40,18 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Computes the coverage of these runs, each with its seed. A seed and its branches count as one run, because a
-    /// branch repeats what its parent has reached.
-    pub fn of<'a>(outcomes: impl IntoIterator<Item = (u64, &'a RunOutcome)>) -> Self {
+    /// Computes the coverage of these runs.
+    pub fn of<'a>(outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
         Self::with_required(required(), outcomes)
     }
 
-    fn with_required<'a>(
-        required: SortedSet<String>,
-        outcomes: impl IntoIterator<Item = (u64, &'a RunOutcome)>,
-    ) -> Self {
+    fn with_required<'a>(required: SortedSet<String>, outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
         let mut names: SortedMap<String, u64> = required.into_iter().map(|name| (name, 0)).collect();
-        let mut outcomes = Vec::from_iter(outcomes);
-        outcomes.sort_by_key(|(seed, _)| *seed);
-        let points = |(_, it): &(u64, &'a RunOutcome)| {
-            it.reached.keys().cloned().chain(it.faults.keys().map(|kind| fault_point(kind)))
-        };
         let mut runs = 0;
-        for of_seed in outcomes.chunk_by(|one, next| one.0 == next.0) {
+        for outcome in outcomes {
             runs += 1;
-            for name in of_seed.iter().flat_map(points).collect::<SortedSet<_>>() {
+            let faults = outcome.faults.keys().map(|kind| fault_point(kind));
+            for name in outcome.reached.keys().cloned().chain(faults) {
                 names.entry(name).and_modify(|runs| *runs += 1);
             }
         }
@@ -147,7 +139,7 @@ mod tests {
     fn coverage_lists_missing_points_and_sorts_rarest_first() {
         let required = ["a", "b", "c", "fault: kill"].map(str::to_owned).into();
         let runs = [outcome(&["a", "b", "unknown"], &["kill"]), outcome(&["a"], &[])];
-        let reached = Coverage::with_required(required, [(1, &runs[0]), (2, &runs[1]), (1, &runs[0])]);
+        let reached = Coverage::with_required(required, &runs);
         assert_eq!(reached.missing(), ["c"]);
         let many = Coverage { runs: ONE_IN + 1, ..reached.clone() };
         assert_eq!(many.missing(), ["b", "c", "fault: kill"], "one hit in this many runs is not enough");
@@ -156,7 +148,7 @@ mod tests {
 
     #[test]
     fn growth_counts_each_state_for_the_first_run_that_reaches_it() {
-        let state = |id| crate::recording::states::ReachedState { kind: StateKind::Quorum, id, at_ms: None };
+        let state = |id| crate::recording::states::ReachedState { kind: StateKind::Quorum, id };
         let mut growth = StateGrowth::default();
         for ids in [[1, 2], [2, 3], [1, 3], [3, 4]] {
             growth.add(&RunOutcome { states: ids.map(state).into(), ..RunOutcome::default() });

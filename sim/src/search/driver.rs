@@ -9,7 +9,7 @@ use crate::{
     scenario::{Scenario, ScenarioFile, Variant},
     search::{
         repin, swarm,
-        token::{self, Lineage, ScenarioSource, SimJob},
+        token::{self, ScenarioSource, SimJob},
     },
 };
 use collections::SortedMap;
@@ -38,10 +38,8 @@ pub fn process_failure(outcome: &RunOutcome) -> Option<&RunFailure> {
 /// # Errors
 /// Returns a message if the name or the variant is unknown, or the file is unreadable or invalid.
 pub fn variant(job: &SimJob) -> Result<Variant, String> {
-    if let Some(Lineage(branches)) = Lineage::parse(&job.source) {
-        let branch = |parent, (at_ms, key)| swarm::branch(parent, at_ms, key);
-        let scenario = branches.into_iter().fold(super::generate(job.seed), branch);
-        return Ok(Variant { name: None, scenario });
+    if token::is_generated(&job.source) {
+        return Ok(Variant { name: None, scenario: super::generate(job.seed) });
     }
     let ScenarioSource { name, variant, has_random_faults } = ScenarioSource::parse(&job.source);
     let variants = load(name)?.variants;

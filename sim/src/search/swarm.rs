@@ -3,7 +3,7 @@
 //! This is swarm testing (Groce and others, 2012): a seed turns most things off, so that the few others meet often. It
 //! starts from one topic with a producer, adds a few `features`, draws the `configs`, and chooses a few `actions`: kinds
 //! of faults and of admin operations. The `timeline` repeats these at random times and on random nodes. No part
-//! describes a sequence of events. Longer sequences come from [`branch`], and from the `variation` of built-in scenarios.
+//! describes a sequence of events. Longer sequences come from the `variation` of built-in scenarios.
 
 use crate::world::faults;
 pub use draws::KeyedRng;
@@ -29,8 +29,6 @@ pub use given::faults_over;
 const DURATION_MS: (u64, u64) = (10_000, 16_000);
 /// The time at the end of a timeline in which no step starts, in milliseconds.
 const QUIET_MS: u64 = 1_000;
-/// For how long a branch adds steps, and how much longer its timeline lasts, in milliseconds.
-const BRANCH_MS: (u64, u64) = (4_000, 3_000);
 /// The percentage of seeds that vary a built-in scenario.
 const VARIED_PERCENT: u64 = 6;
 /// The size of a workload's record on disk when it is the only record in its batch, in bytes.
@@ -72,29 +70,8 @@ pub fn scenario(seed: u64) -> Scenario {
     configs::add(draws, &mut scenario);
     let count = draws.between("steps", 0, 4, 14);
     let end_ms = millis(scenario.duration) - QUIET_MS;
-    timeline::extend(draws, &actions::choose(draws, &scenario), count, (0, end_ms), &mut scenario);
+    timeline::extend(draws, &actions::choose(draws, &scenario), count, end_ms, &mut scenario);
     scenario
-}
-
-/// Returns a scenario whose run equals that of `parent` until `at_ms` after the start of the timeline, and then has other
-/// steps. Each `key` gives another continuation.
-pub fn branch(mut parent: Scenario, at_ms: u64, key: u64) -> Scenario {
-    let original = KeyedRng { seed: parent.seeds_or_default()[0] };
-    let draws = &original.fork("branch", key);
-    parent.duration = TimeSpan::millis(at_ms + BRANCH_MS.0 + BRANCH_MS.1);
-    let kept_until = if draws.chance("keeps-steps", 0, 30) { parent.duration } else { TimeSpan::millis(at_ms) };
-    parent.timeline.retain(|step| step.at.is_none_or(|at| at < kept_until));
-    let actions = actions::choose(if draws.chance("same-actions", 0, 40) { &original } else { draws }, &parent);
-    // The state may last for only a moment.
-    timeline::extend(
-        &draws.fork("first", 0),
-        &actions,
-        1,
-        (at_ms, at_ms + draws.log_between("by", 0, 1, 500)),
-        &mut parent,
-    );
-    timeline::extend(draws, &actions, draws.between("steps", 0, 1, 6), (at_ms, at_ms + BRANCH_MS.0), &mut parent);
-    parent
 }
 
 /// Returns a cluster with one topic and its producers.
@@ -170,8 +147,8 @@ mod tests {
     use collections::SortedSet;
 
     #[test]
-    fn generated_scenario_and_its_branch_round_trip_through_toml() {
-        for drawn in (0..150).map(scenario).flat_map(|parent| [branch(parent.clone(), 5_000, 1), parent]) {
+    fn generated_scenario_round_trips_through_toml() {
+        for drawn in (0..150).map(scenario) {
             assert_eq!(Scenario::parse(&drawn.to_toml()), Ok(drawn));
         }
     }

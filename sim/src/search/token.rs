@@ -7,7 +7,7 @@ use std::fmt;
 /// The inputs of one run, excluding the code version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SimJob {
-    /// A [`Lineage`] or a [`ScenarioSource`] as text.
+    /// [`SWARM`], or a [`ScenarioSource`] as text.
     pub source: String,
     /// The seed of all random draws in the run.
     pub seed: u64,
@@ -18,34 +18,9 @@ pub struct SimJob {
 /// The source name of scenarios that are generated from their seed.
 pub const SWARM: &str = "swarm";
 
-/// The branches that lead from the scenario of a seed to another one: when each starts, in milliseconds, and its key.
-/// As a source it reads `swarm/4200.1f/6350.8c`, or just `swarm` without branches.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Lineage(pub Vec<(u64, u64)>);
-
-impl Lineage {
-    /// Returns the branches of a generated scenario, or `None` for any other source.
-    pub fn parse(source: &str) -> Option<Self> {
-        let mut parts = source.split('/');
-        parts.next().filter(|first| *first == SWARM)?;
-        let branch = |part: &str| {
-            let (at_ms, key) = part.split_once('.')?;
-            Some((u64::from(at_ms.parse::<u16>().ok()?), u64::from_str_radix(key, 16).ok()?))
-        };
-        parts.map(branch).collect::<Option<_>>().map(Self)
-    }
-}
-
-impl fmt::Display for Lineage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(SWARM)?;
-        self.0.iter().try_for_each(|(at_ms, key)| write!(f, "/{at_ms}.{key:x}"))
-    }
-}
-
 /// Returns whether a source stands for a scenario that is generated from its seed.
 pub fn is_generated(source: &str) -> bool {
-    Lineage::parse(source).is_some()
+    source == SWARM
 }
 
 /// The prefix of a source whose timeline is replaced with random faults.
@@ -163,14 +138,6 @@ mod tests {
             assert_eq!((ScenarioSource::parse(text), source.to_string().as_str()), (source, text));
             assert_eq!(ReplayToken::parse(&format!("{text}:1@ab")).unwrap().job.source, text);
         }
-    }
-
-    #[test]
-    fn lineage_round_trips_and_is_no_file() {
-        let lineage = Lineage(vec![(4_200, 0x1f), (6_350, 0x8c)]);
-        assert_eq!(lineage.to_string(), "swarm/4200.1f/6350.8c");
-        assert_eq!(Lineage::parse(&lineage.to_string()), Some(lineage));
-        assert!(is_generated("swarm") && !is_generated("swarm/1.toml") && !is_generated("swarming"));
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Tests that need whole simulated runs, and therefore link the optimised crate.
 
-mod branches;
 mod explanations;
 mod fault_effects;
 mod guarantees;

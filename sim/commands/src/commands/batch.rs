@@ -143,7 +143,7 @@ impl BatchArgs {
     }
 
     /// Returns the plan that executes the jobs of a batch.
-    pub fn plan(&self, spec: &BatchSpec<'_>, jobs: impl Iterator<Item = SimJob> + 'static) -> JobPlan {
+    fn plan(&self, spec: &BatchSpec<'_>, jobs: impl Iterator<Item = SimJob> + 'static) -> JobPlan {
         JobPlan { twice_every: spec.twice_every, deadline: spec.deadline, ..JobPlan::new(jobs, parallel(self.jobs)) }
     }
 
@@ -154,27 +154,12 @@ impl BatchArgs {
         jobs: impl Iterator<Item = SimJob> + 'static,
         with_services: Vec<SimJob>,
     ) -> Result<u8, CliError> {
-        self.run_and_report(spec, |on_result| {
-            let mut all = block_on_real(driver::execute(self.plan(spec, jobs), |_, done| on_result(done)))?;
-            all.extend(
-                block_on_real(jobs::run_in_turn(with_services, &self.out, self.twice, on_result)).map_err(cli_error)?,
-            );
-            Ok(all)
-        })
-    }
-
-    /// Like [`Self::run_jobs`], but `execute` runs the jobs and reports each result through its callback.
-    pub fn run_and_report(
-        &self,
-        spec: &BatchSpec<'_>,
-        execute: impl FnOnce(&mut dyn FnMut(&JobResult)) -> Result<Vec<JobResult>, CliError>,
-    ) -> Result<u8, CliError> {
         let files = self.open_files()?;
         let started_at = time::now();
         let counter = RunCounter::start(spec.command, spec.total, spec.deadline);
         let mut progress = driver::JobProgress::default();
         let mut growth = (spec.command == "sweep").then(StateGrowth::default);
-        let all = execute(&mut |done| {
+        let mut on_result = |done: &JobResult| {
             progress.add(done);
             let states = growth.as_mut().map(|growth| {
                 growth.add(&done.outcome);
@@ -187,8 +172,13 @@ impl BatchArgs {
                 let line = format!("found {name}: gregor sim replay {}", ReplayToken::of(&done.job));
                 counter.line.suspend(|| self.print_status(&line));
             }
-        })?;
+        };
+
+        let mut all = block_on_real(driver::execute(self.plan(spec, jobs), |_, done| on_result(done)))?;
+        let service_runs = jobs::run_in_turn(with_services, &self.out, self.twice, &mut on_result);
+        all.extend(block_on_real(service_runs).map_err(cli_error)?);
         drop(counter);
+
         let mut report = BatchReport::new(spec.command, spec.scenarios, all);
         // The results matter more than their directories.
         if let Err(error) = self.record_failures(&mut report) {
@@ -199,9 +189,7 @@ impl BatchArgs {
         }
         spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged).map_err(cli_error)?;
         report.seconds = started_at.elapsed().as_secs_f64();
-        let coverage = spec
-            .checks_coverage
-            .then(|| Coverage::of(report.runs.iter().map(|run| (run.done.job.seed, &run.done.outcome))));
+        let coverage = spec.checks_coverage.then(|| Coverage::of(report.runs.iter().map(|run| &run.done.outcome)));
         let count = report.runs.len();
         let required = spec.total.unwrap_or(1);
         let misses_coverage =

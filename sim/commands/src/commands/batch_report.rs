@@ -49,11 +49,6 @@ impl FinishedRun<'_> {
         self.selected.map_or(SWARM, |selected| &selected.name)
     }
 
-    /// Like [`Self::name`], but with the lineage of a branch.
-    pub fn source(&self) -> &str {
-        self.selected.map_or(&self.done.job.source, |selected| &selected.name)
-    }
-
     /// Returns the name of the variant.
     pub fn variant(&self) -> Option<&str> {
         self.selected.and_then(|selected| selected.variant.as_deref())
@@ -61,7 +56,7 @@ impl FinishedRun<'_> {
 
     /// Names the run in words: its scenario, variant and seed.
     pub fn describe(&self) -> String {
-        results::describe_run(self.source(), self.variant(), self.done.job.seed)
+        results::describe_run(self.name(), self.variant(), self.done.job.seed)
     }
 
     /// Returns whether the run is one of a user's service, which only its recording can repeat.
@@ -110,7 +105,7 @@ impl FinishedRun<'_> {
     fn result(&self) -> Value {
         let JobResult { job, outcome, .. } = &self.done;
         let mut result = json!({
-            "scenario": self.source(),
+            "scenario": self.name(),
             "title": self.selected.map(|selected| &selected.scenario.title),
             "seed": job.seed,
             "variant": self.variant(),
@@ -144,7 +139,7 @@ impl FinishedRun<'_> {
         let JobResult { job, outcome, other_hash } = &self.done;
         let failure = outcome.failure.as_ref();
         json!({
-            "scenario": self.source(),
+            "scenario": self.name(),
             "seed": job.seed,
             "variant": self.variant(),
             "kind": failure.map(|failure| failure.kind),
@@ -455,11 +450,7 @@ fn failed(runs: &[FinishedRun<'_>]) -> usize {
 
 /// Names the first of some runs of one variant, and lists the seeds of the others.
 fn describe_runs(runs: &[&FinishedRun<'_>]) -> String {
-    let seed = |run: &&FinishedRun<'_>| {
-        let seed = results::seed_text(run.name(), run.done.job.seed);
-        if run.source() == runs[0].source() { seed } else { format!("{seed} of {}", run.source()) }
-    };
-    let mut seeds: Vec<_> = runs.iter().map(seed).collect();
+    let mut seeds: Vec<_> = runs.iter().map(|run| results::seed_text(run.name(), run.done.job.seed)).collect();
     seeds.dedup();
     let others = seeds.split_off(1);
     match others.len() {

@@ -28,7 +28,7 @@ fn test_case(run: &FinishedRun<'_>) -> TestCase {
     let mutant = job.mutant.as_ref().map_or(String::new(), |mutant| format!(" with {mutant}"));
     let seed = results::seed_text(run.name(), job.seed);
     let mut case = TestCase::new(format!("{variant}seed {seed}{mutant}"), status(run));
-    case.set_classname(run.source()).set_time(Duration::from_secs_f64(outcome.cpu_seconds));
+    case.set_classname(run.name()).set_time(Duration::from_secs_f64(outcome.cpu_seconds));
     let mut lines = Vec::new();
     for name in OutcomeName::ALL {
         let Some(value) = outcome.outcomes.get(name) else { continue };

@@ -12,7 +12,7 @@ use sim::{
     },
     mutants::{self, auto},
     scenario::TimeSpan,
-    search::{explorer::Explorer, token::ReplayToken},
+    search::token::ReplayToken,
 };
 use std::process::ExitCode;
 
@@ -40,11 +40,8 @@ pub struct ScoreArgs {
     /// First seed, in hexadecimal
     #[arg(long, default_value = "1", value_parser = hexadecimal)]
     from: u64,
-    /// The percentage of runs that branch from a rare state of an earlier run
-    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=100))]
-    branches: u64,
     /// Instead, draw the benchmark's mutants again, and print them for sim/src/mutants/benchmark.toml
-    #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "from", "branches", "output"])]
+    #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "from",  "output"])]
     draw: bool,
     /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
@@ -70,7 +67,7 @@ impl ScoreArgs {
             let seconds = board.cpu_seconds;
             progress.set(format!("{left} mutants left after {seconds:.0} of {} CPU seconds", self.cpu.0.as_secs()));
         };
-        let board = Scoreboard::new(names, Explorer::new(self.from.., self.branches), self.cpu.0);
+        let board = Scoreboard::new(names, self.from, self.cpu.0);
         let board = block_on_real(board.run(parallel(self.jobs), &show))?;
         drop(progress);
         self.print(&board)?;

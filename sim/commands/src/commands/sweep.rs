@@ -7,7 +7,7 @@ use super::{
 };
 use cli::output::CliError;
 use collections::SortedSet;
-use runtime::{task::block_on_real, time};
+use runtime::time;
 use service_testing::sweep::SearchLimits;
 use sim::{
     batch::{
@@ -16,9 +16,12 @@ use sim::{
     },
     run::RunOutcome,
     scenario::{Scenario, TimeSpan},
-    search::{driver, explorer::Explorer, repin, token::SimJob},
+    search::{
+        repin,
+        token::{SWARM, SimJob},
+    },
 };
-use std::{cell::RefCell, process::ExitCode, rc::Rc};
+use std::process::ExitCode;
 
 /// The number of seeds in a sweep of generated scenarios if neither `--seeds` nor `--for` is given.
 const DEFAULT_SEEDS: u64 = 100;
@@ -83,10 +86,6 @@ pub struct SweepArgs {
     /// Enable this mutant (an injected bug), or several with commas between them
     #[arg(long, value_parser = sim::mutants::resolve)]
     mutant: Option<String>,
-    /// Without a scenario, the percentage of runs that branch from a rare state of an earlier run
-    #[arg(long, value_name = "PERCENT", default_value_t = 0, conflicts_with_all = ["names", "command"],
-          value_parser = clap::value_parser!(u64).range(..=100))]
-    branches: u64,
     /// Like --twice, for only one run in N
     #[arg(long, value_name = "N", conflicts_with_all = ["twice", "command"], value_parser = seed_count)]
     twice_every: Option<u64>,
@@ -231,7 +230,11 @@ impl SweepArgs {
             ));
         }
         let scenarios = &selection.scenarios[..];
-        let sources: Vec<String> = scenarios.iter().map(|selected| selected.source.clone()).collect();
+        let sources: Vec<String> = if is_generated {
+            vec![SWARM.into()]
+        } else {
+            scenarios.iter().map(|selected| selected.source.clone()).collect()
+        };
         let default = if is_generated { DEFAULT_SEEDS } else { DEFAULT_SEEDS_PER_VARIANT };
         let count = self.seeds.or(self.time_limit.is_none().then_some(default));
         let from = if is_generated { hexadecimal(&self.from) } else { seed_number(&self.from) };
@@ -240,7 +243,7 @@ impl SweepArgs {
         let shard = self.shard;
         let end = count.unwrap_or(u64::MAX - from);
         let indexes = (0..end).filter(move |index| shard.is_none_or(|shard| shard.contains(*index)));
-        let total = count.map(|_| indexes.clone().count() * sources.len().max(1));
+        let total = count.map(|_| indexes.clone().count() * sources.len());
         if total == Some(0) {
             return Err(CliError::usage(format!("this shard has none of the {end} seeds: raise --seeds")));
         }
@@ -256,27 +259,11 @@ impl SweepArgs {
             gives_advice: false,
             problems: Vec::new(),
         };
-        if is_generated {
-            return self.explore(&spec, Explorer::new(indexes.map(move |index| from + index), self.branches));
-        }
         let jobs = indexes.flat_map(move |index| {
             let job = |source: &String| SimJob { source: source.clone(), seed: from + index, mutant: mutant.clone() };
             sources.iter().map(job).collect::<Vec<_>>()
         });
         self.batch.run_jobs(&spec, jobs, Vec::new())
-    }
-
-    fn explore(&self, spec: &BatchSpec<'_>, explorer: Explorer) -> Result<u8, CliError> {
-        let explorer = Rc::new(RefCell::new(explorer));
-        let planning = Rc::clone(&explorer);
-        let mutant = self.mutant.clone();
-        let next_job = move || Some(SimJob { mutant: mutant.clone(), ..planning.borrow_mut().next_job()? });
-        self.batch.run_and_report(spec, |on_result| {
-            Ok(block_on_real(driver::execute(self.batch.plan(spec, std::iter::from_fn(next_job)), |_, done| {
-                explorer.borrow_mut().record(&done.job, &done.outcome);
-                on_result(done);
-            }))?)
-        })
     }
 
     fn search_service(&self, name: &str, scenario: Scenario) -> Result<u8, CliError> {

@@ -1,4 +1,4 @@
-//! The random search as a maintainer runs it: sweeps, replay tokens, pins and branches.
+//! The random search as a maintainer runs it: sweeps, replay tokens and pins.
 
 use super::program;
 use std::process::{Command, Output};
@@ -62,20 +62,19 @@ fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
 }
 
 #[test]
-fn sweep_branches_and_shows_the_growth_of_its_coverage() {
-    let out = gregor(&["sim", "sweep", "--seeds", "16", "--branches", "100", "--twice-every", "8", "--hashes"]);
+fn sweep_shows_the_growth_of_its_coverage() {
+    let out = gregor(&["sim", "sweep", "--seeds", "16", "--twice-every", "8"]);
     let output = text(&out.stdout);
     assert!(out.status.success(), "{output}");
-    assert_eq!(output.lines().filter(|line| line.starts_with("swarm/")).count(), 6, "{output}");
     assert!(output.contains("2 identical, 0 different") && output.contains("Coverage still grows"), "{output}");
 }
 
 #[test]
-fn failed_branch_is_a_scenario_file_that_replays_to_the_same_hash() {
+fn failed_generated_run_is_a_scenario_file_that_replays_to_the_same_hash() {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path().join("run");
     let folder = folder.to_str().unwrap();
-    let found = gregor(&["sim", "replay", "swarm/1.7/2.9:1+ack-before-replication@0", "--out", folder]);
+    let found = gregor(&["sim", "replay", "swarm:1+ack-before-replication@0", "--out", folder]);
     assert_eq!(found.status.code(), Some(1), "{found:?}");
     let replayed = text(&gregor(&["sim", "replay", folder]).stdout);
     assert!(replayed.contains("Bug in gregor") && replayed.contains("the same as the recorded run"), "{replayed}");

@@ -28,25 +28,18 @@ const RESTORE_SAFE_FAULTS: [FaultKind; 8] = [
 /// The period after a restore in which no fault starts, in milliseconds.
 const RESTORE_QUIET_MS: u64 = 10_000;
 
-/// Adds `count` of these actions to a timeline. They start from `first_ms` to about `last_ms`.
-pub fn extend(
-    draws: &KeyedRng,
-    actions: &[Action],
-    count: u64,
-    (first_ms, last_ms): (u64, u64),
-    scenario: &mut Scenario,
-) {
+/// Adds `count` of these actions to a timeline. They start by about `last_ms`.
+pub fn extend(draws: &KeyedRng, actions: &[Action], count: u64, last_ms: u64, scenario: &mut Scenario) {
     let waiting_percent = draws.weighted("waiting", &[(2, 0), (2, 25), (1, 60)]);
     for draws in (0..count).map(|nth| draws.fork("step", nth)) {
         let earlier = (!scenario.timeline.is_empty()).then(|| draws.pick("earlier", 0, &scenario.timeline));
         let following = earlier.filter(|_| draws.chance("follows", 0, 40)).and_then(|step| {
             let from = if draws.chance("follows-end", 0, 50) { step.first_end() } else { step.at };
-            Some(millis(from?) + draws.log_between("gap", 0, 5, 4_000)).filter(|at| (first_ms..last_ms).contains(at))
+            Some(millis(from?) + draws.log_between("gap", 0, 5, 4_000)).filter(|at| *at < last_ms)
         });
-        let at_ms = following.unwrap_or_else(|| draws.between("at", 0, first_ms, last_ms));
+        let at_ms = following.unwrap_or_else(|| draws.between("at", 0, 0, last_ms));
         let waits = following.is_none() && draws.chance("waits", 0, waiting_percent);
-        let steps =
-            StepDraw { draws, scenario, earlier, first_ms, at_ms, waits }.steps(draws.pick("action", 0, actions));
+        let steps = StepDraw { draws, scenario, earlier, at_ms, waits }.steps(draws.pick("action", 0, actions));
         scenario.timeline.extend(steps);
     }
     restrict_for_restore(scenario);
@@ -63,8 +56,7 @@ struct StepDraw<'a> {
     scenario: &'a Scenario,
     /// A step whose node this one may strike too.
     earlier: Option<&'a TimelineStep>,
-    /// The earliest start of any step, and that of this one.
-    first_ms: u64,
+    /// The start of the step.
     at_ms: u64,
     /// Whether the step waits for a condition from that time on.
     waits: bool,
@@ -87,7 +79,7 @@ impl StepDraw<'_> {
             Action::Messages(kind, ref traffic) => {
                 // Some APIs are sent only at the start, or rarely.
                 let is_lasting = draws.chance("lasting", 0, 15);
-                let at = Some(TimeSpan::millis(if is_lasting { self.first_ms } else { *at_ms }));
+                let at = Some(TimeSpan::millis(if is_lasting { 0 } else { *at_ms }));
                 let step = TimelineStep {
                     duration: (!is_lasting).then(|| self.time("lasts", 2_000, max_duration_ms(kind))),
                     api: Some(traffic.api.into()),
@@ -102,7 +94,7 @@ impl StepDraw<'_> {
             Action::Fault(kind) => match kind.target() {
                 TargetKind::Client => vec![self.client_fault(kind)],
                 TargetKind::Cluster => {
-                    vec![Self { waits: false, at_ms: self.first_ms.max(at_ms / 4), ..*self }.fault(kind, None)]
+                    vec![Self { waits: false, at_ms: at_ms / 4, ..*self }.fault(kind, None)]
                 }
                 _ if draws.chance("in-turn", 0, 12) => self.in_turn(kind),
                 target => vec![self.fault(kind, Some(self.node(target)))],

@@ -58,7 +58,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
     configs::add(draws, &mut varied);
     let count = draws.between("added", 0, 0, ADDED_MAX);
     let end_ms = millis(varied.duration);
-    timeline::extend(draws, &actions::choose(draws, &varied), count, (0, end_ms), &mut varied);
+    timeline::extend(draws, &actions::choose(draws, &varied), count, end_ms, &mut varied);
     varied
 }
 
