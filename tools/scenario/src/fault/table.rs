@@ -288,11 +288,11 @@ faults! {
     CorruptFiles = internal("corrupt-files", Node).with(Pick, 1),
         process: Restarted, network: None, disk: FilesCorrupted, clock: None;
 
-    /// the node restarts while a log directory fails, and at the end with it
+    /// the node restarts with a failing log directory, and again at the end, when it works
     DirectoryUnreadable = internal("directory-unreadable", Broker).with(Pick, 1).needs(SeveralDirectories),
         process: Restarted, network: None, disk: DirectoryAway, clock: None;
 
-    /// the node restarts without one of its log.dirs, and at the end with it
+    /// the node restarts without one of its log.dirs, and at the end with all of them
     DirectoryLeftOut = internal("directory-left-out", Broker).with(Pick, 1).needs(SeveralDirectories),
         process: Restarted, network: None, disk: DirectoryAway, clock: None;
 
@@ -336,7 +336,7 @@ faults! {
     ListenerChange = internal("listener-change", Cluster).with(Delay, 100).without_duration(),
         process: Restarted, network: None, disk: None, clock: None;
 
-    /// the node restarts without its gregor.metadata.version.max, as a newer build
+    /// the node restarts without gregor.metadata.version.max, which imitates a newer build
     Upgrade = internal("upgrade", Node),
         process: Restarted, network: None, disk: None, clock: None;
 
