@@ -183,8 +183,8 @@ faults! {
     HoldAnswers = internal("hold-answers", Messages).with(Delay, 1_000),
         process: None, network: MessagesHeld, disk: None, clock: None;
 
-    /// some requests of one API arrive after their retry, by up to the delay; a service's are held, and outlive its
-    /// process
+    /// some requests of one API arrive after their retry, by up to the delay; those of a service arrive even if its
+    /// process has ended
     LateRequests = internal("late-requests", Messages).with(Delay, 1_000),
         process: None, network: MessagesHeld, disk: None, clock: None;
 
