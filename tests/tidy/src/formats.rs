@@ -4,7 +4,7 @@
 //! has a section for each version, with the declarations of all types that it contains. `make bless` adds the section
 //! of a new version, and never changes an existing one. CONTRIBUTING.md has the procedure.
 
-use crate::sources::{is_test, root, sources, without_tests};
+use crate::repository::{is_test, regex, root, sources, without_tests};
 use collections::{SortedMap, SortedSet};
 use metadata::image::METADATA_VERSION_RANGE;
 use regex::Regex;
@@ -23,10 +23,6 @@ const FOREIGN: [&str; 10] =
 type Sources = SortedMap<String, String>;
 /// The lines of each section, by its title.
 type Formats = SortedMap<String, SortedSet<String>>;
-
-fn regex(pattern: &str) -> Regex {
-    Regex::new(pattern).unwrap()
-}
 
 /// Returns the code of the crates that declare formats, without comments, tests and visibilities.
 fn read_sources() -> Sources {
