@@ -43,7 +43,9 @@ impl NodeSecurity {
         name: &str,
         peers: ListenerPeers,
     ) -> Result<Arc<ListenerSecurity>, SecurityConfigError> {
-        let (settings, name, protocol) = (self.settings([]), name.to_owned(), self.protocol(name));
+        let settings = self.settings([]);
+        let protocol = self.protocol(name);
+        let name = name.to_owned();
         let blocks = reads_documents(&settings, protocol);
         let load = move || ListenerSecurity::load(&settings, &name, protocol, peers);
         let listener = Arc::new(offload(blocks, load).await?);

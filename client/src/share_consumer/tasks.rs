@@ -92,7 +92,8 @@ async fn drive_sessions(shared: Arc<Shared>, stopped: watch::Receiver<u64>) {
         changes.borrow_and_update();
         let (routes, connections) = find_routes(&shared);
         let (requests, wake_at, has_news) = {
-            let (deliveries, now) = (&mut shared.state.lock().deliveries, now());
+            let deliveries = &mut shared.state.lock().deliveries;
+            let now = now();
             let requests = deliveries.plan(&routes, now);
             (requests, deliveries.wake_at(now), deliveries.has_results() || deliveries.is_closing())
         };

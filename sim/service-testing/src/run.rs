@@ -46,7 +46,8 @@ const SHORT_WAITS: [(&str, &str); 16] = [
 /// Returns the scenario as it runs. Unless it chooses other `defaults`, the server properties that it does not set have
 /// values with which a run takes seconds.
 pub fn with_short_waits(scenario: &Scenario) -> Scenario {
-    let (mut scenario, cluster) = (scenario.clone(), &scenario.cluster);
+    let cluster = &scenario.cluster;
+    let mut scenario = scenario.clone();
     let names = cluster.property_names();
     // A heartbeat interval must suit its session timeout, so a scenario that sets one gets neither.
     let sets = |prefix| names.iter().any(|name| name.starts_with(prefix) && name.ends_with(".ms"));

@@ -105,7 +105,8 @@ impl SimCluster {
             });
         }
         self.corrupt(id, pick, SegmentKind::Closed, "a bit of a batch's header flips", |_, bytes, at| {
-            let (at, bit) = (at / 8, (at % 8) as u8);
+            let bit = (at % 8) as u8;
+            let at = at / 8;
             let starts = batch_starts(bytes);
             let batch = if at.is_multiple_of(2) { starts.len() - 1 } else { (at / 2) as usize % starts.len() };
             let position = starts[batch] + at / 2 / starts.len() as u64 % HEADER_BYTES;
@@ -122,9 +123,10 @@ impl SimCluster {
     pub fn misdirect_write(&mut self, id: i32, pick: u64) -> Result<String, &'static str> {
         self.corrupt(id, pick, SegmentKind::Closed, "a sector is overwritten", |_, bytes, at| {
             let sectors = (bytes.len() as u64).div_ceil(SECTOR);
-            let from = at % sectors;
+            let from_sector = at % sectors;
             let step = at / sectors % sectors.saturating_sub(1).max(1);
-            let (from, to) = (from * SECTOR, (from + 1 + step) % sectors * SECTOR);
+            let from = from_sector * SECTOR;
+            let to = (from_sector + 1 + step) % sectors * SECTOR;
             let count = SECTOR.min((bytes.len() as u64).saturating_sub(from.max(to))) as usize;
             let from_at = from as usize;
             let to_at = to as usize;

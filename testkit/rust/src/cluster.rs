@@ -60,7 +60,8 @@ impl ClusterOptions<'_> {
         let lacks = |mechanism: &&str| !properties.contains(&format!("sasl.mechanism={}", mechanism.to_uppercase()));
         let advertised = cluster.environment.get("ADVERTISED_BOOTSTRAP_SERVERS");
         let (host, port) = advertised.and_then(|all| all.split(',').next()?.rsplit_once(':')).unwrap_or_default();
-        let (host, port) = (host.trim_matches(['[', ']']), port.parse().ok());
+        let host = host.trim_matches(['[', ']']);
+        let port = port.parse().ok();
         let options = [
             self.nodes.filter(|nodes| *nodes as usize != count).map(|nodes| format!("-n {nodes}")),
             racks_differ.then(|| format!("--racks {}", self.racks.join(","))),

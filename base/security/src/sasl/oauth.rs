@@ -146,7 +146,8 @@ impl TokenValidator {
         validation.set_audience(&self.audiences);
         validation.leeway = self.skew_seconds;
         validation.validate_nbf = true;
-        let (keys, mut error) = (self.cache.lock().keys.clone(), None);
+        let keys = self.cache.lock().keys.clone();
+        let mut error = None;
         for (_, key) in keys
             .iter()
             .filter(|(id, key)| (header.kid.is_none() || *id == header.kid) && key.family() == header.alg.family())

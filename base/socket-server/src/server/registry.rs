@@ -174,9 +174,10 @@ impl ConnectionEntry {
         {
             let mut open = self.registry.open.lock();
             if let Some(ip) = self.ip.take() {
-                let from_ip = open.by_ip.remove(&ip).expect("the address was counted") - 1;
-                if from_ip > 0 {
-                    open.by_ip.insert(ip, from_ip);
+                let connections = open.by_ip.get_mut(&ip).expect("the address was counted");
+                *connections -= 1;
+                if *connections == 0 {
+                    open.by_ip.remove(&ip);
                 }
             }
             if std::mem::take(&mut self.has_slot) {

@@ -6,7 +6,7 @@ use gregor_storage::{Log, LogConfig, RecoveryMode};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 use runtime::disk::{Disk, OpenMode};
 
-/// Embeds the files of one partition directory from `tests/fixtures`.
+/// Embeds the files of one partition directory from `broker/storage/tests/fixtures`.
 macro_rules! fixture {
     ($directory:literal, $($file:literal),* $(,)?) => {
         ($directory, &[$(($file, include_bytes!(concat!("../fixtures/", $directory, "/", $file)).as_slice())),*])

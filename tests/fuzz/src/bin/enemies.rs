@@ -33,7 +33,8 @@ fn main() {
     let address: SocketAddr = arguments.next().expect(usage).parse().expect("HOST:PORT is a socket address");
     let pid: u32 = arguments.next().expect(usage).parse().expect("PID is a number");
     let count: u64 = arguments.next().expect(usage).parse().expect("COUNT is a number");
-    let (sent, done) = (AtomicU64::new(0), AtomicBool::new(false));
+    let sent = AtomicU64::new(0);
+    let done = AtomicBool::new(false);
     let before = healthy_client(address, &AtomicBool::new(false), Some(BASELINE_DURATION));
     println!("before: {}", summarize(before));
     let started = Instant::now();
@@ -61,7 +62,8 @@ fn healthy_client(address: SocketAddr, done: &AtomicBool, at_most: Option<Durati
     let mut stream = TcpStream::connect(address).expect("the node accepts the client's connection");
     stream.set_nodelay(true).expect("TCP_NODELAY is set");
     let frame = framed(&produce(&batch()));
-    let (started, mut latencies) = (Instant::now(), Vec::new());
+    let started = Instant::now();
+    let mut latencies = Vec::new();
     while !done.load(Ordering::Relaxed) && at_most.is_none_or(|most| started.elapsed() < most) {
         let sent_at = Instant::now();
         stream.write_all(&frame).expect("the client's connection stays open");
@@ -88,7 +90,8 @@ fn summarize(mut latencies: Vec<Duration>) -> String {
 }
 
 fn attack(address: SocketAddr, seed: u64, sent: &AtomicU64, count: u64) {
-    let (mut enemy, mut stream) = (RequestFuzzer::new(seed), None);
+    let mut enemy = RequestFuzzer::new(seed);
+    let mut stream = None;
     while sent.fetch_add(1, Ordering::Relaxed) < count {
         let frame = enemy.next();
         let mut open = stream.take().unwrap_or_else(|| connect(address));

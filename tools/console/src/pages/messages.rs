@@ -173,7 +173,8 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
 
 /// Returns the address of a search that may find what this one does not.
 fn looser_search(given: &Parameters) -> Option<String> {
-    let (text, trimmed) = (given.text("text"), given.text("text").trim());
+    let text = given.text("text");
+    let trimmed = text.trim();
     let differs = text != trimmed || !given.has("ignore-case") && text.contains(char::is_alphabetic);
     (differs && !trimmed.is_empty()).then(|| given.url("/messages", &[("text", trimmed), ("ignore-case", "on")]))
 }

@@ -250,7 +250,8 @@ fn read_only_leader_hands_over_to_damaged_but_writable_replica() {
 #[test]
 fn only_replica_keeps_damaged_batch_until_operator_accepts_its_loss() {
     let nodes = TestCluster::start("repair", 1);
-    let (data, accept) = (nodes.folder.join("node-1/data"), "topic repair orders --partition 0 --accept-data-loss");
+    let data = nodes.folder.join("node-1/data");
+    let accept = "topic repair orders --partition 0 --accept-data-loss";
     nodes.ok("topic create orders -p 1");
     ["a\n", "b\n", "c\n"].iter().for_each(|line| nodes.produce("orders", line));
     assert!(nodes.ok(accept).starts_with("no broker reports damage in orders-0"));

@@ -4,7 +4,7 @@ use super::TestCluster;
 use metadata::image::METADATA_VERSION_RANGE;
 use std::{fs, process::Command, time::Duration};
 
-/// The levels for which `tests/data/create` has archived a data directory.
+/// The levels for which `tools/gregor/tests/data/create` has archived a data directory.
 const ARCHIVED_LEVELS: [i16; 2] = [30, 32];
 
 fn stdout(command: &mut Command) -> String {

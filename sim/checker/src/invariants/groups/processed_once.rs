@@ -104,7 +104,9 @@ mod tests {
     }
 
     fn processes(fixture: Fixture, number: u32, offset: i64) -> Fixture {
-        let (offset, tag, reader) = (Offset(offset), tag(offset as u64), member(number).reader);
+        let tag = tag(offset as u64);
+        let offset = Offset(offset);
+        let reader = member(number).reader;
         fixture.client(ClientEvent::Polled { from: named_partition(), offset, tag, reader })
     }
 

@@ -118,7 +118,8 @@ async fn groups() {
 #[test]
 fn transactions() {
     let kafka = Kafka::acquire();
-    let (topic, id) = (kafka.topic("orders"), kafka.group("import"));
+    let topic = kafka.topic("orders");
+    let id = kafka.group("import");
     let delay = RequestFault::delay("Produce", Duration::from_millis(1)).after();
     let other = kafka.inject(delay.clone().transactional_id("other"));
     let written = kafka.inject(delay.transactional_id(&id));
