@@ -40,10 +40,10 @@ const SIM_LAYERS: Layers = &[
     &["world"],
     &["recording"],
     &["operations"],
-    &["built_in", "external"],
+    &["built_in", "clock", "external"],
 ];
 
-const CHECKER_LAYERS: Layers = &[&["lib"], &["invariants"], &["ledger"], &["event"], &["access"]];
+const CHECKER_LAYERS: Layers = &[&["lib"], &["invariants"], &["ledger"], &["event"], &["access", "time"]];
 
 /// Checks the files whose paths start with `src`.
 fn upward_imports(files: &Files, src: &str, layers: Layers) -> Vec<String> {
