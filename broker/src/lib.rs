@@ -2,7 +2,7 @@
 //!
 //! This file only wires the components together. The layers, each of which uses only those below it: `server` reads
 //! requests and sends responses; `handlers` implement the APIs; `replication` fetches from leaders and reports ISR
-//! changes to the controller; `partitions` applies metadata changes to the replicas, and `lifecycle` manages
+//! changes to the controller; `replica_manager` applies metadata changes to the replicas, and `lifecycle` manages
 //! registration and heartbeats; `partition` is one replica, and `metadata_cache` holds the cluster metadata.
 
 pub mod config;

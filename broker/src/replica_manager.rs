@@ -24,12 +24,13 @@ pub use compaction::{CleanerStats, CleanerStatus};
 pub use loading::{LoadedReplicas, LogDirLoadError, ReplicaManagerConfig, ReplicationChannels};
 
 use crate::inter_broker::InterBrokerClient;
-use crate::partition::changes::Job;
-use crate::partition::context::ReplicaContext;
-use crate::partition::state::PartitionUpdate;
 use crate::partition::{
-    Partition, UpdateResult,
+    Partition,
+    changes::Job,
     config::{ReplicaConfig, ThrottledRoles, log_config},
+    context::ReplicaContext,
+    replica::roles::UpdateResult,
+    update::PartitionUpdate,
 };
 use crate::topic_configs::TopicConfigCache;
 use collections::{SortedMap, SortedSet};
@@ -40,7 +41,7 @@ use metadata::record::ConfigResource;
 use protocol::ids::{
     BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicPartition,
 };
-use runtime::disk::{DirectoryLock, Disk};
+use runtime::disk::{DirectoryLock, Disk, Stalled};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
 use runtime::{reachable, task};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -272,8 +273,10 @@ impl ReplicaManager {
     /// Runs the periodic ISR shrink check on every leader replica that may have a lagging follower.
     pub fn tick(&self) {
         for partition in self.take_scheduled(Job::IsrCheck) {
-            if partition.unless_stalled(|| partition.tick()).is_none() {
-                partition.changes().schedule(Job::IsrCheck);
+            match partition.lock_unless_stalled() {
+                Ok(mut replica) => replica.tick(),
+                Err(Stalled::Temporary) => partition.changes().schedule(Job::IsrCheck),
+                Err(Stalled::Permanent) => {}
             }
         }
     }
@@ -304,7 +307,7 @@ impl ReplicaManager {
         let lost = is_replaceable(state, self.context.local);
         let unclaimed = self.replicas.lock().unclaimed.get(&tp).cloned();
         if let Some(found) = unclaimed {
-            found.set_config(self.replica_config(image, &found));
+            self.configure(image, &found);
             self.correct_assignment(image, &found);
         } else if (lost || self.directories.len() > 1)
             && let Some(hosted) = self.get(tp)
@@ -347,7 +350,9 @@ impl ReplicaManager {
 
     /// Applies a partition's metadata and any changed configuration to its replica, then updates the fetchers.
     fn update(self: &Arc<Self>, partition: &Arc<Partition>, state: &PartitionImage, config: Option<ReplicaConfig>) {
-        let updated = partition.update(&update_of(state), config);
+        let Ok(mut replica) = partition.lock() else { return };
+        let updated = replica.update(&update_of(state), config);
+        drop(replica);
         self.change_role(partition, updated);
     }
 
@@ -387,6 +392,14 @@ impl ReplicaManager {
         self.context.throttles.followers.set_rate(rate(broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE));
         self.context.throttles.moves.set_rate(rate(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND));
         self.context.producers.set_max(broker_value(&layers, broker_keys::GREGOR_PRODUCER_IDS_MAX));
+    }
+
+    /// Applies the topic's configuration to a replica whose metadata has not changed with it.
+    fn configure(&self, image: &Arc<Image>, partition: &Partition) {
+        let config = self.replica_config(image, partition);
+        if let Ok(mut replica) = partition.lock() {
+            replica.set_config(config);
+        }
     }
 
     fn replica_config(&self, image: &Arc<Image>, partition: &Partition) -> ReplicaConfig {

@@ -194,7 +194,7 @@ fn transactions(out: &mut MetricWriter<'_>, services: &Services, replicas: &[Arc
         "Partitions led by this broker with a transaction that is open for longer than transaction.max.timeout.ms",
         replicas
             .iter()
-            .filter(|replica| replica.unless_stalled(|| replica.has_late_transaction()) == Some(true))
+            .filter(|partition| partition.lock_unless_stalled().is_ok_and(|replica| replica.has_late_transaction()))
             .count(),
     )?;
     out.gauge(
@@ -287,7 +287,8 @@ pub(crate) fn cleaner(
         "kafka_log_logcleanermanager_uncleanable_bytes",
         "Dirty bytes in uncleanable partitions",
         by_directory().map(|(labels, inside)| {
-            (labels, inside.filter_map(|it| it.unless_stalled(|| it.cleanable_bytes())).sum::<u64>())
+            let sizes = inside.filter_map(|partition| Some(partition.lock_unless_stalled().ok()?.cleanable_bytes()));
+            (labels, sizes.sum::<u64>())
         }),
     )
 }
@@ -304,7 +305,10 @@ fn directories(out: &mut MetricWriter<'_>, partitions: &ReplicaManager) -> fmt::
         "Log directories that receive no new replicas",
         directories.iter().filter(|directory| directory.cordoned).count(),
     )?;
-    let reports = partitions.all().into_iter().filter_map(|it| Some((it.unless_stalled(|| it.damage_report())??, it)));
+    let reports = partitions.all().into_iter().filter_map(|partition| {
+        let report = partition.lock_unless_stalled().ok()?.damage_report()?;
+        Some((report, partition))
+    });
     out.gauges(
         "gregor_log_damaged_offsets",
         "Offsets of a replica that cannot be read until it is repaired, and what the repair is doing",
@@ -350,8 +354,12 @@ fn partitions(
     let mut sizes = Vec::with_capacity(replicas.len());
     let mut led = Vec::new();
     for replica in replicas {
-        let read = replica.unless_stalled(|| (replica.id(), replica.status(), replica.last_stable_offset_lag()));
-        let Some((tp, status, stable_offset_lag)) = read else { continue };
+        let tp = replica.id();
+        let Ok(locked) = replica.lock_unless_stalled() else { continue };
+        let status = locked.status();
+        let stable_offset_lag = locked.last_stable_offset_lag();
+        drop(locked);
+
         let labels = ([("topic", &**replica.topic())], [("partition", tp.partition.0)]);
         sizes.push((labels, status.size));
         let Some(state) = image.partition(tp).filter(|state| state.leader == Some(node_id)) else { continue };

@@ -23,7 +23,7 @@ pub(crate) use health::DiskHealth;
 #[cfg(feature = "simulation")]
 pub(crate) use health::timeout_error;
 pub(crate) use holds::LockHolds;
-pub use lock::DiskLock;
+pub use lock::{DiskLock, Patience, Stalled};
 pub use page_cache::{CacheMiss, cached_only, prefetch};
 pub use pinning::PinMode;
 
@@ -409,12 +409,6 @@ impl fmt::Debug for Disk {
 }
 
 impl File {
-    /// Returns an empty file on a disk of its own that has timed out, for the stand-in of a [`DiskLock`].
-    pub fn unavailable() -> (Disk, Self) {
-        let file = RealFile::unavailable();
-        (Disk(Backend::Real(file.disk.clone())), Self::new(Handle::Real(Arc::new(file))))
-    }
-
     /// Appends data and returns the position of its first byte.
     ///
     /// # Errors

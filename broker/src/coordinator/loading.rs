@@ -5,12 +5,12 @@
 //! serving (`CoordinatorLoaderImpl`).
 
 use super::{CoordinatorShard, ShardContext};
-use crate::partition::{Partition, fetching::FetchError};
+use crate::partition::{Partition, replica::fetching::FetchError};
 use protocol::{
     ids::Offset,
     record_batch::{Record, batches, records},
 };
-use runtime::disk::DiskWork;
+use runtime::disk::{DiskWork, Stalled};
 use runtime::{buggify, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,12 @@ pub(super) enum ShardLoadError {
     Unreadable,
 }
 
+impl From<Stalled> for ShardLoadError {
+    fn from(_: Stalled) -> Self {
+        Self::NotLeader
+    }
+}
+
 /// Replays the whole log of a partition that this broker leads, `load_bytes` at a time.
 ///
 /// # Errors
@@ -44,7 +50,7 @@ pub(super) async fn load<S: CoordinatorShard>(
 ) -> Result<ReplayedLog<S>, ShardLoadError> {
     let ShardContext { tp, leader_epoch, .. } = *context;
     let replica = context.partitions.get(tp).ok_or(ShardLoadError::NotLeader)?;
-    let end = replica.log_end_if_leader(leader_epoch).ok_or(ShardLoadError::NotLeader)?;
+    let end = replica.lock()?.log_end_if_leader(leader_epoch).ok_or(ShardLoadError::NotLeader)?;
     let mut loader = S::loader(context);
     let mut reads = 0;
     let mut skipped = 0;
@@ -54,7 +60,8 @@ pub(super) async fn load<S: CoordinatorShard>(
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
         replica.prefetch(DiskWork::InternalRead, offset..end, load_bytes).await;
-        let (slice, generation) = match replica.read_in_epoch(leader_epoch, offset, load_bytes) {
+        let read = replica.lock()?.read_in_epoch(leader_epoch, offset, load_bytes);
+        let (slice, generation) = match read {
             Ok(Some(slice)) => slice,
             Ok(None) => break,
             Err(FetchError::Rejected(_)) => return Err(ShardLoadError::NotLeader),

@@ -24,10 +24,11 @@ use super::{
     loading::{self, ReplayedLog, ShardLoadError},
 };
 use crate::partition::{
-    Partition,
-    appending::{AckError, AppendError},
+    Partition, Replica,
+    acknowledgement::AckError,
     context::{monotonic_now, wall_now},
     rejection::AppendRejection,
+    replica::appending::AppendError,
 };
 use bytes::BytesMut;
 use collections::SortedMap;
@@ -39,8 +40,10 @@ use protocol::{
     record_batch::{BatchBuilder, BatchHeader},
 };
 use runtime::{
-    buggify, reachable,
-    sync::{Lock, LockRank, Notify, oneshot},
+    buggify,
+    disk::Patience,
+    reachable,
+    sync::{Lock, LockGuard, LockRank, Notify, oneshot},
     time::{self, Instant},
 };
 use std::{
@@ -116,10 +119,24 @@ impl<S: CoordinatorShard> Active<S> {
         self.machine.apply(start, record);
     }
 
+    fn lock_to_write(&self) -> Result<LockGuard<'_, Replica>, ErrorCode> {
+        self.replica.lock_to_write(Patience::UntilLost).map_err(|stalled| error_code_for(stalled.into()))
+    }
+
+    fn check_append(&self, leader_epoch: LeaderEpoch) -> Result<(), AppendRejection> {
+        self.replica.lock()?.check_append_in_epoch(leader_epoch)
+    }
+
+    /// Returns whether the replica still leads in `leader_epoch`, and has nothing from `end` on.
+    fn log_ends_at(&self, leader_epoch: LeaderEpoch, end: Offset) -> bool {
+        self.replica.lock().is_ok_and(|replica| replica.log_end_if_leader(leader_epoch) == Some(end))
+    }
+
     /// Drops the committed part of the undo log.
     fn trim_undo_log(&mut self, leader_epoch: LeaderEpoch) {
         if !self.undo_log.is_empty()
-            && let Some(high_watermark) = self.replica.high_watermark_if_leader(leader_epoch)
+            && let Ok(replica) = self.replica.lock()
+            && let Some(high_watermark) = replica.high_watermark_if_leader(leader_epoch)
         {
             self.undo_log.drain(..self.undo_log.partition_point(|(end, _)| *end <= high_watermark));
         }
@@ -149,7 +166,11 @@ impl CommitBarrier {
     /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
     pub async fn committed(&self, deadline: Instant) -> Result<(), ErrorCode> {
         let end = runtime::mutated!("coordinator-responds-before-commit", self.end, Offset::ZERO);
-        let outcome = match self.replica.wait_committed(self.leader_epoch, end) {
+        let wait = match self.replica.lock() {
+            Ok(mut replica) => replica.wait_committed(self.leader_epoch, end),
+            Err(stalled) => Err(stalled.into()),
+        };
+        let outcome = match wait {
             Ok(None) => Ok(()),
             Ok(Some(ticket)) => ticket.wait_until(deadline).await,
             Err(error) => Err(error),
@@ -251,7 +272,8 @@ impl<S: CoordinatorShard> Shard<S> {
         };
         if let Some(before) = first_needed
             && barrier.committed(time::now() + PRUNE_TIMEOUT).await.is_ok()
-            && let Err(error) = barrier.replica.delete_records_in_epoch(barrier.leader_epoch, before)
+            && let Ok(mut replica) = barrier.replica.lock()
+            && let Err(error) = replica.delete_records_in_epoch(barrier.leader_epoch, before)
         {
             tracing::warn!(partition = %self.context.tp, %error, "{} failed to prune its log", S::NAME);
         }
@@ -337,7 +359,7 @@ impl<S: CoordinatorShard> Shard<S> {
 
     fn require_writable<'a>(&self, state: &'a mut ShardState<S>) -> Result<&'a mut Active<S>, ErrorCode> {
         let active = require_active(state)?;
-        active.replica.check_append_in_epoch(self.context.leader_epoch).map_err(error_code_for)?;
+        active.check_append(self.context.leader_epoch).map_err(error_code_for)?;
         Ok(active)
     }
 
@@ -357,7 +379,7 @@ impl<S: CoordinatorShard> Shard<S> {
             appended = appended.and_then(|()| check(&records)).and_then(|()| self.append(active, &records));
         }
         if let Err(error) = appended
-            && active.replica.log_end_if_leader(self.context.leader_epoch) != Some(end_before)
+            && !active.log_ends_at(self.context.leader_epoch, end_before)
         {
             reachable!("coordinator reloads after a failed append");
             *state = ShardState::Failed;
@@ -390,10 +412,8 @@ impl<S: CoordinatorShard> Shard<S> {
     /// Appends the deferred records if the partition accepts appends, or if other records are about to follow them.
     /// After a failure all stay queued: a batch that is appended twice in a row has no further effect.
     fn append_deferred(&self, active: &mut Active<S>, is_required: bool) -> Result<(), ErrorCode> {
-        let is_worth_trying = || {
-            active.deferred_retry_at <= monotonic_now()
-                && active.replica.check_append_in_epoch(self.context.leader_epoch).is_ok()
-        };
+        let is_worth_trying =
+            || active.deferred_retry_at <= monotonic_now() && active.check_append(self.context.leader_epoch).is_ok();
         if active.deferred.is_empty() || !(is_required || is_worth_trying()) {
             return Ok(());
         }
@@ -438,7 +458,8 @@ impl<S: CoordinatorShard> Shard<S> {
     ) -> Result<(), ErrorCode> {
         let batch = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
         let header = BatchHeader::parse(&batch).expect("the batch was just built");
-        let appended = active.replica.append_in_epoch(self.context.leader_epoch, &mut BytesMut::from(batch), header);
+        let mut batch = BytesMut::from(batch);
+        let appended = active.lock_to_write()?.append_in_epoch(self.context.leader_epoch, &mut batch, header);
         let appended = appended.map_err(|error| self.append_error_code(error))?;
         active.written_end = appended.last_offset.plus(1);
         S::on_batch_appended(&self.context, appended.base_offset..active.written_end, records);

@@ -1,7 +1,7 @@
 //! Tests of the coordinator runtime with a shard that is not a group: a counter.
 
 use super::*;
-use crate::partition::transactions::TransactionMarker;
+use crate::partition::replica::transactions::TransactionMarker;
 use crate::replica_manager::tests::{Fixture, leader_change, run};
 use metadata::{
     delta::Delta,
@@ -224,7 +224,7 @@ fn producer(epoch: i16) -> ProducerIdAndEpoch {
 
 /// Appends a record in a transaction, and runs `meanwhile` between the verification and the append.
 fn add_in_transaction(shard: &Shard<Counter>, epoch: i16, record: u8, meanwhile: impl FnOnce()) -> Option<ErrorCode> {
-    let guard = shard.writable_replica().unwrap().start_verification(producer(epoch)).unwrap();
+    let guard = shard.writable_replica().unwrap().locked().start_verification(producer(epoch)).unwrap();
     meanwhile();
     shard.execute_transactional(producer(epoch), &guard, |_, _| ((), vec![record])).err()
 }

@@ -5,7 +5,7 @@ use super::GroupCoordinator;
 use crate::coordinator::{Shard, ShardContext, TransactionalShard, UncommittedResult};
 use crate::event::OffsetsAction;
 use crate::event::ReplicaEvent;
-use crate::partition::transactions::{TransactionMarker, VerificationGuard};
+use crate::partition::replica::transactions::{TransactionMarker, VerificationGuard};
 use groups::{
     ids::GroupId,
     record::Record,

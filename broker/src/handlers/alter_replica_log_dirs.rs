@@ -6,6 +6,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     locate::TopicRef,
 };
+use crate::partition::storage_error;
 use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
@@ -62,5 +63,5 @@ fn resolve(services: &Services, topic: &str, partition: PartitionIndex) -> Resul
 
 fn accept_data_loss(services: &Services, tp: TopicPartition) -> Result<(), ErrorCode> {
     let replica = services.partitions.get(tp).ok_or(ErrorCode::ReplicaNotAvailable)?;
-    replica.unless_stalled(|| replica.accept_data_loss()).unwrap_or(Err(ErrorCode::KafkaStorageError))
+    replica.lock_unless_stalled().map_err(storage_error)?.accept_data_loss()
 }

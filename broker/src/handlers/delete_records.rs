@@ -5,7 +5,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     locate::{self, TopicRef},
 };
-use crate::partition::{deletion::DelayedDeleteRecords, rejection::DeleteRecordsError};
+use crate::partition::{rejection::DeleteRecordsError, replica::deletion::DelayedDeleteRecords, storage_error};
 use collections::SortedSet;
 use futures_util::future::join_all;
 use metadata::image::TopicImage;
@@ -88,7 +88,7 @@ fn start_deletion(
     }
     let replica = locate::replica(services, topic, PartitionIndex(requested.partition_index))?;
     let before = (requested.offset != HIGH_WATERMARK).then_some(Offset(requested.offset));
-    replica.delete_records(before).map_err(|error| error.error_code())
+    replica.lock().map_err(storage_error)?.delete_records(before).map_err(|error| error.error_code())
 }
 
 /// Checkpoints the log start offsets, waits for every deletion, and returns each low watermark and error code.
@@ -124,8 +124,11 @@ async fn await_all(
             Err(error) => {
                 services.metadata.await_publication().await;
                 let code = locate::error_after_wait(services, deletion.partition().id(), error.error_code());
-                let reached = deletion.partition().unless_stalled(|| deletion.low_watermark().ok());
-                (position, reached.flatten().unwrap_or(Offset::UNKNOWN), code)
+                let reached = match deletion.partition().lock_unless_stalled() {
+                    Ok(replica) => replica.low_watermark().ok(),
+                    Err(_) => None,
+                };
+                (position, reached.unwrap_or(Offset::UNKNOWN), code)
             }
         }
     };

@@ -19,6 +19,7 @@ use protocol::{
 };
 use runtime::disk::DiskSpace;
 use runtime::disk::DiskWork;
+use runtime::disk::Stalled;
 use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
@@ -82,8 +83,9 @@ async fn describe(
     }
     for replica in replicas {
         if is_requested(replica.topic(), replica.id().partition) {
-            let described = replica.unless_stalled(|| describe_replica(&replica));
-            let Some(described) = described else { return result.with_error_code(ErrorCode::KafkaStorageError.code()) };
+            let Ok(described) = describe_replica(&replica) else {
+                return result.with_error_code(ErrorCode::KafkaStorageError.code());
+            };
             topics.entry(replica.topic().clone()).or_default().push(described);
         }
     }
@@ -118,15 +120,16 @@ fn describe_future(future: &FutureReplica) -> DescribeLogDirsPartition {
 
 /// Describes a replica: its size, any damage, and the lag of its log end offset behind its high watermark
 /// (`ReplicaManager.getLogEndOffsetLag`).
-fn describe_replica(replica: &Partition) -> DescribeLogDirsPartition {
+fn describe_replica(partition: &Partition) -> Result<DescribeLogDirsPartition, Stalled> {
+    let replica = partition.lock_unless_stalled()?;
     let status = replica.status();
     let described = DescribeLogDirsPartition::default()
-        .with_partition_index(replica.id().partition.0)
+        .with_partition_index(partition.id().partition.0)
         .with_partition_size(i64::try_from(status.size).unwrap_or(i64::MAX))
         .with_offset_lag((status.high_watermark.0 - status.log_end_offset.0).max(0))
         .with_is_future_key(false);
     match replica.damage_report() {
-        Some(report) => report.add_to(described),
-        None => described,
+        Some(report) => Ok(report.add_to(described)),
+        None => Ok(described),
     }
 }

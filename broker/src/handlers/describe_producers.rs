@@ -6,6 +6,7 @@ use super::{
     locate::{self, TopicRef},
     view::text,
 };
+use crate::partition::storage_error;
 use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
@@ -52,7 +53,7 @@ fn find(
     partition: i32,
 ) -> Result<Vec<(ProducerId, ProducerEntry)>, ErrorCode> {
     let replica = locate::replica(services, topic, PartitionIndex(partition))?;
-    replica.producers().map_err(|error| error.error_code())
+    replica.lock().map_err(storage_error)?.producers().map_err(|error| error.error_code())
 }
 
 fn partition_result(partition: i32, found: Result<Vec<(ProducerId, ProducerEntry)>, ErrorCode>) -> PartitionResponse {

@@ -21,11 +21,14 @@ use crate::{
     fetch_sessions::{FetchContext, PartitionFetchParams, SessionPartition, SessionTopic},
     partition::{
         Partition,
-        fetching::{FetchAttempt, FetchLimits, INLINE_CHECK_BYTES_MAX, LogReadResult},
         idle::ChangedReplicas,
         isr::FollowerFetch,
+        position::{FetchOrigin, FetchPosition, IsolationLevel},
         purgatory::DelayedFetch,
-        state::{FetchOrigin, FetchPosition, IsolationLevel},
+        replica::{
+            fetching::{FetchAttempt, FetchLimits, LogReadResult},
+            verifying::INLINE_CHECK_BYTES_MAX,
+        },
     },
 };
 use busy::ReadStatus;

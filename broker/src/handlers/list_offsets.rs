@@ -8,8 +8,8 @@ use super::{
     new_partitions::{self, LeaderRequest},
 };
 use crate::partition::{
-    fetching::{ListedOffset, LookupOrigin, OffsetSpec},
-    state::IsolationLevel,
+    position::IsolationLevel,
+    replica::offset_lookup::{ListedOffset, LookupOrigin, OffsetSpec},
 };
 use collections::SortedMap;
 use metadata::image::TopicImage;

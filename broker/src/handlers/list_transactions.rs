@@ -37,7 +37,9 @@ pub(super) fn handle(
     let Some(pattern) = request.transactional_id_pattern.clone().filter(|pattern| !pattern.is_empty()) else {
         return HandlerResult::Done(respond(services, context, &request, |_| Ok(true)).unwrap_or_else(invalid));
     };
-    let (services, listed_by, context) = (services.clone(), services.clone(), context.clone());
+    let services = services.clone();
+    let listed_by = services.clone();
+    let context = context.clone();
     HandlerResult::Running(Box::pin(async move {
         // In an id that is not ASCII, `.` matches a single byte.
         let listing = services

@@ -5,7 +5,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     locate::{self, TopicRef},
 };
-use crate::partition::state::EpochEnd;
+use crate::partition::{position::EpochEnd, storage_error};
 use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
@@ -51,6 +51,7 @@ fn lookup(
     let replica = locate::replica(services, topic?, PartitionIndex(requested.partition))?;
     let current_leader_epoch =
         (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
+    let replica = replica.lock().map_err(storage_error)?;
     let end = replica.end_offset_for_epoch(current_leader_epoch, LeaderEpoch(requested.leader_epoch));
     end.map_err(|error| error.error_code())
 }

@@ -20,11 +20,14 @@ use super::{
     view::text,
 };
 use crate::partition::{
-    Partition, STALL_POLL_INTERVAL, STALL_WAIT_MAX,
-    appending::{AckError, Acks, AppendError, LogAppendResult},
-    flushing::PendingFlush,
-    purgatory::DelayedProduce,
+    Partition, Replica, STALL_POLL_INTERVAL, STALL_WAIT_MAX,
+    acknowledgement::{AckError, Acks},
     rejection::AppendRejection,
+    replica::{
+        appending::{AppendError, LogAppendResult},
+        delayed_produce::DelayedProduce,
+        flushing::PendingFlush,
+    },
 };
 use crate::transaction_coordinator::verification::VerificationError;
 use bytes::{Bytes, BytesMut};
@@ -249,7 +252,7 @@ async fn append_batch(services: &Services, batch: ValidBatch) -> Result<LogAppen
     let ValidBatch { replica, mut bytes, header, acks, .. } = batch;
     let isolated_from = services.partitions.has_several_directories().then(|| replica.clone());
     let append = async move {
-        let mut append = || replica.append_as_leader(&mut bytes, &[header], acks);
+        let mut append = |leader: &mut Replica| leader.append_as_leader(&mut bytes, &[header], acks);
         let mut appended = replica.append_when_ready(&mut append).await;
         let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
         let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch()).await;

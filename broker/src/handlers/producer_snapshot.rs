@@ -6,6 +6,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     locate::{self, TopicRef},
 };
+use crate::partition::storage_error;
 use protocol::{
     error_code::ErrorCode,
     internal::{ProducerSnapshotRequest, ProducerSnapshotResponse},
@@ -34,5 +35,6 @@ fn producers(services: &Services, request: &ProducerSnapshotRequest) -> Result<P
     let image = services.metadata.image();
     let topic = TopicRef::Id(request.partition.topic_id).find(&image)?;
     let replica = locate::replica(services, topic, request.partition.partition)?;
+    let replica = replica.lock().map_err(storage_error)?;
     replica.committed_producers_below(request.current_leader_epoch, request.offset).map_err(|error| error.error_code())
 }

@@ -23,8 +23,10 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     };
     let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
-        if !request.offsets.is_empty() {
-            replica.unless_stalled(|| replica.on_copied());
+        if !request.offsets.is_empty()
+            && let Ok(mut source) = replica.lock_unless_stalled()
+        {
+            source.on_copied();
         }
         context.respond(&replica.read_for_copy(request.offsets).await.unwrap_or_else(failed))
     }))

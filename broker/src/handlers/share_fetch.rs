@@ -18,7 +18,7 @@ use super::{
     share_acknowledge::{RequestedPartitions, ShareExchange, refuse},
 };
 use crate::{
-    partition::{fetching::FetchLimits, purgatory::DelayedFetch},
+    partition::{purgatory::DelayedFetch, replica::fetching::FetchLimits},
     share_partitions::{ShareFetchLimits, SharePartition, SharedRecords},
 };
 use protocol::{

@@ -6,7 +6,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     view::text,
 };
-use crate::{partition::transactions::TransactionMarker, transaction_coordinator::markers::COMMIT_WAIT_MAX};
+use crate::{partition::replica::transactions::TransactionMarker, transaction_coordinator::markers::COMMIT_WAIT_MAX};
 use futures_util::future::{Either, join_all, ready};
 use protocol::{
     error_code::ErrorCode,

@@ -6,8 +6,6 @@
 //!
 //! `broker/src/replica_manager/changes.rs` takes the lists.
 
-use super::context::ReplicaContext;
-use super::{Partition, Replica};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::TopicPartition;
 use runtime::sync::{Lock, LockRank};
@@ -81,12 +79,12 @@ pub struct ChangeTracker {
     directory: AtomicUsize,
     /// A bit for each job that is yet to visit the replica. It keeps appends away from the lock of the lists.
     listed: AtomicU8,
-    context: Arc<ReplicaContext>,
+    jobs: Arc<JobLists>,
 }
 
 impl ChangeTracker {
-    pub(super) fn new(tp: TopicPartition, directory: usize, context: Arc<ReplicaContext>) -> Self {
-        Self { tp, directory: AtomicUsize::new(directory), listed: AtomicU8::new(0), context }
+    pub(super) fn new(tp: TopicPartition, directory: usize, jobs: Arc<JobLists>) -> Self {
+        Self { tp, directory: AtomicUsize::new(directory), listed: AtomicU8::new(0), jobs }
     }
 
     pub(super) fn directory(&self) -> usize {
@@ -97,7 +95,7 @@ impl ChangeTracker {
     pub fn schedule(&self, job: Job) {
         if self.listed.load(Ordering::SeqCst) & job.bit() == 0 {
             self.listed.fetch_or(job.bit(), Ordering::SeqCst);
-            self.context.jobs.insert(job, self.directory(), self.tp);
+            self.jobs.insert(job, self.directory(), self.tp);
         }
     }
 
@@ -118,19 +116,20 @@ impl ChangeTracker {
     }
 
     fn insert_into_lists_of(&self, directory: usize) {
-        Job::ALL.into_iter().for_each(|job| self.context.jobs.insert(job, directory, self.tp));
+        for job in Job::ALL {
+            self.jobs.insert(job, directory, self.tp);
+        }
     }
 }
 
 /// A log that schedules every job when it is borrowed mutably.
 pub(super) struct TrackedLog {
     log: Log,
-    /// `None` in the stand-in for a replica on a hung disk.
-    tracker: Option<Arc<ChangeTracker>>,
+    tracker: Arc<ChangeTracker>,
 }
 
 impl TrackedLog {
-    pub(super) fn new(log: Log, tracker: Option<Arc<ChangeTracker>>) -> Self {
+    pub(super) fn new(log: Log, tracker: Arc<ChangeTracker>) -> Self {
         Self { log, tracker }
     }
 
@@ -150,27 +149,9 @@ impl Deref for TrackedLog {
 
 impl DerefMut for TrackedLog {
     fn deref_mut(&mut self) -> &mut Log {
-        if let Some(tracker) = &self.tracker {
-            Job::ALL.into_iter().for_each(|job| tracker.schedule(job));
+        for job in Job::ALL {
+            self.tracker.schedule(job);
         }
         &mut self.log
-    }
-}
-
-impl Partition {
-    /// Returns the replica's handle on the lists of the periodic jobs.
-    pub fn changes(&self) -> &ChangeTracker {
-        &self.changes
-    }
-
-    /// Schedules the ISR check unless it can have no effect, however much time passes: on a leader, if every record is
-    /// committed, and every follower is in the metadata's ISR and at the log end (`ReplicaState.isCaughtUp`).
-    pub(super) fn schedule_isr_check(&self, Replica { state, .. }: &Replica) {
-        let Some(progress) = state.follower_progress() else { return };
-        let end = state.log_end_offset();
-        let has_all = |(follower, reached)| reached == end && progress.isr().contains(&follower);
-        if state.high_watermark() < end || !progress.followers().all(has_all) {
-            self.changes.schedule(Job::IsrCheck);
-        }
     }
 }

@@ -1,10 +1,9 @@
 //! Replica configuration: the topic configs and replication throttles that apply to one replica.
 //!
-//! If one metadata update changes both a partition's state and its topic configs, `Partition::update` applies them
+//! If one metadata update changes both a partition's state and its topic configs, `Replica::update` applies them
 //! under one lock. Applied separately, in either order, they could let a leader commit records that a replica in the
 //! ELR does not have.
 
-use super::Replica;
 use metadata::config::{TimestampType as TopicTimestampType, TopicConfig};
 use protocol::record_batch::TimestampType;
 use storage::LogConfig;
@@ -27,15 +26,6 @@ pub struct ReplicaConfig {
     pub min_insync_replicas: usize,
     /// The roles in which replication is throttled.
     pub throttled: ThrottledRoles,
-}
-
-impl Replica {
-    /// Applies the configuration. The caller must re-evaluate the high watermark.
-    pub(super) fn set_config(&mut self, config: ReplicaConfig) {
-        self.throttled = config.throttled;
-        self.log.set_config(config.log);
-        self.state.set_min_insync_replicas(config.min_insync_replicas);
-    }
 }
 
 /// Converts a topic configuration to a log configuration.

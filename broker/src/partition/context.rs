@@ -2,17 +2,20 @@
 //!
 //! This module makes no decisions. Created by [`crate::replica_manager`] and read under a partition's lock.
 
-use super::Partition;
 use super::changes::JobLists;
 use super::isr::{BrokerLookup, IsrProposal};
+use super::producer_limit::ProducerLimit;
 use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
 use metadata::image::Image;
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MonotonicMillis, TopicPartition, WallMillis};
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MonotonicMillis, TopicPartition, WallMillis};
 use protocol::internal::{MetadataCheckpoint, MetadataPosition};
 use runtime::sync::{Lock, LockRank, Notify, Semaphore, mpsc};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The maximum number of concurrent quarantine copies per log directory.
+pub const QUARANTINE_COPIES_MAX: usize = 4;
 
 /// The most recently published metadata image, and the checkpoint in the last AlterPartition response.
 pub struct CurrentImage(Lock<Arc<Image>>, Lock<Option<MetadataCheckpoint>>);
@@ -65,12 +68,6 @@ impl CurrentImage {
 pub(super) struct PartitionBrokers<'a> {
     image: &'a CurrentImage,
     partition: TopicPartition,
-}
-
-impl Partition {
-    pub(super) fn brokers(&self) -> PartitionBrokers<'_> {
-        PartitionBrokers { image: &self.context.image, partition: self.id }
-    }
 }
 
 impl BrokerLookup for PartitionBrokers<'_> {
@@ -126,7 +123,7 @@ pub struct ReplicaContext {
     /// The rate limits for throttled replicas.
     pub throttles: Throttles,
     /// The limit on producer state.
-    pub producers: Arc<super::producer_limit::ProducerLimit>,
+    pub producers: Arc<ProducerLimit>,
     /// The clock for retention and expiration.
     pub expiry: SharedExpiryClock,
     /// One semaphore per log directory, which limits concurrent quarantine copies.
@@ -136,11 +133,19 @@ pub struct ReplicaContext {
     /// Notified when a hosted partition loses its leader or needs another one, or when a leaderless replica is added.
     pub leader_lost: Notify,
     /// The replicas that each periodic job must visit.
-    pub jobs: JobLists,
+    pub jobs: Arc<JobLists>,
 }
 
-/// The maximum number of concurrent quarantine copies per log directory.
-pub const QUARANTINE_COPIES_MAX: usize = 4;
+impl ReplicaContext {
+    pub(super) fn brokers_of(&self, partition: TopicPartition) -> PartitionBrokers<'_> {
+        PartitionBrokers { image: &self.image, partition }
+    }
+
+    /// Returns the leader epoch of a partition's last unclean election.
+    pub fn unclean_epoch(&self, tp: TopicPartition) -> Option<LeaderEpoch> {
+        self.image.get().partition(tp)?.unclean_epoch
+    }
+}
 
 /// The clock by which records, producers and offsets expire: the wall clock without unconfirmed jumps.
 pub struct SharedExpiryClock(Lock<ExpiryClock>);

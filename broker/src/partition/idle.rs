@@ -9,13 +9,13 @@
 //! the follower skips. Kafka visits every partition of a session in each fetch.
 
 use super::isr::FollowerFetch;
-use super::state::{FollowerPosition, PartitionState};
-use super::{Partition, Replica};
+use super::position::FollowerPosition;
+use super::state::PartitionState;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
 use runtime::sync::{Lock, LockRank, Notify};
-use runtime::{mutated, reachable};
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, OnceLock};
 
 /// The state in which a replica needs no visit.
@@ -34,30 +34,22 @@ pub enum IdleCondition {
     Follower(FollowerPosition),
 }
 
+impl IdleCondition {
+    /// Records a fetch that skipped the replica while this condition held.
+    fn credit(&self, state: &mut PartitionState, at: MonotonicMillis) {
+        match self {
+            Self::Leader { fetch, leader_epoch, .. } => state.on_idle_fetch(fetch.follower, *leader_epoch, at),
+            Self::Follower(position) => state.on_idle_response(position.leader_epoch, at),
+        }
+    }
+}
+
 /// The replicas of one fetch session that are no longer idle.
 pub struct ChangedReplicas {
     partitions: Lock<Vec<TopicPartition>>,
     added: Notify,
     /// The time of the session's last request on a leader, and of its last response on a follower.
     fetched_at: AtomicU64,
-}
-
-/// A session's watch on an idle replica. Dropping it ends the watch without a report.
-#[derive(Debug)]
-pub struct IdleWatch(Arc<WatchLink>);
-
-#[derive(Debug)]
-struct WatchLink {
-    tp: TopicPartition,
-    changes: Arc<ChangedReplicas>,
-    /// Once the session has dropped the watch, the time of the last request that included the partition.
-    last_fetched_at: OnceLock<MonotonicMillis>,
-}
-
-/// The replica's end of an [`IdleWatch`].
-pub(super) struct Watcher {
-    condition: IdleCondition,
-    link: Arc<WatchLink>,
 }
 
 impl Default for ChangedReplicas {
@@ -109,24 +101,9 @@ impl fmt::Debug for ChangedReplicas {
     }
 }
 
-impl IdleCondition {
-    /// Records a fetch that skipped the replica while this condition held.
-    fn credit(&self, state: &mut PartitionState, at: MonotonicMillis) {
-        match self {
-            Self::Leader { fetch, leader_epoch, .. } => state.on_idle_fetch(fetch.follower, *leader_epoch, at),
-            Self::Follower(position) => state.on_idle_response(position.leader_epoch, at),
-        }
-    }
-}
-
-impl WatchLink {
-    /// Returns the time of the last fetch that included the partition, and whether the session still watches it.
-    fn fetched_at(&self) -> (MonotonicMillis, bool) {
-        // In this order, a fetch that no longer includes the partition cannot count.
-        let latest = self.changes.fetched_at();
-        self.last_fetched_at.get().map_or((latest, true), |last| (*last, false))
-    }
-}
+/// A session's watch on an idle replica. Dropping it ends the watch without a report.
+#[derive(Debug)]
+pub struct IdleWatch(Arc<WatchLink>);
 
 impl Drop for IdleWatch {
     fn drop(&mut self) {
@@ -134,66 +111,56 @@ impl Drop for IdleWatch {
     }
 }
 
-impl Partition {
-    /// Starts a watch that reports the replica to `changes` once the condition no longer holds. Returns `None` if it
-    /// does not hold now, or if the replica is busy.
-    pub fn watch(&self, condition: IdleCondition, changes: &Arc<ChangedReplicas>) -> Option<IdleWatch> {
-        let start = || {
-            let mut replica = self.replica.lock();
-            replica.is_idle(&condition).then(|| {
-                let link =
-                    Arc::new(WatchLink { tp: self.id, changes: changes.clone(), last_fetched_at: OnceLock::new() });
-                replica.purgatory.shrink();
-                replica.watchers.reserve_exact(1);
-                replica.watchers.push(Watcher { condition, link: link.clone() });
-                IdleWatch(link)
-            })
-        };
-        self.unless_busy(start).flatten()
+#[derive(Debug)]
+struct WatchLink {
+    tp: TopicPartition,
+    changes: Arc<ChangedReplicas>,
+    /// Once the session has dropped the watch, the time of the last request that included the partition.
+    last_fetched_at: OnceLock<MonotonicMillis>,
+}
+
+impl WatchLink {
+    /// Returns the time of the last fetch that included the partition.
+    fn fetched_at(&self) -> MonotonicMillis {
+        // In this order, a fetch that no longer includes the partition cannot count.
+        let latest = self.changes.fetched_at();
+        self.last_fetched_at.get().copied().unwrap_or(latest)
     }
 }
 
-impl Replica {
-    fn is_idle(&self, condition: &IdleCondition) -> bool {
-        match condition {
-            IdleCondition::Leader { fetch, leader_epoch, log_start_offset } => {
-                mutated!("idle-partition-ignores-deletion", self.state.log_start_offset() == *log_start_offset, true)
-                    && self.state.is_idle_for(fetch, *leader_epoch)
-            }
-            IdleCondition::Follower(position) => {
-                self.state.is_leased()
-                    && self.fetch_pause().is_none()
-                    && !self.needs_producer_state()
-                    && self.follower_position(position.leader_epoch) == Some(*position)
-            }
-        }
+/// The replica's end of an [`IdleWatch`].
+pub(super) struct Watcher {
+    condition: IdleCondition,
+    link: Arc<WatchLink>,
+}
+
+impl Watcher {
+    /// Returns both ends of a new watch.
+    pub(super) fn new(
+        tp: TopicPartition,
+        condition: IdleCondition,
+        changes: Arc<ChangedReplicas>,
+    ) -> (Self, IdleWatch) {
+        let link = Arc::new(WatchLink { tp, changes, last_fetched_at: OnceLock::new() });
+        (Self { condition, link: link.clone() }, IdleWatch(link))
     }
 
-    /// Records the fetches that have skipped this replica so far.
-    pub(super) fn credit_idle_fetches(&mut self) {
-        for Watcher { condition, link } in &self.watchers {
-            condition.credit(&mut self.state, link.fetched_at().0);
-        }
+    pub(super) fn condition(&self) -> &IdleCondition {
+        &self.condition
     }
 
-    /// Ends the watches that were dropped, or whose condition no longer holds. Runs before each release of the lock.
-    pub(super) fn end_watches(&mut self) {
-        if self.watchers.is_empty() {
-            return;
-        }
-        let mut watchers = std::mem::take(&mut self.watchers);
-        watchers.retain(|Watcher { condition, link }| {
-            let (fetched_at, is_watched) = link.fetched_at();
-            if is_watched && mutated!("idle-partition-never-wakes", self.is_idle(condition), true) {
-                return true;
-            }
-            condition.credit(&mut self.state, fetched_at);
-            if is_watched {
-                reachable!("a replica that fetches skipped is no longer idle");
-                link.changes.add(link.tp);
-            }
-            false
-        });
-        self.watchers = watchers;
+    /// Returns whether the session still has its end of the watch.
+    pub(super) fn is_watched(&self) -> bool {
+        self.link.last_fetched_at.get().is_none()
+    }
+
+    /// Records the last fetch that has skipped the replica under this watch.
+    pub(super) fn credit(&self, state: &mut PartitionState) {
+        self.condition.credit(state, self.link.fetched_at());
+    }
+
+    /// Tells the session that it must visit the replica again.
+    pub(super) fn report(&self) {
+        self.link.changes.add(self.link.tp);
     }
 }

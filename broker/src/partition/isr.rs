@@ -18,7 +18,7 @@
 //! - `broker/src/replication/isr_updates.rs` sends ISR changes to the controller.
 //! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
 
-use super::state::PartitionUpdate;
+use super::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};

@@ -8,11 +8,9 @@
 //! at least an equal share of the limit. Known producers and the other partitions go on, so leaders admit at most twice
 //! the limit. Followers count too, but accept whatever their leader has.
 
-use super::rejection::AppendRejection;
-use super::{Partition, Replica};
-use protocol::record_batch::BatchHeader;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The producer ids of a broker's replicas. An id counts once for each replica that has its state.
 #[derive(Default)]
@@ -22,12 +20,6 @@ pub struct ProducerLimit {
     count: AtomicUsize,
     replicas: AtomicUsize,
     rejected: AtomicUsize,
-}
-
-/// One replica's part of the count, until it is dropped.
-pub(super) struct ProducerShare {
-    limit: Arc<ProducerLimit>,
-    count: usize,
 }
 
 impl ProducerLimit {
@@ -57,10 +49,22 @@ impl ProducerLimit {
     }
 
     /// Returns whether a replica with so many producers has no room for another.
-    fn is_reached(&self, producers: usize) -> bool {
+    pub(super) fn is_reached(&self, producers: usize) -> bool {
         let max = self.max();
-        (1..=self.count()).contains(&max) && producers.saturating_mul(self.replicas.load(Relaxed)) >= max
+        let is_broker_full = max > 0 && self.count() >= max;
+        is_broker_full && producers.saturating_mul(self.replicas.load(Relaxed)) >= max
     }
+
+    /// Counts a rejected batch, and returns how many there have been.
+    pub(super) fn count_rejection(&self) -> usize {
+        self.rejected.fetch_add(1, Relaxed) + 1
+    }
+}
+
+/// One replica's part of the count, until it is dropped.
+pub(super) struct ProducerShare {
+    limit: Arc<ProducerLimit>,
+    count: usize,
 }
 
 impl ProducerShare {
@@ -76,28 +80,6 @@ impl Drop for ProducerShare {
     fn drop(&mut self) {
         self.set(0);
         self.limit.replicas.fetch_sub(1, Relaxed);
-    }
-}
-
-impl Partition {
-    /// Checks that the leader has the state of a client's producer, or room for it.
-    pub(super) fn admit_producer(&self, replica: &Replica, header: &BatchHeader) -> Result<(), AppendRejection> {
-        let limit = &self.context.producers;
-        let known = replica.log.producers();
-        let producers = known.count();
-        let is_full = runtime::mutated!("unlimited-producer-ids", limit.is_reached(producers), false);
-        if !is_full || runtime::mutated!("limit-rejects-known-producer", known.get(header.producer_id).is_some(), false)
-        {
-            return Ok(());
-        }
-        let rejected = limit.rejected.fetch_add(1, Relaxed) + 1;
-        if rejected.is_power_of_two() {
-            tracing::warn!(
-                partition = %self.directory_name(), producers, rejected,
-                "leader rejects new producers: gregor.producer.ids.max is reached"
-            );
-        }
-        Err(AppendRejection::TooManyProducers { producers })
     }
 }
 

@@ -3,7 +3,7 @@
 //! A request checks its condition and enters the purgatory under the replica's lock, which every completion holds too,
 //! so no wake-up is lost. It then waits without the lock, and keeps its own deadline.
 //!
-//! - A [`DelayedProduce`] waits on one partition, and receives its result through a one-shot channel. If it is
+//! - A delayed produce waits on one partition, and receives its result through a one-shot channel. If it is
 //!   cancelled, it leaves the queue at once.
 //! - A [`DelayedFetch`] waits on many partitions, and any of them can wake it; it then reads the logs again. Partitions
 //!   refer to it weakly, so that it ends without taking their locks. They purge those references later.
@@ -21,14 +21,12 @@
 //! so the offsets still name the same records. The high watermark passes them only when each member of the ISR has
 //! fetched in the new epoch, and so has dropped whatever the other leader wrote there.
 
-use super::appending::AckError;
-use super::{Partition, Replica};
+use super::acknowledgement::{AckError, CommitStatus};
 use crate::event::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use runtime::sync::{Notify, oneshot};
-use runtime::time::{self, Instant};
-use runtime::{mutated, observe, sometimes, task};
+use runtime::{observe, sometimes, time};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -44,6 +42,7 @@ const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(10);
 
 /// Flag of a delayed fetch: more data may be available.
 const READY: u8 = 1;
+
 /// Flag of a delayed fetch: the follower's high watermark is out of date.
 const STALE: u8 = 2;
 
@@ -60,13 +59,6 @@ pub(super) struct Purgatory {
     /// The fetches that wait for the high watermark.
     consumers: Vec<Weak<DelayedFetch>>,
     purge_at: usize,
-}
-
-/// The purgatory's end of a [`DelayedProduce`].
-struct QueuedProduce {
-    result: oneshot::Sender<Result<(), AckError>>,
-    base_offset: Offset,
-    duplicate: bool,
 }
 
 impl Purgatory {
@@ -93,7 +85,12 @@ impl Purgatory {
     }
 
     /// Adds a produce that waits for the high watermark to reach `required`, and returns its key.
-    fn add_produce(&mut self, leader_epoch: LeaderEpoch, required: Offset, produce: QueuedProduce) -> (Offset, u64) {
+    pub(super) fn add_produce(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        required: Offset,
+        produce: QueuedProduce,
+    ) -> (Offset, u64) {
         assert!(
             self.produces.is_empty() || self.leader_epoch == leader_epoch,
             "waiters of leader epoch {} must complete before epoch {leader_epoch} starts",
@@ -106,11 +103,12 @@ impl Purgatory {
         key
     }
 
-    /// Completes, in order, the produces below the high watermark. They succeed only if the ISR is still large enough.
-    pub(super) fn complete_produces(&mut self, high_watermark: Offset, enough_in_sync: bool) {
-        let result = if enough_in_sync { Ok(()) } else { Err(AckError::NotEnoughReplicasAfterAppend) };
-        while self.produces.first_key_value().is_some_and(|((required, _), _)| *required <= high_watermark) {
-            self.complete_first(result, high_watermark);
+    /// Completes, in order, the produces that have a result now.
+    pub(super) fn complete_produces(&mut self, status: CommitStatus) {
+        while let Some(((required, _), _)) = self.produces.first_key_value()
+            && let Some(result) = status.result_for(*required)
+        {
+            self.complete_first(result, status.high_watermark);
         }
     }
 
@@ -152,12 +150,25 @@ impl Purgatory {
 
     /// Wakes and removes all follower fetches.
     pub(super) fn wake_followers(&mut self) {
-        self.followers.drain(..).filter_map(|(fetch, _)| fetch.upgrade()).for_each(|fetch| fetch.notify());
+        for (fetch, _) in self.followers.drain(..) {
+            if let Some(fetch) = fetch.upgrade() {
+                fetch.notify();
+            }
+        }
     }
 
     /// Wakes and removes all consumer fetches.
     pub(super) fn wake_consumers(&mut self) {
-        self.consumers.drain(..).filter_map(|fetch| fetch.upgrade()).for_each(|fetch| fetch.notify());
+        for fetch in self.consumers.drain(..) {
+            if let Some(fetch) = fetch.upgrade() {
+                fetch.notify();
+            }
+        }
+    }
+
+    /// Removes a produce without a result, if it is still waiting.
+    pub(super) fn cancel_produce(&mut self, key: (Offset, u64)) {
+        self.produces.remove(&key);
     }
 
     /// Notifies, once each, the follower fetches whose high watermark is below `high_watermark`. They still wait for an
@@ -191,84 +202,11 @@ impl Purgatory {
     }
 }
 
-/// An acks=all produce that waits for the high watermark. Dropping it cancels the wait, but not the append. It may take
-/// the replica's lock to do so.
-#[derive(Debug)]
-pub struct DelayedProduce {
-    partition: Arc<Partition>,
-    /// The required high watermark and the arrival number.
-    key: (Offset, u64),
-    result: oneshot::Receiver<Result<(), AckError>>,
-    is_awaited: bool,
-}
-
-impl Partition {
-    /// Starts a wait for the commit of the records from `base_offset` to `last_offset`, on the leader. `duplicate` says
-    /// that an earlier request appended them.
-    pub(super) fn delay_produce(
-        self: &Arc<Self>,
-        replica: &mut Replica,
-        base_offset: Offset,
-        last_offset: Offset,
-        duplicate: bool,
-    ) -> DelayedProduce {
-        let Replica { state, purgatory, .. } = replica;
-        let (sender, result) = oneshot::channel();
-        let produce = QueuedProduce { result: sender, base_offset, duplicate };
-        let key = purgatory.add_produce(state.leader_epoch(), last_offset.plus(1), produce);
-        // The high watermark may have passed the records already.
-        purgatory.complete_produces(state.high_watermark(), state.may_acknowledge());
-        DelayedProduce { partition: self.clone(), key, result, is_awaited: false }
-    }
-}
-
-impl DelayedProduce {
-    /// Waits until the batch is committed or the deadline passes. It times out early if the replica stalls for seconds,
-    /// because followers cannot fetch the batch, and the responses behind it may be for other disks.
-    ///
-    /// # Errors
-    /// See [`AckError`].
-    pub async fn wait_until(mut self, deadline: Instant) -> Result<(), AckError> {
-        self.is_awaited = true;
-        observe::emit(|| {
-            let within_ms = u64::try_from((deadline - time::now()).as_millis()).unwrap_or(u64::MAX);
-            ReplicaEvent::ProduceDelayed { partition: self.partition.id, required: self.key.0, within_ms }
-        });
-        let partition = self.partition.clone();
-        let committed = async {
-            runtime::select! {
-                result = self.wait() => result,
-                () = partition.unresponsive(super::STALL_WAIT_MAX) => Err(AckError::TimedOut),
-            }
-        };
-        let outcome = time::timeout_at(
-            mutated!("produce-never-times-out", deadline, deadline + std::time::Duration::from_secs(3600)),
-            committed,
-        )
-        .await;
-        sometimes!(outcome.is_err(), "produce with acks=all timed out");
-        outcome.unwrap_or(Err(AckError::TimedOut))
-    }
-
-    /// Waits without a deadline.
-    pub(super) async fn wait(&mut self) -> Result<(), AckError> {
-        // One task awaits all partitions of a request, and would poll the rest again each time its budget ran out.
-        task::unconstrained(&mut self.result).await.expect("a produce leaves the purgatory only with a result")
-    }
-}
-
-impl Drop for DelayedProduce {
-    fn drop(&mut self) {
-        if self.is_awaited {
-            observe::emit(|| ReplicaEvent::ProduceDelayEnded { partition: self.partition.id, required: self.key.0 });
-        }
-        if !self.result.is_terminated() {
-            // Dropping the sender of an open channel would wake this task.
-            self.result.close();
-            // An entry that a stalled disk leaves behind is removed when it completes.
-            self.partition.unless_stalled(|| self.partition.replica.lock().purgatory.produces.remove(&self.key));
-        }
-    }
+/// The purgatory's end of a delayed produce.
+pub(super) struct QueuedProduce {
+    pub result: oneshot::Sender<Result<(), AckError>>,
+    pub base_offset: Offset,
+    pub duplicate: bool,
 }
 
 /// A fetch that waits for data. Dropping it cancels the wait on every partition.
@@ -278,7 +216,7 @@ pub struct DelayedFetch {
 }
 
 impl DelayedFetch {
-    /// Creates a delayed fetch to pass to [`Partition::delay_fetch`] for each of its partitions.
+    /// Creates a delayed fetch to pass to [`super::Replica::delay_fetch`] for each of its partitions.
     pub fn new() -> Arc<Self> {
         Arc::new(Self { flags: AtomicU8::new(0), wakeup: Notify::new() })
     }
@@ -354,7 +292,8 @@ mod tests {
         }
 
         fn released(&mut self, high_watermark: i64) -> Vec<N> {
-            self.purgatory.complete_produces(Offset(high_watermark), true);
+            self.purgatory
+                .complete_produces(CommitStatus { high_watermark: Offset(high_watermark), has_enough_replicas: true });
             self.completed()
         }
 
@@ -381,8 +320,7 @@ mod tests {
         let mut fixture = Fixture::new();
         let key = fixture.add(EPOCH, 3, "gone");
         fixture.add(EPOCH, 3, "patient");
-        assert!(fixture.purgatory.produces.remove(&key).is_some());
-        assert!(fixture.purgatory.produces.remove(&key).is_none());
+        fixture.purgatory.cancel_produce(key);
         assert_eq!(fixture.released(3), ["patient"]);
     }
 

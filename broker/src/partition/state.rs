@@ -11,14 +11,12 @@ mod invariants;
 mod read_replica;
 
 use super::isr::{BrokerLookup, FollowerFetch, FollowerProgress, IsrProposal};
+use super::position::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, FollowerPosition, IsolationLevel};
 use super::rejection::{AppendRejection, FetchRejection};
+use super::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
 use std::time::Duration;
-
-pub use super::position::{
-    EpochEnd, FetchOrigin, FetchPlan, FetchPosition, FollowerPosition, IsolationLevel, Truncation,
-};
 
 /// The replication role of a replica.
 #[derive(Clone, Debug)]
@@ -31,21 +29,6 @@ pub enum ReplicaRole {
     Leader(FollowerProgress),
     /// The log has failed or the replica was stopped. A failed log stays offline until the broker restarts.
     Offline,
-}
-
-/// The leadership, assignment and ISR of a partition, as given by the metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionUpdate<'a> {
-    /// The leader, if there is one.
-    pub leader: Option<BrokerId>,
-    /// The leader epoch, which increases with each leader change.
-    pub leader_epoch: LeaderEpoch,
-    /// The partition epoch, which increases with each change to the partition.
-    pub partition_epoch: PartitionEpoch,
-    /// The assigned replicas.
-    pub replicas: &'a [BrokerId],
-    /// The committed ISR.
-    pub isr: &'a [BrokerId],
 }
 
 /// The role transition that a metadata update causes.

@@ -8,13 +8,23 @@ mod quarantine;
 mod read_committed;
 mod transactions;
 
-use super::appending::{Acks, LogAppendResult};
-use super::context::{CurrentImage, QueuedIsrProposal, SharedExpiryClock};
-use super::fetching::{FetchAttempt, FetchLimits, LogReadResult, LookupOrigin, OffsetSpec};
-use super::isr::{CommittedIsr, FollowerFetch};
-use super::purgatory::DelayedFetch;
-use super::state::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel};
 use super::*;
+use crate::partition::replica::{appending, replicating};
+use crate::partition::{
+    acknowledgement::{AckError, Acks},
+    config::{ReplicaConfig, ThrottledRoles},
+    context::{CurrentImage, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, monotonic_now},
+    isr::{CommittedIsr, FollowerFetch, IsrResponse},
+    position::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel},
+    purgatory::DelayedFetch,
+    replica::{
+        appending::LogAppendResult,
+        fetching::{FetchAttempt, FetchLimits, LogReadResult},
+        offset_lookup::{LookupOrigin, OffsetSpec},
+        roles::{PendingElection, UpdateResult},
+    },
+    update::PartitionUpdate,
+};
 use crate::throttle::Throttles;
 use collections::{SortedMap, SortedSet};
 use futures_util::FutureExt;
@@ -26,8 +36,8 @@ use metadata::record::Record;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{
-    BrokerEpoch, IncarnationId, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicId,
-    WallMillis,
+    BrokerEpoch, BrokerId, IncarnationId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch,
+    ProducerId, Sequence, TopicId, TopicPartition, WallMillis,
 };
 use protocol::record_batch::{BatchBuilder, BatchHeader};
 use runtime::disk::Disk;
@@ -35,8 +45,9 @@ use runtime::simulation::{self, SimOptions, disk as simulated};
 use runtime::sync::{Semaphore, mpsc};
 use runtime::time::{self, Instant};
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
-use storage::{LogConfig, RecoveryMode};
+use storage::{Log, LogConfig, RecoveryMode};
 
 const LAG_MAX: Duration = Duration::from_secs(2);
 const ALL: FetchLimits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
@@ -106,7 +117,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
         quarantine_permits,
         repairs: mpsc::unbounded_channel().0,
         leader_lost: Default::default(),
-        jobs: changes::JobLists::default(),
+        jobs: Arc::default(),
     };
     (Arc::new(context), receiver)
 }
@@ -114,8 +125,9 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
 impl Fixture {
     /// Lets this follower serve consumers, as a response of its leader does.
     fn renew_lease(&self) {
-        let sent = self.partition.follower_position(self.partition.status().leader_epoch).unwrap();
-        self.partition.on_leader_response(&sent, Some(sent.high_watermark), monotonic_now());
+        let leader_epoch = self.partition.status().leader_epoch;
+        let sent = self.partition.locked().follower_position(leader_epoch).unwrap();
+        self.partition.locked().on_leader_response(&sent, Some(sent.high_watermark), monotonic_now());
     }
 
     async fn new(local: i32) -> Self {
@@ -137,11 +149,11 @@ impl Fixture {
     }
 
     fn configure(&self, min_insync_replicas: usize, throttled: ThrottledRoles) {
-        self.partition.set_config(ReplicaConfig { log: LogConfig::default(), min_insync_replicas, throttled });
+        self.partition.locked().set_config(ReplicaConfig { log: LogConfig::default(), min_insync_replicas, throttled });
     }
 
     fn update(&self, leader: i32, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> UpdateResult {
-        self.partition.update(
+        self.partition.locked().update(
             &PartitionUpdate {
                 leader: BrokerId::from_wire(leader),
                 leader_epoch: LeaderEpoch(leader_epoch),
@@ -166,7 +178,7 @@ impl Fixture {
 
     fn fetch(&self, follower: i32, offset: i64) -> LogReadResult {
         let (position, reader) = follower_at(follower, offset, None);
-        self.partition.fetch(&position, &reader, ALL, FetchAttempt::First).unwrap()
+        self.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::First).unwrap()
     }
 }
 
@@ -175,7 +187,7 @@ fn append(partition: &Arc<Partition>, value: &[u8], acks: Acks) -> Result<LogApp
     builder.push(WallMillis(0), None, Some(value), &[]);
     let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
     let header = BatchHeader::parse(&batch).unwrap();
-    partition.append_as_leader(&mut batch, &[header], acks)
+    partition.locked().append_as_leader(&mut batch, &[header], acks)
 }
 
 fn follower_at(follower: i32, offset: i64, high_watermark: Option<i64>) -> (FetchPosition, FetchOrigin) {
@@ -262,7 +274,7 @@ fn delayed_produce_leaves_purgatory_when_dropped_or_timed_out() {
         let cancelled = fixture.append(Acks::All).unwrap().delayed;
         drop(cancelled);
         assert_eq!(late.wait_until(soon()).await, Err(AckError::TimedOut));
-        assert!(!fixture.partition.replica.lock().purgatory.has_produces());
+        assert!(!fixture.partition.locked().purgatory().has_produces());
         fixture.fetch(2, 2);
         assert_eq!(fixture.partition.status().high_watermark, Offset(2));
     });
@@ -312,7 +324,9 @@ fn replica_declines_leadership_when_log_has_later_epoch() {
         let again = Partition::new(tp(), "orders".into(), 0, log, None, context.clone());
         let fixture = Fixture { context, partition: again, ..fixture };
         assert!(matches!(fixture.update(1, 2, 4, &[1]), UpdateResult::BehindLog));
-        assert_eq!(fixture.elect(4, 6, &[1]).leader_epoch, LeaderEpoch(4));
+        fixture.elect(4, 6, &[1]).finish().await;
+        assert!(fixture.partition.status().is_leader);
+        assert_eq!(fixture.partition.status().leader_epoch, LeaderEpoch(4));
     });
 }
 
@@ -323,9 +337,9 @@ fn delayed_fetch_wakes_followers_on_append_and_consumers_on_commit() {
         let follower = DelayedFetch::new();
         let consumer = DelayedFetch::new();
         let (position, reader) = follower_at(2, 0, Some(0));
-        fixture.partition.delay_fetch(&follower, &position, &reader, Offset(0));
+        fixture.partition.locked().delay_fetch(&follower, &position, &reader, Offset(0));
         let (position, reader) = consumer_at(0);
-        fixture.partition.delay_fetch(&consumer, &position, &reader, Offset(0));
+        fixture.partition.locked().delay_fetch(&consumer, &position, &reader, Offset(0));
         fixture.append(Acks::None).unwrap();
         let start = time::now();
         follower.ready().await;
@@ -344,7 +358,7 @@ fn follower_fetch_completes_after_linger_when_only_high_watermark_changed() {
         fixture.fetch(2, 1);
         let wait = DelayedFetch::new();
         let (position, reader) = follower_at(2, 1, Some(0));
-        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(1));
+        fixture.partition.locked().delay_fetch(&wait, &position, &reader, Offset(1));
         fixture.fetch(3, 1);
         let start = time::now();
         wait.ready().await;
@@ -352,7 +366,7 @@ fn follower_fetch_completes_after_linger_when_only_high_watermark_changed() {
         // A follower that already has the high watermark is not woken.
         let wait = DelayedFetch::new();
         let (position, reader) = follower_at(2, 1, Some(1));
-        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(1));
+        fixture.partition.locked().delay_fetch(&wait, &position, &reader, Offset(1));
         assert!(time::timeout(Duration::from_millis(500), wait.ready()).await.is_err());
     });
 }
@@ -364,12 +378,12 @@ fn delayed_fetch_wakes_immediately_when_state_changed_before_registration() {
         let wait = DelayedFetch::new();
         let (position, reader) = follower_at(2, 0, None);
         fixture.append(Acks::None).unwrap();
-        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(0));
+        fixture.partition.locked().delay_fetch(&wait, &position, &reader, Offset(0));
         wait.ready().await;
         let wait = DelayedFetch::new();
         let (position, reader) = consumer_at(0);
         fixture.update(2, 1, 1, &[1, 2]);
-        fixture.partition.delay_fetch(&wait, &position, &reader, Offset(0));
+        fixture.partition.locked().delay_fetch(&wait, &position, &reader, Offset(0));
         wait.ready().await;
     });
 }
@@ -403,7 +417,7 @@ fn replica_goes_offline_and_fails_delayed_produces_on_disk_error() {
         fixture.sim_disk.set_faults(simulated::DiskFaults::default());
         assert_eq!(code(fixture.append(Acks::Leader)), Err(ErrorCode::KafkaStorageError), "the replica stays offline");
         let (position, reader) = consumer_at(0);
-        let fetched = fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::First).map(|_| ());
+        let fetched = fixture.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::First).map(|_| ());
         assert_eq!(fetched.map_err(|error| error.error_code()), Err(ErrorCode::KafkaStorageError));
     });
 }
@@ -414,10 +428,13 @@ fn follower_waits_for_its_throttle_only_outside_isr() {
         let fixture = Fixture::new(2).await;
         fixture.configure(1, ThrottledRoles { leader: false, follower: true });
         fixture.update(1, 0, 0, &[1, 3]);
-        assert!(fixture.partition.waits_for_follower_throttle());
+        assert!(fixture.partition.locked().waits_for_follower_throttle());
         fixture.update(3, 1, 1, &[1, 2, 3]);
-        assert!(!fixture.partition.waits_for_follower_throttle(), "the new leader cannot commit without this replica");
-        assert!(fixture.partition.is_throttled_follower(), "its bytes still count");
+        assert!(
+            !fixture.partition.locked().waits_for_follower_throttle(),
+            "the new leader cannot commit without this replica"
+        );
+        assert!(fixture.partition.summary().throttled.follower, "its bytes still count");
     });
 }
 
@@ -450,14 +467,14 @@ fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
         // A batch's leader epoch occupies bytes 12 to 16, which the CRC does not cover.
         records[15] = 5;
         let append = |records: &[u8]| {
-            let position = follower.partition.follower_position(LeaderEpoch(5)).unwrap();
+            let position = follower.partition.locked().follower_position(LeaderEpoch(5)).unwrap();
             let data = replicating::LeaderData {
                 records,
                 high_watermark: Offset(0),
                 log_start_offset: Offset(0),
                 compaction: Default::default(),
             };
-            follower.partition.append_as_follower(&position, &data).map(|result| result.is_current)
+            follower.partition.locked().append_as_follower(&position, &data).map(|result| result.is_current)
         };
         assert!(append(&records).unwrap());
         for log_end_offset in [1, 0] {
@@ -475,7 +492,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
         let follower = Fixture::new(2).await;
         leader.append(Acks::None).unwrap();
         follower.update(1, 0, 0, &[1, 2]);
-        let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
+        let position = follower.partition.locked().follower_position(LeaderEpoch(0)).unwrap();
         let records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
         let data = replicating::LeaderData {
             records: &records,
@@ -483,9 +500,12 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };
-        assert!(follower.partition.append_as_follower(&position, &data).unwrap().is_current);
-        assert!(!follower.partition.append_as_follower(&position, &data).unwrap().is_current, "duplicate response");
-        let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
+        assert!(follower.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
+        assert!(
+            !follower.partition.locked().append_as_follower(&position, &data).unwrap().is_current,
+            "duplicate response"
+        );
+        let position = follower.partition.locked().follower_position(LeaderEpoch(0)).unwrap();
         assert_eq!(position.fetch_offset, Offset(1));
         follower.update(3, 1, 1, &[2, 3]);
         let late = replicating::LeaderData {
@@ -494,9 +514,12 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };
-        assert!(!follower.partition.append_as_follower(&position, &late).unwrap().is_current, "stale leader epoch");
+        assert!(
+            !follower.partition.locked().append_as_follower(&position, &late).unwrap().is_current,
+            "stale leader epoch"
+        );
         assert_eq!(follower.partition.status().high_watermark, Offset(0));
-        assert_eq!(follower.partition.follower_position(LeaderEpoch(0)), None::<FollowerPosition>);
+        assert_eq!(follower.partition.locked().follower_position(LeaderEpoch(0)), None::<FollowerPosition>);
     });
 }
 
@@ -526,12 +549,12 @@ async fn produce_result_after_shrink() -> Result<(), AckError> {
     fixture.configure(1, ThrottledRoles::default());
     let delayed = fixture.append(Acks::All).unwrap().delayed.unwrap();
     time::sleep(LAG_MAX * 2).await;
-    fixture.partition.tick();
+    fixture.partition.locked().tick();
     let proposal = fixture.proposals.try_recv().unwrap().proposal;
     let leader_epoch = proposal.leader_epoch;
     let isr = proposal.isr();
     let committed = Some(CommittedIsr { leader_epoch, partition_epoch: PartitionEpoch(1), isr, min_isr: 1 });
-    fixture.partition.on_isr_response(&proposal, &IsrResponse { error: ErrorCode::None, committed });
+    fixture.partition.locked().on_isr_response(&proposal, &IsrResponse { error: ErrorCode::None, committed });
     delayed.wait_until(soon()).await
 }
 
@@ -548,7 +571,11 @@ fn mutant_leaves_produce_waiting_after_isr_shrink() {
 async fn flushing(flush_messages: u64) -> Fixture {
     let fixture = Fixture::leading(&[1]).await;
     let log = LogConfig { flush_messages, ..LogConfig::default() };
-    fixture.partition.set_config(ReplicaConfig { log, min_insync_replicas: 1, throttled: ThrottledRoles::default() });
+    fixture.partition.locked().set_config(ReplicaConfig {
+        log,
+        min_insync_replicas: 1,
+        throttled: ThrottledRoles::default(),
+    });
     fixture
 }
 
@@ -562,10 +589,13 @@ fn record_commits_only_after_forced_flush() {
         assert_eq!(high_watermark(), Offset(0));
         for (at, delayed) in produces.into_iter().enumerate() {
             delayed.wait_until(soon()).await.unwrap();
-            assert!(high_watermark() > Offset(at as i64) && fixture.partition.recovery_point() >= high_watermark());
+            assert!(
+                high_watermark() > Offset(at as i64)
+                    && fixture.partition.locked().log().recovery_point() >= high_watermark()
+            );
         }
         fixture.append(Acks::Leader).unwrap().flush.expect("a flush is pending").finish().await.unwrap();
-        assert_eq!(fixture.partition.recovery_point(), Offset(4));
+        assert_eq!(fixture.partition.locked().log().recovery_point(), Offset(4));
     });
 }
 
@@ -615,7 +645,7 @@ fn new_leader_does_not_commit_records_with_pending_flush() {
         fixture.sim_disk.set_faults(simulated::DiskFaults::default());
         election.finish().await;
         let status = fixture.partition.status();
-        assert!(status.high_watermark <= fixture.partition.recovery_point(), "{status:?}");
+        assert!(status.high_watermark <= fixture.partition.locked().log().recovery_point(), "{status:?}");
         drop(delayed);
     });
 }

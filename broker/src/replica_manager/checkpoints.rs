@@ -8,12 +8,12 @@
 
 use super::retention::sync_before_deletion;
 use super::{Checkpoints, LogDirectory, ReplicaManager};
-use crate::partition::changes::Job;
-use crate::partition::{Partition, STALL_WAIT_MAX};
+use crate::partition::{Partition, Replica, STALL_WAIT_MAX, changes::Job};
 use collections::SortedSet;
 use futures_util::future::{join, join_all, join3};
 use metadata::config::broker_keys;
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
+use runtime::disk::Stalled;
 use runtime::sync::{Shutdown, mpsc};
 use runtime::{buggify, reachable, time};
 use std::sync::Arc;
@@ -136,7 +136,7 @@ impl ReplicaManager {
     }
 
     async fn refresh_cleaner_offsets(&self, dir_index: usize) {
-        let entry = Partition::first_dirty_offset;
+        let entry = Replica::first_dirty_offset;
         if self.is_outdated(dir_index, Job::CleanerOffsets, |all| &all.first_dirty_offsets, entry).await {
             self.checkpoint_cleaner_offsets(dir_index).await;
         }
@@ -149,7 +149,7 @@ impl ReplicaManager {
         dir_index: usize,
         job: Job,
         file: fn(&Checkpoints) -> &Checkpoint,
-        entry: fn(&Partition) -> Option<Offset>,
+        entry: fn(&Replica) -> Option<Offset>,
     ) -> bool {
         let directory = &self.directories[dir_index];
         if directory.has_failed() {
@@ -161,7 +161,8 @@ impl ReplicaManager {
         for partition in changes.replicas {
             // The most frequent job also checkpoints the topic ids of new logs.
             is_outdated |= matches!(job, Job::LogStarts) && !current.has_topic_id(&partition);
-            if file(&current).get(partition.topic(), partition.id().partition) != entry(&partition) {
+            let Ok(replica) = partition.lock() else { return false };
+            if file(&current).get(partition.topic(), partition.id().partition) != entry(&replica) {
                 partition.changes().schedule(job);
                 is_outdated = true;
             }
@@ -173,7 +174,8 @@ impl ReplicaManager {
     async fn flush_due_logs(&self, dir_index: usize) -> bool {
         let mut has_flushed = false;
         for partition in self.take_changes(Job::Flush, dir_index).replicas {
-            if let Some(flush) = partition.flush_if_due() {
+            let due = partition.lock().map(|replica| replica.flush_if_due());
+            if let Ok(Some(flush)) = due {
                 // Periodic flushes are not urgent, so they run sequentially.
                 if let Err(error) = flush.await {
                     partition.on_failure(&error);
@@ -192,7 +194,7 @@ impl ReplicaManager {
             return;
         }
         let mut current = directory.checkpoints.lock().await;
-        let next = checkpoint_of(&self.replicas_in(dir_index), high_watermark_entry);
+        let Ok(next) = checkpoint_of(&self.replicas_in(dir_index), high_watermark_entry) else { return };
         let Checkpoints { high_watermarks, unopened, .. } = &mut *current;
         let written = replace(directory, (high_watermarks, unopened), next, checkpoint::HIGH_WATERMARK).await;
         self.fail_on_error(dir_index, written);
@@ -208,12 +210,14 @@ impl ReplicaManager {
         let mut current = directory.checkpoints.lock().await;
         let Checkpoints { recovery_points, unopened, .. } = &mut *current;
         let partitions = self.replicas_in(dir_index);
-        let points = checkpoint_of(&partitions, |partition| Some(partition.recovery_point()));
+        let Ok(points) = checkpoint_of(&partitions, |replica| Some(replica.log().recovery_point())) else { return };
         let written = replace(directory, (recovery_points, unopened), points, checkpoint::RECOVERY_POINT).await;
         if written.is_ok() {
             for partition in &partitions {
-                if let Some(stored) = recovery_points.get(partition.topic(), partition.id().partition) {
-                    partition.recovery_point_stored(stored);
+                if let Some(stored) = recovery_points.get(partition.topic(), partition.id().partition)
+                    && let Ok(mut replica) = partition.lock()
+                {
+                    replica.recovery_point_stored(stored);
                 }
             }
         }
@@ -233,7 +237,7 @@ impl ReplicaManager {
             return current.log_starts.clone();
         }
         let mut replicas = self.replicas_in(dir_index);
-        let mut starts = checkpoint_of(&replicas, log_start_entry);
+        let Ok(mut starts) = checkpoint_of(&replicas, log_start_entry) else { return current.log_starts.clone() };
         let entry = |file: &Checkpoint, partition: &Partition| file.get(partition.topic(), partition.id().partition);
         replicas.retain(|partition| entry(&starts, partition) > entry(&current.log_starts, partition));
         for (partition, synced) in replicas.iter().zip(sync_before_deletion(&replicas).await) {
@@ -258,7 +262,7 @@ impl ReplicaManager {
             return;
         }
         let mut current = directory.checkpoints.lock().await;
-        let cleaned = checkpoint_of(&self.replicas_in(dir_index), Partition::first_dirty_offset);
+        let Ok(cleaned) = checkpoint_of(&self.replicas_in(dir_index), Replica::first_dirty_offset) else { return };
         let Checkpoints { first_dirty_offsets: stored, unopened, .. } = &mut *current;
         let written = replace(directory, (stored, unopened), cleaned, checkpoint::CLEANER).await;
         drop(current);
@@ -322,9 +326,13 @@ impl ReplicaManager {
     async fn close_directory(&self, dir_index: usize, broker_epoch: Option<BrokerEpoch>) {
         let directory = &self.directories[dir_index];
         let partitions = self.replicas_in(dir_index);
-        partitions.iter().for_each(|partition| partition.stop());
+        for partition in &partitions {
+            if let Ok(mut replica) = partition.lock() {
+                replica.stop();
+            }
+        }
         let mut is_clean = true;
-        for closed in join_all(partitions.iter().map(|partition| async { partition.close()?.await })).await {
+        for closed in join_all(partitions.iter().map(|partition| close_log(partition))).await {
             if let Err(error) = closed {
                 tracing::warn!(%error, "failed to close log");
                 is_clean = false;
@@ -370,23 +378,36 @@ impl ReplicaManager {
     }
 }
 
-fn high_watermark_entry(partition: &Partition) -> Option<Offset> {
-    Some(partition.status().high_watermark)
+async fn close_log(partition: &Partition) -> Result<(), LogError> {
+    let durable = match partition.lock() {
+        Ok(mut replica) => replica.close()?,
+        Err(_) => return Err(LogError::Offline { directory: partition.directory_name() }),
+    };
+    durable.await
 }
 
-fn log_start_entry(partition: &Partition) -> Option<Offset> {
-    Some(partition.status().log_start_offset).filter(|at| *at > Offset::ZERO)
+fn high_watermark_entry(replica: &Replica) -> Option<Offset> {
+    Some(replica.state().high_watermark())
 }
 
-/// Builds a checkpoint with an entry for each replica for which `offset` returns one.
-fn checkpoint_of(partitions: &[Arc<Partition>], offset: impl Fn(&Partition) -> Option<Offset>) -> Checkpoint {
+fn log_start_entry(replica: &Replica) -> Option<Offset> {
+    let start = replica.state().log_start_offset();
+    (start > Offset::ZERO).then_some(start)
+}
+
+/// Builds a checkpoint with an entry for each replica for which `entry` returns one.
+///
+/// # Errors
+/// If the lock of a replica is lost. The old file must then stay, because the new one would lack that entry.
+fn checkpoint_of(partitions: &[Arc<Partition>], entry: fn(&Replica) -> Option<Offset>) -> Result<Checkpoint, Stalled> {
     let mut checkpoint = Checkpoint::default();
     for partition in partitions {
-        if let Some(offset) = offset(partition) {
+        let offset = entry(&*partition.lock()?);
+        if let Some(offset) = offset {
             checkpoint.set(partition.topic(), partition.id().partition, offset);
         }
     }
-    checkpoint
+    Ok(checkpoint)
 }
 
 /// Rewrites a checkpoint file if its contents changed, retaining the entries of logs that could not be opened.

@@ -8,15 +8,13 @@
 //! moving to another log directory until it has moved.
 
 use super::ReplicaManager;
-use crate::partition::Partition;
-use crate::partition::changes::Job;
-use crate::partition::context::monotonic_now;
+use crate::partition::{Partition, Replica, changes::Job, context::monotonic_now};
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use metadata::config::effective::{ConfigLayers, broker_value};
 use protocol::ids::{MonotonicMillis, TopicPartition};
-use runtime::disk::DiskWork;
-use runtime::sync::Shutdown;
+use runtime::disk::{DiskWork, Stalled};
+use runtime::sync::{LockGuard, Shutdown};
 use runtime::time;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -120,17 +118,22 @@ impl ReplicaManager {
     fn dirtiest(&self, skipped: &SortedSet<TopicPartition>) -> Option<Arc<Partition>> {
         let mut status = self.cleaner();
         status.uncleanable.retain(|_, known| known.strong_count() > 0);
-        let mut compacted = self.take_scheduled(Job::Compaction);
-        compacted.retain(|partition| partition.unless_stalled(|| partition.is_compacted()) != Some(false));
-        // Time alone can make a compacted log due.
-        compacted.iter().for_each(|partition| partition.changes().schedule(Job::Compaction));
-        let hosted = compacted.into_iter().filter(|partition| self.get(partition.id()).is_some());
-        let candidates = hosted.filter(|partition| !status.is_uncleanable(partition));
-        let due = candidates.filter_map(|partition| {
-            let due = partition.unless_stalled(|| partition.due_compaction())??;
-            Some((due.dirty_ratio(), partition))
-        });
-        let mut due: Vec<_> = due.collect();
+        let mut due = Vec::new();
+        for partition in self.take_scheduled(Job::Compaction) {
+            let is_candidate = self.get(partition.id()).is_some() && !status.is_uncleanable(&partition);
+            let cleanable = match partition.lock_unless_stalled() {
+                Ok(replica) if !replica.log().config().compacts => continue,
+                Ok(replica) if is_candidate => replica.due_compaction(),
+                Ok(_) | Err(Stalled::Temporary) => None,
+                Err(Stalled::Permanent) => continue,
+            };
+            // Time alone can make a compacted log due.
+            partition.changes().schedule(Job::Compaction);
+            if let Some(cleanable) = cleanable {
+                due.push((cleanable.dirty_ratio(), partition));
+            }
+        }
+
         status.max_dirty_ratio = due.iter().map(|(ratio, _)| *ratio).fold(0.0, f64::max);
         due.retain(|(_, partition)| !skipped.contains(&partition.id()));
         let dirtiest = due.into_iter().max_by(|(one, _), (other, _)| one.total_cmp(other));
@@ -140,9 +143,8 @@ impl ReplicaManager {
     }
 
     async fn compact(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
-        let Some(compaction) = partition.begin_compaction(self.cleaner_config()) else {
-            return Err(CleanError::Changed);
-        };
+        let config = self.cleaner_config();
+        let compaction = lock(partition)?.begin_compaction(config).ok_or(CleanError::Changed)?;
         let dir_index = partition.directory();
         let (mut compaction, prepared) = on_disk_thread(partition, compaction, LogCompaction::prepare).await?;
         prepared?;
@@ -159,11 +161,12 @@ impl ReplicaManager {
             bytes_read += segment.replaced_bytes();
             bytes_written += segment.size();
             segment.sync().await?;
-            let deleted = partition.swap_in(segment)?;
+            let deleted = lock(partition)?.swap_in(segment)?;
             self.remove_segments_later(partition, deleted);
         }
-        partition.end_compaction(&compaction)?.await?;
-        partition.mark_compacted(&compaction)?;
+        let durable = lock(partition)?.end_compaction(&compaction)?;
+        durable.await?;
+        lock(partition)?.mark_compacted(&compaction)?;
         self.checkpoint_cleaner_offsets(dir_index).await;
         let from = compaction.cleanable().first_dirty;
         let to = compaction.end();
@@ -189,6 +192,11 @@ impl ReplicaManager {
         let layers = ConfigLayers::for_broker(&image, &self.properties, Some(self.context.local));
         broker_value(&layers, broker_keys::LOG_CLEANER_BACKOFF_MS).max(Duration::from_millis(1))
     }
+}
+
+/// Locks the replica for a step of its compaction, which ends without an error of its own if the lock is lost.
+fn lock(partition: &Partition) -> Result<LockGuard<'_, Replica>, CleanError> {
+    partition.lock().map_err(|_| CleanError::Changed)
 }
 
 /// Runs one I/O-heavy compaction step on a disk thread, away from the threads that serve requests.

@@ -143,7 +143,7 @@ impl ReplicaManager {
             }
             this.correct_assignment(&this.context.image.get(), &partition);
             this.update_or_defer(partition.id(), |image| {
-                partition.set_config(this.replica_config(image, &partition));
+                this.configure(image, &partition);
                 if let Some(state) = image.partition(partition.id()) {
                     this.update(&partition, state, None);
                 }

@@ -18,11 +18,12 @@ use super::checkpoints::RECOVERY_POINT_COPY;
 use super::topic_ids;
 use super::{Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, ReplicaManager, ReplicaMap, log_config};
 use crate::event::DirectoryAction;
-use crate::partition::Partition;
-use crate::partition::changes::JobLists;
-use crate::partition::context::DirAssignment;
-use crate::partition::context::{
-    CurrentImage, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
+use crate::partition::{
+    Partition, Replica,
+    context::{
+        CurrentImage, DirAssignment, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock,
+        wall_now,
+    },
 };
 use crate::throttle::Throttles;
 use crate::topic_configs::TopicConfigCache;
@@ -32,7 +33,7 @@ use metadata::config::{Properties, TopicConfig, broker_keys};
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Disk;
-use runtime::sync::{AsyncMutex, Lock, LockRank, Notify, Semaphore, mpsc};
+use runtime::sync::{AsyncMutex, Lock, LockGuard, LockRank, Notify, Semaphore, mpsc};
 use runtime::{mutated, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -176,7 +177,7 @@ impl ReplicaManager {
             quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
             repairs,
             leader_lost: Notify::new(),
-            jobs: JobLists::default(),
+            jobs: Arc::default(),
         });
         let mut logs = Vec::new();
         let mut interrupted = Vec::new();
@@ -418,7 +419,7 @@ async fn load_logs(
 async fn lower_high_watermarks(disk: &Disk, stored: &mut Checkpoint, logs: &[&Arc<Partition>]) {
     let mut lowered = stored.clone();
     for log in logs {
-        let end = log.status().log_end_offset;
+        let end = lock(log).status().log_end_offset;
         if stored.get(log.topic(), log.id().partition) > Some(end) {
             lowered.set(log.topic(), log.id().partition, end);
         }
@@ -465,9 +466,9 @@ fn incomplete_logs(
     let mut incomplete_logs = Vec::new();
     let mut ends = SortedMap::new();
     for log in logs {
-        ends.insert((&**log.topic(), log.id().partition), log.extent().end);
+        ends.insert((&**log.topic(), log.id().partition), lock(log).log().log_end_offset());
         // A replica that only lacks its first segments can lead: it hands over, or has them repaired.
-        if log.is_damaged_after_start() {
+        if lock(log).log().is_damaged_after_start() {
             incomplete_logs.push((log.topic().to_string(), log.id().partition));
         }
     }
@@ -497,7 +498,7 @@ async fn deduplicate_logs(
 ) -> Result<SortedMap<TopicPartition, Arc<Partition>>, LogDirLoadError> {
     let describe = |log: &Partition| {
         let root = opened[log.directory()].directory.disk.root();
-        let status = log.status();
+        let status = lock(log).status();
         format!("{root}/{} (offsets {} to {})", log.directory_name(), status.log_start_offset, status.log_end_offset)
     };
     let mut found: SortedMap<TopicPartition, Arc<Partition>> = SortedMap::new();
@@ -507,7 +508,10 @@ async fn deduplicate_logs(
         let Some(other) = found.insert(log.id(), log.clone()) else { continue };
         reachable!("a log was found in two directories");
         // Of two logs with the same records, the one that was in use last has seen the later deletions and elections.
-        let progress = |log: &Partition| (log.status().log_start_offset, log.latest_epoch());
+        let progress = |log: &Partition| {
+            let replica = lock(log);
+            (replica.state().log_start_offset(), replica.log().latest_epoch())
+        };
         if supersedes(&other, &log) && !(supersedes(&log, &other) && progress(&log) > progress(&other)) {
             found.insert(other.id(), other);
             redundant.push(log);
@@ -538,13 +542,19 @@ async fn deduplicate_logs(
 /// epoch at an offset are equal up to that offset (KIP-101). A log under another name is an operator's copy, and never
 /// counts.
 fn supersedes(log: &Partition, other: &Partition) -> bool {
-    let outer = log.extent();
-    let inner = other.extent();
-    let is_empty = other.status().log_start_offset == inner.end;
-    let continues = inner.last_epoch.is_some() && log.epoch_for(inner.end.plus(-1)) == inner.last_epoch;
-    let has_deleted_all = log.status().log_start_offset >= inner.end && log.latest_epoch() >= inner.last_epoch;
-    let has_all = !log.is_damaged() && outer.end >= inner.end && (is_empty || continues || has_deleted_all);
+    let inner = lock(other).extent();
+    let is_empty = lock(other).state().log_start_offset() == inner.end;
+    let replica = lock(log);
+    let outer = replica.extent();
+    let continues = inner.last_epoch.is_some() && replica.log().epoch_for(inner.end.plus(-1)) == inner.last_epoch;
+    let has_deleted_all =
+        replica.state().log_start_offset() >= inner.end && replica.log().latest_epoch() >= inner.last_epoch;
+    let has_all = !replica.is_damaged() && outer.end >= inner.end && (is_empty || continues || has_deleted_all);
     log.topic() == other.topic() && mutated!("newer-duplicate-wins", has_all, inner.compare(&outer).is_le())
+}
+
+fn lock(loaded: &Partition) -> LockGuard<'_, Replica> {
+    loaded.lock().expect("no other task has a replica before all logs are loaded")
 }
 
 /// Returns the broker's defaults, which apply to a loaded log until the metadata provides its topic's configuration.

@@ -8,13 +8,13 @@
 //! Kafka assigns the target before the swap, so its controller misses the loss of the source. An unassigned replica goes
 //! offline with any directory of its broker.
 //!
-//! The log is not compacted during the copy ([`crate::partition::compaction`]). As in Kafka, a move does not end while
+//! The log is not compacted during the copy ([`crate::partition::replica::compaction`]). As in Kafka, a move does not end while
 //! records arrive faster than its throttle allows.
 //!
 //! A damaged log is repaired by a move, within its own log directory unless another move is running.
 //!
 //! A move that a restart interrupts starts over: the unfinished future log identifies the target directory.
-//! [`crate::partition::moving`], not this module, decides whether an append is allowed.
+//! [`crate::partition::replica::moving`], not this module, decides whether an append is allowed.
 //!
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
 //! the one that contains the other (`broker/src/replica_manager/loading.rs`).
@@ -24,14 +24,18 @@ mod plan;
 
 use super::{ReplicaManager, removal::remove_directory};
 use crate::event::DirectoryAction;
-use crate::partition::Partition;
-use crate::partition::context::{DirAssignment, wall_now};
-use crate::partition::moving::{FreezeGuard, MoveSource};
+use crate::partition::{
+    Partition,
+    context::{DirAssignment, wall_now},
+    replica::moving::{FreezeGuard, MoveSource},
+    storage_error,
+};
 use copying::FutureLog;
 use metadata::image::Image;
 use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{DirectoryId, PartitionIndex, TopicPartition};
+use runtime::disk::Stalled;
 use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -86,6 +90,12 @@ enum MoveError {
     Append(#[from] AppendError),
 }
 
+impl From<Stalled> for MoveError {
+    fn from(_: Stalled) -> Self {
+        Self::Offline
+    }
+}
+
 impl MoveError {
     /// Returns whether the error is a failure of the target disk. A full disk does not count.
     fn is_target_disk_failure(&self) -> bool {
@@ -104,7 +114,7 @@ impl MoveProgress {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(MoveError::Cancelled);
         }
-        if partition.is_offline() { Err(MoveError::Offline) } else { Ok(()) }
+        if partition.lock()?.is_offline() { Err(MoveError::Offline) } else { Ok(()) }
     }
 }
 
@@ -136,7 +146,7 @@ impl ReplicaManager {
             self.moves.lock().preferred.insert(tp, to);
             return Err(ErrorCode::ReplicaNotAvailable);
         };
-        if partition.unless_stalled(|| partition.move_source()).flatten().is_none() {
+        if partition.lock_unless_stalled().map_err(storage_error)?.is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }
         self.start_move(partition, to);
@@ -179,11 +189,12 @@ impl ReplicaManager {
         let describe = |(tp, progress): (TopicPartition, Arc<MoveProgress>)| {
             let partition = self.get(tp).filter(|partition| partition.directory() != number)?;
             let end_offset = progress.end_offset.load(Ordering::Relaxed);
+            let log_end_offset = partition.lock_unless_stalled().ok()?.state().log_end_offset();
             Some(FutureReplica {
                 topic: partition.topic().clone(),
                 partition: tp.partition,
                 size: progress.bytes.load(Ordering::Relaxed),
-                lag: (partition.unless_stalled(|| partition.status())?.log_end_offset.0 - end_offset).max(0),
+                lag: (log_end_offset.0 - end_offset).max(0),
             })
         };
         moving.into_iter().filter_map(describe).collect()
@@ -275,8 +286,8 @@ impl ReplicaManager {
         progress: &Arc<MoveProgress>,
     ) -> Result<(), MoveError> {
         progress.check(partition)?;
-        let _pause = partition.pause_compaction();
-        let origin = &partition.move_source().ok_or(MoveError::Offline)?;
+        let _pause = partition.lock()?.pause_compaction();
+        let origin = &partition.lock()?.move_source().ok_or(MoveError::Offline)?;
         let disk = self.directories[to].disk.clone();
         let tp = partition.id();
         let is_in_place = partition.directory() == to;
@@ -286,7 +297,7 @@ impl ReplicaManager {
         }
         if partition.sync_new_damage().await {
             self.write_recovery_points(partition.directory()).await;
-            partition.locate_damage().await;
+            partition.locate_damage().await?;
         }
         let mut copy = FutureLog {
             manager: self,
@@ -308,7 +319,7 @@ impl ReplicaManager {
             self.await_assignment(partition, to, progress).await?;
             copy.converge().await?;
         }
-        let held = partition.freeze(origin).ok_or(MoveError::Changed)?;
+        let held = partition.lock()?.freeze(origin).ok_or(MoveError::Changed)?;
         copy.catch_up(true).await?;
         let mut copy = copy.log;
         copy.close()?.await?;
@@ -331,7 +342,7 @@ impl ReplicaManager {
     ) -> Result<(), MoveError> {
         let number = partition.directory();
         // Another replica may have compacted its part less far.
-        partition.forget_compaction();
+        partition.lock()?.forget_compaction();
         self.checkpoint_cleaner_offsets(number).await;
         let checkpoints = self.directories[number].checkpoints.lock().await;
         if checkpoints.first_dirty_offsets.get(partition.topic(), partition.id().partition).is_some() {
@@ -345,9 +356,11 @@ impl ReplicaManager {
             return Ok(());
         }
         drop(held);
-        match is_kept {
-            true => drop(self.directories[number].strays.fetch_add(1, Ordering::Relaxed)),
-            false => self.remove_later(number, retired, partition.file_delete_delay()),
+        if is_kept {
+            self.directories[number].strays.fetch_add(1, Ordering::Relaxed);
+        } else {
+            let delay = partition.lock()?.file_delete_delay();
+            self.remove_later(number, retired, delay);
         }
         Ok(())
     }
@@ -368,9 +381,11 @@ impl ReplicaManager {
         let io = |error| LogError::Malformed { path: final_name.clone(), reason: format!("rename failed: {error}") };
         disk.rename(name, &final_name).map_err(io)?;
         disk.sync_directory("").await.map_err(io)?;
-        let start_state = (RecoveryMode::Clean, partition.status().log_start_offset);
+        // The copy has the name of a log now, so it must be swapped in or removed below, even if the lock is lost.
+        let current = || partition.lock().ok()?.move_source();
+        let start_state = (RecoveryMode::Clean, current().as_ref().unwrap_or(view).log.offsets.start);
         let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
-        let is_kept = partition.move_source().is_some_and(|now| now.is_kept);
+        let is_kept = current().is_some_and(|now| now.is_kept);
         let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));
         drop(held);
         match switched {
@@ -403,9 +418,10 @@ impl ReplicaManager {
         for (topic, partition, to) in interrupted {
             let Some(topic) = image.topic_by_name(&topic) else { continue };
             let Some(replica) = self.get(TopicPartition { topic_id: topic.id, partition }) else { continue };
-            match replica.directory() == to {
-                true => drop(replica.unless_stalled(|| replica.request_repair())),
-                false => self.start_move(replica, to),
+            if replica.directory() != to {
+                self.start_move(replica, to);
+            } else if let Ok(mut locked) = replica.lock_unless_stalled() {
+                locked.request_repair();
             }
         }
     }

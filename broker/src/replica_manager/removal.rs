@@ -2,13 +2,15 @@
 //!
 //! A replica that leaves the assignment quarantines its whole log if an unclean leader election may have passed
 //! its records over.
+//!
+//! The log of a replica whose lock is lost stays where it is. The next start quarantines it.
 
 use super::{FetcherCommand, HostedPartition, ReplicaManager};
 use crate::event::ReplicaEvent;
 use crate::partition::Partition;
 use metadata::image::Image;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
-use runtime::disk::{Disk, DiskWork};
+use runtime::disk::{Disk, DiskWork, Stalled};
 use runtime::{mutated, observe, reachable, task, time};
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -30,7 +32,8 @@ impl ReplicaManager {
         let Some(HostedPartition::Online(partition)) = removed else { return };
         partition.changes().on_added_or_removed();
         self.stop_copying(tp);
-        let may_have_last_copy = image.partition(tp).is_some() && partition.predates_unclean_election();
+        let Ok(is_passed_over) = partition.lock().map(|replica| replica.predates_unclean_election()) else { return };
+        let may_have_last_copy = image.partition(tp).is_some() && is_passed_over;
         if mutated!("truncates-without-copy", may_have_last_copy, false) {
             reachable!("a replica that is removed after an unclean election is quarantined");
             tracing::warn!(
@@ -46,8 +49,9 @@ impl ReplicaManager {
 
     /// Stops serving a replica and quarantines its log.
     fn quarantine_replica(self: &Arc<Self>, partition: &Partition) {
-        partition.abandon();
-        self.reserve_name_while_busy(partition);
+        if self.abandon(partition).is_err() {
+            return;
+        }
         self.quarantine(partition.directory(), &partition.directory_name());
         observe_quarantine(partition.id());
     }
@@ -115,10 +119,14 @@ impl ReplicaManager {
     /// Renames the directory of a removed replica, and deletes it after `file.delete.delay.ms` so that in-flight
     /// fetches can still read its files.
     pub(super) fn delete(self: &Arc<Self>, partition: &Arc<Partition>) {
-        let delay = partition.file_delete_delay();
-        partition.abandon();
-        self.reserve_name_while_busy(partition);
-        match partition.delete() {
+        if self.abandon(partition).is_err() {
+            return;
+        }
+        let Ok(replica) = partition.lock() else { return };
+        let delay = replica.file_delete_delay();
+        let renamed = replica.log().mark_deleted();
+        drop(replica);
+        match renamed {
             Ok(renamed) => self.remove_later(partition.directory(), renamed, delay),
             Err(error) => {
                 partition.on_failure(&error);
@@ -127,11 +135,17 @@ impl ReplicaManager {
         }
     }
 
-    /// Reserves the directory name of a log until its pending writes have finished, so that no new log takes it.
-    pub(super) fn reserve_name_while_busy(self: &Arc<Self>, partition: &Partition) {
+    /// Stops a replica and its writes. Reserves its directory name until those in flight have finished, so that no new
+    /// log takes it.
+    fn abandon(self: &Arc<Self>, partition: &Partition) -> Result<(), Stalled> {
+        let mut replica = partition.lock()?;
+        replica.abandon();
+        let pending_writes = replica.log().wait_for_tasks();
+        drop(replica);
+
         let name = partition.directory_name();
         let partitions = self.clone();
-        if let Some(ended) = partition.pending_io()
+        if let Some(ended) = pending_writes
             && self.replicas.lock().creating.insert(name.clone())
         {
             task::spawn("replica-removal", async move {
@@ -139,6 +153,7 @@ impl ReplicaManager {
                 partitions.replicas.lock().creating.remove(&name);
             });
         }
+        Ok(())
     }
 
     /// Like [`Self::delete`], for a log that no longer belongs to a replica.

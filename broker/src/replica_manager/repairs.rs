@@ -6,6 +6,7 @@ use super::peers::Peers;
 use crate::inter_broker::InterBrokerClient;
 use crate::partition::Partition;
 use protocol::ids::TopicPartition;
+use runtime::disk::Stalled;
 use runtime::sync::{Shutdown, mpsc};
 use runtime::{task, time};
 use std::sync::Arc;
@@ -34,16 +35,17 @@ impl ReplicaManager {
         let tp = partition.id();
         let mut peers = Peers::default();
         loop {
-            match partition.unless_stalled(|| (partition.needs_repair(), partition.status())) {
-                Some((false, _)) => return,
-                Some((true, status)) => {
-                    self.start_rebuild(&partition);
-                    if status.is_leader {
-                        peers.refresh(&self, tp).await;
-                        self.offer_leadership(&partition, &peers);
-                    }
+            let is_leader = match partition.lock_unless_stalled() {
+                Ok(replica) if replica.needs_repair() => Some(replica.state().is_leader()),
+                Err(Stalled::Temporary) => None,
+                Ok(_) | Err(Stalled::Permanent) => return,
+            };
+            if let Some(is_leader) = is_leader {
+                self.start_rebuild(&partition);
+                if is_leader {
+                    peers.refresh(&self, tp).await;
+                    self.offer_leadership(&partition, &peers);
                 }
-                None => {}
             }
             time::sleep(RETRY_BACKOFF).await;
         }
@@ -53,10 +55,11 @@ impl ReplicaManager {
     fn offer_leadership(&self, partition: &Partition, peers: &Peers) {
         let image = self.context.image.get();
         let Some(state) = image.partition(partition.id()) else { return };
-        let Some(own) = partition.unless_stalled(|| partition.move_source()).flatten() else { return };
+        let Ok(mut replica) = partition.lock_unless_stalled() else { return };
+        let Some(own) = replica.move_source() else { return };
         let electable = if state.isr.len() > 1 { &state.isr } else { &state.elr };
         if peers.logs.iter().any(|(broker, log)| electable.contains(broker) && log.condition < own.log.condition) {
-            partition.unless_stalled(|| partition.resign(state.leader_epoch));
+            replica.resign(state.leader_epoch);
             self.context.leader_lost.notify_one();
         }
     }

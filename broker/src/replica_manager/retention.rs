@@ -6,7 +6,7 @@
 //!
 //! - `broker/storage/src/retention.rs` selects the segments by `retention.ms` and `retention.bytes`.
 //! - `broker/src/expiry.rs` supplies the time, and ignores a wall clock that has just jumped forward.
-//! - `broker/src/partition/deletion.rs` advances the log start offset, also for DeleteRecords.
+//! - `broker/src/partition/replica/deletion.rs` advances the log start offset, also for DeleteRecords.
 //! - `broker/src/replica_manager/checkpoints.rs` runs the periodic check and checkpoints that offset.
 //! - `broker/storage/src/log/deletion.rs` deletes the segments.
 //!
@@ -42,7 +42,13 @@ impl ReplicaManager {
             return;
         }
         let replicas = self.all().into_iter().filter(|partition| partition.directory() == dir_index);
-        let retired: Vec<Arc<Partition>> = replicas.filter(|partition| partition.apply_retention()).collect();
+        let mut retired = Vec::new();
+        for partition in replicas {
+            let has_old_segments = partition.lock().map(|mut replica| replica.apply_retention());
+            if has_old_segments == Ok(true) {
+                retired.push(partition);
+            }
+        }
         if retired.is_empty() {
             return;
         }
@@ -52,7 +58,9 @@ impl ReplicaManager {
         // A replica that moved in the meantime is checkpointed in another log directory.
         for (partition, synced) in retired.into_iter().zip(synced).filter(|(it, _)| it.directory() == dir_index) {
             let Some(below) = stored.get(partition.topic(), partition.id().partition).min(synced) else { continue };
-            let deleted = partition.delete_segments_below(below);
+            let Ok(mut replica) = partition.lock() else { return };
+            let deleted = replica.delete_segments_below(below);
+            drop(replica);
             self.remove_segments_later(&partition, deleted);
         }
     }
@@ -80,9 +88,10 @@ impl ReplicaManager {
             return;
         }
         let disk = self.directories[partition.directory()].disk.clone();
+        let Ok(configured_delay) = partition.lock().map(|replica| replica.file_delete_delay()) else { return };
         // In-flight fetches hold the files open, so the delay only benefits operators who look for them.
         let is_nearly_full = directory::is_nearly_full(&disk);
-        let delay = if is_nearly_full { Duration::ZERO } else { partition.file_delete_delay() };
+        let delay = if is_nearly_full { Duration::ZERO } else { configured_delay };
         tracing::info!(partition = %partition.id(), topic = %partition.topic(), "deleting old log segments");
         task::spawn("segment-deletion", async move {
             time::sleep(delay).await;

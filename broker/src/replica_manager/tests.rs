@@ -11,8 +11,12 @@ mod moving;
 mod topic_ids;
 
 use super::*;
-use crate::partition::appending::{Acks, AppendError, LogAppendResult};
-use crate::partition::rejection::AppendRejection;
+use crate::partition::{
+    Replica,
+    acknowledgement::Acks,
+    rejection::AppendRejection,
+    replica::appending::{AppendError, LogAppendResult},
+};
 use metadata::delta::Delta;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::compression::Compression;
@@ -213,11 +217,15 @@ fn try_append(partition: &Arc<Partition>) -> Result<LogAppendResult, AppendError
 }
 
 fn try_append_value(partition: &Arc<Partition>, value: &[u8]) -> Result<LogAppendResult, AppendError> {
+    append_to(&mut partition.locked(), value)
+}
+
+fn append_to(replica: &mut Replica, value: &[u8]) -> Result<LogAppendResult, AppendError> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(WallMillis(0), None, Some(value), &[]);
     let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
     let header = BatchHeader::parse(&batch).unwrap();
-    partition.append_as_leader(&mut batch, &[header], Acks::Leader)
+    replica.append_as_leader(&mut batch, &[header], Acks::Leader)
 }
 
 #[test]
@@ -310,7 +318,8 @@ fn checkpointed_high_watermark_survives_power_loss() {
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         append(&partition);
-        partition.close().unwrap().await.unwrap();
+        let closed = partition.locked().close().unwrap();
+        closed.await.unwrap();
         fixture.partitions().write_high_watermarks(0).await;
         drop(partition);
         fixture.disk.power_loss();
@@ -360,7 +369,8 @@ fn recreated_topic_does_not_inherit_checkpoints() {
         fixture.create_topic(2, 1);
         let new = fixture.await_leader(2).await;
         append(&new);
-        new.close().unwrap().await.unwrap();
+        let closed = new.locked().close().unwrap();
+        closed.await.unwrap();
         drop((old, new));
         fixture.disk.power_loss();
         fixture.start().await;
@@ -379,8 +389,11 @@ fn recreated_topic_gets_new_log() {
         let old = fixture.await_leader(1).await;
         append(&old);
         fixture.delete_topic(1);
-        let rejected = old.append_as_leader(&mut [], &[], Acks::Leader).map(|_| ());
-        assert!(matches!(rejected, Err(crate::partition::appending::AppendError::Rejected(AppendRejection::Offline))));
+        let rejected = old.locked().append_as_leader(&mut [], &[], Acks::Leader).map(|_| ());
+        assert!(matches!(
+            rejected,
+            Err(crate::partition::replica::appending::AppendError::Rejected(AppendRejection::Offline))
+        ));
         fixture.create_topic(2, 1);
         let new = fixture.await_leader(2).await;
         assert_eq!(new.status().log_end_offset, Offset(0));
@@ -496,7 +509,7 @@ fn disk_failure_takes_only_its_replicas_offline_and_new_logs_use_other_disk() {
         let (_trigger, stop) = runtime::sync::shutdown();
         task::spawn("replica-manager", fixture.partitions().clone().run(stop));
         fixture.disk.set_faults(simulated::DiskFaults { offline: true, ..simulated::DiskFaults::default() });
-        let rejected = first.append_as_leader(&mut [], &[], Acks::Leader).map(|_| ()).unwrap_err();
+        let rejected = first.locked().append_as_leader(&mut [], &[], Acks::Leader).map(|_| ()).unwrap_err();
         assert_eq!(rejected.error_code(), ErrorCode::KafkaStorageError);
         for _ in 0..100 {
             time::sleep(Duration::from_millis(5)).await;
@@ -521,7 +534,7 @@ fn failure_of_only_disk_leaves_no_directory_online() {
         task::spawn("replica-manager", fixture.partitions().clone().run(stop));
         fixture.disk.set_faults(simulated::DiskFaults { offline: true, ..simulated::DiskFaults::default() });
         let mut batch = [0; 0];
-        let failed = partition.append_as_leader(&mut batch, &[], Acks::Leader).map(|_| ());
+        let failed = partition.locked().append_as_leader(&mut batch, &[], Acks::Leader).map(|_| ());
         assert!(failed.is_err(), "{failed:?}");
         time::timeout(Duration::from_secs(1), fixture.partitions().all_directories_failed())
             .await
@@ -556,6 +569,7 @@ const OFFLINE: simulated::DiskFaults = simulated::DiskFaults {
     slow_read: 0,
     slow_append: 0,
     throttled_write_ms: 0,
+    stalled_lock: 0,
     no_space: false,
     offline: true,
 };
@@ -612,7 +626,7 @@ fn directory_stays_online_when_full_disk_prevents_checkpoint() {
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&partition));
-        partition.delete_records(Some(Offset(2))).unwrap();
+        partition.locked().delete_records(Some(Offset(2))).unwrap();
         let stored = |checkpoint: Checkpoint| checkpoint.get(partition.topic(), PartitionIndex(0));
         fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..simulated::DiskFaults::default() });
         assert_eq!(stored(fixture.partitions().checkpoint_log_starts(0).await), None);

@@ -84,7 +84,9 @@ impl ReplicaManager {
         let is_assigned = image.partition(tp).is_some_and(|state| state.replicas.contains(&self.context.local));
         let Some(partition) = self.replicas.lock().unclaimed.get(&tp).filter(|_| !is_assigned).cloned() else { return };
         tracing::warn!(partition = %tp, topic = %partition.topic(), "quarantining stray log: replica is not assigned to this broker");
-        partition.stop();
+        if let Ok(mut replica) = partition.lock() {
+            replica.stop();
+        }
         self.quarantine(partition.directory(), &partition.directory_name());
         observe_quarantine(tp);
         // Another log may reuse the directory name only after this point.
@@ -115,15 +117,17 @@ impl ReplicaManager {
             |this, image, tp| {
                 if let Some(partition) = this.get(tp) {
                     reachable!("replica configuration changed");
-                    partition.set_config(this.replica_config(image, &partition));
+                    this.configure(image, &partition);
                 }
             },
         );
     }
 
     fn on_brokers_changed(&self, tp: TopicPartition) {
-        if let Some(partition) = self.get(tp) {
-            partition.on_brokers_changed();
+        if let Some(partition) = self.get(tp)
+            && let Ok(mut replica) = partition.lock()
+        {
+            replica.on_brokers_changed();
         }
     }
 

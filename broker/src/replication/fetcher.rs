@@ -20,11 +20,16 @@ pub use partitions::FetcherPartitions;
 
 use super::session::{FetchRequestData, FetchSessionHandler};
 use super::truncation;
-use crate::partition::Partition;
-use crate::partition::context::{ReplicaContext, monotonic_now};
-use crate::partition::flushing::PendingFlush;
-use crate::partition::replicating::{FollowerAppendError, LeaderData, ReplicationResult};
-use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
+use crate::partition::{
+    Partition, Replica,
+    context::{ReplicaContext, monotonic_now},
+    position::{EpochEnd, FollowerPosition, Truncation},
+    replica::{
+        flushing::PendingFlush,
+        replicating::{FollowerAppendError, LeaderData, ReplicationResult},
+    },
+    storage_error,
+};
 use connection::{ClientError, Connection, ConnectionOptions, PendingResponse};
 use futures_util::future::join_all;
 use partitions::{FetcherId, Visit};
@@ -115,7 +120,11 @@ enum FetchFailure {
 
 /// The result of processing one partition of a fetch response.
 enum FetchStep {
-    Done(ReplicationResult),
+    Done {
+        flush: Option<PendingFlush>,
+        /// Whether the log has reached the leader's high watermark.
+        has_caught_up: bool,
+    },
     /// The fetch offset is outside the leader's log: the follower must look up the leader's offsets.
     OutOfRange,
     /// The log is empty and starts inside the batch with this base offset.
@@ -300,11 +309,10 @@ impl Fetcher {
                 let Some(partition) = self.followed.current(&tp, sent.leader_epoch) else { continue };
                 let Some(step) = self.process_unless_slow(&partition, &sent, data) else { continue };
                 match step {
-                    FetchStep::Done(copied) => {
-                        let end = partition.status().log_end_offset;
-                        self.followed.on_success(&tp, sent.leader_epoch, Offset(data.high_watermark) <= end);
+                    FetchStep::Done { flush, has_caught_up } => {
+                        self.followed.on_success(&tp, sent.leader_epoch, has_caught_up);
                         self.charge_throttle(&partition, data);
-                        flushes.extend(copied.flush);
+                        flushes.extend(flush);
                     }
                     FetchStep::OutOfRange => out_of_range.push((tp, sent, partition)),
                     FetchStep::InsideBatch(base_offset) => inside.push((tp, sent, partition, base_offset, data)),
@@ -319,7 +327,9 @@ impl Fetcher {
             }
         }
         for (tp, sent, partition) in out_of_range {
-            self.reset(&tp, &sent, &partition).await;
+            if let Err(error) = self.reset(&sent, &partition).await {
+                self.backoff(&tp, sent.leader_epoch, error);
+            }
         }
         if !flushes.is_empty() {
             // A failed flush takes its replica offline.
@@ -331,45 +341,30 @@ impl Fetcher {
     /// Charges the bytes fetched for a throttled replica to the follower throttle.
     fn charge_throttle(&self, partition: &Partition, data: &PartitionData) {
         let bytes = data.records.as_ref().map_or(0, |records| records.len() as u64);
-        if bytes > 0 && partition.is_throttled_follower() {
+        if bytes > 0 && partition.summary().throttled.follower {
             self.context.throttles.followers.record(bytes, monotonic_now());
         }
     }
 
     /// Handles `OFFSET_OUT_OF_RANGE`: looks up the leader's log start and end offsets, and truncates accordingly.
-    async fn reset(&mut self, tp: &TopicPartition, sent: &FollowerPosition, partition: &Arc<Partition>) {
-        let ends = match self.list_offset(partition, sent.leader_epoch, -2).await {
-            Ok(start) => self.list_offset(partition, sent.leader_epoch, -1).await.map(|end| (start, end)),
-            Err(error) => Err(error),
-        };
-        let reset = match ends {
-            Ok((start, end)) => {
-                tracing::info!(partition = %tp, offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0, "fetch offset out of range");
-                let mut stays = false;
-                let copied = partition.truncate(sent, |view| {
-                    let cut = truncation::on_out_of_range(view.log_end_offset, start, end);
-                    stays = cut == Truncation::None;
-                    cut
-                });
-                if stays
-                    && runtime::mutated!(
-                        "corrupt-epoch-is-trusted",
-                        sent.last_fetched_epoch > Some(sent.leader_epoch),
-                        false
-                    )
-                {
-                    partition.discard_last_epoch(sent).map_err(|error| error.error_code())
-                } else if stays {
-                    Err(ErrorCode::OffsetOutOfRange)
-                } else {
-                    copied.map_err(|error| error.error_code())
-                }
+    async fn reset(&mut self, sent: &FollowerPosition, partition: &Partition) -> Result<(), ErrorCode> {
+        let start = self.list_offset(partition, sent.leader_epoch, -2).await?;
+        let end = self.list_offset(partition, sent.leader_epoch, -1).await?;
+        tracing::info!(
+            partition = %partition.id(), offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0,
+            "fetch offset out of range"
+        );
+
+        let mut replica = partition.lock().map_err(storage_error)?;
+        let has_corrupt_epoch = sent.last_fetched_epoch > Some(sent.leader_epoch);
+        let truncated = match truncation::on_out_of_range(sent.fetch_offset, start, end) {
+            Truncation::None if runtime::mutated!("corrupt-epoch-is-trusted", has_corrupt_epoch, false) => {
+                replica.discard_last_epoch(sent)
             }
-            Err(error) => Err(error),
+            Truncation::None => return Err(ErrorCode::OffsetOutOfRange),
+            truncation => replica.truncate(sent, |_| truncation),
         };
-        if let Err(error) = reset {
-            self.backoff(tp, sent.leader_epoch, error);
-        }
+        truncated.map(drop).map_err(|error| error.error_code())
     }
 
     /// Requests the leader's earliest (-2) or latest (-1) offset with ListOffsets.
@@ -405,13 +400,13 @@ impl Fetcher {
 }
 
 /// Returns the first batch's base offset if the log is empty and starts inside that batch, as after DeleteRecords.
-fn enclosing_batch(partition: &Partition, sent: &FollowerPosition, records: &[u8]) -> Option<Offset> {
+fn enclosing_batch(replica: &Replica, sent: &FollowerPosition, records: &[u8]) -> Option<Offset> {
     let first = BatchHeader::parse(records).ok()?;
     let last_offset = first.base_offset.plus(i64::from(first.last_offset_delta));
     let is_inside = first.base_offset < sent.fetch_offset && sent.fetch_offset <= last_offset;
-    let standing = is_inside.then(|| partition.status())?;
-    (standing.log_start_offset == sent.fetch_offset && standing.log_end_offset == sent.fetch_offset)
-        .then_some(first.base_offset)
+    let state = replica.state();
+    let is_empty = state.log_start_offset() == sent.fetch_offset && state.log_end_offset() == sent.fetch_offset;
+    (is_inside && is_empty).then_some(first.base_offset)
 }
 
 /// Restarts an empty log at the batch that contains its start offset, and appends that batch immediately because the
@@ -423,14 +418,17 @@ async fn restart_at_batch(
     data: &PartitionData,
 ) -> Result<ReplicationResult, ErrorCode> {
     reachable!("an empty log restarts at the batch that contains the leader's log start offset");
-    let restarted =
-        partition.truncate(sent, |_| Truncation::RestartAt(base_offset)).map_err(|error| error.error_code())?;
+    let restarted = partition.lock().map_err(storage_error)?.truncate(sent, |_| Truncation::RestartAt(base_offset));
+    let restarted = restarted.map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.pending_sync {
         // A failed sync takes the replica offline, and the append below then fails.
         let _ = settled.await;
     }
     let sent = FollowerPosition { fetch_offset: base_offset, ..*sent };
-    let append = || partition.append_as_follower(&sent, &leader_data(data)).map_err(|error| error.error_code());
+    let append = || {
+        let mut replica = partition.lock().map_err(storage_error)?;
+        replica.append_as_follower(&sent, &leader_data(data)).map_err(|error| error.error_code())
+    };
     match append()? {
         ReplicationResult { pending_sync: Some(settled), .. } => {
             let _ = settled.await;
@@ -456,29 +454,37 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
         ErrorCode::OffsetOutOfRange => return FetchStep::OutOfRange,
         error => return FetchStep::Retry(error),
     }
+    let mut replica = match partition.lock() {
+        Ok(replica) => replica,
+        Err(stalled) => return FetchStep::Retry(storage_error(stalled)),
+    };
     let done = if data.diverging_epoch.end_offset >= 0 {
         let leader = EpochEnd {
             leader_epoch: LeaderEpoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         };
-        let copied = partition.truncate(sent, |view| {
+        let copied = replica.truncate(sent, |view| {
             let to = truncation::truncate_to(leader, view.epoch_end(leader.leader_epoch), view.log_end_offset);
             truncation::truncation_for(to, Offset(data.log_start_offset))
         });
         copied.map_err(|error| error.error_code())
     } else {
         let leader_data = leader_data(data);
-        if let Some(base_offset) = enclosing_batch(partition, sent, leader_data.records) {
+        if let Some(base_offset) = enclosing_batch(&replica, sent, leader_data.records) {
             return FetchStep::InsideBatch(base_offset);
         }
-        partition.append_as_follower(sent, &leader_data).map_err(|error| {
+        replica.append_as_follower(sent, &leader_data).map_err(|error| {
             if !matches!(error, FollowerAppendError::Rebuilding) {
                 tracing::warn!(partition = %partition.id(), %error, "follower failed to append fetched records");
             }
             error.error_code()
         })
     };
-    done.map_or_else(FetchStep::Retry, FetchStep::Done)
+    let has_caught_up = replica.state().log_end_offset() >= Offset(data.high_watermark);
+    match done {
+        Ok(result) => FetchStep::Done { flush: result.flush, has_caught_up },
+        Err(error) => FetchStep::Retry(error),
+    }
 }
 
 fn backoff(failures: u32, max: Duration) -> Duration {

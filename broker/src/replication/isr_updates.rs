@@ -21,6 +21,7 @@ use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse,
     alter_partition_request::{BrokerState, PartitionData, TopicData},
 };
+use runtime::disk::Stalled;
 use runtime::sync::{Shutdown, mpsc};
 use runtime::time::{self, Instant};
 use runtime::{buggify, mutated, rand};
@@ -165,14 +166,15 @@ impl AlterPartitionManager {
 
     fn deliver(&mut self, tp: TopicPartition, proposal: IsrProposal, response: IsrResponse) {
         let Some(partition) = self.partitions.get(tp) else { return };
-        match partition.unless_stalled(|| partition.on_isr_response(&proposal, &response)) {
-            Some(None) => {}
-            Some(Some(retry)) => {
+        let retry = partition.lock_unless_stalled().map(|mut replica| replica.on_isr_response(&proposal, &response));
+        match retry {
+            Ok(None) | Err(Stalled::Permanent) => {}
+            Ok(Some(retry)) => {
                 // A newer pending proposal takes precedence.
                 self.pending.entry(tp).or_insert(retry);
                 self.not_before = time::now() + RETRY_BACKOFF;
             }
-            None => self.undelivered.push((tp, proposal, response)),
+            Err(Stalled::Temporary) => self.undelivered.push((tp, proposal, response)),
         }
     }
 }

@@ -5,12 +5,13 @@
 //! does not wait for it. Reports are repeated every second.
 
 use crate::controller_link::ControllerLink;
-use crate::partition::Partition;
+use crate::partition::Replica;
 use crate::replica_manager::ReplicaManager;
 use metadata::image::PartitionImage;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, TopicPartition};
 use protocol::internal::{REPORTED_REPLICAS_MAX, ReplicaLogInfo, ReplicaLogInfoRequest};
+use runtime::disk::Stalled;
 use runtime::sync::Shutdown;
 use runtime::time;
 use std::sync::Arc;
@@ -60,34 +61,52 @@ pub async fn run(
 fn leaderless(partitions: &ReplicaManager) -> (Vec<ReplicaLogInfo>, bool) {
     let image = partitions.context().image.get();
     let local = partitions.context().local;
-    let leaderless = |tp: TopicPartition| image.partition(tp).filter(|state| state.leader.is_none());
-    let describe = |replica: &Partition| {
-        let cannot_lead = |state: &&PartitionImage| {
-            state.leader == Some(local)
-                && (replica.latest_epoch() > Some(state.leader_epoch) || replica.resigns_in(state.leader_epoch))
-        };
-        let state = leaderless(replica.id()).or_else(|| image.partition(replica.id()).filter(cannot_lead))?;
-        Some(match replica.is_offline() {
-            true => empty_info(replica.id(), state),
-            false => ReplicaLogInfo {
-                log: Some(replica.extent()),
-                is_corrupt: match state.leader {
-                    Some(_) => replica.is_damaged(),
-                    // Missing first segments do not change where a log ends, so they must not delay an election.
-                    None => replica.is_damaged_after_start(),
-                },
-                is_placeholder: replica.is_placeholder(),
-                ..empty_info(replica.id(), state)
-            },
-        })
+    let mut infos = Vec::new();
+    let mut is_complete = true;
+    for partition in partitions.all() {
+        let tp = partition.id();
+        let Some(state) = image.partition(tp) else { continue };
+        let is_leaderless = state.leader.is_none();
+        if !is_leaderless && state.leader != Some(local) {
+            continue;
+        }
+        match partition.lock_unless_stalled() {
+            Ok(replica) if is_leaderless || cannot_lead(&replica, state) => infos.push(log_info(tp, state, &replica)),
+            Err(Stalled::Permanent) if is_leaderless => infos.push(empty_info(tp, state)),
+            Err(Stalled::Temporary) => is_complete = false,
+            Ok(_) | Err(Stalled::Permanent) => {}
+        }
+    }
+    for tp in partitions.without_log() {
+        if let Some(state) = image.partition(tp)
+            && state.leader.is_none()
+            && state.replicas.contains(&local)
+        {
+            infos.push(empty_info(tp, state));
+        }
+    }
+    (infos, is_complete)
+}
+
+fn cannot_lead(replica: &Replica, state: &PartitionImage) -> bool {
+    replica.log().latest_epoch() > Some(state.leader_epoch) || replica.resigns_in(state.leader_epoch)
+}
+
+fn log_info(tp: TopicPartition, state: &PartitionImage, replica: &Replica) -> ReplicaLogInfo {
+    if replica.is_offline() {
+        return empty_info(tp, state);
+    }
+    let is_corrupt = match state.leader {
+        Some(_) => replica.is_damaged(),
+        // Missing first segments do not change where a log ends, so they must not delay an election.
+        None => replica.log().is_damaged_after_start(),
     };
-    let hosted: Vec<_> = partitions.all().iter().map(|replica| replica.unless_stalled(|| describe(replica))).collect();
-    let is_complete = hosted.iter().all(Option::is_some);
-    let without_log = partitions.without_log().into_iter().filter_map(|tp| {
-        let state = leaderless(tp).filter(|state| state.replicas.contains(&local))?;
-        Some(empty_info(tp, state))
-    });
-    (hosted.into_iter().flatten().flatten().chain(without_log).collect(), is_complete)
+    ReplicaLogInfo {
+        log: Some(replica.extent()),
+        is_corrupt,
+        is_placeholder: replica.log().is_placeholder(),
+        ..empty_info(tp, state)
+    }
 }
 
 fn empty_info(partition: TopicPartition, state: &PartitionImage) -> ReplicaLogInfo {

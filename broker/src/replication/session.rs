@@ -3,7 +3,7 @@
 //!
 //! This module does not look at the records of a response. Driven by [`super::fetcher`].
 
-use crate::partition::state::FollowerPosition;
+use crate::partition::position::FollowerPosition;
 use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::TopicPartition;

@@ -9,11 +9,11 @@
 //! match.
 //!
 //! - `broker/storage/src/leader_epochs.rs` finds the end offset of an epoch.
-//! - `broker/src/replication/fetcher.rs` receives the response, and `broker/src/partition/replicating.rs` applies it.
-//! - `broker/src/partition/quarantine.rs` first copies records that may have been acknowledged.
+//! - `broker/src/replication/fetcher.rs` receives the response, and `broker/src/partition/replica/replicating.rs` applies it.
+//! - `broker/src/partition/replica/quarantine.rs` first copies records that may have been acknowledged.
 //! - `broker/storage/src/log/truncation.rs` truncates the files.
 
-use crate::partition::state::{EpochEnd, Truncation};
+use crate::partition::position::{EpochEnd, Truncation};
 use protocol::ids::Offset;
 
 /// Returns the truncation offset for the diverging epoch `leader` of a fetch response

@@ -11,7 +11,7 @@
 use super::calls::{PRODUCE_TIMEOUT, ProduceCall, while_leader};
 use super::persister::{BACKOFF_MAX, BACKOFF_MIN, CREATION_BACKOFF};
 use crate::inter_broker::{InterBrokerClient, channel::BrokerChannel};
-use crate::partition::{appending::Acks, context::wall_now};
+use crate::partition::{acknowledgement::Acks, context::wall_now, storage_error};
 use crate::{auto_creation::AutoTopicCreation, batch_validation::validate_own_batch};
 use crate::{metadata_cache::MetadataCache, metrics::DeadLetterMetrics};
 use crate::{replica_manager::ReplicaManager, topic_configs::TopicConfigCache};
@@ -217,10 +217,8 @@ impl DeadLetterWriter {
         let wanted = letters.range.first_offset..letters.range.last_offset.plus(1);
         let replica = self.partitions.get(letters.key.tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let leader_epoch = replica.summary().leader_epoch;
-        let read = replica.unless_stalled(|| replica.read_in_epoch(leader_epoch, wanted.start, 1));
-        let Some((slice, generation)) =
-            read.ok_or(ErrorCode::KafkaStorageError)?.map_err(|error| error.error_code())?
-        else {
+        let read = replica.lock_unless_stalled().map_err(storage_error)?.read_in_epoch(leader_epoch, wanted.start, 1);
+        let Some((slice, generation)) = read.map_err(|error| error.error_code())? else {
             letters.read_end = wanted.end;
             return Ok(());
         };
@@ -252,7 +250,8 @@ impl DeadLetterWriter {
         }
         let replica = self.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut batch = BytesMut::from(batch);
-        let appended = replica.append_when_ready(|| replica.append_as_leader(&mut batch, &[header], Acks::All)).await;
+        let appended =
+            replica.append_when_ready(|leader| leader.append_as_leader(&mut batch, &[header], Acks::All)).await;
         let Some(commit) = appended.map_err(|error| error.error_code())?.delayed else { return Ok(()) };
         commit.wait_until(time::now() + PRODUCE_TIMEOUT).await.map_err(|error| error.error_code())
     }

@@ -11,11 +11,8 @@ use super::{ShareCoordinator, state_partition};
 use crate::auto_creation::AutoTopicCreation;
 use crate::inter_broker::{InterBrokerClient, channel::BrokerChannel};
 use crate::metadata_cache::MetadataCache;
-use crate::partition::{
-    fetching::{LookupOrigin, OffsetSpec},
-    state::IsolationLevel,
-};
-use futures_util::{FutureExt, future::join_all};
+use crate::partition::{position::IsolationLevel, replica::offset_lookup::LookupOrigin, storage_error};
+use futures_util::future::join_all;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, LeaderEpoch, Offset, TopicPartition},
@@ -234,13 +231,11 @@ impl SharePersister {
         }
         let replica = self.coordinator.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let origin = LookupOrigin::Client(IsolationLevel::ReadUncommitted);
-        let spec = match bound {
-            LogBound::Start => OffsetSpec::Earliest,
-            LogBound::HighWatermark => OffsetSpec::Latest,
+        let replica = replica.lock_unless_stalled().map_err(storage_error)?;
+        let listed = match bound {
+            LogBound::Start => replica.list_earliest(None, origin),
+            LogBound::HighWatermark => replica.list_latest(None, origin),
         };
-        // Only a lookup by timestamp awaits anything.
-        let listed = replica.unless_stalled(|| replica.list_offset(None, spec, origin).now_or_never());
-        let listed = listed.flatten().ok_or(ErrorCode::KafkaStorageError)?.map_err(|error| error.error_code())?;
-        listed.map(|listed| listed.offset).ok_or(ErrorCode::OffsetNotAvailable)
+        listed.map(|listed| listed.offset).map_err(|error| error.error_code())
     }
 }

@@ -6,9 +6,10 @@ use super::SharePartition;
 use crate::event::ChangeCause;
 use crate::partition::{
     context::monotonic_now,
-    fetching::{FetchAttempt, FetchLimits, LogReadResult},
+    position::{FetchOrigin, FetchPosition, IsolationLevel},
     purgatory::DelayedFetch,
-    state::{FetchOrigin, FetchPosition, IsolationLevel},
+    replica::fetching::{FetchAttempt, FetchLimits, LogReadResult},
+    storage_error,
 };
 use protocol::{error_code::ErrorCode, ids::Offset, record_batch::BatchHeader, share::StateBatch};
 use runtime::disk::{DiskWork, FileSlice};
@@ -89,10 +90,10 @@ impl SharePartition {
         }
         delivery.delayed_fetches.push(Arc::downgrade(wait));
         drop(delivery);
-        if let Ok(Some(NextRead { position, reader, max_offset, .. })) = self.next_read(member_id, 1)
-            && self.replica.unless_busy(|| self.replica.delay_fetch(wait, &position, &reader, max_offset)).is_none()
-        {
-            wait.notify();
+        let Ok(Some(read)) = self.next_read(member_id, 1) else { return };
+        match self.replica.lock_unless_busy() {
+            Ok(mut replica) => replica.delay_fetch(wait, &read.position, &read.reader, read.max_offset),
+            Err(_) => wait.notify(),
         }
     }
 
@@ -100,17 +101,20 @@ impl SharePartition {
     async fn locate(&self, read: &NextRead, limits: FetchLimits) -> Result<Option<LogReadResult>, ErrorCode> {
         let replica = &self.replica;
         for attempt in [FetchAttempt::First, FetchAttempt::Prefetched, FetchAttempt::Blocking] {
-            let fetched = replica.unless_busy(|| replica.fetch(&read.position, &read.reader, limits, attempt));
-            match fetched.map(|fetched| fetched.map_err(|error| error.error_code())) {
-                None if !replica.is_responsive() => return Err(ErrorCode::KafkaStorageError),
+            let fetched = match replica.lock_unless_busy() {
+                Ok(mut leader) => leader.fetch(&read.position, &read.reader, limits, attempt),
+                Err(_) if replica.is_responsive() => break,
+                Err(stalled) => return Err(storage_error(stalled)),
+            };
+            match fetched.map_err(|error| error.error_code()) {
                 // The log start offset has just moved, or the replica is syncing its next leader epoch. If it has lost the
                 // leadership, the share partition is about to end.
-                None | Some(Err(ErrorCode::OffsetOutOfRange | ErrorCode::NotLeaderOrFollower)) => break,
-                Some(Ok(LogReadResult { uncached_bytes: Some(bytes), max_offset, .. })) => {
+                Err(ErrorCode::OffsetOutOfRange | ErrorCode::NotLeaderOrFollower) => break,
+                Ok(LogReadResult { uncached_bytes: Some(bytes), max_offset, .. }) => {
                     let prefetch = replica.prefetch(DiskWork::Read, read.offsets.start..max_offset, bytes);
                     Box::pin(replica.until_stalled(prefetch)).await.ok_or(ErrorCode::KafkaStorageError)?;
                 }
-                Some(fetched) => return fetched.map(Some),
+                fetched => return fetched.map(Some),
             }
         }
         Ok(None)
@@ -140,7 +144,8 @@ impl SharePartition {
         member_id: &Arc<str>,
         limits: ShareFetchLimits,
     ) -> Result<SharedRecords, ErrorCode> {
-        let (_turn, replica) = (self.fetch_turn.lock().await, &self.replica);
+        let _turn = self.fetch_turn.lock().await;
+        let replica = &self.replica;
         let read = self.next_read(member_id, limits.records.records_max)?;
         let Some(read) = read.filter(|read| !read.is_at_end) else {
             return Ok(SharedRecords::None);

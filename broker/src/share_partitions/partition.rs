@@ -237,7 +237,8 @@ impl SharePartition {
         member_id: &Arc<str>,
         acknowledgements: &Acknowledgements,
     ) -> Result<PendingAcknowledgement, AcknowledgeError> {
-        let (delivery, now) = (&mut *self.lock(), monotonic_now());
+        let delivery = &mut *self.lock();
+        let now = monotonic_now();
         self.expire(delivery, now);
         let state = delivery.state.as_mut().ok_or(delivery.error.unwrap_or(ErrorCode::InvalidRecordState))?;
         let changed = state.acknowledge(member_id, acknowledgements, now)?;

@@ -6,8 +6,8 @@ use crate::{
     event::{ChangeCause, DeliveryAction},
     partition::{
         context::{monotonic_now, wall_now},
-        fetching::{LookupOrigin, OffsetSpec},
-        state::IsolationLevel,
+        position::IsolationLevel,
+        replica::offset_lookup::{LookupOrigin, OffsetSpec},
     },
     share_coordinator::{
         dead_letters::{DeadLetterCause, DeadLetterWriter},
@@ -96,7 +96,7 @@ impl SharePartition {
                 write.start_offset
             }
         };
-        let log_end_offset = self.replica.unless_stalled(|| self.replica.status().log_end_offset);
+        let log_end_offset = self.replica.lock_unless_stalled().ok().map(|replica| replica.state().log_end_offset());
         let delivery = &mut *self.lock();
         delivery.error.map_or(Ok(()), Err)?;
         let state = SharePartitionState::load(delivery.delivery_config(), start_offset, &batches);

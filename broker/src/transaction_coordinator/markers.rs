@@ -11,7 +11,7 @@ pub use writer::MarkerWriter;
 
 use crate::inter_broker::channel::{BatchedCall, BrokerChannel, CallResults};
 use crate::{
-    inter_broker::InterBrokerClient, metadata_cache::MetadataCache, partition::transactions::TransactionMarker,
+    inter_broker::InterBrokerClient, metadata_cache::MetadataCache, partition::replica::transactions::TransactionMarker,
 };
 use collections::SortedMap;
 use connection::Connection;

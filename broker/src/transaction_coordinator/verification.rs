@@ -15,7 +15,7 @@ use crate::{
     inter_broker::InterBrokerClient,
     metadata_cache::MetadataCache,
     metrics::VerificationMetrics,
-    partition::{Partition, rejection::AppendRejection, transactions::VerificationGuard},
+    partition::{Partition, replica::transactions::VerificationGuard},
 };
 use collections::{SortedMap, SortedSet};
 use connection::Connection;
@@ -154,8 +154,10 @@ impl TransactionVerifier {
         let mut asked = Vec::new();
         let mut epoch_min = None;
         for replica in replicas {
-            let guard = replica.unless_stalled(|| replica.start_verification(transaction.producer));
-            let guard = guard.unwrap_or(Err(AppendRejection::Stalled));
+            let guard = match replica.lock_unless_stalled() {
+                Ok(mut leader) => leader.start_verification(transaction.producer),
+                Err(stalled) => Err(stalled.into()),
+            };
             if let Some(guard) = guard.as_ref().ok().filter(|guard| !guard.is_open()) {
                 positions.push(guards.len());
                 asked.push(&**replica);

@@ -24,7 +24,7 @@
 //! The other files involved:
 //!
 //! - `broker/src/replica_manager/compaction.rs` chooses the dirtiest log and runs the steps above.
-//! - `broker/src/partition/compaction.rs` takes the partition's lock for the steps that need it.
+//! - `broker/src/partition/replica/compaction.rs` takes the partition's lock for the steps that need it.
 //! - `broker/storage/src/cleaner/policy.rs` decides when compaction is due, and `broker/storage/src/cleaner/filter.rs` which records
 //!   and tombstones are retained.
 //! - `base/protocol/src/record_batch/compaction.rs` rewrites a batch.

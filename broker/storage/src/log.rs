@@ -36,7 +36,7 @@ use crate::{
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, WallMillis};
 use protocol::internal::CompactionState;
-use runtime::disk::{Disk, File, OpenMode};
+use runtime::disk::{Disk, OpenMode};
 use std::sync::{
     Arc,
     atomic::{AtomicI64, AtomicU64},
@@ -118,15 +118,6 @@ impl Log {
     /// Returns the name of a partition's directory: `<topic>-<partition>`.
     pub fn directory_name(topic: &str, partition: PartitionIndex) -> String {
         format!("{topic}-{partition}")
-    }
-
-    /// Returns an empty offline log without files, to stand in for one on a hung disk.
-    pub fn unavailable(directory: &str, partition: TopicPartition) -> Self {
-        let (disk, file) = File::unavailable();
-        let segment = Segment::with_file(stem(directory, Offset::ZERO), Offset::ZERO, (file, 0), WallMillis(0));
-        let log = recovery::new_log(&disk, directory, partition, LogConfig::default(), vec![segment]);
-        log.abandon();
-        log
     }
 
     /// Opens a log. After an unclean shutdown, validates every batch from the recovery point on, durably truncates a

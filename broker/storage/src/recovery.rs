@@ -97,7 +97,7 @@ impl Log {
 }
 
 /// Returns a log with these segments, and otherwise the state of an empty one.
-pub(crate) fn new_log(
+fn new_log(
     disk: &Disk,
     directory: &str,
     partition: TopicPartition,

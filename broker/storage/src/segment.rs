@@ -135,7 +135,7 @@ impl Segment {
     }
 
     /// Returns a segment with empty in-memory indexes for an open file of this size.
-    pub fn with_file(stem: String, base_offset: Offset, (file, size): (File, u64), now: WallMillis) -> Self {
+    fn with_file(stem: String, base_offset: Offset, (file, size): (File, u64), now: WallMillis) -> Self {
         Self {
             base_offset,
             end_offset: base_offset,

@@ -275,6 +275,7 @@ fn combine<'a>(all: impl Iterator<Item = &'a DiskFaults>) -> DiskFaults {
         throttled_write_ms: sum.throttled_write_ms.max(one.throttled_write_ms),
         no_space: sum.no_space || one.no_space,
         offline: sum.offline || one.offline,
+        stalled_lock: sum.stalled_lock.max(one.stalled_lock),
         hung: sum.hung || one.hung,
     })
 }

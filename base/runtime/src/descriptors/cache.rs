@@ -67,29 +67,20 @@ impl CachedDescriptor {
     ) -> io::Result<(Arc<Self>, u64)> {
         let file = retry_while_busy(|| options.read(true).write(is_writable).open(&path))?;
         let metadata = retry_while_busy(|| file.metadata())?;
-        let cached = Self::closed(health, Some(path.clone()), identity(&metadata), is_writable);
-        lock(&NAMED).insert((path, cached.id), Arc::downgrade(&cached));
-        cached.register(file);
-        Ok((cached, metadata.len()))
-    }
-
-    /// Returns a handle that behaves like that of a removed and closed file.
-    pub fn without_file(health: &Arc<DiskHealth>) -> Arc<Self> {
-        Self::closed(health, None, FileIdentity::default(), false)
-    }
-
-    fn closed(health: &Arc<DiskHealth>, path: Option<PathBuf>, identity: FileIdentity, is_writable: bool) -> Arc<Self> {
-        Arc::new(Self {
+        let cached = Arc::new(Self {
             id: tick(),
             health: health.clone(),
-            identity,
+            identity: identity(&metadata),
             is_writable,
-            path: Mutex::new(path),
+            path: Mutex::new(Some(path.clone())),
             descriptor: Mutex::default(),
             last_used: AtomicU64::default(),
             is_dirty: AtomicBool::default(),
             closed_dirty_at: AtomicU64::default(),
-        })
+        });
+        lock(&NAMED).insert((path, cached.id), Arc::downgrade(&cached));
+        cached.register(file);
+        Ok((cached, metadata.len()))
     }
 
     /// Returns the descriptor if the file is open. It is not closed while the caller holds it.

@@ -321,7 +321,7 @@ impl Disk {
 mod tests {
     use super::*;
     use crate::{
-        disk::{DiskLock, OpenMode},
+        disk::{DiskLock, OpenMode, Patience, Stalled},
         sync::LockRank,
         task::block_on_real,
     };
@@ -370,17 +370,17 @@ mod tests {
         // Without its root, the disk completes no probe.
         let disk = Disk::real_unchecked(root.path().join("missing"));
         let health = either!(&disk.0, Backend, real => real.health.clone(), _ => unreachable!());
-        let state = Arc::new(DiskLock::new(LockRank::Outermost, disk.clone(), "real", || "stand-in"));
+        let state = Arc::new(DiskLock::new(LockRank::Outermost, disk.clone(), ()));
         block_on_real(async {
             let (release, released) = mpsc::channel::<()>();
             let held = state.clone();
             let blocked = task::spawn("blocked", async move {
-                let _held = held.lock();
+                let _held = held.lock(Patience::UntilLost).unwrap();
                 health.call(|| Ok(released.recv()))
             });
             let mut stalls = 0;
             let monitor = disk.monitor(Duration::from_millis(750), || {
-                assert_eq!(state.unless_stalled(|| *state.lock()), None);
+                assert_eq!(state.lock(Patience::UntilStalled).err(), Some(Stalled::Temporary));
                 stalls += 1;
             });
             let (unfinished, finished) = mpsc::channel::<()>();
@@ -388,11 +388,11 @@ mod tests {
             assert!(tokio::join!(monitor, waiting).1.is_err());
             assert_eq!((stalls, disk.is_stalled(), disk.has_timed_out()), (1, false, true));
             assert_eq!(disk.open("f", OpenMode::Create).unwrap_err().kind(), io::ErrorKind::TimedOut);
-            assert_eq!(*state.lock(), "stand-in");
+            assert_eq!(state.lock(Patience::UntilLost).err(), Some(Stalled::Permanent));
 
             drop((release, unfinished));
             assert_eq!(blocked.await.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
-            assert_eq!(*state.lock(), "stand-in");
+            assert_eq!(state.lock(Patience::UntilLost).err(), Some(Stalled::Permanent));
         });
     }
 }

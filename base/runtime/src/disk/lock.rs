@@ -1,16 +1,24 @@
 //! A lock that is held during calls on a disk, and whose holder may therefore be slow, or never release it.
 //!
-//! | The lock is | When | Who does not wait for it |
-//! |---|---|---|
-//! | **busy** | One holder has had it for 10 ms | [`DiskLock::unless_busy`] |
-//! | **stalled** | One holder has had it for a second, or its disk is stalled | Also [`DiskLock::unless_stalled`] |
-//! | **replaced** | Its disk has timed out while it was held | Everyone |
+//! Each caller says with a [`Patience`] how long it will wait, and gets [`Stalled`] instead of the lock after that:
 //!
-//! A holder that is merely preempted makes the lock busy too, so that must never become an error.
+//! | The lock is | When | Who does not get it | Error |
+//! |---|---|---|---|
+//! | **busy** | One holder has had it for 10 ms | `UntilBusy` | `Temporary` |
+//! | **stalled** | One holder has had it for a second, or its disk is stalled | Also `UntilStalled` | `Temporary` |
+//! | **lost** | Its disk has timed out while it was held | Everyone, even if the holder returns | `Permanent` |
+//!
+//! A holder that is merely preempted makes the lock busy too, so a client must never get an error for that.
 //!
 //! **Readers and writers take turns.** While holds are slow, the callers of [`DiskLock::write`] queue in order, without
 //! a thread. If a hold has kept anyone else away, the next writer first pauses for a quarter of its duration. A turn is
 //! a period and not a place in the queue, because a fetch that has records of other partitions does not stay to wait.
+//!
+//! A simulation has one thread, so no caller ever finds the lock held. `base/runtime/src/disk/lock/injection.rs` makes
+//! it busy, stalled and lost there.
+
+#[cfg(feature = "simulation")]
+mod injection;
 
 use super::{Disk, LockHolds, health::OVERDUE_AFTER_DEFAULT};
 use crate::{
@@ -18,11 +26,7 @@ use crate::{
     task, time,
 };
 use std::{
-    cell::Cell,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -31,48 +35,53 @@ const STALLED_AFTER: Duration = OVERDUE_AFTER_DEFAULT.saturating_mul(2);
 /// The interval at which a waiting caller checks whether a stall has begun or ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long the calling thread waits for a [`DiskLock`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Patience {
-    UntilReplaced,
-    UntilStalled,
+/// How long a caller waits for a [`DiskLock`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Patience {
+    /// At most 10 ms, for a caller that has other work to do. It gets a turn when it tries again after
+    /// [`DiskLock::released`].
     UntilBusy,
-    /// It has given up, and uses the stand-in for the rest of its work.
-    Exhausted,
+    /// For a slow write, but not for a hung disk.
+    UntilStalled,
+    /// Until the disk times out. The only error is then [`Stalled::Permanent`].
+    UntilLost,
 }
 
-thread_local! {
-    static PATIENCE: Cell<Patience> = const { Cell::new(Patience::UntilReplaced) };
+/// The reason why a caller did not get a [`DiskLock`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Stalled {
+    /// The caller's patience has run out. A later attempt may succeed.
+    #[error("a call on the disk has not returned yet")]
+    Temporary,
+    /// The lock is lost, and every later attempt fails at once.
+    #[error("the disk has stopped responding")]
+    Permanent,
 }
 
-/// A [`Lock`] for state that is stored on a disk. No caller waits for it longer than the disk's timeout: if the holder
-/// is still blocked then, a *stand-in* takes the place of the value for good. The stand-in should behave as the value
-/// does after a disk failure.
+/// A [`Lock`] for state that is stored on a disk. No caller waits for it longer than the disk's timeout.
 pub struct DiskLock<T> {
-    rank: LockRank,
     value: Lock<T>,
     disk: Lock<Disk>,
     holds: LockHolds,
     /// The queue of [`Self::write`] while holds are slow.
     writers: AsyncMutex<()>,
-    is_replaced: AtomicBool,
-    stand_in: OnceLock<Box<Lock<T>>>,
-    new_stand_in: Box<dyn Fn() -> T + Send + Sync>,
+    is_lost: AtomicBool,
     before_release: fn(&mut T),
+    #[cfg(feature = "simulation")]
+    injected: injection::InjectedStalls,
 }
 
 impl<T> DiskLock<T> {
-    /// Creates a lock of this rank. `new_stand_in` is called at most once.
-    pub fn new(rank: LockRank, disk: Disk, value: T, new_stand_in: impl Fn() -> T + Send + Sync + 'static) -> Self {
+    /// Creates a lock of this rank, for a value that is stored on `disk`.
+    pub fn new(rank: LockRank, disk: Disk, value: T) -> Self {
         Self {
-            rank,
+            #[cfg(feature = "simulation")]
+            injected: injection::InjectedStalls::new(&disk),
             value: Lock::new(rank, value),
             disk: Lock::new(LockRank::Innermost, disk),
             holds: LockHolds::new(),
             writers: AsyncMutex::new(()),
-            is_replaced: AtomicBool::new(false),
-            stand_in: OnceLock::new(),
-            new_stand_in: Box::new(new_stand_in),
+            is_lost: AtomicBool::new(false),
             before_release: |_| {},
         }
     }
@@ -83,39 +92,57 @@ impl<T> DiskLock<T> {
         Self { before_release: hook, ..self }
     }
 
-    /// Acquires the lock of the value or of its stand-in.
+    /// Acquires the lock.
+    ///
+    /// # Errors
+    /// If that would take longer than `patience` allows.
     #[track_caller]
-    pub fn lock(&self) -> LockGuard<'_, T> {
-        let patience = PATIENCE.get();
-        if patience != Patience::Exhausted && !self.is_replaced.load(Ordering::Acquire) {
-            if let Some(value) = self.value.lock_unless(|| self.gives_up(patience)) {
-                // The work may now have an effect, which a busy lock must not make its caller repeat.
-                if patience == Patience::UntilBusy {
-                    PATIENCE.set(Patience::UntilStalled);
-                }
-                return value.watched_by(self.before_release, &self.holds);
-            }
-            if self.has_timed_out() {
-                self.is_replaced.store(true, Ordering::Release);
-            } else if patience != Patience::UntilReplaced {
-                PATIENCE.set(Patience::Exhausted);
-            }
+    pub fn lock(&self, patience: Patience) -> Result<LockGuard<'_, T>, Stalled> {
+        if patience == Patience::UntilBusy && self.is_busy() {
+            self.holds.want_turn();
+            return Err(Stalled::Temporary);
         }
-        self.stand_in.get_or_init(|| Box::new(Lock::new(self.rank, (self.new_stand_in)()))).lock()
+        self.acquire(patience)
+    }
+
+    #[track_caller]
+    fn acquire(&self, patience: Patience) -> Result<LockGuard<'_, T>, Stalled> {
+        #[cfg(feature = "simulation")]
+        self.inject_stall(patience);
+        if self.is_lost() {
+            return Err(Stalled::Permanent);
+        }
+        if patience != Patience::UntilLost && self.stalled_for().is_some() {
+            return Err(Stalled::Temporary);
+        }
+        match self.value.lock_unless(|| self.gives_up(patience)) {
+            // Another waiter has given up just before the holder returned, and has skipped its change of the value.
+            Some(_) if self.is_lost() => Err(Stalled::Permanent),
+            Some(guard) => Ok(guard.watched_by(self.before_release, &self.holds)),
+            None if patience == Patience::UntilLost || self.has_timed_out() => {
+                self.is_lost.store(true, Ordering::SeqCst);
+                Err(Stalled::Permanent)
+            }
+            None => Err(Stalled::Temporary),
+        }
     }
 
     /// Called after every 10 ms of a wait.
     fn gives_up(&self, patience: Patience) -> bool {
         self.holds.want_turn();
-        self.has_timed_out()
-            || match patience {
-                Patience::UntilReplaced => false,
-                Patience::UntilStalled => self.stalled_for().is_some(),
-                Patience::UntilBusy | Patience::Exhausted => true,
-            }
+        match patience {
+            Patience::UntilBusy => true,
+            Patience::UntilStalled => self.stalled_for().is_some() || self.has_timed_out(),
+            Patience::UntilLost => self.has_timed_out(),
+        }
     }
 
-    /// Returns whether the disk has timed out.
+    /// Returns whether a caller has got [`Stalled::Permanent`].
+    pub fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether the disk has timed out. The lock still works then, unless a blocked call holds it.
     pub fn has_timed_out(&self) -> bool {
         self.disk.lock().has_timed_out()
     }
@@ -127,49 +154,21 @@ impl<T> DiskLock<T> {
     /// Returns for how long the lock has been stalled. It is not once its disk has timed out.
     pub fn stalled_for(&self) -> Option<Duration> {
         let disk = self.disk.lock();
-        let held_for = self.holds.held_for();
-        let own = held_for.and_then(|age| age.checked_sub(STALLED_AFTER)).filter(|_| !disk.has_timed_out());
-        own.max(disk.stalled_for())
-    }
-
-    /// Waits until the lock has been stalled for `patience`, or its disk has timed out.
-    pub async fn unresponsive(&self, patience: Duration) {
-        self.disk().timed_out_or(|| self.stalled_for() >= Some(patience)).await;
-    }
-
-    /// Runs `work`, which takes this lock, for a caller that may wait for its turn but not for a hung disk. Returns
-    /// `None` if the lock is stalled, or stalls while `work` waits for it. In the second case `work` runs on with the
-    /// stand-in, and its result is discarded.
-    pub fn unless_stalled<R>(&self, work: impl FnOnce() -> R) -> Option<R> {
-        self.attempt(Patience::UntilStalled, work)
-    }
-
-    /// Like [`Self::unless_stalled`], for a caller that has other work to do. It waits for at most 10 ms, and gets a
-    /// turn when it tries again after [`Self::released`].
-    pub fn unless_busy<R>(&self, work: impl FnOnce() -> R) -> Option<R> {
-        if self.is_busy() {
-            self.holds.want_turn();
+        let own_stall = self.holds.held_for().and_then(|age| age.checked_sub(STALLED_AFTER));
+        #[cfg(feature = "simulation")]
+        let own_stall = own_stall.max(self.injected.stalled_for(&disk));
+        if own_stall.is_some() && disk.has_timed_out() {
             return None;
         }
-        self.attempt(Patience::UntilBusy, work)
+        own_stall.max(disk.stalled_for())
     }
 
-    fn attempt<R>(&self, patience: Patience, work: impl FnOnce() -> R) -> Option<R> {
-        struct Restore(Patience);
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                PATIENCE.set(self.0);
-            }
-        }
-        if self.stalled_for().is_some() {
-            return None;
-        }
-        let _outer = Restore(PATIENCE.replace(patience));
-        let result = work();
-        (PATIENCE.get() != Patience::Exhausted).then_some(result)
+    /// Waits until the lock has been stalled for `stall_max`, or its disk has timed out.
+    pub async fn unresponsive(&self, stall_max: Duration) {
+        self.disk().timed_out_or(|| self.stalled_for() >= Some(stall_max)).await;
     }
 
-    /// Waits until it is worth trying again a lock that was busy or stalled.
+    /// Waits until it is worth trying again after [`Stalled::Temporary`].
     pub async fn released(&self) {
         if self.is_busy() {
             let _ = time::timeout(POLL_INTERVAL, self.holds.released()).await;
@@ -178,24 +177,28 @@ impl<T> DiskLock<T> {
         }
     }
 
-    /// Runs `work`, which takes this lock once and writes to the disk, in its turn. Earlier calls of `work` have had
-    /// only the stand-in. Returns `None` if the lock has been stalled for `patience` before that.
-    pub async fn write<R>(&self, patience: Duration, mut work: impl FnMut() -> R) -> Option<R> {
-        if !self.holds.is_slow()
-            && let Some(result) = self.try_write(&mut work)
-        {
-            return Some(result);
+    /// Calls `work`, which writes to the disk, once with the locked value: after the earlier writers, and after the
+    /// readers' turn.
+    ///
+    /// # Errors
+    /// If the lock is lost, or has been stalled for `stall_max`. `work` has not run then.
+    pub async fn write<R>(&self, stall_max: Duration, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
+        if !self.holds.is_slow() {
+            match self.try_write(&mut work) {
+                Err(Stalled::Temporary) => {}
+                result => return result,
+            }
         }
         // Boxed, so that other writes do not allocate room for this future.
-        Box::pin(self.write_in_turn(patience, work)).await
+        Box::pin(self.write_in_turn(stall_max, work)).await
     }
 
-    async fn write_in_turn<R>(&self, patience: Duration, mut work: impl FnMut() -> R) -> Option<R> {
+    async fn write_in_turn<R>(&self, stall_max: Duration, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
         let _first_in_queue = crate::select! {
             first = self.writers.lock() => Some(first),
-            () = self.unresponsive(patience) => None,
+            () = self.unresponsive(stall_max) => None,
         };
-        while self.stalled_for() < Some(patience) {
+        while self.stalled_for() < Some(stall_max) {
             if self.is_busy() || self.stalled_for().is_some() {
                 self.released().await;
                 continue;
@@ -203,34 +206,42 @@ impl<T> DiskLock<T> {
             if let Some(turn) = crate::mutated!("writers-starve-readers", self.holds.grant_turn(), None) {
                 time::sleep(turn).await;
             }
-            if let Some(result) = task::will_block(|| self.try_write(&mut work)) {
-                return Some(result);
+            match task::will_block(|| self.try_write(&mut work)) {
+                Err(Stalled::Temporary) => {}
+                result => return result,
             }
         }
-        None
+        Err(Stalled::Temporary)
     }
 
-    fn try_write<R>(&self, work: impl FnOnce() -> R) -> Option<R> {
-        let result = (!self.is_busy()).then(|| self.attempt(Patience::UntilBusy, work))??;
-        #[cfg(feature = "simulation")]
-        if let super::Backend::Simulated(disk) = &self.disk.lock().0 {
-            let now = time::now();
-            self.holds.record(now, now + Duration::from_millis(disk.faults().throttled_write_ms));
+    fn try_write<R>(&self, work: &mut impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
+        if self.is_busy() {
+            return Err(Stalled::Temporary);
         }
-        Some(result)
+        let mut value = self.acquire(Patience::UntilBusy)?;
+        let result = work(&mut value);
+        drop(value);
+        #[cfg(feature = "simulation")]
+        self.inject_slow_write();
+        Ok(result)
     }
 
     /// Like [`Self::lock`], for a writer that cannot await [`Self::write`]. It blocks during the readers' turn.
+    ///
+    /// # Errors
+    /// See [`Self::lock`].
     #[track_caller]
-    pub fn lock_to_write(&self) -> LockGuard<'_, T> {
+    pub fn lock_to_write(&self, patience: Patience) -> Result<LockGuard<'_, T>, Stalled> {
         #[cfg(feature = "simulation")]
         if crate::simulation::current_process().is_some() {
-            return self.lock();
+            return self.lock(patience);
         }
-        if let Some(turn) = (!self.is_busy()).then(|| self.holds.grant_turn()).flatten() {
+        if !self.is_busy()
+            && let Some(turn) = self.holds.grant_turn()
+        {
             task::will_block(|| std::thread::sleep(turn));
         }
-        self.lock()
+        self.lock(patience)
     }
 
     /// Returns the disk that stores the value.
@@ -256,33 +267,31 @@ mod tests {
     #[test]
     fn slow_holder_affects_only_its_own_lock_and_writers_keep_their_order() {
         let disk = Disk::real_unchecked("unused");
-        let new = || Arc::new(DiskLock::new(LockRank::Outermost, disk.clone(), Vec::new(), Vec::new));
-        let slow = new();
-        let other = new();
+        let slow = Arc::new(DiskLock::new(LockRank::Outermost, disk.clone(), Vec::new()));
+        let other = DiskLock::new(LockRank::Outermost, disk, ());
         let (release, released) = mpsc::channel::<()>();
         let (holds, is_held) = mpsc::channel();
         let held = slow.clone();
         let holder = thread::spawn(move || {
-            let _held = held.lock();
+            let _held = held.lock(Patience::UntilLost).unwrap();
             holds.send(()).unwrap();
             released.recv()
         });
         is_held.recv().unwrap();
-        assert_eq!(slow.unless_busy(|| slow.lock().push(0)), None);
-        assert_eq!(slow.unless_stalled(|| slow.lock().push(0)), None);
-        assert_eq!(other.unless_busy(|| other.lock().push(0)), Some(()));
+        assert_eq!(slow.lock(Patience::UntilBusy).err(), Some(Stalled::Temporary));
+        assert_eq!(slow.lock(Patience::UntilStalled).err(), Some(Stalled::Temporary));
+        assert_eq!(other.lock(Patience::UntilBusy).err(), None);
         task::block_on_real(async {
-            let slow = &slow;
-            assert_eq!(slow.write(Duration::ZERO, || slow.lock().push(0)).await, None);
+            assert_eq!(slow.write(Duration::ZERO, |written| written.push(0)).await, Err(Stalled::Temporary));
             let [first, second] = [1, 2].map(|number| {
-                let mut write = Box::pin(slow.write(Duration::MAX, move || slow.lock().push(number)));
+                let mut write = Box::pin(slow.write(Duration::MAX, move |written| written.push(number)));
                 assert!(write.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
                 write
             });
             release.send(()).unwrap();
-            assert_eq!(tokio::join!(second, first), (Some(()), Some(())));
+            assert_eq!(tokio::join!(second, first), (Ok(()), Ok(())));
         });
         holder.join().unwrap().unwrap();
-        assert_eq!(*slow.lock(), [1, 2]);
+        assert_eq!(*slow.lock(Patience::UntilLost).unwrap(), [1, 2]);
     }
 }

@@ -269,13 +269,6 @@ impl RealFile {
         Self { disk, descriptor, length: length.into(), writing: Mutex::default(), syncs: Mutex::default() }
     }
 
-    pub fn unavailable() -> Self {
-        let disk = Arc::new(RealDisk::new(PathBuf::new()));
-        disk.health.time_out();
-        let descriptor = CachedDescriptor::without_file(&disk.health);
-        Self::new(disk, descriptor, 0)
-    }
-
     /// Makes a call with the descriptor, which is reopened if necessary. An error names the file.
     pub fn call<T>(&self, call: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
         self.call_unnamed(call).map_err(|error| match self.descriptor.path() {

@@ -9,7 +9,7 @@ use crate::coordinator::{CoordinatorShard, ShardContext};
 use crate::partition::{
     Partition,
     context::wall_now,
-    transactions::{TransactionMarker, VerificationGuard},
+    replica::transactions::{TransactionMarker, VerificationGuard},
 };
 use bytes::BytesMut;
 use protocol::{
@@ -72,7 +72,7 @@ impl<S: TransactionalShard> Shard<S> {
     pub fn complete_transaction(&self, marker: &TransactionMarker) -> UncommittedResult<()> {
         let mut state = self.lock()?;
         let active = require_active(&mut state)?;
-        let appended = active.replica.append_marker(self.context.leader_epoch, marker);
+        let appended = active.lock_to_write()?.append_marker(self.context.leader_epoch, marker);
         if let Ok(appended) = &appended
             && !appended.duplicate
         {
@@ -107,7 +107,7 @@ impl<S: TransactionalShard> Shard<S> {
             let mut batch = BytesMut::from(batch.finish(producer.id, producer.epoch, Sequence(0)));
             let header = BatchHeader::parse(&batch).expect("the batch was just built");
             let appended =
-                active.replica.append_verified_in_epoch(self.context.leader_epoch, &mut batch, header, guard);
+                active.lock_to_write()?.append_verified_in_epoch(self.context.leader_epoch, &mut batch, header, guard);
             let appended = appended.map_err(|error| self.append_error_code(error))?;
             active.written_end = appended.last_offset.plus(1);
             let offsets = appended.base_offset..active.written_end;
@@ -121,7 +121,7 @@ impl<S: TransactionalShard> Shard<S> {
     fn finish<T>(&self, state: &mut ShardState<S>, result: Result<T, ErrorCode>) -> UncommittedResult<T> {
         let active = require_active(state)?;
         let barrier = self.barrier(active);
-        if result.is_err() && active.replica.log_end_if_leader(self.context.leader_epoch) != Some(active.written_end) {
+        if result.is_err() && !active.log_ends_at(self.context.leader_epoch, active.written_end) {
             *state = ShardState::Failed;
             self.changed.notify_one();
         }

@@ -9,13 +9,15 @@
 
 use super::{Fetch, PartitionFetch, ReadResults};
 use crate::partition::{
-    Partition,
-    fetching::{FetchAttempt, FetchLimits, LogReadResult},
+    Partition, Replica,
+    position::FetchOrigin,
     purgatory::DelayedFetch,
-    state::FetchOrigin,
+    replica::fetching::{FetchAttempt, FetchLimits, LogReadResult},
+    storage_error,
 };
 use futures_util::future::select_all;
 use protocol::{error_code::ErrorCode, ids::BrokerId};
+use runtime::disk::Stalled;
 use runtime::mutated;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -36,32 +38,39 @@ impl PartitionFetch {
         attempt: FetchAttempt,
         closer_brokers: &[BrokerId],
     ) -> (Result<LogReadResult, ErrorCode>, ReadStatus) {
-        let replica = match &self.replica {
-            Ok(replica) => replica,
+        let partition = match &self.replica {
+            Ok(partition) => partition,
             Err(error) => return (Err(*error), ReadStatus::Read),
         };
         // Only the first read tells the leader of a follower's progress.
         let is_late = attempt == FetchAttempt::Delayed && self.has_missed_first_read.swap(false, Relaxed);
         let attempt = if is_late { FetchAttempt::First } else { attempt };
-        let read = || {
+        let read = |replica: &mut Replica| {
             let fetched = match replica.redirect(&self.position, closer_brokers) {
                 Some(redirect) => Ok(redirect),
                 None => replica.fetch(&self.position, &self.reader, limits, attempt),
             };
             (fetched.map_err(|error| error.error_code()), ReadStatus::Read)
         };
-        replica.unless_busy(read).unwrap_or_else(|| {
-            self.has_missed_first_read.fetch_or(attempt == FetchAttempt::First, Relaxed);
-            let stalled = Err(ErrorCode::KafkaStorageError);
-            if !mutated!("slow-write-fails-fetch", replica.is_responsive(), false) {
-                return (stalled, ReadStatus::Skipped);
-            }
-            let FetchOrigin::Consumer { leader_only, .. } = self.reader else { return (stalled, ReadStatus::Omitted) };
-            match replica.empty_fetch(&self.position, leader_only) {
-                Some(empty) => (Ok(empty), ReadStatus::Skipped),
-                None => replica.unless_stalled(read).unwrap_or((stalled, ReadStatus::Skipped)),
-            }
-        })
+        match partition.lock_unless_busy() {
+            Ok(mut replica) => return read(&mut replica),
+            Err(lost @ Stalled::Permanent) => return (Err(storage_error(lost)), ReadStatus::Read),
+            Err(Stalled::Temporary) => {}
+        }
+
+        self.has_missed_first_read.fetch_or(attempt == FetchAttempt::First, Relaxed);
+        let stalled = Err(ErrorCode::KafkaStorageError);
+        if !mutated!("slow-write-fails-fetch", partition.is_responsive(), false) {
+            return (stalled, ReadStatus::Skipped);
+        }
+        let FetchOrigin::Consumer { leader_only, .. } = self.reader else { return (stalled, ReadStatus::Omitted) };
+        if let Some(empty) = partition.empty_fetch(&self.position, leader_only) {
+            return (Ok(empty), ReadStatus::Skipped);
+        }
+        match partition.lock_unless_stalled() {
+            Ok(mut replica) => read(&mut replica),
+            Err(_) => (stalled, ReadStatus::Skipped),
+        }
     }
 }
 
@@ -71,13 +80,19 @@ impl Fetch {
     pub(super) fn delay(&self, wait: &Arc<DelayedFetch>, results: ReadResults) -> Vec<Arc<Partition>> {
         let mut busy = Vec::new();
         for ((requested, fetched), status) in self.requested().zip(results.partitions).zip(results.statuses) {
-            let Ok(replica) = &requested.replica else { continue };
-            let is_busy = |fetched: LogReadResult| {
-                let delay = || replica.delay_fetch(wait, &requested.position, &requested.reader, fetched.max_offset);
-                replica.unless_busy(delay).is_none()
-            };
-            if status != ReadStatus::Read || fetched.is_ok_and(is_busy) {
-                busy.push(replica.clone());
+            let Ok(partition) = &requested.replica else { continue };
+            if status != ReadStatus::Read {
+                busy.push(partition.clone());
+                continue;
+            }
+            let Ok(fetched) = fetched else { continue };
+            match partition.lock_unless_busy() {
+                Ok(mut replica) => {
+                    replica.delay_fetch(wait, &requested.position, &requested.reader, fetched.max_offset)
+                }
+                Err(Stalled::Temporary) => busy.push(partition.clone()),
+                // The next read returns the error.
+                Err(Stalled::Permanent) => wait.notify(),
             }
         }
         busy

@@ -1,7 +1,7 @@
 //! Builds and encodes the parts of a Fetch response. ShareFetch has some of the same.
 
 use crate::handlers::locate::CurrentLeaders;
-use crate::partition::{fetching::LogReadResult, state::IsolationLevel};
+use crate::partition::{position::IsolationLevel, replica::fetching::LogReadResult};
 use protocol::{
     error_code::ErrorCode,
     fetch_response::{

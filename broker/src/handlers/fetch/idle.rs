@@ -10,8 +10,8 @@ use crate::{
     handlers::Services,
     partition::{
         idle::{ChangedReplicas, IdleCondition},
+        position::FetchOrigin,
         purgatory::DelayedFetch,
-        state::FetchOrigin,
     },
 };
 use protocol::ids::{BrokerEpoch, BrokerId};
@@ -63,7 +63,8 @@ impl Fetch {
             let leader_epoch = requested.position.current_leader_epoch?;
             let log_start_offset = fetched.as_ref().ok()?.log_start_offset;
             let condition = IdleCondition::Leader { fetch, leader_epoch, log_start_offset };
-            let watch = requested.replica.as_ref().ok()?.watch(condition, changes)?;
+            let partition = requested.replica.as_ref().ok()?;
+            let watch = partition.lock_unless_busy().ok()?.watch(condition, changes)?;
             Some(((topic.clone(), requested.partition), watch))
         });
         let watches: Vec<_> = watches.collect();

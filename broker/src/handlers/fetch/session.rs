@@ -10,7 +10,7 @@ use crate::{
         FetchContext, LastSent, PartitionFetchParams, SessionOwner, SessionPartition, SessionRequest, SessionTopic,
     },
     handlers::{Services, locate::TopicRef},
-    partition::{context::monotonic_now, fetching::LogReadResult},
+    partition::{context::monotonic_now, replica::fetching::LogReadResult},
 };
 use collections::SortedSet;
 use metadata::image::Image;

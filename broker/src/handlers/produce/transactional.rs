@@ -4,10 +4,13 @@
 use super::{Rejection, Services, isolate};
 use crate::{
     partition::{
-        Partition,
-        appending::{Acks, AppendError, LogAppendResult},
+        Partition, Replica,
+        acknowledgement::Acks,
         rejection::AppendRejection,
-        transactions::VerificationGuard,
+        replica::{
+            appending::{AppendError, LogAppendResult},
+            transactions::VerificationGuard,
+        },
     },
     transaction_coordinator::verification::{
         ClientTransaction, SupportedOperation, TransactionVerifier, VerificationError,
@@ -123,14 +126,15 @@ impl TransactionalAppends {
         let isolated_from = self.has_several_directories.then(|| batch.replica.clone());
         let append = async move {
             let ValidBatch { replica, bytes, header, acks, .. } = &mut batch;
-            let append = || replica.append_transactional(bytes, *header, *acks, version, guard.as_ref());
+            let append =
+                |leader: &mut Replica| leader.append_transactional(bytes, *header, *acks, version, guard.as_ref());
             let mut appended = replica.append_when_ready(append).await;
             let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
             let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch()).await;
             if mutated!("new-epoch-rejects-produce", leads_now, false) {
                 // A guard holds for one leader epoch, so the batch may need another verification.
                 guard = None;
-                let append = || replica.append_transactional(bytes, *header, *acks, version, None);
+                let append = |leader: &mut Replica| leader.append_transactional(bytes, *header, *acks, version, None);
                 appended = replica.append_when_ready(append).await;
             }
             (batch, appended, guard.is_some())
@@ -163,8 +167,12 @@ impl TransactionalAppends {
 impl ValidBatch {
     fn on_rejected(&self, error: ErrorCode) {
         self.replica.traffic().failed_produces.add(1);
-        if error.is_retriable() && self.replica.unless_stalled(|| self.replica.expect_retry(&self.header)).is_none() {
-            self.replica.expect_retry_after_stall(&self.header);
+        if !error.is_retriable() {
+            return;
+        }
+        match self.replica.lock_unless_stalled() {
+            Ok(mut replica) => replica.expect_retry(&self.header),
+            Err(_) => self.replica.expect_retry_after_stall(&self.header),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Pure. DeleteRecords validation and the low watermark.
 //!
-//! [`super::super::deletion`] performs the deletion.
+//! [`crate::partition::replica::deletion`] performs the deletion.
 
 use super::super::isr::BrokerLookup;
 use super::super::rejection::DeleteRecordsError;

@@ -3,8 +3,11 @@
 //! and power losses. Every elected leader must have all acknowledged records.
 
 use super::*;
-use crate::partition::replicating::LeaderData;
-use crate::partition::state::{EpochEnd, Truncation};
+use crate::partition::isr::IsrProposal;
+use crate::partition::{
+    position::{EpochEnd, Truncation},
+    replica::replicating::LeaderData,
+};
 use crate::replication::truncation;
 use metadata::image::PartitionImage;
 use metadata::record::LeaderRecoveryState;
@@ -45,7 +48,7 @@ struct TestCluster {
     /// In-flight proposals and responses, each with the leader's id and incarnation.
     proposed: Vec<(BrokerId, u64, IsrProposal)>,
     responses: Vec<(BrokerId, u64, IsrProposal, IsrResponse)>,
-    waiting: Vec<(Offset, u64, purgatory::DelayedProduce)>,
+    waiting: Vec<(Offset, u64, replica::delayed_produce::DelayedProduce)>,
     /// The acknowledged values, by offset.
     acknowledged: SortedMap<Offset, u64>,
     produced: u64,
@@ -65,7 +68,7 @@ impl Node {
         let checkpoint = (rand::range(0..2) == 0).then(|| Offset(rand::range(0..200) as i64));
         let (context, proposals) = context(id.0);
         let partition = Partition::new(tp(), "orders".into(), 0, log.unwrap(), checkpoint, context.clone());
-        partition.set_config(ReplicaConfig {
+        partition.locked().set_config(ReplicaConfig {
             log: config,
             min_insync_replicas: MIN_ISR,
             throttled: ThrottledRoles::default(),
@@ -75,11 +78,11 @@ impl Node {
 
     /// Returns the leader epoch and the value of each record in the log, by offset.
     fn contents(&self) -> SortedMap<Offset, (LeaderEpoch, u64)> {
-        let replica = self.partition.replica.lock();
+        let replica = self.partition.locked();
         let mut contents = SortedMap::new();
-        let mut from = replica.log.log_start_offset();
-        while from < replica.log.log_end_offset() {
-            let found = replica.log.read(from, Offset(i64::MAX), 1 << 20, true).unwrap();
+        let mut from = replica.log().log_start_offset();
+        while from < replica.log().log_end_offset() {
+            let found = replica.log().read(from, Offset(i64::MAX), 1 << 20, true).unwrap();
             for batch in batches(&found.slice.read().unwrap()) {
                 let (header, bytes) = batch.unwrap();
                 for record in records(bytes, 1 << 20).unwrap() {
@@ -157,8 +160,8 @@ impl TestCluster {
         let state = self.state();
         let node = &self.nodes[&id];
         node.context.image.set(Arc::new(self.image.clone()));
-        node.partition.on_brokers_changed();
-        let updated = node.partition.update(
+        node.partition.locked().on_brokers_changed();
+        let updated = node.partition.locked().update(
             &PartitionUpdate {
                 leader: state.leader,
                 leader_epoch: state.leader_epoch,
@@ -204,13 +207,13 @@ impl TestCluster {
             return Ok(());
         }
         let node = self.nodes.remove(&id).unwrap();
-        node.partition.stop();
+        node.partition.locked().stop();
         if power_loss {
             node.sim_disk.power_loss();
         }
         // No process ends here, so the old log's tasks would share their temporary files with the new one's.
-        node.partition.replica.lock().log.abandon();
-        let running = node.partition.replica.lock().log.wait_for_tasks();
+        node.partition.locked().log_mut().abandon();
+        let running = node.partition.locked().log_mut().wait_for_tasks();
         if let Some(running) = running {
             running.await;
         }
@@ -288,7 +291,7 @@ impl TestCluster {
         let known = node.context.image.get();
         let Some(state) = known.partition(tp()) else { return };
         let Some(leader) = state.leader.filter(|leader| *leader != id) else { return };
-        let Some(requested) = node.partition.follower_position(state.leader_epoch) else { return };
+        let Some(requested) = node.partition.locked().follower_position(state.leader_epoch) else { return };
         let position = FetchPosition {
             current_leader_epoch: Some(requested.leader_epoch),
             fetch_offset: requested.fetch_offset,
@@ -302,7 +305,8 @@ impl TestCluster {
             high_watermark: Some(requested.high_watermark),
         });
         let limits = FetchLimits { bytes_max: rand::range(0..400) as usize, at_least_one: true };
-        let Ok(fetched) = self.nodes[&leader].partition.fetch(&position, &reader, limits, FetchAttempt::First) else {
+        let Ok(fetched) = self.nodes[&leader].partition.locked().fetch(&position, &reader, limits, FetchAttempt::First)
+        else {
             return;
         };
         let records = fetched.records.as_ref().map(|found| found.slice.read().unwrap()).unwrap_or_default();
@@ -323,7 +327,7 @@ impl TestCluster {
                     let local: Option<EpochEnd> = view.epoch_end(leader.leader_epoch);
                     Truncation::To(truncation::truncate_to(leader, local, view.log_end_offset))
                 };
-                node.partition.truncate(&requested, truncation).unwrap()
+                node.partition.locked().truncate(&requested, truncation).unwrap()
             }
             None => {
                 let data = LeaderData {
@@ -332,7 +336,7 @@ impl TestCluster {
                     log_start_offset: fetched.log_start_offset,
                     compaction: Default::default(),
                 };
-                let appended = node.partition.append_as_follower(&requested, &data);
+                let appended = node.partition.locked().append_as_follower(&requested, &data);
                 // The log rejects appends until a truncation is durable. The next fetch returns the same records.
                 appended.unwrap_or_default()
             }
@@ -389,7 +393,7 @@ impl TestCluster {
     fn reply(&mut self, (id, incarnation, proposal, reply): (BrokerId, u64, IsrProposal, IsrResponse)) {
         let node = &self.nodes[&id];
         if node.incarnation == incarnation {
-            let again = node.partition.on_isr_response(&proposal, &reply);
+            let again = node.partition.locked().on_isr_response(&proposal, &reply);
             self.proposed.extend(again.map(|again| (id, incarnation, again)));
         }
     }
@@ -425,7 +429,7 @@ impl TestCluster {
             }
             91..93 => {
                 time::sleep(Duration::from_millis(rand::range(1..1_500))).await;
-                self.nodes[&id].partition.tick();
+                self.nodes[&id].partition.locked().tick();
             }
             93..96 => {
                 let isr = self.state().isr;
@@ -471,7 +475,7 @@ impl TestCluster {
                 self.reply(response);
             }
             for id in REPLICAS {
-                self.nodes[&id].partition.tick();
+                self.nodes[&id].partition.locked().tick();
             }
             self.collect_acknowledgements()?;
             time::sleep(Duration::from_millis(200)).await;
@@ -481,7 +485,7 @@ impl TestCluster {
             let logs: Vec<_> = self
                 .nodes
                 .values()
-                .map(|it| (it.partition.status().log_end_offset, it.partition.is_offline()))
+                .map(|it| (it.partition.status().log_end_offset, it.partition.locked().is_offline()))
                 .collect();
             return Err(format!("the final ISR is only {isr:?}; log end offsets and whether offline: {logs:?}"));
         }

@@ -1,8 +1,10 @@
 //! Tests of the watches on idle replicas: when one starts, what ends it, and what the skipped fetches prove.
 
 use super::*;
-use crate::partition::idle::{ChangedReplicas, IdleCondition, IdleWatch};
-use crate::partition::replicating::LeaderData;
+use crate::partition::{
+    idle::{ChangedReplicas, IdleCondition, IdleWatch},
+    replica::replicating::LeaderData,
+};
 
 /// Returns an empty replica on broker 2 that follows broker 1 in leader epoch 0.
 pub(crate) async fn following() -> (Arc<Partition>, Arc<ReplicaContext>) {
@@ -15,10 +17,10 @@ pub(crate) async fn following() -> (Arc<Partition>, Arc<ReplicaContext>) {
 /// Sends a follower's fetch to the leader, and tries to skip its repetitions.
 fn fetch_and_watch(fixture: &Fixture, at: (i32, i64, i64), changes: &Arc<ChangedReplicas>) -> Option<IdleWatch> {
     let (position, reader @ FetchOrigin::Follower(fetch)) = follower_at(at.0, at.1, Some(at.2)) else { unreachable!() };
-    let fetched = fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::First).unwrap();
+    let fetched = fixture.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::First).unwrap();
     let leader_epoch = LeaderEpoch(0);
     let log_start_offset = fetched.log_start_offset;
-    fixture.partition.watch(IdleCondition::Leader { fetch, leader_epoch, log_start_offset }, changes)
+    fixture.partition.locked().watch(IdleCondition::Leader { fetch, leader_epoch, log_start_offset }, changes)
 }
 
 /// Lets twice the lag limit pass with a request every second, then appends, and returns whether the ISR shrinks.
@@ -28,7 +30,7 @@ async fn shrinks_after_requests(mut fixture: Fixture, changes: &ChangedReplicas)
         changes.on_request(monotonic_now());
     }
     fixture.append(Acks::Leader).unwrap();
-    fixture.partition.tick();
+    fixture.partition.locked().tick();
     fixture.proposals.try_recv().is_ok()
 }
 
@@ -63,7 +65,7 @@ fn watch_of_leader_reports_each_relevant_change_once() {
         |fixture| drop(fixture.update(2, 1, 1, &[1, 2])),
         |fixture| drop(fixture.update(1, 1, 1, &[1, 2])),
         |fixture| drop(fixture.update(1, 0, 1, &[1])),
-        |fixture| fixture.partition.stop(),
+        |fixture| fixture.partition.locked().stop(),
     ];
     for (index, change) in changes.into_iter().enumerate() {
         run(move || async move {
@@ -71,11 +73,11 @@ fn watch_of_leader_reports_each_relevant_change_once() {
             let changes = Arc::default();
             let _watch = fetch_and_watch(&fixture, (2, 0, 0), &changes).unwrap();
             fixture.fetch(3, 0);
-            fixture.partition.tick();
+            fixture.partition.locked().tick();
             assert_eq!(changes.take(), [], "change {index}");
             change(&fixture);
             changes.ready().await;
-            fixture.partition.stop();
+            fixture.partition.locked().stop();
             assert_eq!(changes.take(), [tp()], "change {index}");
         });
     }
@@ -118,8 +120,8 @@ fn watch_of_follower_ends_when_position_changes() {
         let fixture = Fixture::new(2).await;
         let changes = Arc::default();
         fixture.update(1, 0, 0, &[1, 2]);
-        let position = fixture.partition.follower_position(LeaderEpoch(0)).unwrap();
-        let watch = |position| fixture.partition.watch(IdleCondition::Follower(position), &changes);
+        let position = fixture.partition.locked().follower_position(LeaderEpoch(0)).unwrap();
+        let watch = |position| fixture.partition.locked().watch(IdleCondition::Follower(position), &changes);
         assert!(watch(position).is_none(), "a replica without a lease needs the next response");
         fixture.renew_lease();
         assert!(watch(FollowerPosition { fetch_offset: Offset(1), ..position }).is_none());
@@ -130,7 +132,7 @@ fn watch_of_follower_ends_when_position_changes() {
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };
-        fixture.partition.append_as_follower(&position, &nothing).unwrap();
+        fixture.partition.locked().append_as_follower(&position, &nothing).unwrap();
         assert_eq!(changes.take(), []);
         fixture.update(3, 1, 1, &[2, 3]);
         assert_eq!(changes.take(), [tp()]);

@@ -30,7 +30,7 @@ fn delayed_produce_waits_for_truncation_of_followers_when_epoch_of_other_leader_
         fixture.fetch(3, 2);
         let (position, reader) = follower_at(2, 1, None);
         let diverged = FetchPosition { last_fetched_epoch: Some(LeaderEpoch(1)), ..position };
-        fixture.partition.fetch(&diverged, &reader, ALL, FetchAttempt::First).unwrap();
+        fixture.partition.locked().fetch(&diverged, &reader, ALL, FetchAttempt::First).unwrap();
         assert_eq!(delayed.wait().now_or_never(), None);
         fixture.fetch(2, 1);
         assert_eq!((delayed.wait().now_or_never(), later.wait().now_or_never()), (Some(Ok(())), None));
@@ -56,7 +56,7 @@ fn coordinator_keeps_its_wait_but_starts_none_when_leader_stays_in_new_epoch() {
     run(|| async {
         let fixture = Fixture::leading(&[1, 2]).await;
         fixture.append(Acks::Leader).unwrap();
-        let wait = || fixture.partition.wait_committed(LeaderEpoch(0), Offset(1));
+        let wait = || fixture.partition.locked().wait_committed(LeaderEpoch(0), Offset(1));
         let delayed = wait().unwrap().unwrap();
         fixture.elect(1, 1, &[1, 2]).finish().await;
         assert_eq!(wait().err(), Some(AckError::NotLeader));
@@ -71,7 +71,7 @@ fn record_deletion_keeps_waiting_when_leader_stays_in_new_epoch() {
         let fixture = Fixture::leading(&[1, 2]).await;
         fixture.append(Acks::Leader).unwrap();
         fixture.fetch(2, 1);
-        let deletion = fixture.partition.delete_records(None).unwrap();
+        let deletion = fixture.partition.locked().delete_records(None).unwrap();
         let mut waiting = Box::pin(deletion.wait_for_replicas(soon()));
         assert_eq!(waiting.as_mut().now_or_never(), None);
         let election = fixture.elect(1, 1, &[1, 2]);
@@ -80,7 +80,7 @@ fn record_deletion_keeps_waiting_when_leader_stays_in_new_epoch() {
         for follower in [2, 3] {
             let (position, FetchOrigin::Follower(fetch)) = follower_at(follower, 1, None) else { unreachable!() };
             let reader = FetchOrigin::Follower(FollowerFetch { log_start_offset: Offset(1), ..fetch });
-            fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::First).unwrap();
+            fixture.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::First).unwrap();
         }
         assert_eq!(waiting.await, Ok(Offset(1)));
     });

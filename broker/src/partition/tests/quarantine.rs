@@ -1,8 +1,7 @@
 //! Tests of the quarantine of possibly acknowledged records before a follower truncates them.
 
 use super::*;
-use crate::partition::replicating::LeaderData;
-use crate::partition::state::Truncation;
+use crate::partition::{position::Truncation, replica::replicating::LeaderData};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::DirectoryId;
 use runtime::simulation::disk::{DiskFaults, FileCorruption};
@@ -13,7 +12,7 @@ async fn follower() -> Fixture {
     let follower = Fixture::new(2).await;
     (0..4).for_each(|_| drop(leader.append(Acks::None).unwrap()));
     follower.update(1, 0, 0, &[1, 2]);
-    let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
+    let position = follower.partition.locked().follower_position(LeaderEpoch(0)).unwrap();
     let records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
     let data = LeaderData {
         records: &records,
@@ -21,15 +20,15 @@ async fn follower() -> Fixture {
         log_start_offset: Offset(0),
         compaction: Default::default(),
     };
-    assert!(follower.partition.append_as_follower(&position, &data).unwrap().is_current);
+    assert!(follower.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
     follower.update(3, 1, 1, &[3]);
     follower
 }
 
 /// Requests a truncation as a fetch response would, and returns the resulting log end offset.
 fn truncate(fixture: &Fixture, to: i64) -> i64 {
-    let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
-    fixture.partition.truncate(&position, |_| Truncation::To(Offset(to))).unwrap();
+    let position = fixture.partition.locked().follower_position(LeaderEpoch(1)).unwrap();
+    fixture.partition.locked().truncate(&position, |_| Truncation::To(Offset(to))).unwrap();
     fixture.partition.status().log_end_offset.0
 }
 
@@ -46,9 +45,9 @@ fn follower_quarantines_committed_records_before_truncation() {
     run(|| async {
         let fixture = follower().await;
         assert_eq!(truncate(&fixture, 1), 4, "the quarantine copy is in progress");
-        assert!(fixture.partition.fetch_pause().is_some());
+        assert!(fixture.partition.locked().activity().fetch_pause().is_some());
         wait_for_copy().await;
-        assert_eq!((fixture.partition.fetch_pause(), strays(&fixture)), (None, 1));
+        assert_eq!((fixture.partition.locked().activity().fetch_pause(), strays(&fixture)), (None, 1));
         assert_eq!((truncate(&fixture, 1), strays(&fixture)), (1, 1));
     });
 }
@@ -60,7 +59,7 @@ fn follower_serves_no_consumer_between_divergence_and_truncation() {
         let (position, _) = consumer_at(0);
         fixture.update(3, 1, 2, &[2, 3]);
         let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
-        let fetch = || fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::Blocking);
+        let fetch = || fixture.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::Blocking);
         let served = || {
             fetch().map(|it| it.records.map(|records| records.next_offset.0).ok_or(it.preferred_read_replica)).unwrap()
         };
@@ -92,8 +91,8 @@ fn follower_quarantines_nothing_when_empty_log_restarts_at_lower_offset() {
         let fixture = follower().await;
         // The leader's log starts at 15, inside a batch that starts at 10.
         for start in [Offset(15), Offset(10)] {
-            let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
-            fixture.partition.truncate(&position, |_| Truncation::RestartAt(start)).unwrap();
+            let position = fixture.partition.locked().follower_position(LeaderEpoch(1)).unwrap();
+            fixture.partition.locked().truncate(&position, |_| Truncation::RestartAt(start)).unwrap();
             wait_for_copy().await;
             assert_eq!((fixture.partition.status().log_end_offset, strays(&fixture)), (start, 0));
         }
@@ -116,8 +115,8 @@ fn follower_quarantines_after_unclean_election_when_last_epoch_is_corrupt() {
     run(|| async {
         let fixture = follower().await;
         // Simulates recovery after a bit flip: the log ends in an epoch that the partition has not reached.
-        drop(fixture.partition.replica.lock().log.assign_epoch(LeaderEpoch(64)));
-        assert_eq!(fixture.partition.latest_epoch(), Some(LeaderEpoch(64)));
+        drop(fixture.partition.locked().log_mut().assign_epoch(LeaderEpoch(64)));
+        assert_eq!(fixture.partition.locked().log().latest_epoch(), Some(LeaderEpoch(64)));
         elect_uncleanly(&fixture);
         assert_eq!(truncate(&fixture, 3), 4, "the last record is being quarantined");
         wait_for_copy().await;
@@ -129,18 +128,18 @@ fn follower_quarantines_after_unclean_election_when_last_epoch_is_corrupt() {
 fn replica_keeps_records_predating_unclean_election_until_it_follows_new_leader() {
     run(|| async {
         let fixture = follower().await;
-        assert!(!fixture.partition.predates_unclean_election());
+        assert!(!fixture.partition.locked().predates_unclean_election());
         elect_uncleanly(&fixture);
-        assert!(fixture.partition.predates_unclean_election());
-        let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
+        assert!(fixture.partition.locked().predates_unclean_election());
+        let position = fixture.partition.locked().follower_position(LeaderEpoch(1)).unwrap();
         let data = LeaderData {
             records: &[],
             high_watermark: Offset(4),
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };
-        assert!(fixture.partition.append_as_follower(&position, &data).unwrap().is_current);
-        assert!(!fixture.partition.predates_unclean_election());
+        assert!(fixture.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
+        assert!(!fixture.partition.locked().predates_unclean_election());
     });
 }
 
@@ -185,7 +184,9 @@ fn follower_defers_truncation_when_disk_has_no_space_for_quarantine() {
         fixture.sim_disk.set_faults(DiskFaults { no_space: true, ..DiskFaults::default() });
         assert_eq!(truncate(&fixture, 1), 4);
         wait_for_copy().await;
-        assert!(fixture.partition.fetch_pause().is_some() && !fixture.partition.is_offline());
+        assert!(
+            fixture.partition.locked().activity().fetch_pause().is_some() && !fixture.partition.locked().is_offline()
+        );
         fixture.sim_disk.set_faults(DiskFaults::default());
         time::sleep(Duration::from_secs(6)).await;
         assert_eq!(truncate(&fixture, 1), 4);

@@ -1,7 +1,7 @@
 //! Tests of `read_committed` fetches and offset lookups, on a follower that replicates a transaction.
 
 use super::*;
-use crate::partition::replicating::LeaderData;
+use crate::partition::replica::replicating::LeaderData;
 use protocol::ids::CoordinatorEpoch;
 use protocol::record_batch::{EndTransactionMarker, patch};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
@@ -10,14 +10,14 @@ const PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { id: ProducerId(7), epo
 const READER: FetchOrigin = FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, leader_only: false };
 
 fn replicate(fixture: &Fixture, records: &[u8], high_watermark: i64) {
-    let position = fixture.partition.follower_position(LeaderEpoch(0)).unwrap();
+    let position = fixture.partition.locked().follower_position(LeaderEpoch(0)).unwrap();
     let data = LeaderData {
         records,
         high_watermark: Offset(high_watermark),
         log_start_offset: Offset(0),
         compaction: Default::default(),
     };
-    assert!(fixture.partition.append_as_follower(&position, &data).unwrap().is_current);
+    assert!(fixture.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
 }
 
 /// Returns a follower with a transactional record at offset 0, and its ABORT marker at the high watermark.
@@ -42,12 +42,12 @@ fn delayed_fetch_returns_aborted_transaction_once_marker_is_replicated() {
     run(|| async {
         let fixture = follower().await;
         let (position, _) = consumer_at(0);
-        let fetch = || fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Blocking).unwrap();
+        let fetch = || fixture.partition.locked().fetch(&position, &READER, ALL, FetchAttempt::Blocking).unwrap();
         let blocked = fetch();
         assert!(blocked.records.is_none());
         assert_eq!((blocked.last_stable_offset, blocked.high_watermark), (Offset(0), Offset(1)));
         let wait = DelayedFetch::new();
-        fixture.partition.delay_fetch(&wait, &position, &READER, blocked.max_offset);
+        fixture.partition.locked().delay_fetch(&wait, &position, &READER, blocked.max_offset);
         assert!(!wait.is_notified());
         replicate(&fixture, &[], 2);
         assert!(wait.is_notified());
@@ -63,13 +63,13 @@ fn delayed_fetch_ends_when_follower_loses_lease() {
         let fixture = follower().await;
         let (position, _) = consumer_at(0);
         let wait = DelayedFetch::new();
-        fixture.partition.delay_fetch(&wait, &position, &READER, Offset(0));
+        fixture.partition.locked().delay_fetch(&wait, &position, &READER, Offset(0));
         fixture.renew_lease();
         assert!(!wait.is_notified());
-        let sent = fixture.partition.follower_position(LeaderEpoch(0)).unwrap();
-        fixture.partition.on_leader_response(&sent, Some(Offset(9)), monotonic_now());
+        let sent = fixture.partition.locked().follower_position(LeaderEpoch(0)).unwrap();
+        fixture.partition.locked().on_leader_response(&sent, Some(Offset(9)), monotonic_now());
         assert!(wait.is_notified());
-        let fetched = fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Delayed);
+        let fetched = fixture.partition.locked().fetch(&position, &READER, ALL, FetchAttempt::Delayed);
         assert_eq!(fetched.unwrap().preferred_read_replica, Some(BrokerId(1)));
     });
 }
@@ -101,7 +101,7 @@ fn replica_rebuilds_transaction_index_when_fetch_finds_it_corrupt() {
             let fixture = follower().await;
             let (position, _) = consumer_at(0);
             replicate(&fixture, &[], 2);
-            assert!(fixture.partition.replica.lock().log.roll(WallMillis(5)).unwrap());
+            assert!(fixture.partition.locked().log_mut().roll(WallMillis(5)).unwrap());
             let flip = |suffix, position| {
                 let corruption = simulated::FileCorruption::FlipBit { position, bit: 0 };
                 assert!(fixture.sim_disk.corrupt(&format!("orders-0/{:020}.{suffix}", 0), corruption));
@@ -111,13 +111,14 @@ fn replica_rebuilds_transaction_index_when_fetch_finds_it_corrupt() {
                 flip("log", fixture.partition.status().size - 1);
             }
             let fetch = || {
-                let fetched = fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Blocking);
+                let fetched = fixture.partition.locked().fetch(&position, &READER, ALL, FetchAttempt::Blocking);
                 fetched.map(|fetched| fetched.aborted_transactions).map_err(|error| error.error_code())
             };
             let failed = Err(ErrorCode::KafkaStorageError);
             assert_eq!(fetch(), failed);
             assert_eq!(fetch(), if is_marker_corrupt { failed } else { Ok(vec![(PRODUCER.id, Offset(0))]) });
-            assert_eq!((fixture.partition.is_damaged(), fixture.partition.is_offline()), (is_marker_corrupt, false));
+            let is_damaged = fixture.partition.locked().is_damaged();
+            assert_eq!((is_damaged, fixture.partition.locked().is_offline()), (is_marker_corrupt, false));
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of verification guards, tentative sequences and repeated markers on the leader.
 
 use super::*;
-use crate::partition::transactions::{TransactionMarker, VerificationGuard};
+use crate::partition::replica::transactions::{TransactionMarker, VerificationGuard};
 use protocol::ids::CoordinatorEpoch;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 
@@ -28,20 +28,20 @@ fn marker(coordinator_epoch: i32, decided_at: i64) -> TransactionMarker {
 
 impl Fixture {
     fn guard(&self) -> VerificationGuard {
-        self.partition.start_verification(PRODUCER).unwrap()
+        self.partition.locked().start_verification(PRODUCER).unwrap()
     }
 
     /// Appends a transactional batch of one record, and returns its offset.
     fn produce(&self, sequence: i32, guard: Option<&VerificationGuard>) -> Result<i64, ErrorCode> {
         let (mut batch, header) = batch(sequence);
         let appended =
-            self.partition.append_transactional(&mut batch, header, Acks::All, TransactionVersion::V0, guard);
+            self.partition.locked().append_transactional(&mut batch, header, Acks::All, TransactionVersion::V0, guard);
         appended.map(|appended| appended.base_offset.0).map_err(|error| error.error_code())
     }
 
     /// Writes a marker, and returns whether the leader appended it.
     fn end(&self, leader_epoch: i32, marker: TransactionMarker) -> Result<bool, ErrorCode> {
-        let appended = self.partition.append_marker(LeaderEpoch(leader_epoch), &marker);
+        let appended = self.partition.locked().append_marker(LeaderEpoch(leader_epoch), &marker);
         appended.map(|appended| !appended.duplicate).map_err(|error| error.error_code())
     }
 }
@@ -70,7 +70,7 @@ fn marker_invalidates_guard_even_if_next_verification_has_started() {
         let fresh = fixture.guard();
         assert_eq!(fixture.produce(0, Some(&stale)), UNVERIFIED);
         let (mut bytes, header) = batch(0);
-        let rejected = fixture.partition.append_verified_in_epoch(LeaderEpoch(0), &mut bytes, header, &stale);
+        let rejected = fixture.partition.locked().append_verified_in_epoch(LeaderEpoch(0), &mut bytes, header, &stale);
         assert_eq!(rejected.unwrap_err().error_code(), ErrorCode::InvalidTxnState);
         drop(stale);
         assert_eq!(fixture.produce(0, Some(&fresh)), Ok(1));
@@ -104,7 +104,7 @@ fn pipelined_batch_does_not_overtake_retry_of_producer_without_state() {
     run(|| async {
         let fixture = Fixture::leading(&[1]).await;
         fixture.append(Acks::Leader).unwrap();
-        fixture.partition.expect_retry(&batch(10).1);
+        fixture.partition.locked().expect_retry(&batch(10).1);
         assert_eq!(fixture.produce(11, Some(&fixture.guard())), Err(ErrorCode::OutOfOrderSequenceNumber));
         assert_eq!(fixture.produce(10, Some(&fixture.guard())), Ok(1));
         assert_eq!(fixture.produce(11, None), Ok(2));
@@ -134,7 +134,8 @@ fn repeated_marker_is_acknowledged_only_when_first_is_committed() {
     run(|| async {
         let fixture = Fixture::leading(&[1, 2]).await;
         assert_eq!(fixture.end(0, marker(0, 1)), Ok(true));
-        let mut delayed = fixture.partition.append_marker(LeaderEpoch(0), &marker(0, 1)).unwrap().delayed.unwrap();
+        let mut delayed =
+            fixture.partition.locked().append_marker(LeaderEpoch(0), &marker(0, 1)).unwrap().delayed.unwrap();
         assert_eq!(delayed.wait().now_or_never(), None);
         fixture.fetch(2, 1);
         assert_eq!(delayed.wait().now_or_never(), Some(Ok(())));

@@ -8,11 +8,11 @@ use collections::SortedMap;
 use protocol::ids::{MonotonicMillis, Offset, ProducerId};
 
 /// Identifies a transaction in one partition by its first offset and its producer.
-pub(super) type TransactionKey = (Offset, ProducerId);
+pub(in crate::partition) type TransactionKey = (Offset, ProducerId);
 
 /// The transactions that were open at the last check.
 #[derive(Default)]
-pub(super) struct TransactionAges(SortedMap<TransactionKey, Age>);
+pub(in crate::partition) struct TransactionAges(SortedMap<TransactionKey, Age>);
 
 #[derive(Clone, Copy)]
 struct Age {
@@ -23,18 +23,18 @@ struct Age {
 #[instrumentation::mutate]
 impl TransactionAges {
     /// Records the transactions that are open now, and forgets the others.
-    pub(super) fn observe(&mut self, open: impl Iterator<Item = TransactionKey>, now: MonotonicMillis) {
+    pub(in crate::partition) fn observe(&mut self, open: impl Iterator<Item = TransactionKey>, now: MonotonicMillis) {
         let new = Age { first_seen: now, is_reported: false };
         self.0 = open.map(|key| (key, self.0.get(&key).copied().unwrap_or(new))).collect();
     }
 
     /// Returns whether a transaction was first seen more than `age_max_ms` ago.
-    pub(super) fn is_late(&self, key: TransactionKey, now: MonotonicMillis, age_max_ms: u64) -> bool {
+    pub(in crate::partition) fn is_late(&self, key: TransactionKey, now: MonotonicMillis, age_max_ms: u64) -> bool {
         self.0.get(&key).is_some_and(|age| now.since(age.first_seen) > age_max_ms)
     }
 
     /// Marks a transaction as reported. Returns whether this is the first time.
-    pub(super) fn report(&mut self, key: TransactionKey) -> bool {
+    pub(in crate::partition) fn report(&mut self, key: TransactionKey) -> bool {
         self.0.get_mut(&key).is_some_and(|age| !std::mem::replace(&mut age.is_reported, true))
     }
 }

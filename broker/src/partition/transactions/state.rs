@@ -12,10 +12,10 @@ const RETENTION_MS: u64 = 15 * 60 * 1_000;
 const TENTATIVE_MAX: usize = 256;
 
 /// The identity of a verification guard. No two guards of a replica share one.
-pub(super) type GuardKey = (ProducerIdAndEpoch, u64);
+pub(in crate::partition) type GuardKey = (ProducerIdAndEpoch, u64);
 
 /// Orders the decisions of one producer id: the coordinator epoch, then the offset in `__transaction_state`.
-pub(super) type DecisionOrder = (CoordinatorEpoch, Offset);
+pub(in crate::partition) type DecisionOrder = (CoordinatorEpoch, Offset);
 
 /// The in-memory transaction state of one replica. It allocates nothing until a transactional producer writes.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(in crate::partition) struct LeaderTransactions {
     guards_issued: u64,
     tentative: SortedMap<ProducerId, TentativeSequence>,
     decisions: SortedMap<ProducerId, AppendedDecision>,
-    pub(super) ages: TransactionAges,
+    pub(in crate::partition) ages: TransactionAges,
 }
 
 /// The lowest sequence number that a producer without state has sent and will send again.
@@ -43,18 +43,18 @@ struct AppendedDecision {
 
 #[instrumentation::mutate]
 impl LeaderTransactions {
-    pub(super) fn issue_guard(&mut self, producer: ProducerIdAndEpoch) -> GuardKey {
+    pub(in crate::partition) fn issue_guard(&mut self, producer: ProducerIdAndEpoch) -> GuardKey {
         self.guards_issued += 1;
         let key = (producer, self.guards_issued);
         self.guards.insert(key);
         key
     }
 
-    pub(super) fn is_valid(&self, key: GuardKey) -> bool {
+    pub(in crate::partition) fn is_valid(&self, key: GuardKey) -> bool {
         self.guards.contains(&key)
     }
 
-    pub(super) fn release_guard(&mut self, key: GuardKey) {
+    pub(in crate::partition) fn release_guard(&mut self, key: GuardKey) {
         self.guards.remove(&key);
     }
 
@@ -79,19 +79,23 @@ impl LeaderTransactions {
     }
 
     /// Returns the sequence number of the earlier batch that a batch at `sequence` would overtake, if there is one.
-    pub(super) fn overtaken(&self, producer: ProducerIdAndEpoch, sequence: Sequence) -> Option<Sequence> {
+    pub(in crate::partition) fn overtaken(&self, producer: ProducerIdAndEpoch, sequence: Sequence) -> Option<Sequence> {
         let known = self.tentative.get(&producer.id)?;
         (known.producer_epoch == producer.epoch && known.sequence < sequence).then_some(known.sequence)
     }
 
     /// Returns the offset of a marker that the leader has appended for this decision or a later one.
-    pub(super) fn appended_marker(&self, producer_id: ProducerId, order: DecisionOrder) -> Option<Offset> {
+    pub(in crate::partition) fn appended_marker(
+        &self,
+        producer_id: ProducerId,
+        order: DecisionOrder,
+    ) -> Option<Offset> {
         self.decisions.get(&producer_id).filter(|last| order <= last.order).map(|last| last.marker_offset)
     }
 
     /// Invalidates the guards of a marker's producer id. A marker that bumps the epoch ends a transaction of the epoch
     /// before, and spares the guards of the new one, whose first batch often arrives before it.
-    pub(super) fn invalidate_guards(&mut self, marker: ProducerIdAndEpoch, version: TransactionVersion) {
+    pub(in crate::partition) fn invalidate_guards(&mut self, marker: ProducerIdAndEpoch, version: TransactionVersion) {
         let key = |epoch, number| (ProducerIdAndEpoch { epoch: ProducerEpoch(epoch), ..marker }, number);
         let guards = self.guards.range(key(i16::MIN, 0)..=key(i16::MAX, u64::MAX)).copied();
         let invalid: Vec<_> = guards.filter(|(producer, _)| !version.bumps_epoch() || *producer != marker).collect();
@@ -99,7 +103,7 @@ impl LeaderTransactions {
     }
 
     /// Records that the marker of a decision was appended.
-    pub(super) fn on_decision(
+    pub(in crate::partition) fn on_decision(
         &mut self,
         id: ProducerId,
         order: DecisionOrder,

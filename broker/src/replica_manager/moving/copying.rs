@@ -3,10 +3,7 @@
 
 use super::plan::{CopyPlan, CopyPosition, Source, Step, with_history};
 use super::{MoveError, MoveProgress, POLL_INTERVAL};
-use crate::partition::Partition;
-use crate::partition::context::monotonic_now;
-use crate::partition::moving::MoveSource;
-use crate::partition::repair::Repair;
+use crate::partition::{Partition, activity::Repair, context::monotonic_now, replica::moving::MoveSource};
 use crate::replica_manager::{ReplicaManager, peers::Peers, repairs::RETRY_BACKOFF};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::{CompactionState, LogDescription, RepairStatus, ReplicaReadResponse};
@@ -40,11 +37,11 @@ impl FutureLog<'_> {
     /// Copies and flushes, until so little arrives meanwhile that producers can wait for the rest.
     pub async fn converge(&mut self) -> Result<(), MoveError> {
         loop {
-            let last = self.partition.status().log_end_offset.plus(-1);
-            let size = self.partition.size_from(last);
+            let last = self.partition.lock()?.state().log_end_offset().plus(-1);
+            let size = self.partition.lock()?.log().size_from(last);
             self.catch_up(false).await?;
             self.log.flush().await?;
-            if self.partition.size_from(last).saturating_sub(size) <= FROZEN_BYTES_MAX {
+            if self.partition.lock()?.log().size_from(last).saturating_sub(size) <= FROZEN_BYTES_MAX {
                 return Ok(());
             }
         }
@@ -53,14 +50,14 @@ impl FutureLog<'_> {
     /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
     /// While the log `is_frozen`, producers are waiting, so the copy waits for nothing.
     pub async fn catch_up(&mut self, is_frozen: bool) -> Result<(), MoveError> {
-        let target = self.partition.status().log_end_offset;
+        let target = self.partition.lock()?.state().log_end_offset();
         let mut has_waited = false;
         loop {
             self.progress.check(self.partition)?;
             self.progress.record(&self.log);
-            let own =
-                self.partition.move_source().filter(|now| now.continues(self.origin)).ok_or(MoveError::Changed)?;
-            if self.is_in_place && self.partition.end_needless_repair() {
+            let own = self.partition.lock()?.move_source();
+            let own = own.filter(|now| now.continues(self.origin)).ok_or(MoveError::Changed)?;
+            if self.is_in_place && self.partition.lock()?.end_needless_repair() {
                 return Err(MoveError::Cancelled);
             }
             // Retention and DeleteRecords may overtake the copy.
@@ -71,7 +68,7 @@ impl FutureLog<'_> {
             if self.position.offset >= target {
                 return self.start_at(self.position.offset).await;
             }
-            if !is_frozen && self.is_throttled(&own) {
+            if !is_frozen && self.is_throttled(&own)? {
                 time::sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -81,7 +78,7 @@ impl FutureLog<'_> {
             };
             // The first time, a replica may merely have failed one read.
             if std::mem::replace(&mut has_waited, true) {
-                self.partition.set_repair_status(obstacle);
+                self.partition.lock()?.set_repair_status(obstacle);
             }
             if is_frozen || obstacle == RepairStatus::NoSpace && self.log.size() > 0 {
                 return Err(MoveError::Changed);
@@ -94,12 +91,13 @@ impl FutureLog<'_> {
     }
 
     /// Returns whether the copy must pause. A follower that only catches up also obeys its replication throttle.
-    fn is_throttled(&self, own: &MoveSource) -> bool {
+    fn is_throttled(&self, own: &MoveSource) -> Result<bool, MoveError> {
         let throttles = &self.manager.context.throttles;
         let is_outdated = own.repair.is_some_and(|repair| repair.outdated_by.is_some());
-        let is_catching_up = is_outdated && own.log.damage.is_empty() && self.partition.waits_for_follower_throttle();
-        throttles.moves.is_exceeded(monotonic_now())
-            || is_catching_up && throttles.followers.is_exceeded(monotonic_now())
+        let is_catching_up =
+            is_outdated && own.log.damage.is_empty() && self.partition.lock()?.waits_for_follower_throttle();
+        let now = monotonic_now();
+        Ok(throttles.moves.is_exceeded(now) || is_catching_up && throttles.followers.is_exceeded(now))
     }
 
     /// Copies one chunk, or returns what the copy has to wait for.
@@ -110,7 +108,7 @@ impl FutureLog<'_> {
         if self.peers.is_none() && (own.repair.is_some() || !own.log.damage.is_empty()) {
             self.peers.insert(Peers::default()).refresh(self.manager, tp).await;
         }
-        if self.is_in_place && !self.check_room(&own.log, repair) {
+        if self.is_in_place && !self.check_room(&own.log, repair)? {
             return Ok(Some(RepairStatus::NoSpace));
         }
         let own = &self.history(own).ok_or(MoveError::Changed)?;
@@ -121,7 +119,7 @@ impl FutureLog<'_> {
         let plan = CopyPlan { sources: &sources, offsets, accepts_loss };
         let (source, chunk) = match plan.next_step(self.position) {
             Step::Copy(source, to) => {
-                self.partition.set_repair_status(RepairStatus::Rebuilding);
+                self.partition.lock()?.set_repair_status(RepairStatus::Rebuilding);
                 let Some(chunk) = self.read(source, from..to, own).await else {
                     time::sleep(POLL_INTERVAL).await;
                     return Ok(None);
@@ -138,7 +136,7 @@ impl FutureLog<'_> {
             Step::Wait => return Ok(Some(RepairStatus::NoIntactCopy)),
         };
         sometimes!(source.broker != local, "a future log copied records from another replica");
-        if source.broker != local && self.partition.is_throttled_follower() {
+        if source.broker != local && self.partition.summary().throttled.follower {
             self.manager.context.throttles.followers.record(chunk.records.len() as u64, monotonic_now());
         }
         let compaction = self.position.continued_from(source).unwrap_or_else(|| self.joined(source.compaction));
@@ -148,7 +146,7 @@ impl FutureLog<'_> {
 
     /// Returns whether the log directory has room for the rest of the copy. A copy that runs out of room is discarded, so
     /// the next one waits for a quarter more: it would otherwise fill the disk again and again.
-    fn check_room(&self, own: &LogDescription, repair: Repair) -> bool {
+    fn check_room(&self, own: &LogDescription, repair: Repair) -> Result<bool, MoveError> {
         let copied = self.log.size();
         let mut expected = own.size.max(repair.size_min).max(copied);
         // The size of a log that may have lost its first segments says little.
@@ -158,15 +156,15 @@ impl FutureLog<'_> {
             expected = expected.max(intact_sizes.min().unwrap_or(0));
         }
         if directory::has_room(self.log.disk(), expected - copied) {
-            return true;
+            return Ok(true);
         }
         if copied > 0 {
             expected += expected / 4;
         }
         if expected > own.size {
-            self.partition.expect_rebuilt_size(expected);
+            self.partition.lock()?.expect_rebuilt_size(expected);
         }
-        false
+        Ok(false)
     }
 
     /// Reads one chunk of `offsets`. Returns `None` if the source has failed or changed, which the next step then knows.
@@ -207,7 +205,7 @@ impl FutureLog<'_> {
     fn source(&self, broker: BrokerId, log: &LogDescription, own: &LogDescription) -> Source {
         match broker == self.manager.context.local {
             true => Source::own(broker, log),
-            false => Source::peer(broker, log, own, self.partition.unclean_epoch()),
+            false => Source::peer(broker, log, own, self.manager.context.unclean_epoch(self.partition.id())),
         }
     }
 
@@ -222,7 +220,8 @@ impl FutureLog<'_> {
         let first = self.position.offset;
         let last = to.plus(-1);
         tracing::error!(partition = %partition.id(), topic = %partition.topic(), %first, %last, "giving up damaged records, as an operator requested");
-        let leader_epoch = partition.epoch_for(last).max(self.log.latest_epoch()).unwrap_or(LeaderEpoch(0));
+        let leader_epoch =
+            partition.lock()?.log().epoch_for(last).max(self.log.latest_epoch()).unwrap_or(LeaderEpoch(0));
         let compaction = self.joined(CompactionState { compacted_below: to, ..CompactionState::default() });
         self.append(&hole_batch(last, leader_epoch), to, compaction).await
     }
@@ -235,7 +234,8 @@ impl FutureLog<'_> {
         self.log.append_as_follower(records)?;
         // A log that cannot roll takes only some of the batches.
         let next = if records.is_empty() { next } else { self.log.log_end_offset() };
-        self.log.release_transactions(self.partition.status().high_watermark);
+        let high_watermark = self.partition.lock()?.state().high_watermark();
+        self.log.release_transactions(high_watermark);
         self.manager.context.throttles.moves.record(records.len() as u64, monotonic_now());
         (self.position.offset, self.position.compaction) = (next, Some(compaction));
         Ok(())
@@ -244,7 +244,8 @@ impl FutureLog<'_> {
     /// Starts the log at `offset`, with the state of the earlier producers, if nothing is copied yet.
     async fn start_at(&mut self, offset: Offset) -> Result<(), MoveError> {
         if self.position.compaction.is_none() && self.log.log_end_offset() != offset {
-            self.log.truncate_fully_with_producers(self.partition.producers_below(offset))?.await?;
+            let producers = self.partition.lock()?.log().producers_below(offset);
+            self.log.truncate_fully_with_producers(producers)?.await?;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ async fn leader_of_three() -> (Fixture, Vec<Arc<Partition>>) {
 }
 
 fn flushed(partitions: &[Arc<Partition>]) -> usize {
-    partitions.iter().filter(|partition| partition.recovery_point() == Offset(1)).count()
+    partitions.iter().filter(|partition| partition.locked().log().recovery_point() == Offset(1)).count()
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! Tests that periodic jobs skip idle replicas, and still do what is due.
 
 use super::*;
-use crate::partition::fetching::{FetchAttempt, FetchLimits};
-use crate::partition::isr::FollowerFetch;
-use crate::partition::state::{FetchOrigin, FetchPosition};
+use crate::partition::{
+    isr::FollowerFetch,
+    position::{FetchOrigin, FetchPosition},
+    replica::fetching::{FetchAttempt, FetchLimits},
+};
 use futures_util::FutureExt;
 
 /// Starts a broker that leads `orders`, whose other replica is not in the ISR.
@@ -32,7 +34,7 @@ fn fetch_as_follower(partition: &Arc<Partition>, fetch_offset: Offset) {
         high_watermark: None,
     });
     let limits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
-    partition.fetch(&position, &follower, limits, FetchAttempt::First).unwrap();
+    partition.locked().fetch(&position, &follower, limits, FetchAttempt::First).unwrap();
 }
 
 #[test]
@@ -90,7 +92,7 @@ fn fencing_ends_wait_for_follower_whether_or_not_partition_changes_too() {
                 features: SortedMap::new(),
             }]);
             append(&partition);
-            let deletion = partition.delete_records(Some(Offset(1))).unwrap();
+            let deletion = partition.locked().delete_records(Some(Offset(1))).unwrap();
             let mut waiting = std::pin::pin!(deletion.wait_for_replicas(time::now() + Duration::from_secs(60)));
             assert!(waiting.as_mut().now_or_never().is_none());
             let TopicPartition { topic_id, partition } = tp(1);
@@ -113,7 +115,7 @@ fn idle_log_is_flushed_once_flush_ms_has_passed() {
         let (_trigger, stop) = runtime::sync::shutdown();
         task::spawn("replica-manager", broker.partitions().clone().run(stop));
         time::sleep(Duration::from_secs(15)).await;
-        assert_eq!(partition.recovery_point(), Offset(1));
+        assert_eq!(partition.locked().log().recovery_point(), Offset(1));
         assert_eq!(visits(&broker, Job::Flush).len(), 0);
     });
 }
@@ -126,7 +128,7 @@ fn log_start_checkpoint_is_retried_after_full_disk_and_drops_removed_replica() {
         let read = || Checkpoint::read(&disk, storage::checkpoint::LOG_START).unwrap();
         (0..3).for_each(|_| append(&partition));
         broker.partitions().refresh_log_starts(0).await;
-        partition.delete_records(Some(Offset(2))).unwrap();
+        partition.locked().delete_records(Some(Offset(2))).unwrap();
         broker.disk.set_faults(simulated::DiskFaults { no_space: true, ..simulated::DiskFaults::default() });
         broker.partitions().refresh_log_starts(0).await;
         broker.disk.set_faults(simulated::DiskFaults::default());
@@ -146,11 +148,11 @@ fn log_start_is_not_checkpointed_when_producer_state_cannot_be_synced() {
         let (broker, partition) = leader().await;
         let stored = async || broker.partitions().checkpoint_log_starts(0).await.get("orders", PartitionIndex(0));
         (0..3).for_each(|_| append(&partition));
-        partition.delete_records(Some(Offset(1))).unwrap();
+        partition.locked().delete_records(Some(Offset(1))).unwrap();
         assert_eq!(stored().await, Some(Offset(1)));
-        partition.delete_records(Some(Offset(3))).unwrap();
+        partition.locked().delete_records(Some(Offset(3))).unwrap();
         broker.disk.set_faults(simulated::DiskFaults { no_space: true, ..simulated::DiskFaults::default() });
-        assert!(try_append(&partition).is_err() && partition.is_offline());
+        assert!(try_append(&partition).is_err() && partition.locked().is_offline());
         broker.disk.set_faults(simulated::DiskFaults::default());
         assert_eq!(stored().await, Some(Offset(1)));
     });

@@ -1,8 +1,7 @@
 //! Tests of log compaction: the cleaner, its checkpoint and metrics, and recovery after a crash.
 
 use super::*;
-use crate::partition::replicating::LeaderData;
-use crate::partition::transactions::TransactionMarker;
+use crate::partition::replica::{replicating::LeaderData, transactions::TransactionMarker};
 use crate::report;
 use metadata::record::ConfigResource;
 use protocol::ids::CoordinatorEpoch;
@@ -46,7 +45,7 @@ fn append_keyed(partition: &Arc<Partition>, key: u8) {
 
 fn append_batch(partition: &Arc<Partition>, mut batch: Vec<u8>) {
     let header = BatchHeader::parse(&batch).unwrap();
-    partition.append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
+    partition.locked().append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
 }
 
 /// Returns the durable entry of topic 1 in the cleaner checkpoint of the first log directory.
@@ -60,13 +59,13 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
     run(|| async {
         let (mut fixture, partition) = compacted(1).await;
         let before = partition.status();
-        assert!(partition.due_compaction().is_some());
+        assert!(partition.locked().due_compaction().is_some());
         fixture.partitions().compact_due_logs().await;
         let after = partition.status();
         assert!(after.size * 3 < before.size, "{} of {}", after.size, before.size);
         assert_eq!((after.log_start_offset, after.log_end_offset), (before.log_start_offset, before.log_end_offset));
-        assert!(partition.due_compaction().is_none());
-        let first_dirty = partition.first_dirty_offset().unwrap();
+        assert!(partition.locked().due_compaction().is_none());
+        let first_dirty = partition.locked().first_dirty_offset().unwrap();
         assert_eq!(cleaner_checkpoint(&fixture), Some(first_dirty));
         assert!(pending_deletions(&fixture) > 0);
         time::sleep(Duration::from_secs(61)).await;
@@ -78,7 +77,7 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         fixture.disk.power_loss();
         fixture.start().await;
         let found = fixture.partitions().replicas.lock().unclaimed[&tp(1)].clone();
-        assert_eq!(found.first_dirty_offset(), Some(first_dirty));
+        assert_eq!(found.locked().first_dirty_offset(), Some(first_dirty));
         assert!(found.status().log_end_offset >= first_dirty);
         drop(found);
         fixture.register();
@@ -86,7 +85,7 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         fixture.create_topic(2, 1);
         let next = fixture.await_leader(2).await;
         assert_eq!(
-            (cleaner_checkpoint(&fixture), next.first_dirty_offset()),
+            (cleaner_checkpoint(&fixture), next.locked().first_dirty_offset()),
             (None, None),
             "the checkpoint belonged to the deleted topic"
         );
@@ -100,12 +99,13 @@ fn append_aborted_transaction(partition: &Arc<Partition>) {
     builder.push(WallMillis(0), Some(&[0]), Some(b"aborted"), &[]);
     let mut batch = builder.finish(producer.id, producer.epoch, Sequence(0)).to_vec();
     let header = BatchHeader::parse(&batch).unwrap();
-    let guard = partition.start_verification(producer).unwrap();
-    partition.append_transactional(&mut batch, header, Acks::All, version, Some(&guard)).unwrap();
+    let guard = partition.locked().start_verification(producer).unwrap();
+    partition.locked().append_transactional(&mut batch, header, Acks::All, version, Some(&guard)).unwrap();
     let result = TransactionResult::Abort;
     let coordinator_epoch = CoordinatorEpoch(0);
     let marker = TransactionMarker { producer, result, coordinator_epoch, version, decided_at: Some(Offset(0)) };
-    partition.append_marker(partition.status().leader_epoch, &marker).unwrap();
+    let leader_epoch = partition.status().leader_epoch;
+    partition.locked().append_marker(leader_epoch, &marker).unwrap();
 }
 
 #[test]
@@ -138,10 +138,10 @@ fn log_with_lost_marker_does_not_block_compaction_of_less_dirty_log() {
         file.write_at(&marker, (segment.len() - marker.len()) as u64).unwrap();
         (0..60).for_each(|at| append_keyed(&blocked, at % 4));
 
-        assert!(other.due_compaction().is_some());
+        assert!(other.locked().due_compaction().is_some());
         fixture.partitions().compact_due_logs().await;
-        assert!(other.due_compaction().is_none());
-        assert_eq!(blocked.first_dirty_offset(), Some(Offset(60)));
+        assert!(other.locked().due_compaction().is_none());
+        assert_eq!(blocked.locked().first_dirty_offset(), Some(Offset(60)));
         assert!(metric(&fixture, "max_dirty_percent").unwrap() > 50.0, "the blocked log still counts");
     });
 }
@@ -156,7 +156,8 @@ fn cleaner_compacts_log_after_rebuilding_corrupt_transaction_index() {
         assert!(fixture.disk.corrupt(&index, simulated::FileCorruption::FlipBit { position: 9, bit: 0 }));
         for is_compacted in [false, true] {
             fixture.partitions().compact_due_logs().await;
-            assert_eq!((partition.first_dirty_offset().is_some(), partition.is_damaged()), (is_compacted, false));
+            let is_compacted = partition.locked().first_dirty_offset().is_some();
+            assert_eq!((is_compacted, partition.locked().is_damaged()), (is_compacted, false));
         }
     });
 }
@@ -214,10 +215,10 @@ fn cleaner_pauses_while_log_moves_to_another_directory() {
         let (mut fixture, partition) = compacted(2).await;
         moving::publish_assignments(&mut fixture);
         let size = partition.status().size;
-        let running = partition.begin_compaction(storage::CleanerConfig::default()).unwrap();
+        let running = partition.locked().begin_compaction(storage::CleanerConfig::default()).unwrap();
         fixture.partitions().start_move(partition.clone(), 1);
         time::sleep(Duration::from_secs(1)).await;
-        assert!(matches!(partition.end_compaction(&running), Err(storage::CleanError::Changed)));
+        assert!(matches!(partition.locked().end_compaction(&running), Err(storage::CleanError::Changed)));
         fixture.partitions().compact_due_logs().await;
         assert_eq!((partition.directory(), partition.status().size), (0, size));
         moving::publish_assignments(&mut fixture);
@@ -262,7 +263,7 @@ fn tombstone_stays_while_another_replica_rebuilds_from_this_log() {
             fixture.await_leader(1).await;
             append_batch(&partition, keyed_batch(9, None));
             if is_copied {
-                partition.on_copied();
+                partition.locked().on_copied();
             }
             for _ in 0..3 {
                 (0..30).for_each(|at| append_keyed(&partition, at % 4));
@@ -276,7 +277,8 @@ fn tombstone_stays_while_another_replica_rebuilds_from_this_log() {
 
 /// Answers a follower's fetch with one record at `offset`, and returns the resulting log end offset.
 async fn receive(partition: &Arc<Partition>, offset: i64, compaction: CompactionState) -> i64 {
-    let position = partition.follower_position(partition.status().leader_epoch).unwrap();
+    let leader_epoch = partition.status().leader_epoch;
+    let position = partition.locked().follower_position(leader_epoch).unwrap();
     let mut records = keyed_batch(0, Some(b"value"));
     protocol::record_batch::patch(&mut records, Offset(offset), LeaderEpoch(0));
     let data = LeaderData {
@@ -287,7 +289,7 @@ async fn receive(partition: &Arc<Partition>, offset: i64, compaction: Compaction
     };
     // The first response only makes the follower record the state.
     for _ in 0..2 {
-        let _ = partition.append_as_follower(&position, &LeaderData { compaction, ..data });
+        let _ = partition.locked().append_as_follower(&position, &LeaderData { compaction, ..data });
         time::sleep(Duration::from_secs(1)).await;
     }
     partition.status().log_end_offset.0
@@ -327,7 +329,7 @@ fn partial_copy_continues_after_restart_unless_other_tombstones_have_expired_ahe
             fixture.register();
             let partition = fixture.partitions().get(tp(1)).unwrap();
             assert_eq!(receive(&partition, 20, leader).await, if continues { 21 } else { 1 }, "{leader:?}");
-            assert_eq!(partition.needs_repair(), !continues);
+            assert_eq!(partition.locked().needs_repair(), !continues);
         });
     }
 }
@@ -348,12 +350,12 @@ fn partial_copy_continues_from_other_leader_when_first_one_had_applied_its_expir
             for offset in [3, 5] {
                 let partition = restart(&mut fixture).await;
                 assert_eq!(receive(&partition, offset, second).await, if continues { offset + 1 } else { 1 });
-                assert_eq!(partition.needs_repair(), !continues);
-                assert_ne!(partition.move_source().unwrap().log.compaction.expiry, second.expiry);
+                assert_eq!(partition.locked().needs_repair(), !continues);
+                assert_ne!(partition.locked().move_source().unwrap().log.compaction.expiry, second.expiry);
             }
             let partition = restart(&mut fixture).await;
             receive(&partition, 7, expired(9, 3)).await;
-            assert_eq!(partition.needs_repair(), continues, "the second leader has not applied any tombstone");
+            assert_eq!(partition.locked().needs_repair(), continues, "the second leader has not applied any tombstone");
         });
     }
 }
@@ -369,9 +371,12 @@ fn partial_copy_starts_again_with_other_leader_when_it_ends_inside_transaction()
         protocol::record_batch::patch(&mut records, Offset(1), LeaderEpoch(0));
         let data =
             LeaderData { records: &records, high_watermark: Offset(60), log_start_offset: Offset(0), compaction };
-        partition.append_as_follower(&partition.follower_position(LeaderEpoch(0)).unwrap(), &data).unwrap();
+        partition
+            .locked()
+            .append_as_follower(&partition.locked().follower_position(LeaderEpoch(0)).unwrap(), &data)
+            .unwrap();
         assert_eq!(receive(&partition, 20, expired(9, 2)).await, 2);
-        assert!(partition.needs_repair());
+        assert!(partition.locked().needs_repair());
     });
 }
 
@@ -392,7 +397,7 @@ fn follower_continues_after_unclean_election_unless_it_may_be_compacted_against_
             for offset in [10, 20] {
                 let partition = restart(&mut fixture).await;
                 assert_eq!(receive(&partition, offset, after).await, if continues { offset + 1 } else { 1 });
-                assert_eq!(partition.needs_repair(), !continues, "{before:?} and {after:?}");
+                assert_eq!(partition.locked().needs_repair(), !continues, "{before:?} and {after:?}");
             }
         });
     }
@@ -402,7 +407,8 @@ fn follower_continues_after_unclean_election_unless_it_may_be_compacted_against_
 fn follower_accepts_gap_wider_than_segment_only_below_high_watermark() {
     run(|| async {
         let (_fixture, partition) = copying(expired(9, 1)).await;
-        let position = partition.follower_position(partition.status().leader_epoch).unwrap();
+        let leader_epoch = partition.status().leader_epoch;
+        let position = partition.locked().follower_position(leader_epoch).unwrap();
         let mut records = keyed_batch(0, Some(b"value"));
         let offset = Offset(1 << 40);
         protocol::record_batch::patch(&mut records, offset, LeaderEpoch(0));
@@ -413,7 +419,7 @@ fn follower_accepts_gap_wider_than_segment_only_below_high_watermark() {
                 log_start_offset: Offset(0),
                 compaction: Default::default(),
             };
-            let _ = partition.append_as_follower(&position, &LeaderData { compaction: expired(9, 1), ..data });
+            let _ = partition.locked().append_as_follower(&position, &LeaderData { compaction: expired(9, 1), ..data });
             assert_eq!(partition.status().log_end_offset, end);
         }
     });
@@ -434,7 +440,7 @@ fn cleaner_skips_records_above_high_watermark() {
         }
         assert!(partition.status().high_watermark == high_watermark, "broker 2 has not fetched");
         fixture.partitions().compact_due_logs().await;
-        assert!(partition.first_dirty_offset().unwrap() <= high_watermark);
+        assert!(partition.locked().first_dirty_offset().unwrap() <= high_watermark);
         let bytes = partition.status().size;
         assert!(bytes > 60 * 70, "{bytes}: the uncommitted half must not be compacted");
     });
@@ -458,7 +464,7 @@ fn append_unreadable(partition: &Arc<Partition>) {
     let crc = crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     let header = BatchHeader::parse(&batch).unwrap();
-    partition.append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
+    partition.locked().append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
 }
 
 #[test]
@@ -469,7 +475,7 @@ fn undecodable_batch_does_not_make_log_uncleanable() {
         (0..60).for_each(|at| append_keyed(&partition, at % 4));
         fixture.partitions().compact_due_logs().await;
         assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(0.0));
-        assert!(partition.due_compaction().is_none() && !partition.is_damaged());
+        assert!(partition.locked().due_compaction().is_none() && !partition.locked().is_damaged());
     });
 }
 
@@ -488,7 +494,10 @@ fn cleaner_reports_uncleanable_log_and_does_not_retry() {
         assert!(metric(&fixture, "max_dirty_percent").unwrap() > 99.0);
         assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(1.0));
         assert!(metric(&fixture, "uncleanable_bytes").unwrap() > 60.0 * 70.0);
-        assert!(partition.due_compaction().is_some() && !partition.is_damaged(), "the replica stays usable");
+        assert!(
+            partition.locked().due_compaction().is_some() && !partition.locked().is_damaged(),
+            "the replica stays usable"
+        );
         time::sleep(Duration::from_secs(2)).await;
         fixture.partitions().compact_due_logs().await;
         assert_eq!((metric(&fixture, "max_dirty_percent"), metric(&fixture, "recopy_percent")), (Some(0.0), None));
@@ -504,6 +513,6 @@ fn cleaner_reports_recopy_percent_after_compaction() {
         let recopied = metric(&fixture, "recopy_percent").unwrap();
         assert!(recopied > 0.0 && recopied < 33.0, "{recopied}");
         assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(0.0));
-        assert!(partition.due_compaction().is_none());
+        assert!(partition.locked().due_compaction().is_none());
     });
 }

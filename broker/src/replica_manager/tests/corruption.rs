@@ -1,8 +1,10 @@
 //! Tests of log corruption: replicas with a flipped bit on disk.
 
 use super::*;
-use crate::partition::fetching::{FetchAttempt, FetchError, FetchLimits, LogReadResult};
-use crate::partition::state::{FetchOrigin, FetchPosition, IsolationLevel};
+use crate::partition::{
+    position::{FetchOrigin, FetchPosition, IsolationLevel},
+    replica::fetching::{FetchAttempt, FetchError, FetchLimits, LogReadResult},
+};
 use futures_util::FutureExt;
 use metadata::record::ConfigResource;
 use protocol::internal::{DamageReport, RepairStatus};
@@ -15,7 +17,7 @@ fn read(partition: &Arc<Partition>, from: i64) -> Result<LogReadResult, FetchErr
     let position = FetchPosition { current_leader_epoch: None, fetch_offset: Offset(from), last_fetched_epoch: None };
     let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: true };
     let limits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
-    let mut fetched = partition.fetch(&position, &reader, limits, FetchAttempt::First)?;
+    let mut fetched = partition.locked().fetch(&position, &reader, limits, FetchAttempt::First)?;
     partition
         .verify(runtime::disk::DiskWork::Read, &mut fetched)
         .now_or_never()
@@ -53,7 +55,7 @@ fn fetch_returns_valid_batches_before_corrupt_one() {
         let (broker, partition) = corrupt_leader().await;
         let records = read(&partition, 0).expect("two batches are valid").records.expect("records");
         assert_eq!((records.next_offset, records.slice.length), (Offset(2), 2 * 73));
-        assert!(partition.is_damaged());
+        assert!(partition.locked().is_damaged());
         // The base offset of the second batch becomes 3. The CRC does not cover that field.
         broker.disk.corrupt(FIRST_SEGMENT, FileCorruption::FlipBit { position: 73 + 7, bit: 1 });
         assert_eq!(read(&partition, 0).expect("one batch is valid").records.expect("records").next_offset, Offset(1));
@@ -64,7 +66,7 @@ fn fetch_returns_valid_batches_before_corrupt_one() {
 async fn repair(fixture: &Fixture, partition: &Arc<Partition>) -> Option<DamageReport> {
     fixture.partitions().start_rebuild(partition);
     time::sleep(Duration::from_secs(2)).await;
-    partition.damage_report()
+    partition.locked().damage_report()
 }
 
 fn waiting(status: RepairStatus, is_read_only: bool) -> Option<DamageReport> {
@@ -81,7 +83,7 @@ fn only_replica_serves_other_records_and_keeps_damage_until_operator_accepts_los
         assert_eq!([1, 2, 3, 60].map(|offset| read(&partition, offset).is_ok()), [true, false, true, true]);
         assert!(sent_assignments(&mut fixture).is_empty() && fixture.partitions().failed_directories().is_empty());
 
-        partition.accept_data_loss().unwrap();
+        partition.locked().accept_data_loss().unwrap();
         assert_eq!(repair(&fixture, &partition).await, None);
         let records = read(&partition, 0).unwrap().records.unwrap().slice.read().unwrap();
         let counts = protocol::record_batch::batches(&records).map(|batch| batch.unwrap().0.record_count);
@@ -104,7 +106,7 @@ fn damage_that_recovery_finds_keeps_later_records_and_makes_log_read_only() {
         let partition = fixture.await_leader(1).await;
         assert_eq!(repair(&fixture, &partition).await, waiting(RepairStatus::NoIntactCopy, true));
         assert!(try_append(&partition).is_err() && read(&partition, 59).unwrap().records.is_some());
-        partition.accept_data_loss().unwrap();
+        partition.locked().accept_data_loss().unwrap();
         assert_eq!(repair(&fixture, &partition).await, None);
         append(&partition);
     });
@@ -298,7 +300,7 @@ fn load_keeps_records_when_log_start_checkpoint_has_flipped_bit() {
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         (0..5).for_each(|_| append(&partition));
-        drop(partition.delete_records(Some(Offset(1))).expect("the broker leads"));
+        drop(partition.locked().delete_records(Some(Offset(1))).expect("the broker leads"));
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
         // The offset 1 becomes 9.
         let flip = FileCorruption::FlipBit { position: "0\n2\norders 0 ".len() as u64, bit: 3 };
@@ -341,7 +343,7 @@ fn read_for_copy_at_log_end_is_out_of_range_and_no_damage() {
         let partition = fixture.await_leader(1).await;
         append(&partition);
         assert_eq!(partition.read_for_copy(Offset(1)..Offset(2)).await.err(), Some(ErrorCode::OffsetOutOfRange));
-        assert!(!partition.is_damaged());
+        assert!(!partition.locked().is_damaged());
     });
 }
 
@@ -368,11 +370,11 @@ fn missing_first_segment_needs_repair_only_in_compacted_or_internal_topic_and_do
             fixture.register();
             let partition = fixture.await_leader(1).await;
             fixture.publish(&[set("cleanup.policy", policy)]);
-            assert_eq!(partition.needs_repair(), needs_repair, "{topic} {policy}");
+            assert_eq!(partition.locked().needs_repair(), needs_repair, "{topic} {policy}");
             let error = if needs_repair { ErrorCode::KafkaStorageError } else { ErrorCode::OffsetOutOfRange };
             assert_eq!(read(&partition, 0).unwrap_err().error_code(), error);
             assert_eq!(partition.status().log_start_offset, Offset(0), "broker 2 may have the records");
-            assert!(partition.apply_retention());
+            assert!(partition.locked().apply_retention());
             assert_eq!(partition.status().log_start_offset, Offset(60));
         });
     }
@@ -383,8 +385,8 @@ fn repair_copies_nothing_without_room_for_expected_size() {
     run(|| async {
         let (fixture, partition) = corrupt_leader().await;
         read(&partition, 2).unwrap_err();
-        partition.accept_data_loss().unwrap();
-        partition.expect_rebuilt_size(partition.disk().space().unwrap().usable_bytes);
+        partition.locked().accept_data_loss().unwrap();
+        partition.locked().expect_rebuilt_size(partition.disk().space().unwrap().usable_bytes);
         assert_eq!(repair(&fixture, &partition).await, waiting(RepairStatus::NoSpace, false));
         let used_bytes = fixture.disk.used_bytes();
         let directories = fixture.directories();
@@ -403,7 +405,8 @@ fn bad_batch_in_closed_segment_of_new_log_is_cut_unless_recovery_points_are_lost
             }
             fixture.start().await;
             let partition = fixture.partitions().replicas.lock().unclaimed[&tp(1)].clone();
-            assert_eq!((partition.is_damaged(), partition.status().log_end_offset), (is_lost, Offset(log_end_offset)));
+            let is_damaged = partition.locked().is_damaged();
+            assert_eq!((is_damaged, partition.status().log_end_offset), (is_lost, Offset(log_end_offset)));
         });
     }
 }

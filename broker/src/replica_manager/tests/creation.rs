@@ -86,9 +86,9 @@ fn only_one_replica_starts_empty_when_all_directories_are_missing() {
         broker.start().await;
         broker.register();
         let placeholder = broker.partitions().get(tp(2)).unwrap();
-        assert!(placeholder.is_placeholder());
+        assert!(placeholder.locked().log().is_placeholder());
         broker.publish(&[leader_change(2, Some(2), &[2])]);
-        assert!(!placeholder.is_placeholder());
+        assert!(!placeholder.locked().log().is_placeholder());
     });
 }
 
@@ -102,7 +102,7 @@ fn removed_log_is_placeholder_only_when_replica_is_in_last_known_elr() {
         for (topic, member) in [(1, LOCAL), (2, BrokerId(2))] {
             broker.publish(&leaderless_topic(topic, member, [DirectoryId::ZERO; 2]));
             time::sleep(Duration::from_secs(1)).await;
-            assert_eq!(broker.partitions().get(tp(topic)).unwrap().is_placeholder(), member == LOCAL);
+            assert_eq!(broker.partitions().get(tp(topic)).unwrap().locked().log().is_placeholder(), member == LOCAL);
         }
     });
 }

@@ -118,7 +118,7 @@ fn load_quarantines_stale_copy_after_deletions_and_elections() {
                 fixture.publish(&[leader_change(1, Some(1), &[1])]);
                 append(&fixture.await_leader(1).await);
             }
-            drop(partition.delete_records(Some(Offset(start))).unwrap());
+            drop(partition.locked().delete_records(Some(Offset(start))).unwrap());
             fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
             fixture.other_disks = vec![std::mem::replace(&mut fixture.disk, stale)];
             fixture.start().await;

@@ -14,7 +14,7 @@ async fn with_deleted_records() -> Fixture {
     for _ in 0..5 {
         append(&partition);
     }
-    drop(partition.delete_records(Some(Offset(2))).unwrap());
+    drop(partition.locked().delete_records(Some(Offset(2))).unwrap());
     fixture
 }
 
@@ -99,6 +99,6 @@ fn log_that_is_moved_after_crash_is_not_cut_at_old_damage() {
         fixture.start().await;
         let moved = fixture.partitions().replicas.lock().unclaimed[&tp(1)].clone();
         assert_eq!(moved.status().log_end_offset, Offset(8));
-        assert!(moved.is_damaged());
+        assert!(moved.locked().is_damaged());
     });
 }

@@ -83,7 +83,11 @@ fn move_leaves_one_complete_log_after_power_loss_at_any_point() {
         run(move || async move {
             let (mut fixture, partition) = two_directories().await;
             let log = LogConfig { flush_messages: 1, ..LogConfig::default() };
-            partition.set_config(ReplicaConfig { log, min_insync_replicas: 1, throttled: ThrottledRoles::default() });
+            partition.locked().set_config(ReplicaConfig {
+                log,
+                min_insync_replicas: 1,
+                throttled: ThrottledRoles::default(),
+            });
             for _ in 0..20 {
                 let flushing = try_append(&partition).unwrap().flush.expect("each record is flushed");
                 flushing.finish().await.unwrap();
@@ -186,12 +190,12 @@ fn move_waits_at_damage_and_keeps_old_log_when_operator_accepts_loss() {
         publish_assignments(&mut fixture);
         fixture.partitions().start_move(partition.clone(), 1);
         settle().await;
-        assert!(partition.is_damaged() && partition.directory() == 0);
-        partition.accept_data_loss().unwrap();
+        assert!(partition.locked().is_damaged() && partition.directory() == 0);
+        partition.locked().accept_data_loss().unwrap();
         time::sleep(Duration::from_secs(3)).await;
         publish_assignments(&mut fixture);
         settle().await;
-        assert!(!partition.is_damaged() && partition.directory() == 1);
+        assert!(!partition.locked().is_damaged() && partition.directory() == 1);
         assert!(fixture.directories().iter().any(|name| name.ends_with("-stray")));
     });
 }
@@ -205,7 +209,7 @@ fn move_completes_when_records_are_deleted_before_they_are_copied() {
         // The move has copied one record, and waits for the controller.
         settle().await;
         (0..9).for_each(|_| append(&partition));
-        partition.delete_records(Some(Offset(5))).unwrap();
+        partition.locked().delete_records(Some(Offset(5))).unwrap();
         publish_assignments(&mut fixture);
         settle().await;
         assert_eq!((partition.directory(), partition.status().log_start_offset), (1, Offset(5)));
@@ -217,8 +221,9 @@ fn move_completes_when_records_are_deleted_before_they_are_copied() {
 fn append_waits_while_log_is_frozen() {
     run(|| async {
         let (_fixture, partition) = two_directories().await;
-        let frozen = partition.freeze(&partition.move_source().unwrap()).unwrap();
-        let append = || partition.append_when_ready(|| try_append(&partition));
+        let origin = partition.locked().move_source().unwrap();
+        let frozen = partition.locked().freeze(&origin).unwrap();
+        let append = || partition.append_when_ready(|replica| append_to(replica, b"value"));
         let stalled = append().await.expect_err("the wait is limited");
         assert_eq!(stalled.error_code(), ErrorCode::KafkaStorageError);
         let swap = async {

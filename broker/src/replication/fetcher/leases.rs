@@ -1,8 +1,7 @@
 //! Renews the leases under which followers serve consumers (`broker/src/partition/state/read_replica.rs`).
 
 use super::Fetcher;
-use crate::partition::context::monotonic_now;
-use crate::partition::state::FollowerPosition;
+use crate::partition::{context::monotonic_now, position::FollowerPosition};
 use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -36,7 +35,8 @@ impl Fetcher {
         for (tp, committed) in committed {
             let Some(sent) = self.session.position(&tp) else { continue };
             let Some(partition) = self.followed.current(&tp, sent.leader_epoch) else { continue };
-            partition.unless_stalled(|| partition.on_leader_response(sent, committed, at));
+            let Ok(mut replica) = partition.lock_unless_stalled() else { continue };
+            replica.on_leader_response(sent, committed, at);
         }
         self.followed.on_response(at);
     }

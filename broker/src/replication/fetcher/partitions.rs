@@ -4,14 +4,17 @@
 //! state changes (`broker/src/partition/idle.rs`).
 
 use super::batching::{self, AdditionBatcher};
-use crate::partition::context::monotonic_now;
-use crate::partition::idle::{ChangedReplicas, IdleCondition, IdleWatch};
-use crate::partition::state::FollowerPosition;
-use crate::partition::{Partition, STALL_POLL_INTERVAL};
+use crate::partition::{
+    Partition, STALL_POLL_INTERVAL,
+    context::monotonic_now,
+    idle::{ChangedReplicas, IdleCondition, IdleWatch},
+    position::FollowerPosition,
+};
 use crate::replication::session::FetchSessionHandler;
 use crate::throttle::Throttle;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
+use runtime::disk::Stalled;
 use runtime::reachable;
 use runtime::sync::{Lock, LockRank, Notify};
 use runtime::time::{self, Instant};
@@ -68,18 +71,34 @@ pub(super) struct Visit {
 }
 
 impl FetchState {
+    /// Returns whether the replica follows in this leader epoch, and is not busy.
+    fn is_ready(&self) -> bool {
+        let Ok(replica) = self.partition.lock_unless_busy() else { return false };
+        replica.follower_position(self.leader_epoch).is_some()
+    }
+
     /// Returns the position to fetch from now, unless the partition is delayed.
     fn position(&mut self, is_throttle_exceeded: bool, now: Instant) -> Option<FollowerPosition> {
-        if is_throttle_exceeded && !self.caught_up && self.partition.waits_for_follower_throttle() {
+        let replica = match self.partition.lock_unless_busy() {
+            Ok(replica) => replica,
+            Err(Stalled::Temporary) => {
+                self.not_before = Some(now + STALL_POLL_INTERVAL);
+                return None;
+            }
+            Err(Stalled::Permanent) => return None,
+        };
+        if is_throttle_exceeded && !self.caught_up && replica.waits_for_follower_throttle() {
             reachable!("a follower is throttled");
             self.not_before = Some(now + THROTTLE_DELAY);
         }
         // A flush or quarantine that a previous fetcher started must finish first.
-        if let Some(backoff) = self.partition.fetch_pause() {
+        if let Some(backoff) = replica.activity().fetch_pause() {
             self.not_before = Some(now + backoff);
         }
-        let is_due = self.not_before.is_none_or(|not_before| not_before <= now);
-        is_due.then(|| self.partition.follower_position(self.leader_epoch))?
+        if self.not_before > Some(now) {
+            return None;
+        }
+        replica.follower_position(self.leader_epoch)
     }
 }
 
@@ -156,18 +175,23 @@ impl FetcherPartitions {
                 session.update(*tp, None);
                 return false;
             };
-            let partition = state.partition.clone();
-            let position = partition.unless_busy(|| state.position(exceeded, now)).unwrap_or_else(|| {
-                state.not_before = Some(now + STALL_POLL_INTERVAL);
-                None
-            });
+            let position = state.position(exceeded, now);
             let due = state.not_before.filter(|not_before| *not_before > now);
             visit.next_due = visit.next_due.into_iter().chain(due).min();
             let is_unsent = session.update(*tp, position);
-            let unchanged = position.filter(|_| !is_unsent && state.caught_up);
-            state.watch = unchanged.and_then(|at| partition.watch(IdleCondition::Follower(at), &self.changes));
-            visit.positions.extend(position.filter(|_| state.watch.is_none()).map(|position| (*tp, position)));
-            state.watch.is_none()
+            state.watch = None;
+            let Some(position) = position else { return true };
+            if !is_unsent
+                && state.caught_up
+                && let Ok(mut replica) = state.partition.lock_unless_busy()
+            {
+                state.watch = replica.watch(IdleCondition::Follower(position), &self.changes);
+            }
+            let is_active = state.watch.is_none();
+            if is_active {
+                visit.positions.push((*tp, position));
+            }
+            is_active
         });
         Some(visit)
     }
@@ -178,8 +202,7 @@ impl FetcherPartitions {
         let added = active.iter().filter_map(|tp| states.get_key_value(tp)).filter(|(tp, state)| {
             let sent = session.position(tp).map(|sent| sent.leader_epoch);
             let is_new = state.not_before == state.batched_until && sent != Some(state.leader_epoch);
-            let position = || state.partition.follower_position(state.leader_epoch);
-            is_new && state.partition.unless_busy(position).flatten().is_some()
+            is_new && state.is_ready()
         });
         added.map(|(_, state)| state.batched_until.unwrap_or(Instant::from_nanos(0))).min()
     }
@@ -238,7 +261,7 @@ impl FetcherPartitions {
 /// Returns whether a partition is empty and in its first leader epoch.
 fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
     leader_epoch == LeaderEpoch(0)
-        && partition.unless_stalled(|| partition.status().log_end_offset) == Some(Offset::ZERO)
+        && partition.lock_unless_stalled().is_ok_and(|replica| replica.state().log_end_offset() == Offset::ZERO)
 }
 
 #[cfg(test)]
@@ -262,7 +285,7 @@ mod tests {
             assert_eq!([visited(), visited()], [(1, false); 2]);
             followed.on_success(&partition.id(), LeaderEpoch(0), true);
             assert_eq!([visited(), visited()], [(0, false); 2]);
-            partition.stop();
+            partition.locked().stop();
             assert_eq!(visited(), (0, true));
         });
     }

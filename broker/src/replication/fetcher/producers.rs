@@ -2,7 +2,7 @@
 //! producer state.
 
 use super::{FetchFailure, Fetcher};
-use crate::partition::{Partition, context::wall_now, state::FollowerPosition};
+use crate::partition::{Partition, context::wall_now, position::FollowerPosition, storage_error};
 use futures_util::future::join_all;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{Offset, TopicPartition};
@@ -23,7 +23,7 @@ impl Fetcher {
             .iter()
             .filter(|(_, at)| at.fetch_offset > Offset::ZERO && at.fetch_offset == at.log_start_offset)
             .filter_map(|(tp, at)| Some((self.followed.current(tp, at.leader_epoch)?, *at)))
-            .filter(|(partition, _)| partition.needs_producer_state())
+            .filter(|(partition, _)| partition.lock().is_ok_and(|replica| replica.needs_producer_state()))
             .take(IN_FLIGHT_MAX)
             .collect()
     }
@@ -45,7 +45,10 @@ impl Fetcher {
         let responses = responses.await.into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut syncs = Vec::new();
         for ((partition, at), producers) in unseeded.iter().zip(responses) {
-            let seed = |producers| partition.seed_producers(at, producers).map_err(|error| error.error_code());
+            let seed = |producers| {
+                let mut replica = partition.lock().map_err(storage_error)?;
+                replica.seed_producers(at, producers).map_err(|error| error.error_code())
+            };
             match producers.and_then(seed) {
                 Ok(sync) => syncs.extend(sync),
                 Err(error) => self.backoff(&partition.id(), at.leader_epoch, error),

@@ -1,6 +1,6 @@
 //! Groups the partitions of a follower's fetch request by topic.
 
-use crate::partition::state::FollowerPosition;
+use crate::partition::position::FollowerPosition;
 use protocol::ids::{LeaderEpoch, TopicPartition};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 

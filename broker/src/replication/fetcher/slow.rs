@@ -2,8 +2,8 @@
 //! the fetches meanwhile, so that the fetcher goes on with the others. One quick append ends that.
 
 use super::{FetchStep, Fetcher, process_partition};
-use crate::partition::{Partition, state::FollowerPosition};
-use protocol::{ids::Offset, messages::fetch_response::PartitionData};
+use crate::partition::{Partition, position::FollowerPosition};
+use protocol::messages::fetch_response::PartitionData;
 use runtime::{task, time};
 use std::{sync::Arc, time::Duration};
 
@@ -36,8 +36,7 @@ impl Fetcher {
             // After any other step the fetcher gets the same records again, and takes that step itself.
             let (step, is_slow) = task::will_block(|| timed(&partition, &sent, &data));
             followed.set_slow(&tp, sent.leader_epoch, is_slow);
-            if matches!(step, FetchStep::Done(_)) {
-                let has_caught_up = Offset(data.high_watermark) <= partition.status().log_end_offset;
+            if let FetchStep::Done { has_caught_up, .. } = step {
                 followed.on_success(&tp, sent.leader_epoch, has_caught_up);
             }
         });
@@ -49,6 +48,6 @@ impl Fetcher {
 fn timed(partition: &Arc<Partition>, sent: &FollowerPosition, data: &PartitionData) -> (FetchStep, bool) {
     let started = time::now();
     let step = process_partition(partition, sent, data);
-    let is_slow = matches!(step, FetchStep::Done(_)) && started.elapsed() >= SLOW_APPEND;
+    let is_slow = matches!(step, FetchStep::Done { .. }) && started.elapsed() >= SLOW_APPEND;
     (step, is_slow)
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     group_coordinator::GroupCoordinator,
-    partition::{appending::AckError, transactions::TransactionMarker},
+    partition::{acknowledgement::AckError, replica::transactions::TransactionMarker, storage_error},
     replica_manager::ReplicaManager,
 };
 use futures_util::{TryFutureExt, future::Either};
@@ -12,6 +12,7 @@ use protocol::{
     topic_name::OFFSETS_TOPIC,
     transaction::TRANSACTION_STATE_TOPIC,
 };
+use runtime::disk::Patience;
 use runtime::time::Instant;
 use std::sync::Arc;
 
@@ -67,8 +68,8 @@ impl MarkerWriter {
             Ok(_) if topic == TRANSACTION_STATE_TOPIC => Ok(None),
             Ok((tp, leader_epoch)) => {
                 self.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower).and_then(|replica| {
-                    let appended = replica.unless_stalled(|| replica.append_marker(leader_epoch, &marker));
-                    let appended = appended.ok_or(ErrorCode::KafkaStorageError)?;
+                    let mut leader = replica.lock_to_write(Patience::UntilStalled).map_err(storage_error)?;
+                    let appended = leader.append_marker(leader_epoch, &marker);
                     appended.map(|appended| appended.delayed).map_err(|error| error.error_code())
                 })
             }

@@ -12,7 +12,7 @@
 //!   offsets.
 //!
 //! While a replica is out of sync, no tombstone or marker gets a delete horizon or expires: see
-//! `broker/src/partition/compaction.rs`.
+//! `broker/src/partition/replica/compaction.rs`.
 //!
 //! Two rules are specific to gregor. The earlier batches that an idempotent producer may still retry are retained too,
 //! empty if necessary. Otherwise a new replica would not recognize the retry, and would respond with

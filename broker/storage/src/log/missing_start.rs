@@ -4,7 +4,7 @@
 //! The log stays writable, because nothing that it derives depends on them, as it does not on deleted segments.
 //!
 //! In a compacted or an internal topic they are damage, because old records are current state there. In any other topic
-//! they are *removed*, and need no repair (`broker/src/partition/removed_segments.rs`). A log that lacks a later segment,
+//! they are *removed*, and need no repair (`broker/src/partition/replica/removed_segments.rs`). A log that lacks a later segment,
 //! or all of them, is always damaged.
 
 use super::Log;

@@ -26,7 +26,7 @@
 //! - `broker/src/replication/log_info.rs` reports where each log ends, and `controller/src/control/recoveries.rs` holds
 //!   the reports.
 //! - `controller/src/control/partitions/elections.rs` handles an operator's ElectLeaders request.
-//! - `broker/src/partition/quarantine.rs` and `broker/src/replica_manager/removal.rs` preserve the records that the elected
+//! - `broker/src/partition/replica/quarantine.rs` and `broker/src/replica_manager/removal.rs` preserve the records that the elected
 //!   leader may be missing.
 
 mod candidates;

@@ -25,6 +25,9 @@ pub struct DiskFaults {
     pub slow_append: u64,
     /// Each [`crate::disk::DiskLock::write`] keeps its lock busy for so many milliseconds. The node runs on.
     pub throttled_write_ms: u64,
+    /// An attempt to acquire a [`crate::disk::DiskLock`] finds it stalled, for the next 1 ms to 4 s. The disk's other
+    /// locks and its operations work.
+    pub stalled_lock: u64,
     /// Writes and creations fail with ENOSPC.
     pub no_space: bool,
     /// All operations fail with EIO, as if the disk had been unplugged.
@@ -77,6 +80,9 @@ pub(super) enum DiskDraw {
     Directory,
     SlowRead,
     SlowReadTime,
+    LockStall,
+    LockStallTime,
+    LockLoss,
 }
 
 impl DiskDraw {
@@ -90,6 +96,8 @@ impl DiskDraw {
             Self::SlowSync | Self::SlowSyncTime => "disk slow sync",
             Self::SlowRead | Self::SlowReadTime => "disk slow read",
             Self::SlowAppend | Self::SlowAppendTime => "disk slow append",
+            Self::LockStall | Self::LockStallTime => "disk stalled lock",
+            Self::LockLoss => "disk lost lock",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A simulated disk that hangs: see `base/runtime/src/disk/health.rs`.
 
-use super::SimDisk;
+use super::{SimDisk, faults::DiskDraw};
 use crate::{
     disk::timeout_error,
     lock,
@@ -38,6 +38,20 @@ impl SimDisk {
 
     pub(crate) fn has_timed_out(&self) -> bool {
         lock(&self.state).timed_out_for.is_some_and(|process| current_process() == Some(process))
+    }
+
+    /// Draws whether a lock stalls now, and for how long: a power of two of milliseconds, so that most stalls are short.
+    pub(crate) fn draw_lock_stall(&self) -> Option<Duration> {
+        if !self.should_inject(DiskDraw::LockStall, 0, self.faults().stalled_lock) {
+            return None;
+        }
+        let exponent = self.draw(DiskDraw::LockStallTime, 0) % 13;
+        Some(Duration::from_millis(1 << exponent))
+    }
+
+    /// Draws whether a blocked call held a lock when the disk timed out.
+    pub(crate) fn draw_lock_loss(&self) -> bool {
+        self.should_inject(DiskDraw::LockLoss, 0, 500)
     }
 
     /// Waits until the disk does not hang, or fails once it has timed out.

@@ -1,6 +1,6 @@
 //! Log compaction: the steps that need the replica's lock.
 //!
-//! [`storage::cleaner`] decides which records to remove and works outside the lock. Driven by `partitions`.
+//! [`storage::cleaner`] decides which records to remove and works outside the lock. Driven by `replica_manager`.
 //!
 //! # Copies of a compacted log
 //!
@@ -11,29 +11,25 @@
 //! - Tombstones and markers do not expire while a replica is outside the ISR, or rebuilds its log from this one.
 //!   Kafka has no such rule.
 
-use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
+use crate::partition::context::monotonic_now;
 use protocol::ids::Offset;
 use protocol::internal::CompactionState;
-use runtime::time;
+use runtime::{buggify, observe};
 use std::sync::Arc;
-use std::time::Duration;
 use storage::{
     CleanError, CleanableRange, CleanedSegment, CleanerConfig, DeletedFiles, LogCompaction, LogError, SyncTask,
 };
-
-/// For how long after its last read another replica counts as copying the log.
-const COPY_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A guard that keeps the cleaner away from a log until it is dropped.
 pub struct CompactionPause(Arc<Partition>);
 
 impl Drop for CompactionPause {
     fn drop(&mut self) {
-        let mut replica = self.0.replica.lock();
-        // The lock may have been replaced by its stand-in.
-        replica.compaction_pauses = replica.compaction_pauses.saturating_sub(1);
+        if let Ok(mut replica) = self.0.lock() {
+            replica.activity.resume_compaction();
+        }
     }
 }
 
@@ -50,88 +46,75 @@ impl Replica {
     }
 
     fn may_compact(&self) -> bool {
-        self.compaction_pauses == 0 && self.repair.is_none() && !matches!(self.state.role(), ReplicaRole::Offline)
+        self.activity.may_compact() && !self.is_offline()
     }
-}
 
-impl Partition {
     /// Aborts a running compaction, and prevents the next one until the guard is dropped.
-    pub fn pause_compaction(self: &Arc<Self>) -> CompactionPause {
-        let mut replica = self.replica.lock();
-        replica.compaction_pauses += 1;
-        replica.log.cancel_compaction();
-        CompactionPause(self.clone())
+    pub fn pause_compaction(&mut self) -> CompactionPause {
+        self.activity.pause_compaction();
+        self.log.cancel_compaction();
+        CompactionPause(self.partition())
     }
 
-    /// Records that another replica rebuilds its log from this one. It may be in the ISR meanwhile.
-    pub fn on_copied(&self) {
-        self.replica.lock().copied_at = Some(time::now());
+    /// Records that another replica rebuilds its log from this one.
+    pub fn on_copied(&mut self) {
+        self.activity.on_copied(monotonic_now());
     }
 
     /// Makes the whole log dirty again.
-    pub fn forget_compaction(&self) {
-        self.replica.lock().log.set_first_dirty_offset(Offset::ZERO);
-    }
-
-    /// Returns whether the topic's `cleanup.policy` includes `compact`.
-    pub fn is_compacted(&self) -> bool {
-        self.replica.lock().log.config().compacts
+    pub fn forget_compaction(&mut self) {
+        self.log.set_first_dirty_offset(Offset::ZERO);
     }
 
     /// Returns the cleanable range of the log if compaction is due (`LogCleanerManager.grabFilthiestCompactedLog`).
     pub fn due_compaction(&self) -> Option<CleanableRange> {
-        let replica = self.replica.lock();
-        if !replica.may_compact() {
+        if !self.may_compact() {
             return None;
         }
-        let cleanable = replica.log.cleanable(replica.state.high_watermark(), self.context.expiry.now())?;
-        cleanable.is_due(replica.log.config()).then_some(cleanable)
+        let cleanable = self.log.cleanable(self.state.high_watermark(), self.context.expiry.now())?;
+        cleanable.is_due(self.log.config()).then_some(cleanable)
     }
 
     /// Returns the size in bytes of the segments that are cleanable now.
     pub fn cleanable_bytes(&self) -> u64 {
-        let replica = self.replica.lock();
-        let cleanable = replica.log.cleanable(replica.state.high_watermark(), self.context.expiry.now());
+        let cleanable = self.log.cleanable(self.state.high_watermark(), self.context.expiry.now());
         cleanable.map_or(0, |cleanable| cleanable.cleanable_bytes)
     }
 
     /// Returns the first dirty offset for the cleaner checkpoint, or `None` unless it is above the log start offset.
     pub fn first_dirty_offset(&self) -> Option<Offset> {
-        let replica = self.replica.lock();
-        let first_dirty = replica.log.first_dirty_offset();
-        (first_dirty > replica.log.log_start_offset()).then_some(first_dirty)
+        let first_dirty = self.log.first_dirty_offset();
+        (first_dirty > self.log.log_start_offset()).then_some(first_dirty)
     }
 
     /// Starts to compact the log, at most up to the high watermark. Returns `None` if the topic is no longer
     /// compacted, compaction is paused or the replica is offline.
     pub fn begin_compaction(&self, cleaner: CleanerConfig) -> Option<LogCompaction> {
-        let replica = self.replica.lock();
-        if !replica.may_compact() {
+        if !self.may_compact() {
             return None;
         }
-        let high_watermark = replica.state.high_watermark();
+        let high_watermark = self.state.high_watermark();
         let now = self.context.expiry.now();
-        let mut compaction = replica.log.begin_compaction(cleaner, high_watermark, now)?;
+        let mut compaction = self.log.begin_compaction(cleaner, high_watermark, now)?;
         // The members of the ISR have all records below the high watermark.
         let image = self.context.image.get();
         let is_any_behind = image.partition(self.id).is_none_or(|state| state.isr.len() < state.replicas.len());
-        let is_copied = replica.copied_at.is_some_and(|at| at.elapsed() < COPY_IDLE_MAX);
-        if is_copied || is_any_behind && !runtime::buggify!("expiry-without-absent-replica") {
+        let is_copied = !self.activity.may_expire_tombstones(monotonic_now());
+        if is_copied || is_any_behind && !buggify!("expiry-without-absent-replica") {
             compaction.suspend_expiry();
         }
         Some(compaction)
     }
 
     /// Replaces the source segments with the cleaned segment. Returns their files, which the caller removes after
-    /// [`Partition::file_delete_delay`].
+    /// [`Self::file_delete_delay`].
     ///
     /// # Errors
     /// `Changed` if the replica is offline or its log was truncated or moved in the meantime; `Log` on an I/O error.
-    pub fn swap_in(&self, segment: CleanedSegment) -> Result<DeletedFiles, CleanError> {
-        let mut replica = self.replica.lock();
-        let swapped = replica.log.swap_in(segment);
+    pub fn swap_in(&mut self, segment: CleanedSegment) -> Result<DeletedFiles, CleanError> {
+        let swapped = self.log.swap_in(segment);
         if let Err(CleanError::Log(error)) = &swapped {
-            self.fail(&mut replica, error);
+            self.fail(error);
         }
         swapped
     }
@@ -140,25 +123,22 @@ impl Partition {
     ///
     /// # Errors
     /// `Changed`, as for [`Self::swap_in`].
-    pub fn end_compaction(&self, compaction: &LogCompaction) -> Result<SyncTask, CleanError> {
-        self.replica.lock().log.end_compaction(compaction)
+    pub fn end_compaction(&mut self, compaction: &LogCompaction) -> Result<SyncTask, CleanError> {
+        self.log.end_compaction(compaction)
     }
 
     /// Marks the compacted range as clean. Call it once the compaction is durable.
     ///
     /// # Errors
     /// `Changed`, as for [`Self::swap_in`].
-    pub fn mark_compacted(&self, compaction: &LogCompaction) -> Result<(), CleanError> {
-        let log = &mut self.replica.lock().log;
-        log.mark_compacted(compaction)?;
-        runtime::observe::emit(|| ReplicaEvent::Compacted {
-            partition: self.id,
-            end: compaction.end(),
-            size: log.size(),
-        });
+    pub fn mark_compacted(&mut self, compaction: &LogCompaction) -> Result<(), CleanError> {
+        self.log.mark_compacted(compaction)?;
+        observe::emit(|| ReplicaEvent::Compacted { partition: self.id, end: compaction.end(), size: self.log.size() });
         Ok(())
     }
+}
 
+impl Partition {
     /// Handles a failed compaction. Corruption and disk failures are treated as on a read; other errors of a single
     /// file do not affect the log.
     pub fn on_compaction_failure(&self, error: &LogError) {

@@ -16,14 +16,13 @@
 //!
 //! A running broker notices the removal at its next retention check, or when it has to open such a file again.
 
-use super::context::wall_now;
+use super::Replica;
 use super::fetching::FetchError;
-use super::isr::BrokerLookup;
-use super::rejection::FetchRejection;
-use super::state::FetchOrigin;
-use super::{Partition, Replica};
+use crate::partition::context::wall_now;
+use crate::partition::isr::BrokerLookup;
+use crate::partition::position::FetchOrigin;
+use crate::partition::rejection::FetchRejection;
 use protocol::ids::Offset;
-use runtime::sync::LockGuard;
 use storage::{LogError, ReadError};
 
 /// Where the records are that a leader lacks, the best place first.
@@ -66,55 +65,48 @@ impl Replica {
         }
         Some(best)
     }
-}
 
-impl Partition {
     /// Looks for first segments that have vanished while the broker runs. Returns whether there are any.
-    pub(super) fn close_missing_segments(&self, replica: &mut LockGuard<'_, Replica>) -> bool {
-        match replica.log.close_missing_segments(wall_now()) {
+    pub(super) fn close_missing_segments(&mut self) -> bool {
+        match self.log.close_missing_segments(wall_now()) {
             Ok(false) => return false,
             Ok(true) => {
                 // Reads and copies of the old segments may still fail.
-                replica.truncations += 1;
-                self.handle_missing_start(replica);
+                self.activity.on_segments_removed();
+                self.handle_missing_start();
             }
-            Err(error) => self.fail(replica, &error),
+            Err(error) => self.fail(&error),
         }
         true
     }
 
     /// Acts on missing first segments, after a change of the role, the followers or the `cleanup.policy`.
-    pub(super) fn handle_missing_start(&self, replica: &mut LockGuard<'_, Replica>) {
-        if replica.log.missing_below().is_none() || replica.state.leader().is_none() {
+    pub(super) fn handle_missing_start(&mut self) {
+        if self.log.missing_below().is_none() || self.state.leader().is_none() {
             return;
         }
-        self.update_repair(replica);
-        match replica.other_copy() {
+        self.update_repair();
+        match self.other_copy() {
             Some(OtherCopy::InSync) => self.context.leader_lost.notify_one(),
-            Some(OtherCopy::Nowhere) => self.delete_removed_records(replica),
+            Some(OtherCopy::Nowhere) => self.delete_removed_records(),
             Some(OtherCopy::PerhapsInSync | OtherCopy::PerhapsOutOfSync) | None => {}
         }
     }
 
     /// Fails a fetch of removed records, which is no sign of corruption.
-    pub(super) fn check_not_removed(
-        &self,
-        replica: &mut LockGuard<'_, Replica>,
-        offset: Offset,
-        reader: &FetchOrigin,
-    ) -> Result<(), FetchError> {
-        if offset >= replica.first_local_offset() {
+    pub(super) fn check_not_removed(&mut self, offset: Offset, reader: &FetchOrigin) -> Result<(), FetchError> {
+        if offset >= self.first_local_offset() {
             return Ok(());
         }
-        let mut log_start_offset = replica.earliest_offset();
+        let mut log_start_offset = self.earliest_offset();
         if let FetchOrigin::Follower(_) = reader {
-            if offset < log_start_offset && !self.is_copy_catching_up(replica) {
-                self.delete_removed_records(replica);
+            if offset < log_start_offset && !self.is_copy_catching_up() {
+                self.delete_removed_records();
             }
-            log_start_offset = replica.state.log_start_offset();
+            log_start_offset = self.state.log_start_offset();
         }
         if offset < log_start_offset {
-            let log_end_offset = replica.state.log_end_offset();
+            let log_end_offset = self.state.log_end_offset();
             return Err(FetchRejection::OffsetOutOfRange { offset, log_start_offset, log_end_offset }.into());
         }
         let removed = LogError::io("read", self.directory_name(), std::io::ErrorKind::NotFound.into());
@@ -122,21 +114,21 @@ impl Partition {
     }
 
     /// Returns whether a running follower has removed records, and can reach the ISR from this log.
-    fn is_copy_catching_up(&self, replica: &Replica) -> bool {
-        let Some(progress) = replica.state.follower_progress() else { return false };
-        let first = replica.first_local_offset();
+    fn is_copy_catching_up(&self) -> bool {
+        let Some(progress) = self.state.follower_progress() else { return false };
+        let first = self.first_local_offset();
         progress.followers().any(|(follower, end)| {
             let has_records = progress.log_start_offset_of(follower).is_some_and(|start| start < first);
-            has_records && end >= first && self.brokers().is_active(follower)
+            has_records && end >= first && self.context.brokers_of(self.id).is_active(follower)
         })
     }
 
-    fn delete_removed_records(&self, replica: &mut LockGuard<'_, Replica>) {
-        let below = replica.first_local_offset();
+    fn delete_removed_records(&mut self) {
+        let below = self.first_local_offset();
         tracing::warn!(partition = %self.id, topic = %self.topic, %below, "removed segments count as deleted: no other replica can supply them");
-        match replica.log.set_log_start_offset(below) {
-            Ok(()) => replica.state.on_log_start(below),
-            Err(error) => self.fail(replica, &error),
+        match self.log.set_log_start_offset(below) {
+            Ok(()) => self.state.on_log_start(below),
+            Err(error) => self.fail(&error),
         }
     }
 }

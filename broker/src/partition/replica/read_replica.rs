@@ -1,38 +1,34 @@
 //! Fetching from followers (KIP-392): sends consumers between the leader and its followers, and keeps a follower's
 //! lease. `broker/src/partition/state/read_replica.rs` has the rules.
 
-use super::context::monotonic_now;
+use super::Replica;
 use super::fetching::LogReadResult;
-use super::state::{FetchOrigin, FetchPosition, FollowerPosition};
-use super::{Partition, Replica};
+use crate::partition::context::monotonic_now;
+use crate::partition::position::{FetchOrigin, FetchPosition, FollowerPosition};
 use protocol::ids::{BrokerId, MonotonicMillis, Offset};
 use runtime::reachable;
 
-impl Partition {
+impl Replica {
     /// Returns a result without records that sends a consumer to one of the `candidates`, if this replica is the leader
     /// and one of them can serve the position (`ReplicaManager.readFromLog`).
-    pub fn redirect(&self, position: &FetchPosition, candidates: &[BrokerId]) -> Option<LogReadResult> {
+    pub fn redirect(&mut self, position: &FetchPosition, candidates: &[BrokerId]) -> Option<LogReadResult> {
         if candidates.is_empty() {
             return None;
         }
-        let mut replica = self.replica.lock();
-        replica.credit_idle_fetches();
-        let follower = replica.state.preferred_read_replica(position, candidates, monotonic_now())?;
+        self.credit_idle_fetches();
+        let follower = self.state.preferred_read_replica(position, candidates, monotonic_now())?;
         reachable!("leader sent a consumer to a follower");
-        Some(replica.redirection(position, follower))
+        Some(self.redirection(position, follower))
     }
 
-    /// Renews or revokes the lease. See [`super::state::PartitionState::on_leader_response`].
-    pub fn on_leader_response(&self, sent: &FollowerPosition, committed: Option<Offset>, at: MonotonicMillis) {
-        let mut replica = self.replica.lock();
-        replica.state.on_leader_response(sent, committed, at);
-        if !replica.state.is_leased() {
-            replica.purgatory.wake_consumers();
+    /// Renews or revokes the lease. See [`crate::partition::state::PartitionState::on_leader_response`].
+    pub fn on_leader_response(&mut self, sent: &FollowerPosition, committed: Option<Offset>, at: MonotonicMillis) {
+        self.state.on_leader_response(sent, committed, at);
+        if !self.state.is_leased() {
+            self.purgatory.wake_consumers();
         }
     }
-}
 
-impl Replica {
     /// Returns whether a consumer must go to the leader: this follower has no lease, is about to discard records, or
     /// has deleted the offset, which the leader may still have.
     pub(super) fn turns_away(&mut self, position: &FetchPosition, reader: &FetchOrigin) -> bool {
@@ -58,7 +54,7 @@ impl Replica {
             log_start_offset: self.state.log_start_offset(),
             max_offset: position.fetch_offset,
             uncached_bytes: None,
-            generation: self.log_generation(),
+            generation: self.activity.generation(),
             pinned: None,
         }
     }

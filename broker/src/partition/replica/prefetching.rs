@@ -3,27 +3,19 @@
 //! A consumer fetch waits for the load. A follower fetch does not, because producers are waiting on its other
 //! partitions. It gets no records for this partition and is notified when they are loaded.
 
-use super::{Partition, Replica};
+use super::{FollowerPrefetch, Partition, Replica};
 use protocol::ids::{BrokerId, Offset};
-use runtime::disk::{self, DiskWork};
-use runtime::task;
-use std::{ops::Range, sync::Arc};
+use runtime::disk::DiskWork;
+use runtime::{disk, reachable, task};
+use std::ops::Range;
 use storage::LogSlice;
-
-/// The state of a background prefetch for one follower.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FollowerPrefetch {
-    Running,
-    /// The next fetch may block on the disk, so that it either makes progress or hits the I/O error.
-    Completed,
-}
 
 impl Partition {
     /// Loads the indexes and batch headers that locate these records, and for a consumer their aborted transactions.
     /// Returns the slice of the records, or `None` on any error.
     pub async fn prefetch(&self, kind: DiskWork, offsets: Range<Offset>, bytes_max: usize) -> Option<LogSlice> {
         let locate = || {
-            let log = &self.replica.lock().log;
+            let log = &self.lock_unless_stalled().ok()?.log;
             let from = offsets.start.max(log.log_start_offset());
             let records = log.read(from, offsets.end, bytes_max, true).ok()?;
             if kind == DiskWork::Read {
@@ -31,20 +23,16 @@ impl Partition {
             }
             Some(records)
         };
-        disk::prefetch(kind, || self.unless_stalled(locate).flatten()).await?
+        disk::prefetch(kind, locate).await?
     }
+}
 
+impl Replica {
     /// Starts a background prefetch of these records for a follower.
-    pub(super) fn prefetch_for(
-        self: &Arc<Self>,
-        replica: &mut Replica,
-        follower: BrokerId,
-        offsets: Range<Offset>,
-        bytes_max: usize,
-    ) {
-        runtime::reachable!("follower fetch skipped a partition that is not in the page cache");
-        replica.loads.insert(follower, FollowerPrefetch::Running);
-        let partition = self.clone();
+    pub(super) fn prefetch_for(&mut self, follower: BrokerId, offsets: Range<Offset>, bytes_max: usize) {
+        reachable!("follower fetch skipped a partition that is not in the page cache");
+        self.prefetches.insert(follower, FollowerPrefetch::Running);
+        let partition = self.partition();
         task::spawn_critical("log-prefetch", async move {
             if let Some(records) = partition.prefetch(DiskWork::InternalRead, offsets, bytes_max).await {
                 // The next fetch reports any error.
@@ -53,24 +41,17 @@ impl Partition {
                     let _ = partition.disk().blocking(DiskWork::InternalRead, move || records.load_gap_entries()).await;
                 }
             }
-            let mut replica = partition.replica.lock();
-            replica.loads.insert(follower, FollowerPrefetch::Completed);
+            let Ok(mut replica) = partition.lock() else { return };
+            replica.prefetches.insert(follower, FollowerPrefetch::Completed);
             replica.purgatory.wake_followers();
         });
     }
-}
 
-impl Replica {
     /// Returns the state of a follower's prefetch. A completed prefetch is returned only once.
     pub(super) fn take_prefetch(&mut self, follower: BrokerId) -> Option<FollowerPrefetch> {
-        match self.loads.get(&follower)? {
+        match self.prefetches.get(&follower)? {
             FollowerPrefetch::Running => Some(FollowerPrefetch::Running),
-            FollowerPrefetch::Completed => self.loads.remove(&follower),
+            FollowerPrefetch::Completed => self.prefetches.remove(&follower),
         }
-    }
-
-    /// Returns a counter that changes on each truncation or move, which invalidates reads made without the lock.
-    pub(super) fn log_generation(&self) -> u64 {
-        self.truncations + self.moves
     }
 }

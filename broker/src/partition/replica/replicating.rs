@@ -3,18 +3,17 @@
 //! Each operation rechecks the role and the position under the lock, because either may change while a fetch is in
 //! flight. `replication::truncation` decides where to truncate a diverging log. Driven by `replication::fetcher`.
 
-use super::Partition;
+use super::Replica;
 use super::fetching::epoch_end;
 use super::flushing::PendingFlush;
-use super::state::{EpochEnd, FollowerPosition, ReplicaRole, Truncation};
 use crate::event::ReplicaEvent;
+use crate::partition::position::{EpochEnd, FollowerPosition, Truncation};
+use crate::partition::state::ReplicaRole;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::internal::CompactionState;
 use protocol::record_batch::{BatchError, batches};
-use runtime::sync::LockGuard;
-use runtime::{mutated, observe, sometimes, task};
-use std::sync::Arc;
+use runtime::{mutated, observe, reachable, sometimes, task};
 use storage::{AppendError, LogError};
 
 /// One partition's data in the leader's fetch response.
@@ -99,12 +98,10 @@ impl TruncationView<'_> {
     }
 }
 
-impl super::Replica {
-    /// See [`Partition::follower_position`].
-    pub(super) fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
-        let is_follower =
-            matches!(self.state.role(), ReplicaRole::Follower) && self.state.leader_epoch() == leader_epoch;
-        is_follower.then(|| FollowerPosition {
+impl Replica {
+    /// Returns the position of the next fetch, or `None` unless this replica is a follower in `leader_epoch`.
+    pub fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
+        self.is_follower_in(leader_epoch).then(|| FollowerPosition {
             leader_epoch,
             fetch_offset: self.state.log_end_offset(),
             last_fetched_epoch: self.log.latest_epoch(),
@@ -112,12 +109,14 @@ impl super::Replica {
             high_watermark: self.state.high_watermark(),
         })
     }
-}
 
-impl Partition {
-    /// Returns the position of the next fetch, or `None` unless this replica is a follower in `leader_epoch`.
-    pub fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
-        self.replica.lock().follower_position(leader_epoch)
+    fn is_follower_in(&self, leader_epoch: LeaderEpoch) -> bool {
+        matches!(self.state.role(), ReplicaRole::Follower) && self.state.leader_epoch() == leader_epoch
+    }
+
+    /// Returns whether the replica is still a follower at the leader epoch and fetch offset of the request.
+    pub(super) fn is_at(&self, position: &FollowerPosition) -> bool {
+        self.is_follower_in(position.leader_epoch) && self.state.log_end_offset() == position.fetch_offset
     }
 
     /// Truncates the last leader epoch of the log, which no leader can have written: it is later than the current one,
@@ -126,13 +125,17 @@ impl Partition {
     ///
     /// # Errors
     /// If the disk fails, which takes the replica offline.
-    pub fn discard_last_epoch(self: &Arc<Self>, position: &FollowerPosition) -> Result<ReplicationResult, LogError> {
-        let start = {
-            let mut replica = self.replica.lock();
-            let last = replica.log.epochs().last().filter(|_| is_current(&replica, position)).map(|it| it.start_offset);
-            last.filter(|start| !self.start_quarantine(&mut replica, *start))
-        };
-        self.truncate(position, |_| start.map_or(Truncation::None, Truncation::To))
+    pub fn discard_last_epoch(&mut self, position: &FollowerPosition) -> Result<ReplicationResult, LogError> {
+        let mut truncation = Truncation::None;
+        if self.is_at(position)
+            && let Some(last) = self.log.epochs().last()
+        {
+            let start = last.start_offset;
+            if !self.start_quarantine(start) {
+                truncation = Truncation::To(start);
+            }
+        }
+        self.truncate(position, |_| truncation)
     }
 
     /// Appends the leader's response to a fetch from `position` (`ReplicaFetcherThread.processPartitionData`), up to
@@ -142,42 +145,39 @@ impl Partition {
     /// If the batches are invalid or do not continue the log, in which case fetching again may succeed; or if the disk
     /// fails, which takes the replica offline.
     pub fn append_as_follower(
-        self: &Arc<Self>,
+        &mut self,
         position: &FollowerPosition,
         data: &LeaderData<'_>,
     ) -> Result<ReplicationResult, FollowerAppendError> {
-        let mut replica = self.replica.lock();
-        if !is_current(&replica, position) {
+        if !self.is_at(position) {
             sometimes!(true, "follower discarded a stale fetch response");
             return Ok(ReplicationResult::default());
         }
         let records = appendable(data, position)?;
-        replica.check_not_frozen()?;
-        let continued = self.continue_from(&mut replica, data.compaction);
-        let Some(compaction) = continued.filter(|_| !replica.log.is_read_only()) else {
+        self.check_not_frozen()?;
+        let continued = self.continue_from(data.compaction);
+        let Some(compaction) = continued.filter(|_| !self.log.is_read_only()) else {
             // No replica can supply the records that the leader has deleted.
-            self.follow_log_start(&mut replica, data.log_start_offset)?;
+            self.follow_log_start(data.log_start_offset)?;
             return Err(FollowerAppendError::Rebuilding);
         };
-        replica.agreed_epoch = Some(position.leader_epoch);
-        if compaction != replica.log.compaction_state() {
-            let durable =
-                replica.log.set_compaction_state(compaction).inspect_err(|error| self.fail(&mut replica, error))?;
-            let pending_sync = Some(self.spawn_sync(&mut replica, durable));
+        self.agreed_epoch = Some(position.leader_epoch);
+        if compaction != self.log.compaction_state() {
+            let durable = self.log.set_compaction_state(compaction).inspect_err(|error| self.fail(error))?;
+            let pending_sync = Some(self.spawn_sync(durable));
             return Ok(ReplicationResult { is_current: true, flush: None, pending_sync });
         }
-        let before = replica.log.log_end_offset();
+        let before = self.log.log_end_offset();
         if !records.is_empty()
-            && let Err(error) = replica.log.append_as_follower(records)
+            && let Err(error) = self.log.append_as_follower(records)
         {
             match &error {
-                AppendError::Log(cause) => self.on_append_error(&mut replica, cause),
+                AppendError::Log(cause) => self.on_append_error(cause),
                 AppendError::Invalid(BatchError::BadCrc { .. }) => {
                     observe::emit(|| ReplicaEvent::CorruptBatch { partition: self.id });
                 }
                 // A leader's epochs never decrease, so the last local batch must be corrupt.
                 AppendError::LeaderEpochDecreased { .. } => {
-                    drop(replica);
                     return Ok(self.discard_last_epoch(position)?);
                 }
                 AppendError::Producer(_) | AppendError::TooLarge { .. } | AppendError::Invalid(_) => {}
@@ -185,28 +185,20 @@ impl Partition {
             return Err(error.into());
         }
         self.traffic.replication_bytes_in.add(records.len() as u64);
-        let log_end_offset = replica.log.log_end_offset();
-        if replica.state.on_follower_append(log_end_offset, data.high_watermark).is_some() {
-            self.on_high_watermark_raised(&mut replica);
+        let log_end_offset = self.log.log_end_offset();
+        if self.state.on_follower_append(log_end_offset, data.high_watermark).is_some() {
+            self.on_high_watermark_raised();
         }
-        self.follow_log_start(&mut replica, data.log_start_offset)?;
-        Ok(ReplicationResult {
-            is_current: true,
-            flush: self.flush_if_needed(&mut replica, before),
-            pending_sync: None,
-        })
+        self.follow_log_start(data.log_start_offset)?;
+        Ok(ReplicationResult { is_current: true, flush: self.flush_if_needed(before), pending_sync: None })
     }
 
-    fn follow_log_start(
-        &self,
-        replica: &mut LockGuard<'_, super::Replica>,
-        leader_start: Offset,
-    ) -> Result<(), LogError> {
+    fn follow_log_start(&mut self, leader_start: Offset) -> Result<(), LogError> {
         // The leader's log start offset is below its high watermark, but this log may end before both.
-        let start = leader_start.min(replica.state.log_end_offset());
-        if start > replica.state.log_start_offset() {
-            replica.log.set_log_start_offset(start).inspect_err(|error| self.fail(replica, error))?;
-            replica.state.on_log_start(start);
+        let start = leader_start.min(self.state.log_end_offset());
+        if start > self.state.log_start_offset() {
+            self.log.set_log_start_offset(start).inspect_err(|error| self.fail(error))?;
+            self.state.on_log_start(start);
         }
         Ok(())
     }
@@ -218,55 +210,54 @@ impl Partition {
     /// # Errors
     /// If the disk fails, which takes the replica offline.
     pub fn truncate(
-        self: &Arc<Self>,
+        &mut self,
         position: &FollowerPosition,
         decide: impl FnOnce(&TruncationView<'_>) -> Truncation,
     ) -> Result<ReplicationResult, LogError> {
-        let mut replica = self.replica.lock();
-        if !is_current(&replica, position) {
+        if !self.is_at(position) {
             return Ok(ReplicationResult::default());
         }
-        let truncation = decide(&TruncationView { log_end_offset: replica.state.log_end_offset(), log: &replica.log });
-        let has_records = replica.log.size() > 0;
+        let truncation = decide(&TruncationView { log_end_offset: self.state.log_end_offset(), log: &self.log });
+        let has_records = self.log.size() > 0;
         // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
         // inside a batch. Records that the leader has deleted are not quarantined.
         if let Truncation::To(from) | Truncation::RestartAt(from) = truncation
             && has_records
-            && (from < replica.state.high_watermark() || self.may_be_last_copy(&replica))
-            && self.start_quarantine(&mut replica, from)
+            && (from < self.state.high_watermark() || self.may_be_last_copy())
+            && self.start_quarantine(from)
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
-        let high_watermark = replica.state.high_watermark();
+        let high_watermark = self.state.high_watermark();
         if !matches!(truncation, Truncation::None) {
-            replica.check_not_frozen()?;
-            replica.truncations += 1;
+            self.check_not_frozen()?;
+            self.activity.on_truncated();
         }
         let done = match truncation {
             Truncation::None => return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() }),
             Truncation::To(offset) => {
-                replica.log.truncate_to(mutated!("truncate-to-hw", offset, offset.min(high_watermark)))
+                self.log.truncate_to(mutated!("truncate-to-hw", offset, offset.min(high_watermark)))
             }
             // The replica may be elected before the leader sends its producer state, so keep the state of committed
             // batches. After an unclean election that is unsafe: the leader may have had other batches at these
             // offsets.
-            Truncation::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy(&replica) => {
-                let producers = replica.log.producers_below(offset);
-                replica.log.truncate_fully_with_producers(producers)
+            Truncation::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy() => {
+                let producers = self.log.producers_below(offset);
+                self.log.truncate_fully_with_producers(producers)
             }
-            Truncation::RestartAt(offset) => replica.log.truncate_fully_and_start_at(offset),
+            Truncation::RestartAt(offset) => self.log.truncate_fully_and_start_at(offset),
         };
-        let durable = done.inspect_err(|error| self.fail(&mut replica, error))?;
-        let start = replica.log.log_start_offset();
-        let truncated_to = replica.log.log_end_offset();
+        let durable = done.inspect_err(|error| self.fail(error))?;
+        let start = self.log.log_start_offset();
+        let truncated_to = self.log.log_end_offset();
         match truncation {
             Truncation::RestartAt(_) => {
-                runtime::reachable!("follower restarted its log at the leader's log start offset");
-                replica.state.on_restarted_at(truncated_to);
+                reachable!("follower restarted its log at the leader's log start offset");
+                self.state.on_restarted_at(truncated_to);
             }
-            Truncation::To(_) | Truncation::None => replica.state.on_truncated(start, truncated_to),
+            Truncation::To(_) | Truncation::None => self.state.on_truncated(start, truncated_to),
         }
-        replica.log.release_transactions(high_watermark.min(truncated_to));
+        self.log.release_transactions(high_watermark.min(truncated_to));
         if has_records && truncated_to < high_watermark {
             tracing::warn!(partition = %self.id, %truncated_to, %high_watermark, "follower truncated below the high watermark");
         }
@@ -275,9 +266,9 @@ impl Partition {
             leader_epoch: position.leader_epoch,
             truncated_to,
         });
-        self.update_repair(&mut replica);
-        replica.wake_all_fetches();
-        let pending_sync = (!durable.is_done()).then(|| self.spawn_sync(&mut replica, durable));
+        self.update_repair();
+        self.wake_all_fetches();
+        let pending_sync = (!durable.is_done()).then(|| self.spawn_sync(durable));
         Ok(ReplicationResult { is_current: true, flush: None, pending_sync })
     }
 }
@@ -292,7 +283,7 @@ fn appendable<'a>(data: &LeaderData<'a>, position: &FollowerPosition) -> Result<
         // Leave a malformed batch to the log, which reports the precise error.
         let Ok((header, _)) = batch else { break };
         if header.leader_epoch > requested {
-            runtime::reachable!("deposed leader sent a batch of a later leader epoch");
+            reachable!("deposed leader sent a batch of a later leader epoch");
             let received = header.leader_epoch;
             return if size > 0 {
                 Ok(&records[..size])
@@ -303,15 +294,8 @@ fn appendable<'a>(data: &LeaderData<'a>, position: &FollowerPosition) -> Result<
         if header.base_offset > data.high_watermark.max(expected.plus(i64::from(i32::MAX))) {
             return Err(FollowerAppendError::OffsetOverflow { expected, received: header.base_offset });
         }
-        (size, expected) = (size + header.size(), expected.max(header.next_offset()));
+        size += header.size();
+        expected = expected.max(header.next_offset());
     }
     Ok(records)
-}
-
-/// Returns whether the replica is still a follower at the leader epoch and fetch offset of the request.
-pub(super) fn is_current(replica: &super::Replica, position: &FollowerPosition) -> bool {
-    let state = &replica.state;
-    matches!(state.role(), ReplicaRole::Follower)
-        && state.leader_epoch() == position.leader_epoch
-        && state.log_end_offset() == position.fetch_offset
 }

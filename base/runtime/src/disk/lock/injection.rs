@@ -1,0 +1,89 @@
+//! What a simulation does in place of a thread that is blocked on the disk while it holds a [`DiskLock`].
+//!
+//! | The disk | The lock |
+//! |---|---|
+//! | has the fault `throttled_write_ms` | is busy for that long after each write |
+//! | has the fault `stalled_lock` | may stall at any attempt to acquire it, even if the caller has just checked it |
+//! | has timed out | is lost, with a chance of one half |
+//!
+//! A caller with [`Patience::UntilLost`] gets a busy or stalled lock at once, because a simulated call cannot block.
+
+use super::{DiskLock, Patience};
+use crate::{
+    disk::{Backend, Disk},
+    lock,
+    simulation::disk::SimDisk,
+    time::{self, Instant},
+};
+use std::{
+    ops::Range,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+/// What has been injected into one lock.
+pub(super) struct InjectedStalls {
+    /// Spares a real server that is built with the simulator a look at its disk.
+    is_simulated: bool,
+    last_stall: Mutex<Option<Range<Instant>>>,
+    has_drawn_loss: AtomicBool,
+}
+
+impl InjectedStalls {
+    pub(super) fn new(disk: &Disk) -> Self {
+        Self {
+            is_simulated: simulated(disk).is_some(),
+            last_stall: Mutex::new(None),
+            has_drawn_loss: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the age of the current stall. It ends early with the fault.
+    pub(super) fn stalled_for(&self, disk: &Disk) -> Option<Duration> {
+        let disk = simulated(disk)?;
+        let stall = lock(&self.last_stall).clone()?;
+        let lasts = time::now() < stall.end && disk.faults().stalled_lock > 0;
+        lasts.then(|| stall.start.elapsed())
+    }
+}
+
+impl<T> DiskLock<T> {
+    /// May stall or lose the lock, ahead of an attempt to acquire it.
+    pub(super) fn inject_stall(&self, patience: Patience) {
+        if !self.injected.is_simulated {
+            return;
+        }
+        let disk = self.disk.lock();
+        let Some(faulty) = simulated(&disk) else { return };
+        if faulty.has_timed_out() {
+            let is_first_attempt = !self.injected.has_drawn_loss.swap(true, SeqCst);
+            if is_first_attempt && faulty.draw_lock_loss() {
+                self.is_lost.store(true, SeqCst);
+            }
+        } else if patience != Patience::UntilLost
+            && self.injected.stalled_for(&disk).is_none()
+            && let Some(duration) = faulty.draw_lock_stall()
+        {
+            let now = time::now();
+            *lock(&self.injected.last_stall) = Some(now..now + duration);
+        }
+    }
+
+    /// Keeps the lock busy for as long as the write that has just ended would have taken.
+    pub(super) fn inject_slow_write(&self) {
+        if let Some(disk) = simulated(&self.disk.lock()) {
+            let now = time::now();
+            self.holds.record(now, now + Duration::from_millis(disk.faults().throttled_write_ms));
+        }
+    }
+}
+
+fn simulated(disk: &Disk) -> Option<&SimDisk> {
+    match &disk.0 {
+        Backend::Simulated(disk) => Some(disk),
+        Backend::Real(_) => None,
+    }
+}

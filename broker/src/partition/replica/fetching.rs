@@ -1,0 +1,391 @@
+//! The read path of a replica: consumer and follower fetches.
+//!
+//! A fetch returns file slices and copies no records. A fetch that finds too little data registers here as a delayed
+//! fetch. Driven by the Fetch and ShareFetch handlers.
+//!
+//! A follower reads up to the log end offset, and a consumer up to the high watermark. A `read_committed` consumer
+//! reads up to the last stable offset, which advances only with the high watermark, and also gets the aborted
+//! transactions among its records. On an async thread a fetch reads only the page cache; after a miss,
+//! `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
+//!
+//! A follower serves consumers by the same rules, unless `broker/src/partition/read_replica.rs` sends them away.
+//! [`Partition::pin`] keeps a truncation from changing the records of a response.
+
+use super::{FollowerPrefetch, Partition, Replica};
+use crate::event::ReplicaEvent;
+use crate::partition::activity::LogGeneration;
+use crate::partition::context::monotonic_now;
+use crate::partition::isr::FollowerFetch;
+use crate::partition::position::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, IsolationLevel};
+use crate::partition::purgatory::DelayedFetch;
+use crate::partition::rejection::FetchRejection;
+use crate::partition::state::ReplicaRole;
+use crate::partition::summary::ReplicaSummary;
+use protocol::error_code::ErrorCode;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use protocol::internal::CompactionState;
+use runtime::disk::{CacheMiss, PinMode, Stalled};
+use runtime::{buggify, disk, mutated, observe, sometimes};
+use std::ops::Range;
+use std::sync::Arc;
+use storage::{LogSlice, ReadError};
+
+/// The size limits of a fetch from one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchLimits {
+    /// The maximum number of bytes to return, in complete batches only.
+    pub bytes_max: usize,
+    /// Whether to return the first batch even if it exceeds `bytes_max` (KIP-74).
+    pub at_least_one: bool,
+}
+
+/// Distinguishes the first read of a fetch from its retries. Only the first read updates a follower's progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchAttempt {
+    /// The request has just arrived.
+    First,
+    /// A retry after the fetch was delayed.
+    Delayed,
+    /// A retry after the data was loaded into the page cache.
+    Prefetched,
+    /// A retry after prefetching did not help. It may block on the disk.
+    Blocking,
+}
+
+impl FetchAttempt {
+    /// Runs a read of the log. Only the last attempt may wait for the disk.
+    fn read<T>(self, read: impl FnOnce() -> T) -> Result<T, CacheMiss> {
+        if self == Self::Blocking { Ok(read()) } else { disk::cached_only(read) }
+    }
+}
+
+/// The result of a fetch from one partition.
+#[derive(Clone, Debug)]
+pub struct LogReadResult {
+    /// Complete batches, if any.
+    pub records: Option<LogSlice>,
+    /// For a `read_committed` consumer, the producer id and first offset of each aborted transaction in `records`.
+    pub aborted_transactions: Vec<(ProducerId, Offset)>,
+    /// The diverging epoch, if the sender's log diverges from this one. No records are returned in that case (KIP-595).
+    pub diverging: Option<EpochEnd>,
+    /// The follower from which the consumer should fetch instead. No records are returned in that case (KIP-392).
+    pub preferred_read_replica: Option<BrokerId>,
+    /// For a follower, what compaction has removed from the log, unless all of that is below the fetch offset.
+    pub compaction: Option<CompactionState>,
+    /// The high watermark after this fetch updated the follower's progress.
+    pub high_watermark: Offset,
+    /// The exclusive upper bound for `read_committed` consumers.
+    pub last_stable_offset: Offset,
+    /// The first offset that can still be fetched.
+    pub log_start_offset: Offset,
+    /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
+    pub max_offset: Offset,
+    /// Set if locating the records missed the page cache. The caller should [`Partition::prefetch`] this many bytes and
+    /// retry.
+    pub uncached_bytes: Option<usize>,
+    /// The log generation at which the records were located.
+    pub(super) generation: LogGeneration,
+    /// The file of the records, pinned when they were located.
+    pub(super) pinned: Option<disk::File>,
+}
+
+/// The records that a read found, with their aborted transactions if the reader needs them.
+#[derive(Default)]
+struct LocatedRecords {
+    records: Option<LogSlice>,
+    aborted_transactions: Vec<(ProducerId, Offset)>,
+    /// See [`LogReadResult::uncached_bytes`].
+    uncached_bytes: Option<usize>,
+}
+
+impl LocatedRecords {
+    /// Returns whether locating or verifying the records would wait for the disk.
+    fn is_cold(&self) -> bool {
+        let Some(records) = &self.records else { return self.uncached_bytes.is_some() };
+        records.bytes_to_check() > 0 && (!records.slice.seems_cached() || buggify!("evicted-records"))
+    }
+}
+
+/// The reason why a fetch failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum FetchError {
+    /// The replica rejected the request.
+    #[error(transparent)]
+    Rejected(#[from] FetchRejection),
+    /// The log cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+impl FetchError {
+    /// Returns the error code that Kafka uses for this error.
+    pub fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::Rejected(rejection) => rejection.error_code(),
+            Self::Read(error) => error.error_code(),
+        }
+    }
+}
+
+impl From<Stalled> for FetchError {
+    fn from(_: Stalled) -> Self {
+        Self::Rejected(FetchRejection::Offline)
+    }
+}
+
+impl Replica {
+    /// Locates the records for a consumer or a follower, and updates a follower's progress (`Partition.fetchRecords`).
+    /// The caller must [`Partition::verify`] the records before sending them.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub fn fetch(
+        &mut self,
+        position: &FetchPosition,
+        reader: &FetchOrigin,
+        limits: FetchLimits,
+        attempt: FetchAttempt,
+    ) -> Result<LogReadResult, FetchError> {
+        if self.turns_away(position, reader) {
+            // After an error, kafka-python and older versions of librdkafka would stay with this follower.
+            let leader = self.state.leader().filter(|leader| *leader != self.context.local);
+            return Ok(self.redirection(position, leader.ok_or(FetchRejection::NotInSync)?));
+        }
+        let follower = match reader {
+            FetchOrigin::Follower(fetch) => Some(fetch.follower),
+            FetchOrigin::Consumer { .. } => None,
+        };
+        let prefetch = follower.and_then(|follower| self.take_prefetch(follower));
+        let last_stable_offset = self.fetchable_stable_offset();
+        let (max_offset, diverging) = match self.plan_fetch(position, reader, last_stable_offset)? {
+            FetchPlan::Read { max_offset } => (max_offset, None),
+            FetchPlan::Diverges(end) => (position.fetch_offset, Some(end)),
+        };
+        sometimes!(diverging.is_some() && follower.is_some(), "a follower's fetch diverges");
+
+        let offsets = position.fetch_offset..max_offset;
+        let mut found = LocatedRecords::default();
+        if !offsets.is_empty() && prefetch != Some(FollowerPrefetch::Running) && !self.is_throttled(reader) {
+            found = self.locate(offsets.clone(), reader, limits, attempt)?;
+        }
+        let may_prefetch = prefetch.is_none() && matches!(attempt, FetchAttempt::First | FetchAttempt::Delayed);
+        if let Some(follower) = follower
+            && may_prefetch
+            && found.is_cold()
+        {
+            self.prefetch_for(follower, offsets, limits.bytes_max);
+            found = LocatedRecords::default();
+        }
+
+        if diverging.is_none() {
+            match reader {
+                FetchOrigin::Follower(fetch) if attempt == FetchAttempt::First => self.on_follower_fetch(fetch),
+                FetchOrigin::Follower(_) => {}
+                FetchOrigin::Consumer { isolation, .. } => {
+                    self.emit_served(*isolation, position.fetch_offset, &found, last_stable_offset);
+                }
+            }
+        }
+        let mode = if self.state.is_elected() { PinMode::ZeroCopy } else { PinMode::Copy };
+        Ok(LogReadResult {
+            pinned: found.records.as_ref().map(|records| records.slice.file.pinned(mode)),
+            records: found.records,
+            aborted_transactions: found.aborted_transactions,
+            diverging,
+            preferred_read_replica: None,
+            compaction: follower.and_then(|_| self.compaction_from(position.fetch_offset)),
+            high_watermark: self.state.high_watermark(),
+            last_stable_offset,
+            log_start_offset: self.state.log_start_offset(),
+            max_offset,
+            uncached_bytes: found.uncached_bytes,
+            generation: self.activity.generation(),
+        })
+    }
+
+    /// Has the state validate a fetch against the log's leader epochs, and checks that the segments are still there.
+    fn plan_fetch(
+        &mut self,
+        position: &FetchPosition,
+        reader: &FetchOrigin,
+        last_stable_offset: Offset,
+    ) -> Result<FetchPlan, FetchError> {
+        let epoch_end = |requested| {
+            let end = epoch_end(&self.log, requested);
+            mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
+        };
+        let brokers = self.context.brokers_of(self.id);
+        let plan = self.state.plan_fetch(position, reader, last_stable_offset, epoch_end, &brokers);
+        match &plan {
+            Ok(FetchPlan::Read { .. }) => self.check_not_removed(position.fetch_offset, reader)?,
+            Ok(FetchPlan::Diverges(_)) => {}
+            Err(rejection) => self.emit_out_of_range(rejection, reader),
+        }
+        Ok(plan?)
+    }
+
+    fn emit_served(&self, isolation: IsolationLevel, from: Offset, found: &LocatedRecords, last_stable_offset: Offset) {
+        let partition = self.id;
+        let state = &self.state;
+        let to = found.records.as_ref().map_or(from, |records| records.next_offset);
+        if matches!(state.role(), ReplicaRole::Follower) {
+            sometimes!(from < to, "follower served a consumer");
+            observe::emit(|| ReplicaEvent::FollowerServed { partition, leader_epoch: state.leader_epoch(), from, to });
+        }
+        if isolation == IsolationLevel::ReadCommitted {
+            observe::emit(|| ReplicaEvent::ReadCommitted {
+                partition,
+                offsets: from..to,
+                high_watermark: state.high_watermark(),
+                last_stable_offset,
+                aborted: found.aborted_transactions.clone(),
+            });
+        }
+    }
+
+    fn on_follower_fetch(&mut self, fetch: &FollowerFetch) {
+        observe::emit(|| ReplicaEvent::FollowerFetched {
+            partition: self.id,
+            leader_epoch: self.state.leader_epoch(),
+            follower: fetch.follower,
+            broker_epoch: fetch.broker_epoch,
+            fetch_offset: fetch.fetch_offset,
+        });
+        let start = self.state.follower_progress().and_then(|progress| progress.log_start_offset_of(fetch.follower));
+        let effects = self.state.on_follower_fetch(fetch, monotonic_now(), &self.context.brokers_of(self.id));
+        if start != Some(fetch.log_start_offset) {
+            self.shared.low_watermark_moved.notify_waiters();
+        }
+        self.apply_effects(effects);
+    }
+
+    fn emit_out_of_range(&self, rejection: &FetchRejection, reader: &FetchOrigin) {
+        if let (FetchRejection::OffsetOutOfRange { offset, .. }, FetchOrigin::Consumer { .. }) = (rejection, reader) {
+            let partition = self.id;
+            let offset = *offset;
+            let leading = self.state.is_leader();
+            observe::emit(|| ReplicaEvent::OutOfRange { partition, offset, leading });
+        }
+    }
+
+    /// Locates records and their aborted transactions under one hold of the lock, so that no compaction comes between.
+    /// The list is bounded by the markers in the records and the transactions that were open at their end.
+    fn locate(
+        &mut self,
+        offsets: Range<Offset>,
+        reader: &FetchOrigin,
+        limits: FetchLimits,
+        attempt: FetchAttempt,
+    ) -> Result<LocatedRecords, ReadError> {
+        let uncached = LocatedRecords { uncached_bytes: Some(limits.bytes_max), ..LocatedRecords::default() };
+        let bytes_max = if buggify!("single-batch-fetch") { limits.bytes_max.min(1) } else { limits.bytes_max };
+        let read = attempt.read(|| self.log.read(offsets.start, offsets.end, bytes_max, limits.at_least_one));
+        let Ok(read) = read else { return Ok(uncached) };
+        let records = match read {
+            Ok(records) if records.slice.is_empty() => return Ok(LocatedRecords::default()),
+            Ok(records) => records,
+            Err(error) => {
+                let first = self.read_first_batch_after(error, &offsets)?;
+                if !limits.at_least_one && first.slice.length > bytes_max as u64 {
+                    return Ok(LocatedRecords::default());
+                }
+                first
+            }
+        };
+
+        let mut aborted_transactions = Vec::new();
+        if let FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. } = reader {
+            let aborted = attempt.read(|| self.log.aborted_transactions(offsets.start..records.next_offset));
+            let Ok(aborted) = aborted else { return Ok(uncached) };
+            let aborted = aborted.inspect_err(|error| self.fail(error))?;
+            sometimes!(!aborted.is_empty(), "a read_committed fetch returned an aborted transaction");
+            aborted_transactions = aborted.iter().map(|entry| (entry.producer_id, entry.first_offset)).collect();
+        }
+        Ok(LocatedRecords { records: Some(records), aborted_transactions, uncached_bytes: None })
+    }
+
+    /// Handles a failed read of `offsets`. A corrupt header may belong to a later batch, so the first is tried alone.
+    fn read_first_batch_after(&mut self, error: ReadError, offsets: &Range<Offset>) -> Result<LogSlice, ReadError> {
+        let ReadError::Log(cause) = &error else { return Err(error) };
+        self.fail(cause);
+        if cause.is_corruption()
+            && let Ok(Some(first)) = self.log.read_one(offsets.start, offsets.end)
+        {
+            return Ok(first);
+        }
+        Err(error)
+    }
+
+    /// Registers a delayed fetch that waits until the reader's maximum offset is no longer `max_offset`. The fetch is
+    /// notified immediately if that offset has already changed, or if the fetch would now be rejected.
+    pub fn delay_fetch(
+        &mut self,
+        wait: &Arc<DelayedFetch>,
+        position: &FetchPosition,
+        reader: &FetchOrigin,
+        max_offset: Offset,
+    ) {
+        let high_watermark = self.state.high_watermark();
+        let last_stable_offset = self.fetchable_stable_offset();
+        let is_valid = self.state.check_position(position, reader).is_ok() && !self.turns_away(position, reader);
+        if !is_valid || self.state.upper_bound(reader, last_stable_offset) != max_offset {
+            wait.notify();
+            return;
+        }
+        match reader {
+            FetchOrigin::Consumer { .. } => self.purgatory.add_consumer(wait),
+            FetchOrigin::Follower(fetch)
+                if self.prefetches.get(&fetch.follower) == Some(&FollowerPrefetch::Completed) =>
+            {
+                wait.notify()
+            }
+            FetchOrigin::Follower(fetch) => {
+                self.purgatory.add_follower(wait, fetch.high_watermark);
+                self.purgatory.notify_followers_behind(high_watermark);
+            }
+        }
+    }
+
+    /// Returns the last stable offset for a fetch.
+    pub(super) fn fetchable_stable_offset(&self) -> Offset {
+        let high_watermark = self.state.high_watermark();
+        let stable = self.log.last_stable_offset(high_watermark);
+        mutated!(
+            "lso-off-by-one",
+            stable,
+            match (stable < high_watermark).then(|| self.log.read_one(stable, high_watermark)) {
+                Some(Ok(Some(batch))) => batch.next_offset,
+                _ => stable,
+            }
+        )
+    }
+}
+
+impl Partition {
+    /// Returns a result without records for a consumer of a busy replica, or `None` if the fetch may deserve an error.
+    pub fn empty_fetch(&self, position: &FetchPosition, leader_only: bool) -> Option<LogReadResult> {
+        let summary @ ReplicaSummary { log_start_offset, last_stable_offset, high_watermark, .. } = self.summary();
+        let is_valid = (summary.is_leader || !leader_only)
+            && position.current_leader_epoch.is_none_or(|epoch| epoch == summary.leader_epoch)
+            && (log_start_offset..=high_watermark).contains(&position.fetch_offset);
+        is_valid.then(|| LogReadResult {
+            records: None,
+            aborted_transactions: Vec::new(),
+            diverging: None,
+            preferred_read_replica: None,
+            compaction: None,
+            high_watermark,
+            last_stable_offset,
+            log_start_offset,
+            max_offset: position.fetch_offset,
+            uncached_bytes: None,
+            generation: summary.log_generation,
+            pinned: None,
+        })
+    }
+}
+
+/// Returns the end offset of `leader_epoch` in `log`, or of the largest epoch below it.
+pub(super) fn epoch_end(log: &storage::Log, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
+    log.end_offset_for(leader_epoch).map(|end| EpochEnd { leader_epoch: end.leader_epoch, end_offset: end.end_offset })
+}

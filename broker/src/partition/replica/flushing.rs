@@ -1,0 +1,165 @@
+//! Periodic flushes, and forced flushes (`flush.messages`), which must complete before a record is acknowledged.
+//!
+//! A replica runs at most one flush at a time, which covers everything appended before it started. The flush has its
+//! own task, so its error reaches the replica even if the request is cancelled. An append that triggers a flush is
+//! committed only once it is durable on this replica, as in Kafka, which flushes before the append returns
+//! (`UnifiedLog.append`). Other appends are not delayed.
+
+use super::{Partition, Replica};
+use crate::partition::acknowledgement::{AckError, FlushWait};
+use crate::partition::changes::Job;
+use crate::partition::context::wall_now;
+use protocol::ids::{Offset, WallMillis};
+use runtime::task::JoinHandle;
+use runtime::{mutated, task};
+use std::sync::Arc;
+use storage::SyncTask;
+
+/// A time at which every `flush.ms` has passed, except for the default, which means never.
+const FAR_FUTURE: WallMillis = WallMillis(i64::MAX - 1);
+
+/// A handle for awaiting the flush of appended records.
+#[derive(Debug)]
+pub struct PendingFlush {
+    partition: Arc<Partition>,
+    wait: FlushWait,
+}
+
+impl PendingFlush {
+    /// Waits until the records are durable.
+    ///
+    /// # Errors
+    /// `Offline` if the disk fails, or `NotLeader` if the log was truncated in the meantime.
+    pub async fn finish(self) -> Result<(), AckError> {
+        loop {
+            let flush_ended = self.partition.shared.flush_ended.notified();
+            {
+                let replica = self.partition.lock()?;
+                if replica.is_offline() {
+                    return Err(AckError::Offline);
+                }
+                if let Some(result) = self.wait.result(&replica.activity, replica.log.recovery_point()) {
+                    return result;
+                }
+            }
+            flush_ended.await;
+        }
+    }
+}
+
+impl Replica {
+    /// Completes a truncation's sync even if the handle is dropped. The log rejects appends until then.
+    pub(super) fn spawn_sync(&mut self, durable: SyncTask) -> JoinHandle<()> {
+        self.activity.begin_sync();
+        let partition = self.partition();
+        let directory = self.directory();
+        task::spawn("log-sync", async move {
+            let synced = durable.await;
+            let Ok(mut replica) = partition.lock() else { return };
+            replica.activity.end_sync();
+            if let Err(error) = synced
+                && directory == replica.directory()
+            {
+                replica.fail(&error);
+            }
+        })
+    }
+
+    /// Returns whether the number of unflushed records has reached `flush.messages`.
+    pub(super) fn needs_flush(&self) -> bool {
+        let unflushed = self.log.log_end_offset().0 - self.log.recovery_point().0;
+        u64::try_from(unflushed).is_ok_and(|unflushed| unflushed >= self.log.config().flush_messages)
+    }
+
+    /// Starts and returns a flush if one is due, for example after a segment roll or because of `flush.ms`. The replica
+    /// stays scheduled until no flush can become due without a change to the log.
+    pub fn flush_if_due(&self) -> Option<SyncTask> {
+        if self.is_offline() {
+            return None;
+        }
+        if mutated!("idle-log-is-never-flushed", self.log.is_flush_due(FAR_FUTURE), false) {
+            self.changes.schedule(Job::Flush);
+        }
+        self.log.is_flush_due(wall_now()).then(|| self.log.flush())
+    }
+
+    /// Records that the checkpoint file now holds `stored` as the log's recovery point.
+    pub fn recovery_point_stored(&mut self, stored: Offset) {
+        // Idle replicas get this call too. It changes no offset, but makes a flush due after a truncation.
+        self.log.untracked().recovery_point_stored(stored);
+        if self.log.is_flush_due(FAR_FUTURE) {
+            self.changes.schedule(Job::Flush);
+        }
+    }
+
+    /// Starts a flush if `flush.messages` requires one, and returns its handle. The high watermark does not pass `from`
+    /// until it completes.
+    pub(super) fn flush_if_needed(&mut self, from: Offset) -> Option<PendingFlush> {
+        if !self.needs_flush() {
+            return None;
+        }
+        self.state.await_flush(from);
+        self.begin_flush();
+        let wait = FlushWait { end: self.log.log_end_offset(), truncations: self.activity.generation().truncations };
+        Some(PendingFlush { partition: self.partition(), wait })
+    }
+
+    /// Starts a flush of the whole log unless one is running. A running flush starts the next one if needed.
+    pub(super) fn begin_flush(&mut self) {
+        if self.activity.begin_flush() {
+            task::spawn_critical("log-flush", self.partition().flush(self.log.flush(), self.directory()));
+        }
+    }
+}
+
+impl Partition {
+    /// Flushes the log if it has unflushed records, and returns whether it has done so. Appends and fetches go on
+    /// meanwhile. On a full disk, the replica stays online and is scheduled again.
+    pub async fn flush_in_background(&self) -> bool {
+        let (flush, generation) = {
+            let Ok(replica) = self.lock() else { return false };
+            if replica.is_offline() || replica.log.recovery_point() >= replica.log.log_end_offset() {
+                return false;
+            }
+            (replica.log.flush_unless_full(), replica.activity.generation())
+        };
+        let Err(error) = flush.await else { return true };
+
+        let Ok(mut replica) = self.lock() else { return false };
+        let is_same_log = replica.activity.generation().replacements == generation.replacements;
+        if is_same_log && replica.log.is_offline() {
+            replica.fail(&error);
+        } else {
+            self.changes.schedule(Job::BackgroundFlush);
+        }
+        false
+    }
+
+    /// Awaits a flush in this log directory, and starts further ones for as long as `flush.messages` requires them.
+    async fn flush(self: Arc<Self>, mut flush: SyncTask, mut directory: usize) {
+        loop {
+            let flushed = flush.await;
+            let Ok(mut replica) = self.lock() else { return };
+            if let Err(error) = flushed
+                && directory == self.directory()
+            {
+                replica.activity.end_flush();
+                replica.fail(&error);
+                self.shared.flush_ended.notify_waiters();
+                return;
+            }
+
+            let needs_flush = replica.needs_flush();
+            let flushed_to = replica.log.recovery_point();
+            replica.state.on_flushed(needs_flush.then_some(flushed_to));
+            replica.reevaluate();
+            self.shared.flush_ended.notify_waiters();
+            if !needs_flush || replica.is_offline() {
+                replica.activity.end_flush();
+                return;
+            }
+            flush = replica.log.flush();
+            directory = self.directory();
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Offset lookups, for ListOffsets and OffsetForLeaderEpoch.
+//!
+//! A new leader's high watermark may be behind the previous leader's. Until it has caught up, clients get
+//! `OFFSET_NOT_AVAILABLE` for what may be above it, so that an offset never appears to decrease (KIP-207).
+
+use super::fetching::{FetchError, epoch_end};
+use super::{Partition, Replica};
+use crate::partition::position::{EpochEnd, IsolationLevel};
+use crate::partition::rejection::FetchRejection;
+use protocol::ids::{LeaderEpoch, Offset, WallMillis};
+use runtime::disk::DiskWork;
+use runtime::{disk, sometimes};
+use std::ops::ControlFlow;
+use storage::ReadError;
+use storage::log::TimestampAndOffset;
+
+/// The offset that a ListOffsets request looks up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// The log start offset (-2, and also -4 because there is no tiered storage).
+    Earliest,
+    /// The offset after the last record that is visible to the requester (-1).
+    Latest,
+    /// The offset of the record with the largest timestamp (-3, KIP-734).
+    MaxTimestamp,
+    /// The offset of the first record whose timestamp is at least the given one.
+    AtTimestamp(WallMillis),
+}
+
+/// The sender of a ListOffsets request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LookupOrigin {
+    /// Another replica, which can see up to the log end offset.
+    Replica,
+    /// A client, with its isolation level.
+    Client(IsolationLevel),
+}
+
+/// The result of an offset lookup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListedOffset {
+    /// The offset that was found.
+    pub offset: Offset,
+    /// The record's timestamp, for lookups by timestamp.
+    pub timestamp: Option<WallMillis>,
+    /// The record's leader epoch, or the current leader epoch for the latest offset.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+impl Partition {
+    /// Looks up an offset (`Partition.fetchOffsetForTimestamp`). Returns `None` if no record matches the timestamp.
+    ///
+    /// # Errors
+    /// A [`FetchRejection`], or an I/O error.
+    pub async fn list_offset(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        spec: OffsetSpec,
+        origin: LookupOrigin,
+    ) -> Result<Option<ListedOffset>, FetchError> {
+        let timestamp = match spec {
+            OffsetSpec::Earliest => return self.lock()?.list_earliest(current_leader_epoch, origin).map(Some),
+            OffsetSpec::Latest => return self.lock()?.list_latest(current_leader_epoch, origin).map(Some),
+            OffsetSpec::MaxTimestamp => None,
+            OffsetSpec::AtTimestamp(timestamp) => Some(timestamp),
+        };
+        let found = self.find_timestamp(current_leader_epoch, timestamp).await?;
+
+        let replica = self.lock()?;
+        let visible_end = replica.check_lookup(current_leader_epoch, origin)?;
+        let Some(TimestampAndOffset { offset, timestamp, leader_epoch }) = found else { return Ok(None) };
+        if offset >= visible_end {
+            replica.check_high_watermark_is_current(offset, origin)?;
+            return Ok(None);
+        }
+        Ok(Some(ListedOffset { offset, timestamp: Some(timestamp), leader_epoch: Some(leader_epoch) }))
+    }
+
+    /// Finds the first record at or after `timestamp`, or the one with the largest timestamp for `None`. Runs on a disk
+    /// thread.
+    async fn find_timestamp(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        timestamp: Option<WallMillis>,
+    ) -> Result<Option<TimestampAndOffset>, FetchError> {
+        let prepare = || {
+            let Replica { state, log, activity, .. } = &*self.lock()?;
+            state.check_epoch(current_leader_epoch, true)?;
+            let lookup = match timestamp {
+                Some(timestamp) => Ok(log.timestamp_lookup(timestamp, state.log_end_offset())),
+                None => log.max_timestamp_lookup(state.log_end_offset()),
+            };
+            Ok::<_, FetchError>((lookup, activity.generation()))
+        };
+        let (lookup, generation) = disk::prefetch(DiskWork::Read, prepare).await.unwrap_or_else(prepare)?;
+        let mut step = lookup.map(ControlFlow::Continue);
+        // Each step is queued separately, so a long search delays other work by only one step and is cancelled with its
+        // request.
+        let found = loop {
+            match step {
+                Ok(ControlFlow::Continue(lookup)) => {
+                    step = self.on_disk_thread(DiskWork::Scan, move || lookup.step()).await?
+                }
+                Ok(ControlFlow::Break(found)) => break Ok(found),
+                Err(error) => break Err(error),
+            }
+        };
+        match found {
+            Ok(found) if self.lock()?.activity.generation() == generation => Ok(found),
+            Err(error) if self.on_read_error(&error, generation) => Err(ReadError::Log(error).into()),
+            // The log was truncated or moved; clients retry after this error.
+            _ => Err(FetchRejection::NotLeader.into()),
+        }
+    }
+}
+
+impl Replica {
+    /// Returns the leader's end offset for `leader_epoch`, or for the largest epoch below it
+    /// (`Partition.lastOffsetForLeaderEpoch`). Returns `None` if the end offset is undefined.
+    ///
+    /// # Errors
+    /// See [`FetchRejection`].
+    pub fn end_offset_for_epoch(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Option<EpochEnd>, FetchRejection> {
+        self.state.check_epoch(current_leader_epoch, true)?;
+        Ok(epoch_end(&self.log, leader_epoch))
+    }
+
+    /// Looks up [`OffsetSpec::Earliest`].
+    ///
+    /// # Errors
+    /// If this replica is not the leader in that epoch.
+    pub fn list_earliest(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        origin: LookupOrigin,
+    ) -> Result<ListedOffset, FetchError> {
+        self.check_lookup(current_leader_epoch, origin)?;
+        let offset = match origin {
+            LookupOrigin::Replica => self.log.log_start_offset(),
+            LookupOrigin::Client(_) => self.earliest_offset(),
+        };
+        Ok(ListedOffset { offset, timestamp: None, leader_epoch: self.log.epoch_for(offset) })
+    }
+
+    /// Looks up [`OffsetSpec::Latest`].
+    ///
+    /// # Errors
+    /// If this replica is not the leader in that epoch, or a client asks while its high watermark may be behind.
+    pub fn list_latest(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        origin: LookupOrigin,
+    ) -> Result<ListedOffset, FetchError> {
+        let offset = self.check_lookup(current_leader_epoch, origin)?;
+        self.check_high_watermark_is_current(self.state.log_end_offset(), origin)?;
+        Ok(ListedOffset { offset, timestamp: None, leader_epoch: Some(self.state.leader_epoch()) })
+    }
+
+    /// Checks that this replica may answer, and returns the offset after the last record that `origin` may see.
+    fn check_lookup(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        origin: LookupOrigin,
+    ) -> Result<Offset, FetchError> {
+        self.state.check_epoch(current_leader_epoch, true)?;
+        let high_watermark = self.state.high_watermark();
+        let LookupOrigin::Client(isolation) = origin else { return Ok(self.state.log_end_offset()) };
+        sometimes!(
+            self.state.has_stale_high_watermark(),
+            "client listed offsets on a leader with a stale high watermark"
+        );
+        match isolation {
+            IsolationLevel::ReadUncommitted => Ok(high_watermark),
+            IsolationLevel::ReadCommitted => {
+                self.log.check_not_read_only().map_err(ReadError::Log)?;
+                Ok(self.log.last_stable_offset(high_watermark))
+            }
+        }
+    }
+
+    fn check_high_watermark_is_current(&self, offset: Offset, origin: LookupOrigin) -> Result<(), FetchRejection> {
+        if origin != LookupOrigin::Replica && self.state.has_stale_high_watermark() {
+            return Err(FetchRejection::OffsetNotAvailable { offset, high_watermark: self.state.high_watermark() });
+        }
+        Ok(())
+    }
+}

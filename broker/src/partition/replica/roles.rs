@@ -1,0 +1,313 @@
+//! Applies the controller's decisions to a replica: its role, its configuration and its ISR.
+//!
+//! [`crate::partition::state`] decides. This file carries out the effects, such as a new high watermark or an ISR proposal.
+
+use super::{Partition, Replica};
+use crate::event::ReplicaEvent;
+use crate::partition::acknowledgement::{AckError, CommitStatus};
+use crate::partition::changes::Job;
+use crate::partition::config::ReplicaConfig;
+use crate::partition::context::{QueuedIsrProposal, monotonic_now};
+use crate::partition::isr::{IsrProposal, IsrResponse};
+use crate::partition::state::{ReplicaEffects, RoleTransition};
+use crate::partition::update::PartitionUpdate;
+use collections::SortedSet;
+use protocol::ids::{BrokerId, LeaderEpoch};
+use runtime::{buggify, mutated, observe, rand, sometimes, time};
+use std::sync::Arc;
+use std::time::Duration;
+use storage::SyncTask;
+
+/// The effect of a metadata update on the replica's role.
+pub enum UpdateResult {
+    /// The update was stale, or the replica is offline.
+    Ignored,
+    /// The replica was elected in an earlier leader epoch than its log contains. The controller must bump the epoch.
+    BehindLog,
+    /// The replica remains the leader in the same leader epoch.
+    StillLeader,
+    /// The replica was elected. It becomes the leader when the election finishes.
+    Elected(PendingElection),
+    /// The replica is a follower.
+    Follows {
+        /// Whether the leader epoch changed, in which case fetching restarts.
+        new_epoch: bool,
+        /// The current leader epoch.
+        leader_epoch: LeaderEpoch,
+        /// The current leader, if any.
+        leader: Option<BrokerId>,
+    },
+}
+
+/// A transition to leader that waits for a truncation to become durable.
+pub struct PendingElection {
+    partition: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    durable: SyncTask,
+    /// The log directory at the time of the election.
+    directory: usize,
+}
+
+impl PendingElection {
+    /// Waits until the log accepts appends, then becomes the leader unless the epoch has ended.
+    pub async fn finish(self) {
+        if buggify!("late-leader-transition") {
+            time::sleep(Duration::from_millis(rand::range(1..300))).await;
+        }
+        let synced = self.durable.await;
+        let Ok(mut replica) = self.partition.lock() else { return };
+        match synced {
+            Err(error) if replica.directory() == self.directory => replica.fail(&error),
+            // A log that has moved meanwhile is durable in its new directory.
+            Ok(()) | Err(_) => replica.become_leader(self.leader_epoch),
+        }
+    }
+}
+
+impl Replica {
+    /// Applies the partition's metadata (`Partition.makeLeader`, `Partition.makeFollower`) and any topic configuration
+    /// that changed with it. Delayed produces fail if the replica is no longer the leader.
+    ///
+    /// Both are applied atomically. If a leader applied a smaller ISR before the matching `min.insync.replicas`, or a
+    /// lower `min.insync.replicas` before its own demotion, the high watermark could pass replicas that the controller
+    /// keeps in the ELR (KIP-966).
+    pub fn update(&mut self, update: &PartitionUpdate<'_>, config: Option<ReplicaConfig>) -> UpdateResult {
+        let reconfigured = config.is_some();
+        if let Some(config) = config {
+            self.store_config(config);
+        }
+        let is_local_leader = update.leader == Some(self.context.local);
+        if is_local_leader && self.log.latest_epoch().is_some_and(|latest| latest > update.leader_epoch) {
+            tracing::warn!(
+                partition = %self.id, leader_epoch = update.leader_epoch.0,
+                "log has a later leader epoch than the metadata; requesting a leader epoch bump"
+            );
+            return UpdateResult::BehindLog;
+        }
+        // No periodic job depends on the marker, and a failover updates every idle replica.
+        if update.leader.is_some()
+            && let Err(error) = self.log.untracked().set_placeholder(false)
+        {
+            self.fail(&error);
+        }
+        let isr = self.state.isr();
+        let was_elected = self.state.is_elected();
+        let transition = self.state.on_metadata(update, monotonic_now());
+        self.update_repair();
+        match transition {
+            RoleTransition::Ignored => {
+                if reconfigured {
+                    self.reevaluate();
+                }
+                UpdateResult::Ignored
+            }
+            RoleTransition::StillLeader => {
+                self.on_isr_committed(&isr);
+                UpdateResult::StillLeader
+            }
+            RoleTransition::Elected { leader_epoch, .. } => self.on_elected(leader_epoch, was_elected),
+            RoleTransition::Follows { new_epoch, leader } => {
+                let leader_epoch = self.state.leader_epoch();
+                if new_epoch {
+                    self.step_down();
+                    observe::emit(|| ReplicaEvent::BecameFollower {
+                        partition: self.id,
+                        leader_epoch,
+                        leader,
+                        log_end_offset: self.state.log_end_offset(),
+                        high_watermark: self.state.high_watermark(),
+                    });
+                }
+                UpdateResult::Follows { new_epoch, leader_epoch, leader }
+            }
+        }
+    }
+
+    /// Starts a leader epoch. `was_elected` says whether this replica was elected in the last one that it knew.
+    fn on_elected(&mut self, leader_epoch: LeaderEpoch, was_elected: bool) -> UpdateResult {
+        if mutated!("follower-removal-fails-produce", was_elected, false) {
+            self.continue_leading(leader_epoch);
+        } else {
+            self.step_down();
+        }
+        if let Err(error) = self.log.assign_epoch(leader_epoch) {
+            self.fail(&error);
+            return UpdateResult::Ignored;
+        }
+        // A pending truncation must be durable, or the log would reject the first append.
+        let durable = if self.activity.is_syncing() { self.log.flush() } else { SyncTask::done() };
+        // Records that were replicated but not flushed must not be committed yet.
+        let flushed_to = self.log.recovery_point();
+        drop(self.flush_if_needed(flushed_to));
+        UpdateResult::Elected(PendingElection {
+            partition: self.partition(),
+            leader_epoch,
+            durable,
+            directory: self.directory(),
+        })
+    }
+
+    /// Applies the AlterPartition response to a proposal. Returns the proposal if it must be retried.
+    pub fn on_isr_response(&mut self, proposal: &IsrProposal, response: &IsrResponse) -> Option<IsrProposal> {
+        let isr = self.state.isr();
+        let is_undecided = self.state.on_isr_response(proposal, response, monotonic_now());
+        self.on_isr_committed(&isr);
+        is_undecided.then(|| proposal.clone())
+    }
+
+    /// Acts on a state from the controller, before which the ISR was `before`.
+    fn on_isr_committed(&mut self, before: &SortedSet<BrokerId>) {
+        let isr = self.state.isr();
+        if isr != *before {
+            sometimes!(isr.len() < before.len(), "the ISR shrank");
+            observe::emit(|| ReplicaEvent::IsrCommitted {
+                partition: self.id,
+                leader_epoch: self.state.leader_epoch(),
+                partition_epoch: self.state.partition_epoch(),
+                isr,
+            });
+        }
+        self.reevaluate();
+    }
+
+    /// Proposes to remove lagging followers from the ISR. Called every half `replica.lag.time.max.ms` while the
+    /// replica is scheduled for it.
+    pub fn tick(&mut self) {
+        if let Some(proposal) = self.state.on_tick(monotonic_now()) {
+            self.propose(proposal);
+        }
+        self.reevaluate();
+    }
+
+    /// Re-evaluates ISR expansion and both watermarks after a change of broker registrations or fencing.
+    pub fn on_brokers_changed(&mut self) {
+        self.reevaluate();
+        self.shared.low_watermark_moved.notify_waiters();
+    }
+
+    /// Applies the current topic configuration.
+    pub fn set_config(&mut self, config: ReplicaConfig) {
+        self.store_config(config);
+        self.reevaluate();
+    }
+
+    /// The caller must re-evaluate the high watermark.
+    fn store_config(&mut self, config: ReplicaConfig) {
+        self.throttled = config.throttled;
+        self.log.set_config(config.log);
+        self.state.set_min_insync_replicas(config.min_insync_replicas);
+    }
+
+    /// Fails all delayed produces when the leadership ends, even if their batches are in the log (Redpanda #3003).
+    pub(super) fn step_down(&mut self) {
+        self.transactions.step_down();
+        let has_produces = self.purgatory.has_produces();
+        sometimes!(has_produces, "a produce with acks=all waited when its leader stepped down");
+        self.complete_delayed(mutated!("ack-after-stepdown", Err(AckError::NotLeader), Ok(())));
+    }
+
+    /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.
+    pub(super) fn reevaluate(&mut self) {
+        let effects = self.state.reevaluate(monotonic_now(), &self.context.brokers_of(self.id));
+        self.apply_effects(effects);
+    }
+
+    pub(super) fn apply_effects(&mut self, effects: ReplicaEffects) {
+        if effects.high_watermark.is_some() {
+            self.on_high_watermark_raised();
+        }
+        if let Some(proposal) = effects.propose {
+            self.propose(proposal);
+        }
+        self.schedule_isr_check();
+        self.handle_missing_start();
+    }
+
+    /// Completes, in order, the delayed requests that wait for the high watermark.
+    pub(super) fn on_high_watermark_raised(&mut self) {
+        let state = &self.state;
+        observe::emit(|| ReplicaEvent::HighWatermark {
+            partition: self.id,
+            leader_epoch: state.leader_epoch(),
+            leading: state.is_leader(),
+            high_watermark: state.high_watermark(),
+            log_end_offset: state.log_end_offset(),
+            isr: state.isr(),
+            maximal_isr: state.maximal_isr(),
+            effective_min_isr: state.effective_min_isr(),
+        });
+        let high_watermark = state.high_watermark();
+        self.log.release_transactions(high_watermark);
+        if state.is_leader() {
+            self.purgatory.complete_produces(CommitStatus::of(state));
+        }
+        self.purgatory.wake_consumers();
+        self.purgatory.notify_followers_behind(high_watermark);
+    }
+
+    fn propose(&self, proposal: IsrProposal) {
+        let state = &self.state;
+        tracing::debug!(partition = %self.id, isr = ?proposal.members, "leader proposed an ISR change");
+        observe::emit(|| ReplicaEvent::IsrProposed {
+            partition: self.id,
+            leader_epoch: proposal.leader_epoch,
+            isr: state.isr(),
+            proposed: proposal.isr(),
+        });
+        // The send fails only if the receiver has already stopped.
+        let _ = self.context.proposals.send(QueuedIsrProposal { partition: self.id, proposal });
+    }
+
+    /// Starts the next leader epoch of a leader. Its delayed produces keep waiting: see [`crate::partition::purgatory`].
+    fn continue_leading(&mut self, leader_epoch: LeaderEpoch) {
+        self.transactions.step_down();
+        self.purgatory.continue_in(leader_epoch);
+        self.activity.begin_next_epoch(monotonic_now());
+        self.wake_all_fetches();
+    }
+
+    /// Completes all delayed produces with `result` and wakes all other requests, when the replica's role ends.
+    pub(super) fn complete_delayed(&mut self, result: Result<(), AckError>) {
+        self.purgatory.complete_all_produces(result, self.state.high_watermark());
+        self.wake_all_fetches();
+    }
+
+    /// Wakes all delayed fetches, deletions and flush waiters after a change of the role or the log end offset.
+    pub(super) fn wake_all_fetches(&mut self) {
+        self.purgatory.wake_followers();
+        self.purgatory.wake_consumers();
+        self.shared.low_watermark_moved.notify_waiters();
+        self.shared.flush_ended.notify_waiters();
+    }
+
+    /// Schedules the ISR check unless it can have no effect, however much time passes: on a leader, if every record is
+    /// committed, and every follower is in the metadata's ISR and at the log end (`ReplicaState.isCaughtUp`).
+    fn schedule_isr_check(&self) {
+        let Some(progress) = self.state.follower_progress() else { return };
+        let end = self.state.log_end_offset();
+        let has_all = |(follower, reached)| reached == end && progress.isr().contains(&follower);
+        if self.state.high_watermark() < end || !progress.followers().all(has_all) {
+            self.changes.schedule(Job::IsrCheck);
+        }
+    }
+
+    /// Starts to serve as the leader, unless `leader_epoch` has ended.
+    fn become_leader(&mut self, leader_epoch: LeaderEpoch) {
+        let brokers = self.context.brokers_of(self.id);
+        let high_watermark = self.state.high_watermark();
+        let Some(effects) = self.state.on_epoch_durable(leader_epoch, monotonic_now(), &brokers) else { return };
+        let progress = self.state.follower_progress().expect("the replica has just become the leader");
+        sometimes!(self.state.has_stale_high_watermark(), "a new leader starts with a stale high watermark");
+        observe::emit(|| ReplicaEvent::BecameLeader {
+            partition: self.id,
+            leader_epoch,
+            partition_epoch: self.state.partition_epoch(),
+            isr: self.state.isr(),
+            leader_epoch_start_offset: progress.epoch_start(),
+            producers: self.log.producers().iter().map(|(id, entry)| (id, *entry)).collect(),
+            high_watermark,
+        });
+        self.apply_effects(effects);
+        self.shared.flush_ended.notify_waiters();
+    }
+}
