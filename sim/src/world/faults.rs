@@ -48,6 +48,7 @@ mod partition;
 mod pause;
 mod power_loss;
 mod quorum;
+mod replica_stall;
 mod reset;
 mod restart;
 pub mod rolling_restart;
@@ -270,6 +271,7 @@ injectors! {
     DiskHang => disk_hang::DISKS,
     DiskThrottled => disk_throttled::INJECTOR,
     RemoveVoter => quorum::REMOVE_VOTER,
+    ReplicaStall => replica_stall::INJECTOR,
 }
 
 /// Returns the [`Injector::strength`] of a fault, if it has one.

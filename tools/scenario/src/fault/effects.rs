@@ -95,7 +95,7 @@ pub enum DiskEffect {
     Slow,
     /// Appends succeed, but each keeps its partition busy for a time that is far below the timeouts.
     Throttled,
-    /// Syncs wait until the fault ends, and then succeed.
+    /// Some operations wait, at most until the fault ends, and then succeed.
     Stalled,
     /// Some operations fail.
     Errors,

@@ -240,6 +240,10 @@ faults! {
     DiskThrottled = internal("disk-throttled", Broker),
         process: None, network: None, disk: Throttled, clock: None;
 
+    /// single replicas of the broker do not respond for up to 4 s each, again and again, while its disks work
+    ReplicaStall = internal("replica-stall", Broker),
+        process: None, network: None, disk: Stalled, clock: None;
+
     /// the disks are full: writes fail with ENOSPC
     DiskFull = fault("disk-full", Node),
         process: None, network: None, disk: Errors, clock: None;
