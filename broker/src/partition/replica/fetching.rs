@@ -6,9 +6,9 @@
 //! A follower reads up to the log end offset, and a consumer up to the high watermark. A `read_committed` consumer
 //! reads up to the last stable offset, which advances only with the high watermark, and also gets the aborted
 //! transactions among its records. On an async thread a fetch reads only the page cache; after a miss,
-//! `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
+//! `broker/src/partition/replica/prefetching.rs` loads the data on the disk's threads.
 //!
-//! A follower serves consumers by the same rules, unless `broker/src/partition/read_replica.rs` sends them away.
+//! A follower serves consumers by the same rules, unless `broker/src/partition/replica/read_replica.rs` sends them away.
 //! [`Partition::pin`] keeps a truncation from changing the records of a response.
 
 use super::{FollowerPrefetch, Partition, Replica};
