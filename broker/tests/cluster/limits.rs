@@ -222,8 +222,8 @@ fn producer_limit_rejects_only_new_producers_of_the_full_partition_and_forgets_n
 #[test]
 fn default_budgets_follow_memory_limit_and_configured_ones_do_not() {
     use metadata::config::{
-        Properties,
-        effective::{ConfigLayers, broker_long},
+        Properties, broker_keys,
+        effective::{ConfigLayers, broker_value},
         memory::MemoryLimit,
     };
     const KEYS: [&str; 3] = ["queued.max.request.bytes", "log.cleaner.dedupe.buffer.size", "gregor.producer.ids.max"];
@@ -233,7 +233,9 @@ fn default_budgets_follow_memory_limit_and_configured_ones_do_not() {
         let image = metadata::image::Image::default();
         let layers = ConfigLayers::for_broker(&image, &properties, None);
         let queued = socket_server::server::ServerLimits::new(&properties).queued_bytes_max as i64;
-        [queued, broker_long(&layers, KEYS[1]), broker_long(&layers, KEYS[2])]
+        let dedupe_buffer = broker_value(&layers, broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+        let producer_ids = broker_value(&layers, broker_keys::GREGOR_PRODUCER_IDS_MAX.as_number());
+        [queued, dedupe_buffer, producer_ids]
     };
     assert_eq!(budgets(None, &[]), [256 << 20, 128 << 20, 1_000_000]);
     assert_eq!(budgets(Some(64 << 30), &[]), budgets(None, &[]));
