@@ -53,8 +53,6 @@ pub(super) struct CurrentTask {
 #[derive(Default)]
 pub(super) struct RunCounters {
     pub(super) reached: SortedMap<&'static str, u64>,
-    /// The virtual time of each coverage point's first hit.
-    pub(super) first_reached: SortedMap<&'static str, u64>,
     pub(super) diverged: SortedMap<&'static str, u64>,
     pub(super) faults: SortedMap<&'static str, u64>,
 }

@@ -5,7 +5,6 @@ use super::{
     context::{sim, try_sim},
 };
 use crate::observe::{fold, name_hash};
-use collections::SortedMap;
 
 /// A keyed pseudo-random function, mixing as wyhash does: multiply to 128 bits, fold, repeat.
 #[inline]
@@ -82,22 +81,7 @@ pub fn end_buggify() {
 }
 
 pub(super) fn count_reached(name: &'static str) {
-    try_sim(|sim| {
-        let counts = &mut *sim.counts.borrow_mut();
-        let hits = counts.reached.entry(name).or_default();
-        if *hits == 0 {
-            counts.first_reached.insert(name, sim.now.get());
-        }
-        *hits += 1;
-    });
-}
-
-/// Returns the virtual time at which each coverage point was first reached, in nanoseconds.
-///
-/// # Panics
-/// Panics outside a simulation.
-pub fn first_reached() -> SortedMap<&'static str, u64> {
-    sim(|sim| sim.counts.borrow().first_reached.clone())
+    try_sim(|sim| *sim.counts.borrow_mut().reached.entry(name).or_default() += 1);
 }
 
 pub(super) fn count_diverged(id: &'static str) {
