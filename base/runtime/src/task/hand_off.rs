@@ -222,10 +222,14 @@ pub fn run_in_order(jobs: Vec<BlockingJob>) {
             if may_block(|| ended.recv_timeout(JOB_WAIT)) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
-            let before = std::mem::replace(&mut left, lock(&queue).jobs.len());
-            if left == before {
+
+            let mut queue = lock(&queue);
+            if queue.jobs.len() == left {
+                // Under the same lock as the check, or the runner could start another job and be left behind with it.
+                queue.runner += 1;
                 break;
             }
+            left = queue.jobs.len();
         }
     }
 }
@@ -233,11 +237,7 @@ pub fn run_in_order(jobs: Vec<BlockingJob>) {
 /// Gives the remaining jobs to a new thread. Returns a channel that closes when that thread ends.
 fn start_runner(runtime: &Handle, queue: Arc<Mutex<JobQueue>>) -> mpsc::Receiver<()> {
     let (running, ended) = mpsc::channel();
-    let runner = {
-        let mut queue = lock(&queue);
-        queue.runner += 1;
-        queue.runner
-    };
+    let runner = lock(&queue).runner;
     runtime.spawn_blocking(move || {
         let _running = running;
         let _fatal = PanicGuard::new();
