@@ -177,8 +177,9 @@ impl<T> DiskLock<T> {
         }
     }
 
-    /// Calls `work`, which writes to the disk, once with the locked value: after the earlier writers, and after the
-    /// readers' turn.
+    /// Calls `work`, which writes to the disk, once with the locked value. While holds are slow, that is after the
+    /// writers in the queue, and after the readers' turn. Otherwise a new writer does not queue, and may overtake those
+    /// that still do: a caller that needs two writes in order awaits the first.
     ///
     /// # Errors
     /// If the lock is lost, or has been stalled for `stall_max`. `work` has not run then.
@@ -194,10 +195,15 @@ impl<T> DiskLock<T> {
     }
 
     async fn write_in_turn<R>(&self, stall_max: Duration, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
-        let _first_in_queue = crate::select! {
+        let first_in_queue = crate::select! {
             first = self.writers.lock() => Some(first),
             () = self.unresponsive(stall_max) => None,
         };
+        // The stall may have ended just now, but a writer that has left the queue must not overtake those in it.
+        if first_in_queue.is_none() && !self.has_timed_out() {
+            return Err(Stalled::Temporary);
+        }
+
         while self.stalled_for() < Some(stall_max) {
             if self.is_busy() || self.stalled_for().is_some() {
                 self.released().await;
