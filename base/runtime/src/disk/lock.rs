@@ -148,7 +148,7 @@ impl<T> DiskLock<T> {
     }
 
     fn is_busy(&self) -> bool {
-        self.holds.is_busy() && !self.has_timed_out()
+        self.holds.is_busy() && !self.is_lost() && !self.has_timed_out()
     }
 
     /// Returns for how long the lock has been stalled. It is not once its disk has timed out.
@@ -184,7 +184,7 @@ impl<T> DiskLock<T> {
     /// # Errors
     /// If the lock is lost, or has been stalled for `stall_max`. `work` has not run then.
     pub async fn write<R>(&self, stall_max: Duration, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
-        if !self.holds.is_slow() {
+        if !self.holds.is_slow() || self.is_lost() {
             match self.try_write(&mut work) {
                 Err(Stalled::Temporary) => {}
                 result => return result,
