@@ -63,8 +63,10 @@ impl<T> DiskLock<T> {
             if is_first_attempt && faulty.draw_lock_loss() {
                 self.is_lost.store(true, SeqCst);
             }
+        } else if self.injected.stalled_for(&disk).is_some() {
+            // On a real disk, the monitor does this for the callers of `unresponsive`.
+            faulty.changed().notify_waiters();
         } else if patience != Patience::UntilLost
-            && self.injected.stalled_for(&disk).is_none()
             && let Some(duration) = faulty.draw_lock_stall()
         {
             let now = time::now();
