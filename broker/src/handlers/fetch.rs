@@ -481,7 +481,6 @@ impl Fetch {
         let mut leaders = CurrentLeaders::new(self.services.view(&image, &self.context));
         let mut response = empty(&self.context, ErrorCode::None, results.bytes);
         response.session_id = session_id;
-        let sent = sent.into_iter().zip(results.statuses).map(|(sent, status)| sent && status != ReadStatus::Omitted);
         let mut read = results.partitions.into_iter().zip(sent);
         for topic in self.topics {
             let mut partitions = Vec::new();

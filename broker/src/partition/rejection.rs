@@ -5,6 +5,10 @@
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
+/// The code with which a leader says to a follower that it was too busy to look at its fetch. A follower gets it for no
+/// other reason.
+pub const NOT_READ: ErrorCode = ErrorCode::OffsetNotAvailable;
+
 /// The reason why a produce is rejected before anything is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRejection {

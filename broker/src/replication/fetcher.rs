@@ -24,6 +24,7 @@ use crate::partition::{
     Partition, Replica,
     context::{ReplicaContext, monotonic_now},
     position::{EpochEnd, FollowerPosition, Truncation},
+    rejection::NOT_READ,
     replica::{
         flushing::PendingFlush,
         replicating::{FollowerAppendError, LeaderData, ReplicationResult},
@@ -307,6 +308,9 @@ impl Fetcher {
                 };
                 let Some(sent) = self.session.position(&tp).copied() else { continue };
                 let Some(partition) = self.followed.current(&tp, sent.leader_epoch) else { continue };
+                if data.error_code == NOT_READ.code() {
+                    continue;
+                }
                 let Some(step) = self.process_unless_slow(&partition, &sent, data) else { continue };
                 match step {
                     FetchStep::Done { flush, has_caught_up } => {

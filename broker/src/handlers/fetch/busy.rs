@@ -5,13 +5,15 @@
 //!
 //! - `KAFKA_STORAGE_ERROR` if the replica is stalled.
 //! - No records for a consumer, which may insist on an entry for each partition (`FetchSessionHandler`).
-//! - No entry for a follower, which must not learn a high watermark before its log is checked for divergence.
+//! - [`NOT_READ`] for a follower. It must not learn a high watermark before its log is checked for divergence, and would
+//!   take a missing entry to mean that it has caught up.
 
 use super::{Fetch, PartitionFetch, ReadResults};
 use crate::partition::{
     Partition, Replica,
     position::FetchOrigin,
     purgatory::DelayedFetch,
+    rejection::NOT_READ,
     replica::fetching::{FetchAttempt, FetchLimits, LogReadResult},
     storage_error,
 };
@@ -27,8 +29,6 @@ pub(super) enum ReadStatus {
     Read,
     /// The replica was busy or stalled, and the result is a substitute.
     Skipped,
-    /// The same, and the response has no entry for the partition.
-    Omitted,
 }
 
 impl PartitionFetch {
@@ -63,7 +63,9 @@ impl PartitionFetch {
         if !mutated!("slow-write-fails-fetch", partition.is_responsive(), false) {
             return (stalled, ReadStatus::Skipped);
         }
-        let FetchOrigin::Consumer { leader_only, .. } = self.reader else { return (stalled, ReadStatus::Omitted) };
+        let FetchOrigin::Consumer { leader_only, .. } = self.reader else {
+            return (Err(NOT_READ), ReadStatus::Skipped);
+        };
         if let Some(empty) = partition.empty_fetch(&self.position, leader_only) {
             return (Ok(empty), ReadStatus::Skipped);
         }

@@ -1,7 +1,7 @@
 //! Renews the leases under which followers serve consumers (`broker/src/partition/state/read_replica.rs`).
 
 use super::Fetcher;
-use crate::partition::{context::monotonic_now, position::FollowerPosition};
+use crate::partition::{context::monotonic_now, position::FollowerPosition, rejection::NOT_READ};
 use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -9,7 +9,8 @@ use protocol::messages::FetchResponse;
 
 impl Fetcher {
     /// Renews or revokes the lease of each partition of the session. `visited` are those that are not idle. A response
-    /// that arrives after it was `due` counts from then, so that a delay does not extend a lease.
+    /// that arrives after it was `due` counts from then, so that a delay does not extend a lease. A partition
+    /// that the leader has not read keeps its lease as it is.
     pub(super) fn renew_leases(
         &self,
         visited: &[(TopicPartition, FollowerPosition)],
@@ -26,9 +27,14 @@ impl Fetcher {
             for data in &topic.partitions {
                 let topic_id = TopicId(topic.topic_id);
                 let partition = PartitionIndex(data.partition_index);
+                let tp = TopicPartition { topic_id, partition };
+                if data.error_code == NOT_READ.code() {
+                    committed.remove(&tp);
+                    self.followed.on_not_read(&tp);
+                    continue;
+                }
                 let is_accepted = data.error_code == ErrorCode::None.code() && data.diverging_epoch.end_offset < 0;
-                committed
-                    .insert(TopicPartition { topic_id, partition }, is_accepted.then_some(Offset(data.high_watermark)));
+                committed.insert(tp, is_accepted.then_some(Offset(data.high_watermark)));
             }
         }
         let at = due.min(monotonic_now());

@@ -219,6 +219,16 @@ impl FetcherPartitions {
         self.changes.on_request(at);
     }
 
+    /// Records that the leader has not read a partition, which therefore is not idle until it has.
+    pub(super) fn on_not_read(&self, tp: &TopicPartition) {
+        let PartitionMap { states, active, .. } = &mut *self.partitions.lock();
+        if let Some(state) = states.get_mut(tp) {
+            state.watch = None;
+            state.caught_up = false;
+            active.insert(*tp);
+        }
+    }
+
     /// Records a response without an error, after which the log has `caught_up` with the leader's high watermark or not.
     pub(super) fn on_success(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, caught_up: bool) {
         self.change(tp, leader_epoch, |state| (state.failures, state.caught_up) = (0, caught_up));
