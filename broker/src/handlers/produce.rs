@@ -255,7 +255,7 @@ async fn append_batch(services: &Services, batch: ValidBatch) -> Result<LogAppen
         let mut append = |leader: &mut Replica| leader.append_as_leader(&mut bytes, &[header], acks);
         let mut appended = replica.append_when_ready(&mut append).await;
         let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
-        let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch()).await;
+        let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch(&header)).await;
         if mutated!("new-epoch-rejects-produce", leads_now, false) {
             appended = replica.append_when_ready(append).await;
         }

@@ -130,7 +130,7 @@ impl TransactionalAppends {
                 |leader: &mut Replica| leader.append_transactional(bytes, *header, *acks, version, guard.as_ref());
             let mut appended = replica.append_when_ready(append).await;
             let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
-            let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch()).await;
+            let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch(header)).await;
             if mutated!("new-epoch-rejects-produce", leads_now, false) {
                 // A guard holds for one leader epoch, so the batch may need another verification.
                 guard = None;

@@ -75,19 +75,24 @@ pub struct LogAppendResult {
 impl Partition {
     /// Waits while a leader makes its next leader epoch durable, and returns whether the replica then leads. In Kafka
     /// an append waits for the lock of `Partition.makeLeader`.
-    pub async fn wait_for_next_epoch(&self) -> bool {
+    ///
+    /// If that takes too long, the rejected batch with this header is remembered, so that no later one overtakes its retry.
+    pub async fn wait_for_next_epoch(&self, header: &BatchHeader) -> bool {
         loop {
             let flush_ended = self.shared.flush_ended.notified();
             let wait = match self.lock_unless_stalled() {
                 Ok(replica) if replica.state.is_leader() => return true,
                 Ok(replica) if replica.state.is_elected() => replica.activity.epoch_wait(monotonic_now()),
-                Ok(_) | Err(_) => None,
+                Ok(_) | Err(Stalled::Permanent) => None,
+                Err(Stalled::Temporary) => break,
             };
             let Some(wait) = wait else { return false };
             if time::timeout(wait, flush_ended).await.is_err() {
-                return false;
+                break;
             }
         }
+        self.expect_retry_after_stall(header);
+        false
     }
 
     /// Calls `append` with the locked replica, after the earlier appends and the readers' turn. If it finds the log
