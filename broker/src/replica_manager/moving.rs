@@ -420,9 +420,14 @@ impl ReplicaManager {
             let Some(replica) = self.get(TopicPartition { topic_id: topic.id, partition }) else { continue };
             if replica.directory() != to {
                 self.start_move(replica, to);
-            } else if let Ok(mut locked) = replica.lock_unless_stalled() {
-                locked.request_repair();
+                continue;
             }
+            // Nothing else remembers the repair, so a task waits for a stalled replica.
+            task::spawn("log-repair-request", async move {
+                if let Ok(mut damaged) = replica.lock() {
+                    damaged.request_repair();
+                }
+            });
         }
     }
 }
