@@ -213,7 +213,7 @@ impl Recording {
 
     /// Formats a partition as `topic-index`. A deleted topic keeps its last name.
     fn name(&mut self, partition: TopicPartition, ledger: &Ledger) -> String {
-        if let Some(topic) = ledger.image.topic(partition.topic_id) {
+        if let Some(topic) = ledger.metadata.image.topic(partition.topic_id) {
             self.names.entry(partition.topic_id).or_insert_with(|| topic.name.to_string());
         }
         match self.names.get(&partition.topic_id) {
@@ -311,7 +311,7 @@ impl Recording {
                 self.add(at, node, RecordedEvent::Observed { event, partition, description, notable });
             }
         }
-        if let Some((_, record, _)) = ledger.new_record.as_ref().filter(|_| applied) {
+        if let Some((_, record, _)) = ledger.metadata.new_record.as_ref().filter(|_| applied) {
             self.record(at, record, ledger);
         }
     }
@@ -394,7 +394,7 @@ impl Recording {
             Record::UnfenceBroker { broker_id, .. } => fenced(broker_id, "unfenced", "is unfenced"),
             Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } => {
                 let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
-                let Some(state) = ledger.image.partition(partition) else { return };
+                let Some(state) = ledger.metadata.image.partition(partition) else { return };
                 let what = RecordedEvent::Committed {
                     partition: self.name(partition, ledger),
                     leader: state.leader.map(|leader| leader.0),

@@ -191,7 +191,7 @@ async fn play(
         cluster.shared().borrow_mut().checker.disable_checks();
     }
     if service.is_some() || scenario.service().is_some() {
-        cluster.shared().borrow_mut().checker.ledger.untagged_topics = None;
+        cluster.shared().borrow_mut().checker.ledger.setup.untagged_topics = None;
     }
     let mut runner = Runner {
         cluster,
@@ -266,7 +266,7 @@ impl Runner {
 
     /// Returns how much longer than with short timeouts each wait for a client may take.
     fn allowance(&self) -> Duration {
-        self.cluster.ledger().failover_allowance
+        self.cluster.ledger().setup.failover_allowance
     }
 
     fn begin_timeline(&mut self, began_at: &OnceLock<SimTime>) {

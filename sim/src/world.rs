@@ -146,9 +146,10 @@ impl SimCluster {
         {
             let ledger = &mut world.shared.borrow_mut().checker.ledger;
             ledger.configure(scenario);
-            ledger.start_date_ms = runtime::time::wall_now() - clock::now().since_start().as_millis() as i64;
-            ledger.node_properties = world.properties.iter().map(|(id, all)| (BrokerId(*id), all.clone())).collect();
-            ledger.controller_properties = voters.iter().map(|id| world.properties[id].clone()).collect();
+            ledger.setup.start_date_ms = runtime::time::wall_now() - clock::now().since_start().as_millis() as i64;
+            ledger.setup.node_properties =
+                world.properties.iter().map(|(id, all)| (BrokerId(*id), all.clone())).collect();
+            ledger.setup.controller_properties = voters.iter().map(|id| world.properties[id].clone()).collect();
         }
         world.subscribe();
         let controllers = voters.len() as i32;
@@ -277,7 +278,7 @@ impl SimCluster {
             simulation::crash(host.node, if power { CrashKind::Power } else { CrashKind::Process });
         }
         // After a clean shutdown all data is synced, so a power loss changes nothing.
-        if has_stopped && !(power && self.shared.borrow().checker.ledger.has_unsynced(BrokerId(id))) {
+        if has_stopped && !(power && self.shared.borrow().checker.ledger.nodes.has_unsynced(BrokerId(id))) {
             observe::emit(|| ClusterEvent::Stopped { broker: id });
         } else {
             observe::emit(|| ClusterEvent::Crashed { broker: id, power });
@@ -297,7 +298,7 @@ impl SimCluster {
 
     /// Requests a graceful shutdown, or returns why not. Before a broker knows its broker epoch, that counts as a crash.
     pub fn stop_within_budget(&mut self, id: i32) -> Result<(), &'static str> {
-        let is_registered = self.ledger().nodes.get(&BrokerId(id)).is_some_and(|node| node.broker_epoch.is_some());
+        let is_registered = self.ledger().nodes.get(BrokerId(id)).is_some_and(|node| node.broker_epoch.is_some());
         if self.is_up(id) && !is_registered && !self.may_crash(id, false) {
             return Err(OVER_BUDGET);
         }
@@ -332,9 +333,9 @@ impl SimCluster {
     }
 
     /// Returns whether the fault budget allows this node to crash or, with `power`, to lose power. See
-    /// [`crate::ledger::Ledger::may_crash`].
+    /// [`crate::ledger::FaultBudget::may_crash`].
     pub fn may_crash(&self, id: i32, power: bool) -> bool {
-        self.ledger().may_crash(BrokerId(id), power, &self.disks.at_risk())
+        self.ledger().budget().may_crash(BrokerId(id), power, &self.disks.at_risk())
     }
 
     /// Returns whether the operator may kill a node whose graceful shutdown takes longer than planned.

@@ -248,7 +248,7 @@ impl InvariantChecker {
 
 fn violation(invariant: &Invariant, message: &str, ledger: &Ledger, (at, ordinal): (SimTime, u64)) -> Violation {
     // Replace topic ids with topic names, which are easier to read.
-    let topics = ledger.image.topics();
+    let topics = ledger.metadata.image.topics();
     let message = topics.fold(message.to_owned(), |message, topic| message.replace(&topic.id.to_string(), &topic.name));
     Violation { invariant: invariant.name, description: invariant.description, message, at, ordinal }
 }

@@ -170,7 +170,7 @@ impl Causes {
         match observed.event {
             AnyEvent::Simulator(event) => self.fault_event(at, event, ledger),
             AnyEvent::Replica(ReplicaEvent::Acknowledged { partition, base_offset, last_offset, .. }) => {
-                let replica = ledger.replica(broker, *partition);
+                let replica = ledger.nodes.replica(broker, *partition);
                 let crc = replica.and_then(|replica| replica.log.containing(*base_offset)).map(|batch| batch.crc);
                 let in_sync = replica.map_or(0, |replica| replica.isr.len());
                 let offsets = *base_offset..=*last_offset;
@@ -192,11 +192,15 @@ impl Causes {
                 self.too_large.push((at, to.to_string(), error.clone()));
             }
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
-                let leader = ledger.image.partition(*partition).and_then(|state| state.leader);
+                let leader = ledger.metadata.image.partition(*partition).and_then(|state| state.leader);
                 self.remove(*partition, Removal { at, broker, cause: RemovalCause::Truncation(leader), from: *to });
             }
             AnyEvent::Log(LogEvent::StartAdvanced { partition, .. }) => {
-                self.partitions.entry(*partition).or_default().starts.push((at, ledger.deleted_below(*partition)));
+                self.partitions
+                    .entry(*partition)
+                    .or_default()
+                    .starts
+                    .push((at, ledger.committed.deleted_below(*partition)));
             }
             AnyEvent::Log(LogEvent::Opened { partition, log_end_offset, .. }) => {
                 if let Some(at) = self.power_losses.get(&broker).copied() {
@@ -210,10 +214,10 @@ impl Causes {
             _,
             Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. },
             before,
-        )) = &ledger.new_record
+        )) = &ledger.metadata.new_record
         {
             let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-            let Some(state) = ledger.image.partition(tp) else { return };
+            let Some(state) = ledger.metadata.image.partition(tp) else { return };
             let is_elected =
                 state.leader.is_some() && before.partition(tp).is_some_and(|old| old.leader != state.leader);
             let is_unclean = is_elected && state.leader_recovery_state == LeaderRecoveryState::Recovering;
@@ -229,7 +233,7 @@ impl Causes {
     }
 
     fn fault_event(&mut self, at: SimTime, event: &ClusterEvent, ledger: &Ledger) {
-        let hosted = |id: &i32| ledger.nodes.get(&BrokerId(*id)).into_iter().flat_map(|node| node.replicas.keys());
+        let hosted = |id: &i32| ledger.nodes.get(BrokerId(*id)).into_iter().flat_map(|node| node.replicas.keys());
         let (broker, cause, from, partitions): (_, _, _, Vec<TopicPartition>) = match event {
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
                 let nodes = impairs.hosts();
@@ -268,40 +272,42 @@ impl Causes {
 
     /// Returns when the log start offset first passed a record.
     pub fn deleted_at(&self, ledger: &Ledger, record: &MeasuredRecord) -> Option<SimTime> {
-        let starts = &self.partitions.get(&ledger.resolve_topic_id(&record.partition).by_id())?.starts;
+        let starts = &self.partitions.get(&ledger.metadata.resolve_topic_id(&record.partition).by_id())?.starts;
         let offset = record.known_offset()?;
         starts.get(starts.partition_point(|(_, start)| *start <= offset)).map(|(at, _)| *at)
     }
 
     /// Returns how the brokers may have removed a record on purpose. They cannot have if a fault had destroyed it.
     pub fn removal(&self, ledger: &Ledger, record: &MeasuredRecord) -> TopicRemoval {
-        let named = ledger.resolve_topic_id(&record.partition);
+        let named = ledger.metadata.resolve_topic_id(&record.partition);
         let tp = named.by_id();
-        let start = ledger.deleted_below(named.by_id());
+        let start = ledger.committed.deleted_below(named.by_id());
         let Some(offset) = record.known_offset() else {
-            return TopicRemoval { deletes: start > Offset::ZERO, compacts: ledger.is_any_removed(&named) };
+            return TopicRemoval { deletes: start > Offset::ZERO, compacts: ledger.compaction.is_any_removed(&named) };
         };
         let acknowledged = self.partitions.get(&tp).and_then(|partition| partition.acknowledgement_of(record)?.crc);
-        let committed = ledger.committed.get(&tp).and_then(|committed| committed.log.containing(offset));
-        match acknowledged.is_some_and(|crc| committed.map_or(ledger.is_lost(tp, offset), |batch| batch.crc != crc)) {
+        let committed = ledger.committed.get(tp).and_then(|committed| committed.log.containing(offset));
+        match acknowledged
+            .is_some_and(|crc| committed.map_or(ledger.losses.is_lost(tp, offset), |batch| batch.crc != crc))
+        {
             true => TopicRemoval::default(),
-            false => TopicRemoval { deletes: offset < start, compacts: ledger.is_removed(&named, offset) },
+            false => TopicRemoval { deletes: offset < start, compacts: ledger.compaction.is_removed(&named, offset) },
         }
     }
 
     /// Returns whether a replica on a node that `remains` has an intact copy of a record. Without an offset, any log
     /// that is not empty may have it.
     pub fn is_stored(&self, ledger: &Ledger, record: &MeasuredRecord, remains: impl Fn(BrokerId) -> bool) -> bool {
-        let tp = ledger.resolve_topic_id(&record.partition).by_id();
+        let tp = ledger.metadata.resolve_topic_id(&record.partition).by_id();
         let crc = self.partitions.get(&tp).and_then(|partition| partition.acknowledgement_of(record)?.crc);
-        let has_it = |id: &BrokerId| match (ledger.replica(*id, tp), record.offset) {
+        let has_it = |id: &BrokerId| match (ledger.nodes.replica(*id, tp), record.offset) {
             (None, _) => false,
             (Some(replica), None) => replica.log_end_offset > Offset::ZERO,
             (Some(replica), Some(offset)) => replica.log.containing(offset).is_some_and(|batch| {
-                crc.is_none_or(|crc| crc == batch.crc) && !ledger.is_corrupt_at(*id, tp, batch.base_offset)
+                crc.is_none_or(|crc| crc == batch.crc) && !ledger.corruption.is_corrupt_at(*id, tp, batch.base_offset)
             }),
         };
-        let is_deleted = record.offset.is_some_and(|offset| offset < ledger.deleted_below(tp));
-        is_deleted || ledger.is_topic_deleted(tp) || ledger.nodes.keys().filter(|id| remains(**id)).any(has_it)
+        let is_deleted = record.offset.is_some_and(|offset| offset < ledger.committed.deleted_below(tp));
+        is_deleted || ledger.metadata.is_topic_deleted(tp) || ledger.nodes.ids().any(|id| remains(id) && has_it(&id))
     }
 }

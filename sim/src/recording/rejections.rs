@@ -51,7 +51,7 @@ impl Rejections {
             }
             AnyEvent::Exchange(exchange) if exchange.is(&[api::PRODUCE]) => {
                 for answer in exchange.answers().iter().filter(|answer| answer.fields.has("base_offset")) {
-                    let Some(tp) = answer.partition_in(&ledger.image) else { continue };
+                    let Some(tp) = answer.partition_in(&ledger.metadata.image) else { continue };
                     if self.latest.get(&(observed.broker, tp)).is_none_or(Option::is_some) {
                         let why = why_rejected(ledger, exchange, answer, tp);
                         self.latest.insert((observed.broker, tp), why.map(|why| (observed.at, why)));
@@ -75,8 +75,9 @@ fn why_rejected(ledger: &Ledger, exchange: &Exchange, answer: &Entry<'_>, tp: To
     if answer.error() == ErrorCode::None {
         return None;
     }
-    let topic = &ledger.image.topic(tp.topic_id)?.name;
-    let config = TopicConfig::resolve(&ledger.image, ledger.node_properties.get(&exchange.broker)?, topic);
+    let topic = &ledger.metadata.image.topic(tp.topic_id)?.name;
+    let config =
+        TopicConfig::resolve(&ledger.metadata.image, ledger.setup.node_properties.get(&exchange.broker)?, topic);
     let sent = exchange.request_for(answer).filter(|sent| sent.has("records"))?;
     Some(format!("topic {topic} {}", why_invalid(sent.bytes("records"), &config)?))
 }

@@ -107,9 +107,9 @@ impl StateRecorder {
             AnyEvent::Exchange(exchange) => self.response(observed, exchange),
             AnyEvent::Controller(ControllerEvent::Applied { .. }) => {}
             AnyEvent::Controller(event) => {
-                let is_down = |id: &&i32| ledger.nodes.get(&BrokerId(**id)).is_none_or(|node| !node.running);
+                let is_down = |id: &&i32| ledger.nodes.get(BrokerId(**id)).is_none_or(|node| !node.running);
                 let down = self.controllers.iter().filter(is_down).count();
-                self.reach(StateKind::Quorum, (event.kind(), down, ledger.catching_up.len()));
+                self.reach(StateKind::Quorum, (event.kind(), down, ledger.quorum.catching_up.len()));
             }
             AnyEvent::Log(Log::Appended { .. } | Log::Synced { .. } | Log::Epochs { .. } | Log::Recovered { .. }) => {}
             AnyEvent::Log(event) => self.change(observed, hash(event.kind())),
@@ -128,7 +128,7 @@ impl StateRecorder {
             ) => self.change(observed, hash(event.kind())),
             _ => {}
         }
-        if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record {
+        if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.metadata.new_record {
             self.partition(ledger, TopicPartition { topic_id: *topic_id, partition: *partition }, None);
         }
     }
@@ -175,11 +175,11 @@ impl StateRecorder {
 
     /// Notes the state of a partition. `expands` describes a change of the ISR that its leader has just proposed.
     fn partition(&mut self, ledger: &Ledger, tp: TopicPartition, expands: Option<bool>) {
-        let Some(state) = ledger.image.partition(tp) else { return };
+        let Some(state) = ledger.metadata.image.partition(tp) else { return };
         let of_replica = |id: &BrokerId| {
             let lists = [state.leader.as_slice(), &state.isr, &state.elr, &state.adding_replicas];
-            let own = ledger.replica(*id, tp).map(|replica| (replica.leading.is_some(), replica.lost_data));
-            let is_running = ledger.nodes.get(id).is_some_and(|node| node.running);
+            let own = ledger.nodes.replica(*id, tp).map(|replica| (replica.leading.is_some(), replica.lost_data));
+            let is_running = ledger.nodes.get(*id).is_some_and(|node| node.running);
             hash((lists.map(|list| list.contains(id)), own.unwrap_or_default(), is_running))
         };
         let replicas: SortedSet<u32> = state.replicas.iter().map(of_replica).collect();

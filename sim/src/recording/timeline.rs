@@ -41,7 +41,7 @@ impl Timeline {
     pub fn begin(&mut self, now: SimTime, ledger: &Ledger) {
         self.lines.clear();
         self.began_at = Some(now);
-        let partitions: SortedSet<TopicPartition> = ledger.image.partitions().map(|(tp, _)| tp).collect();
+        let partitions: SortedSet<TopicPartition> = ledger.metadata.image.partitions().map(|(tp, _)| tp).collect();
         self.logged.clear();
         partitions.into_iter().for_each(|partition| self.partition(now, partition, ledger));
     }
@@ -90,7 +90,7 @@ impl Timeline {
                 self.log(at, &format!("broker {broker}"), "exited")
             }
             AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) => {
-                let topic = ledger.image.topic(partition.topic_id).map_or("?", |topic| &*topic.name);
+                let topic = ledger.metadata.image.topic(partition.topic_id).map_or("?", |topic| &*topic.name);
                 let detail = format!("detected corruption in {topic}-{}", partition.partition);
                 self.log(at, &format!("broker {}", observed.broker), &detail);
             }
@@ -103,7 +103,7 @@ impl Timeline {
             }
             _ => {}
         }
-        let Some((_, record, _)) = &ledger.new_record else { return };
+        let Some((_, record, _)) = &ledger.metadata.new_record else { return };
         match record {
             Record::FenceBroker { broker_id, .. } => self.log(at, &format!("broker {broker_id}"), "fenced"),
             Record::UnfenceBroker { broker_id, .. } => self.log(at, &format!("broker {broker_id}"), "unfenced"),
@@ -115,12 +115,13 @@ impl Timeline {
     }
 
     fn partition(&mut self, at: SimTime, partition: TopicPartition, ledger: &Ledger) {
-        let (Some(topic), Some(state)) = (ledger.image.topic(partition.topic_id), ledger.image.partition(partition))
+        let (Some(topic), Some(state)) =
+            (ledger.metadata.image.topic(partition.topic_id), ledger.metadata.image.partition(partition))
         else {
             return;
         };
         // By default each internal topic has 50 partitions, and most of them stay empty.
-        if topic.name.starts_with("__") && ledger.true_high_watermark(partition) == Offset::ZERO {
+        if topic.name.starts_with("__") && ledger.committed.true_high_watermark(partition) == Offset::ZERO {
             return;
         }
         let isr = state.isr.iter().copied().collect();

@@ -154,18 +154,18 @@ impl TrafficMeter {
         let Some((period, seconds)) = period_at(&mut self.periods, self.began_at, observed.at) else { return };
         let is_healthy = |id: BrokerId| self.faults.values().all(|nodes| !nodes.contains(&id.0));
         if is_new_controller {
-            let brokers = ledger.image.brokers().map(|(id, _)| id);
+            let brokers = ledger.metadata.image.brokers().map(|(id, _)| id);
             period.unanswered = brokers.filter(|id| is_healthy(*id)).map(|id| id.0).collect();
         }
         let measured = &mut period.measured;
-        measured.metadata_records += u64::from(ledger.new_record.is_some());
+        measured.metadata_records += u64::from(ledger.metadata.new_record.is_some());
         if let AnyEvent::Replica(ReplicaEvent::MetadataImage { .. } | ReplicaEvent::MetadataSnapshot { .. }) =
             observed.event
         {
             measured.metadata_updates += 1;
             measured.controllers_until_settled = measured.controllers;
         }
-        let is_change = ledger.new_record.is_some()
+        let is_change = ledger.metadata.new_record.is_some()
             || matches!(observed.event, AnyEvent::Replica(ReplicaEvent::BecameLeader { .. }));
         if is_change && measured.recovered_after.is_none() && has_recovered(ledger, is_healthy) {
             measured.recovered_after = Some(seconds);
@@ -196,8 +196,8 @@ impl Period {
 
 /// Returns whether every partition has a healthy leader that knows it, and exactly its healthy replicas in the ISR.
 fn has_recovered(ledger: &Ledger, is_healthy: impl Fn(BrokerId) -> bool) -> bool {
-    ledger.image.partitions().all(|(tp, state)| {
-        let leader = state.leader.and_then(|leader| ledger.replica(leader, tp));
+    ledger.metadata.image.partitions().all(|(tp, state)| {
+        let leader = state.leader.and_then(|leader| ledger.nodes.replica(leader, tp));
         leader.is_some_and(|replica| replica.leading == Some(state.leader_epoch))
             && state.replicas.iter().all(|id| state.isr.contains(id) == is_healthy(*id))
     })

@@ -65,7 +65,7 @@ pub(super) fn partitions_of(
 
 /// Returns whether a topic rejects the batches of one of these writers.
 fn rejects(ledger: &Ledger, topic: &str, invalid: &[InvalidWriter<'_>]) -> bool {
-    ledger.image.topic_by_name(topic).is_some_and(|topic| invalid.iter().any(|it| it.tp.topic_id == topic.id))
+    ledger.metadata.image.topic_by_name(topic).is_some_and(|topic| invalid.iter().any(|it| it.tp.topic_id == topic.id))
 }
 
 impl Runner {
@@ -107,8 +107,10 @@ impl Runner {
         let sessions_end_at = clock::now() + self.cluster.ledger().health.fencing_time();
         // Without a loss of data, the cluster must recover on its own.
         let has_lost_data = |ledger: &Ledger| {
-            let mut replicas = ledger.nodes.values().flat_map(|node| node.replicas.values());
-            self.scenario.generated.is_some() || !ledger.is_all_durable() || replicas.any(|replica| replica.lost_data)
+            let mut replicas = ledger.nodes.iter().flat_map(|(_, node)| node.replicas.values());
+            self.scenario.generated.is_some()
+                || !ledger.guarantees.is_all_durable()
+                || replicas.any(|replica| replica.lost_data)
         };
         let has_operator =
             self.scenario.stress && self.scenario.budget() == Budget::Beyond && has_lost_data(&self.cluster.ledger());
@@ -148,7 +150,7 @@ impl Runner {
     }
 
     fn is_required_by_min_isr(&self, node: i32) -> bool {
-        self.cluster.ledger().is_required_by_min_isr(BrokerId(node))
+        self.cluster.ledger().metadata.is_required_by_min_isr(BrokerId(node))
     }
 
     /// Waits until the cluster has recovered, and returns how long that took.
@@ -178,7 +180,7 @@ impl Runner {
         let took = clock::now() - began_at;
         let deadline = clock::now() + OFFLINE_AFTER;
         while clock::now() < deadline
-            && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none())
+            && self.cluster.ledger().metadata.image.partitions().any(|(_, state)| state.leader.is_none())
         {
             self.tick_or_fail(SimTime::NEVER, String::new).await?;
         }
@@ -190,7 +192,8 @@ impl Runner {
     fn overload(&self, topic: &TopicSpec) -> Option<String> {
         let cluster = &self.scenario.cluster;
         let ledger = self.cluster.ledger();
-        let mut partitions = ledger.image.topics().filter(|it| *it.name == *topic.name).flat_map(partitions_of);
+        let mut partitions =
+            ledger.metadata.image.topics().filter(|it| *it.name == *topic.name).flat_map(partitions_of);
         partitions.find(|(_, _, state)| state.leader.is_some() && state.isr.len() < state.replicas.len())?;
         let writes = |load: &&Workload| load.kind.produces() && load.topic == topic.name;
         let bytes_per_s = |load: &Workload| {
@@ -237,6 +240,7 @@ impl Runner {
         let ledger = self.cluster.ledger();
         let grown = self.scenario.topics.iter().filter(|topic| {
             ledger
+                .metadata
                 .image
                 .topic_by_name(&topic.name)
                 .is_some_and(|now| now.partitions().count() > topic.partitions as usize)
@@ -308,7 +312,7 @@ impl Runner {
         let ledger = &shared.checker.ledger;
         let survivors: &ClientLiveness = &shared.liveness;
         let partitions = |topic: &str| {
-            let topic = ledger.image.topic_by_name(topic).into_iter();
+            let topic = ledger.metadata.image.topic_by_name(topic).into_iter();
             topic.flat_map(partitions_of).map(|(tp, name, _)| (tp, name)).collect::<Vec<_>>()
         };
         let offline = self.offline_partitions();
@@ -326,17 +330,21 @@ impl Runner {
         }
         let is_written = |topic: &str| writers.iter().any(|(_, written)| *written == topic);
         // A consumer may have read records that were then lost, and it stalls until its position is reset.
-        let is_complete = |topic: &str| partitions(topic).iter().all(|(tp, _)| !ledger.has_loss(*tp));
+        let is_complete = |topic: &str| partitions(topic).iter().all(|(tp, _)| !ledger.losses.has_loss(*tp));
         let readers = running.readers().into_iter().filter(|(_, topic)| is_complete(topic));
         // After a data loss, a transaction may hold back `read_committed` consumers for ever.
-        let may_hang = self.scenario.has_transactions() && !ledger.guarantees_transactions();
+        let may_hang = self.scenario.has_transactions() && !ledger.excuses().guarantees_transactions();
         let readers = readers.filter(|(reader, _)| !may_hang || !ledger.client_transactions.is_read_committed(*reader));
         let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !self.is_recreated(topic));
         for (reader, topic) in readers.filter(|(_, topic)| is_checked(topic)) {
             let progresses = |tp: TopicPartition| {
                 let end = written.get(&tp).copied().unwrap_or(Offset::ZERO);
                 let reached = survivors.position(reader, tp);
-                if is_written(topic) { survivors.has_read(reader, tp) } else { !ledger.has_records(tp, reached, end) }
+                if is_written(topic) {
+                    survivors.has_read(reader, tp)
+                } else {
+                    !ledger.contents().has_records(tp, reached, end)
+                }
             };
             if let Some((_, name)) = partitions(topic).into_iter().find(|(tp, _)| !progresses(*tp)) {
                 return Some(format!("consumer {reader} has read no new record from {name}"));
@@ -347,10 +355,12 @@ impl Runner {
             let is_held_back = may_hang && options.isolation_level == IsolationLevel::ReadCommitted;
             let may_lack_position = options.auto_offset_reset.is_none()
                 && (self.scenario.may_invalidate_positions()
-                    || partitions(&load.topic).iter().any(|(tp, _)| ledger.may_lack_position(&load.group(), *tp)));
-            let coordinator = ledger.offsets_partition(&load.group());
+                    || partitions(&load.topic)
+                        .iter()
+                        .any(|(tp, _)| ledger.excuses().may_lack_position(&load.group(), *tp)));
+            let coordinator = ledger.metadata.offsets_partition(&load.group());
             let has_coordinator = offline.iter().all(|partition| Some(partition.tp) != coordinator);
-            let is_slow = ledger.slow_groups.contains_key(&load.group());
+            let is_slow = ledger.setup.slow_groups.contains_key(&load.group());
             if is_slow || is_held_back || may_lack_position || !is_written(&load.topic) || !has_coordinator {
                 continue;
             }
@@ -359,8 +369,9 @@ impl Runner {
             // that never comes.
             let may_wait = |tp: &TopicPartition| {
                 ledger
+                    .metadata
                     .current_partition(&load.topic, tp.partition)
-                    .is_some_and(|tp| ledger.group_read_same_name_topic(&load.group(), &tp))
+                    .is_some_and(|tp| ledger.reads.has_read_same_name_topic(&load.group(), &tp))
             };
             if let Some((_, name)) = all.find(|(tp, _)| !survivors.has_processed(&load.group(), *tp) && !may_wait(tp)) {
                 return Some(format!("group {} has processed no new record from {name}", load.group()));
@@ -402,7 +413,7 @@ impl Runner {
     /// Returns whether the run has transactions, and no lost or offline partition can keep one open, as in Kafka.
     pub(super) fn expects_transactions_to_end(&self) -> bool {
         self.scenario.has_transactions()
-            && self.cluster.ledger().guarantees_transactions()
+            && self.cluster.ledger().excuses().guarantees_transactions()
             && self.offline_partitions().is_empty()
     }
 
@@ -441,7 +452,7 @@ impl Runner {
         }
         let arrived_at = clock::now() + MAX_REQUEST_DELAY;
         let deadline = clock::now() + CLIENT_STOP_TIMEOUT + self.allowance();
-        while clock::now() < arrived_at || self.cluster.ledger().has_transactions_in_progress() {
+        while clock::now() < arrived_at || self.cluster.ledger().contents().has_transactions_in_progress() {
             if clock::now() >= deadline && !self.expects_transactions_to_end() {
                 break;
             }
@@ -473,10 +484,12 @@ impl Runner {
     fn elect_unclean_leaders(&mut self, is_repeated: bool) {
         let ledger = self.cluster.ledger();
         // If an ISR member is running, the controller must elect it without help.
-        let may_lead = |id: &BrokerId| ledger.is_current(*id) && ledger.image.is_active(*id);
-        let names: Vec<PartitionName> = (ledger.image.topics().flat_map(partitions_of))
+        let may_lead = |id: &BrokerId| ledger.replication().is_current(*id) && ledger.metadata.image.is_active(*id);
+        let names: Vec<PartitionName> = (ledger.metadata.image.topics().flat_map(partitions_of))
             .filter(|(.., state)| state.leader.is_none() && !state.isr.iter().any(may_lead))
-            .filter(|(.., state)| !is_repeated || state.replicas.iter().any(|id| !ledger.image.is_online(state, *id)))
+            .filter(|(.., state)| {
+                !is_repeated || state.replicas.iter().any(|id| !ledger.metadata.image.is_online(state, *id))
+            })
             .map(|(_, name, _)| name)
             .collect();
         drop(ledger);
@@ -492,6 +505,7 @@ impl Runner {
             if self
                 .cluster
                 .ledger()
+                .metadata
                 .image
                 .configs
                 .get(&topic, topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.name())
@@ -506,7 +520,7 @@ impl Runner {
     /// applied.
     fn unhealthy_reason(&self) -> Option<String> {
         let ledger = self.cluster.ledger();
-        for (tp, name, state) in ledger.image.topics().flat_map(partitions_of) {
+        for (tp, name, state) in ledger.metadata.image.topics().flat_map(partitions_of) {
             let isr: SortedSet<_> = state.isr.iter().collect();
             let remains = |id: &&BrokerId| !self.cluster.is_lost(id.0);
             let replicas: SortedSet<_> = state.replicas.iter().filter(remains).collect();
@@ -516,18 +530,19 @@ impl Runner {
                 }
                 return Some(format!("{name} has no leader"));
             }
-            if isr != replicas && !ledger.has_permanent_loss(tp) {
+            if isr != replicas && !ledger.replication().has_permanent_loss(tp) {
                 let [isr, replicas] = [isr, replicas].map(|ids| ids.iter().map(|id| id.0).collect::<Vec<_>>());
                 return Some(format!("{name} has ISR {isr:?} but replicas {replicas:?}"));
             }
-            let is_stuck = ledger.has_permanent_loss(tp) || replicas.len() < state.replicas.len();
+            let is_stuck = ledger.replication().has_permanent_loss(tp) || replicas.len() < state.replicas.len();
             if state.is_reassigning() && !(is_stuck && self.scenario.budget() == Budget::Beyond) {
                 return Some(format!("the reassignment of {name} has not completed"));
             }
         }
         let remains = |id: &i32| !self.cluster.is_lost(*id);
         let brokers = self.cluster.brokers().into_iter().filter(remains).map(BrokerId);
-        let mut absent = brokers.filter(|id| !ledger.is_current(*id) || !ledger.image.is_active(*id));
+        let mut absent =
+            brokers.filter(|id| !ledger.replication().is_current(*id) || !ledger.metadata.image.is_active(*id));
         if let Some(id) = absent.next() {
             return Some(format!("broker {id} is fenced or not registered"));
         }
@@ -535,13 +550,13 @@ impl Runner {
             return Some(format!("controller {id} is still catching up and does not vote"));
         }
         let mut nodes = self.cluster.nodes().into_iter().filter(remains);
-        let behind = nodes.find(|id| !ledger.has_all_metadata(BrokerId(*id)));
+        let behind = nodes.find(|id| !ledger.metadata.has_all_metadata(BrokerId(*id)));
         behind.map(|id| format!("node {id} has not caught up with the metadata log"))
     }
 
     /// Returns whether a partition without a leader needs an unclean election, for which the run has no operator.
     fn may_stay_offline(&self, ledger: &Ledger, state: &PartitionImage) -> bool {
-        let may_lead = |id: &BrokerId| !self.cluster.is_lost(id.0) && ledger.image.is_online(state, *id);
+        let may_lead = |id: &BrokerId| !self.cluster.is_lost(id.0) && ledger.metadata.image.is_online(state, *id);
         let is_gone = || state.replicas.iter().all(|id| self.cluster.is_lost(id.0));
         (!self.scenario.stress || is_gone()) && !state.isr.iter().chain(&state.elr).any(may_lead)
     }
@@ -558,17 +573,17 @@ impl Runner {
                 "No replica is known to have all committed records, so the controller waits for an operator to request \
                  an unclean election."
                     .to_owned()
-            } else if ledger.has_permanent_loss(tp) {
+            } else if ledger.replication().has_permanent_loss(tp) {
                 "Its leader has a corrupt batch that no other replica can replace.".to_owned()
-            } else if remaining < state.replicas.len() && remaining < ledger.effective_min_isr(tp) {
-                let needed = ledger.effective_min_isr(tp);
+            } else if remaining < state.replicas.len() && remaining < ledger.replication().effective_min_isr(tp) {
+                let needed = ledger.replication().effective_min_isr(tp);
                 format!("Only {remaining} of its replicas remain, but min.insync.replicas requires {needed}.")
             } else {
                 return None;
             };
-            let name = PartitionName::new(&ledger.image.topic(tp.topic_id)?.name, tp.partition);
+            let name = PartitionName::new(&ledger.metadata.image.topic(tp.topic_id)?.name, tp.partition);
             Some(OfflinePartition { tp, name, reason })
         };
-        ledger.image.partitions().filter_map(describe).collect()
+        ledger.metadata.image.partitions().filter_map(describe).collect()
     }
 }

@@ -128,7 +128,7 @@ impl Explainer<'_> {
             0 => name.to_string(),
             _ => format!("{name} and {others} more {}", plural(others, "partition", "partitions")),
         };
-        let tp = self.ledger.resolve_topic_id(&most[0].partition).by_id();
+        let tp = self.ledger.metadata.resolve_topic_id(&most[0].partition).by_id();
         let (group, reader) = match &most[0].reader {
             Some(Application::Group(group)) => (Some(group.as_str()), format!("Group {group}")),
             _ => (None, "A consumer".into()),
@@ -172,7 +172,9 @@ impl Explainer<'_> {
             return Some(finding);
         }
         let is_aborted = || {
-            first.transaction.is_some() && !self.ledger.has_loss(affected.tp) && measured.outcomes.offline == Some(0)
+            first.transaction.is_some()
+                && !self.ledger.losses.has_loss(affected.tp)
+                && measured.outcomes.offline == Some(0)
         };
         let cause = match outcome {
             Lost if !is_aborted() => return Some(self.loss(&affected, finding)),
@@ -191,9 +193,9 @@ impl Explainer<'_> {
         let cause = if self.ledger.client_transactions.stats().forgiven > 0 {
             "A request that had timed out arrived late, and acted on its producer's next transaction (KAFKA-17754). \
              Before transaction version 2 (KIP-890), a broker cannot tell the two apart."
-        } else if !self.ledger.guarantees_transactions() {
+        } else if !self.ledger.excuses().guarantees_transactions() {
             "The faults destroyed a record or a marker of a transaction, or its state in __transaction_state."
-        } else if !self.ledger.is_all_durable() {
+        } else if !self.ledger.guarantees.is_all_durable() {
             "The faults destroyed every copy of a record or an offset of a transaction."
         } else {
             ""
@@ -205,7 +207,9 @@ impl Explainer<'_> {
         let reader = &expired.reader;
         let times = || expired.records.iter().filter_map(|record| self.causes.deleted_at(self.ledger, record));
         let Some((first, last)) = times().min().zip(times().max()) else {
-            let cause = match expired.records[0].known_offset().is_some() && self.ledger.cleaned(expired.tp).is_some() {
+            let cause = match expired.records[0].known_offset().is_some()
+                && self.ledger.compaction.history(expired.tp).is_some()
+            {
                 true => format!(
                     "{reader} was further behind than delete.retention.ms, so log compaction removed tombstones for \
                      values that it had processed."
@@ -225,11 +229,16 @@ impl Explainer<'_> {
         let reader = &unread.reader;
         let record = unread.records[0];
         let is_before = |first: Offset| record.known_offset().is_none_or(|offset| first <= offset);
-        if self.ledger.open_transactions().any(|(tp, open)| tp == unread.tp && is_before(open.first_offset())) {
+        if self
+            .ledger
+            .contents()
+            .open_transactions()
+            .any(|(tp, open)| tp == unread.tp && is_before(open.first_offset()))
+        {
             format!("A transaction that never ends holds back every read_committed consumer. {}", self.why_broken())
         } else if measured.outcomes.offline != Some(0) {
             format!("{reader} cannot continue while its partition or its coordinator is offline.")
-        } else if unread.group.is_some_and(|group| self.ledger.may_lack_position(group, unread.tp)) {
+        } else if unread.group.is_some_and(|group| self.ledger.excuses().may_lack_position(group, unread.tp)) {
             format!("{reader} had no valid position. With auto.offset.reset=none, it then waits for an operator.")
         } else if let Some(Finding { summary, cause, .. }) = unread.group.and_then(|it| self.slow_polls(Some(it))) {
             format!("{summary} {cause}")
@@ -249,10 +258,10 @@ impl Explainer<'_> {
         let mut options = writers.map(|load| load.options(self.scenario.cluster.defaults).producer());
         match options.all(|options| options.idempotent) {
             false => format!("{what} The producer is not idempotent."),
-            true if self.ledger.expired_retries.contains_key(&affected.tp) => {
+            true if self.ledger.committed.expired_retries.contains_key(&affected.tp) => {
                 format!("{what} The leader had forgotten the producer after producer.id.expiration.ms.")
             }
-            true if self.ledger.is_durable(affected.tp) => what.to_owned(),
+            true if self.ledger.guarantees.is_durable(affected.tp) => what.to_owned(),
             true => format!("{what} The leader had lost the producer's state together with its records."),
         }
     }
@@ -261,17 +270,17 @@ impl Explainer<'_> {
         let mut groups = self.scenario.workloads.iter().filter(|load| *load.topic == *affected.name.topic);
         let cause = if groups.any(|load| load.delivers == DeliverySemantics::AtMostOnce) {
             "The members commit before they process."
-        } else if !self.ledger.is_durable(affected.tp) && affected.count > lost {
+        } else if !self.ledger.guarantees.is_durable(affected.tp) && affected.count > lost {
             "The log lost records that the group had read, so its position was invalid and it restarted at the end."
-        } else if !self.ledger.is_durable(affected.tp) {
+        } else if !self.ledger.guarantees.is_durable(affected.tp) {
             "The log lost records that the group had read, and new records took their offsets below its position."
         } else if affected.records[0].transaction.is_some() && !self.why_broken().is_empty() {
             return self.why_broken();
-        } else if self.ledger.deleted_below(affected.tp) > Offset::ZERO {
+        } else if self.ledger.committed.deleted_below(affected.tp) > Offset::ZERO {
             "The group's position was deleted or its offsets had expired, so it restarted at the end."
-        } else if affected.group.is_some_and(|group| self.ledger.has_deleted_offsets(group)) {
+        } else if affected.group.is_some_and(|group| self.ledger.reads.has_deleted_offsets(group)) {
             "The group's offsets had expired, so it restarted at the end."
-        } else if !self.ledger.are_offsets_durable() {
+        } else if !self.ledger.guarantees.are_offsets_durable(&self.ledger.metadata.image) {
             "The group lost its committed offsets, and restarted at the end."
         } else {
             "The group had no valid position, and restarted at the end."
@@ -294,8 +303,11 @@ impl Explainer<'_> {
             let last_sent_at = SimTime::from_nanos(lost.records[lost.records.len() - 1].sent_at);
             let period = self.period(first_sent_at, last_sent_at);
             // Without offsets, only the number of lost records is known, but not which were removed on purpose.
-            let is_ambiguous = self.ledger.deleted_below(lost.tp) > Offset::ZERO
-                || self.ledger.is_any_removed(&self.ledger.resolve_topic_id(&lost.records[0].partition));
+            let is_ambiguous = self.ledger.committed.deleted_below(lost.tp) > Offset::ZERO
+                || self
+                    .ledger
+                    .compaction
+                    .is_any_removed(&self.ledger.metadata.resolve_topic_id(&lost.records[0].partition));
             let period = if is_ambiguous { "at some time".to_owned() } else { period };
             finding.cause = format!("They were sent {period} with acks=0, which no broker confirms.");
             return finding;
@@ -324,7 +336,7 @@ impl Explainer<'_> {
         cause.push('.');
         if let Some(Leadership { at, leader: Some(leader), .. }) = election {
             let at = self.time(*at);
-            cause += &match self.ledger.enables_unclean_election(lost.tp) || self.has_manual_election() {
+            cause += &match self.ledger.replication().enables_unclean_election(lost.tp) || self.has_manual_election() {
                 true => format!(" At {at} an unclean election made broker {leader} the leader, without them."),
                 false => {
                     format!(" At {at} no replica was known to be complete, and broker {leader} took over without them.")
@@ -335,8 +347,10 @@ impl Explainer<'_> {
         cause.extend(later.map(|removal| format!(" Broker {broker} {}.", self.describe_removal(removal))));
         cause.extend((self.replicas(lost.tp) == 1).then_some(" There is no other replica."));
         cause.extend(
-            (!record.is_acks_all && self.replicas(lost.tp) > 1 && (is_later || self.ledger.is_durable(lost.tp)))
-                .then_some(" The producer did not wait for the followers."),
+            (!record.is_acks_all
+                && self.replicas(lost.tp) > 1
+                && (is_later || self.ledger.guarantees.is_durable(lost.tp)))
+            .then_some(" The producer did not wait for the followers."),
         );
         let decisive = match (election, removal) {
             (Some(election), Some(Removal { cause: RemovalCause::Truncation(_), .. }) | None) => {
@@ -356,7 +370,7 @@ impl Explainer<'_> {
     }
 
     fn replicas(&self, tp: TopicPartition) -> usize {
-        self.ledger.image.partition(tp).map_or(0, |state| state.replicas.len())
+        self.ledger.metadata.image.partition(tp).map_or(0, |state| state.replicas.len())
     }
 
     /// Completes "while it ...", if the leader was in a special state when it responded.
@@ -400,7 +414,7 @@ impl Explainer<'_> {
         let from = SimTime::from_nanos(outage.from);
         let to = SimTime::from_nanos(outage.to);
         let length = Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE)?;
-        let tp = self.ledger.resolve_name(partition)?;
+        let tp = self.ledger.metadata.resolve_name(partition)?;
         let is_write = outcome == OutcomeName::WriteOutage;
         let waited = if is_write { "A producer got no acknowledgement from" } else { "A consumer got no record from" };
         let length = outcome.format(whole_millis(length));
@@ -441,7 +455,7 @@ impl Explainer<'_> {
         held_back: Option<String>,
     ) -> Option<String> {
         let last = changes.last()?;
-        let min_isr = self.ledger.effective_min_isr(tp);
+        let min_isr = self.ledger.replication().effective_min_isr(tp);
         let ends = changes.iter().skip(1).map(|next| next.at).chain([to]);
         let spans: Vec<(&Leadership, SimTime)> = changes.iter().zip(ends).collect();
         // Only a state that lasted until shortly before the end of the outage explains its length.

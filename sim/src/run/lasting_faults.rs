@@ -63,7 +63,8 @@ impl Runner {
                 emit(|| ClusterEvent::Operation { what: "check progress with the remaining faults".into() });
                 written = Some(self.begin_progress_check());
             }
-            let fenced = lasting.healthy_brokers.iter().find(|id| !self.cluster.ledger().image.is_active(**id));
+            let fenced =
+                lasting.healthy_brokers.iter().find(|id| !self.cluster.ledger().metadata.image.is_active(**id));
             if fenced.is_none() || is_healing {
                 all_unfenced_at = clock::now();
             }
@@ -78,7 +79,7 @@ impl Runner {
                 (None, _) => "no controller stays active".to_owned(),
             };
             // A broker has to find the controller, and after a restart to wait for the end of its last session.
-            let of_brokers = all_unfenced_at.max(healed_at).max(active_since) + self.cluster.ledger().slack();
+            let of_brokers = all_unfenced_at.max(healed_at).max(active_since) + self.cluster.ledger().health.slack();
             // A client may first wait for a silent broker until its request times out.
             let of_clients = healed_at + 2 * PROGRESS_TIMEOUT + self.allowance();
             if clock::now() > of_brokers.min(of_clients) + election + detection {
@@ -96,7 +97,9 @@ impl Runner {
         let can_last =
             |it: &&BegunFault| it.kind.spec().has_duration && it.fault.roll.is_none() && !ledger.health.has_had_quotas;
         let ids: Vec<u32> = active.iter().map(|it| &it.fault).filter(can_last).map(|it| it.id).collect();
-        ledger.faults_outside_core(&ids, self.scenario.has_transactions() || self.scenario.has_share_groups())
+        ledger
+            .availability()
+            .faults_outside_core(&ids, self.scenario.has_transactions() || self.scenario.has_share_groups())
     }
 
     /// Returns whether a node is down although none of these faults is on it.

@@ -78,14 +78,15 @@ impl Runner {
             && !self.expects_transactions_to_end()
             && !self.scenario.group_config_values(&group, group_keys::SHARE_ISOLATION_LEVEL.name()).is_empty();
         !may_hang
-            && !ledger.is_share_state_rolled_back()
+            && !ledger.metadata.is_share_state_rolled_back()
             && !self.offline_partitions().iter().any(|offline| is_needed(&offline.name.topic))
-            && !stores.iter().flat_map(|topic| self.partitions(topic)).any(|tp| ledger.has_loss(tp))
+            && !stores.iter().flat_map(|topic| self.partitions(topic)).any(|tp| ledger.losses.has_loss(tp))
     }
 
     fn partitions(&self, topic: &str) -> Vec<TopicPartition> {
         let ledger = self.cluster.ledger();
         ledger
+            .metadata
             .image
             .topic_by_name(topic)
             .into_iter()

@@ -27,7 +27,7 @@ impl RunOutcome {
         let end_seconds = seconds(ledger.now);
         let violation = (checker.violation.as_ref())
             .map(|it| (it.invariant, format!("{} (invariant: {})", it.message, it.description), seconds(it.at)))
-            .or_else(|| Some(("accounting", ledger.check_accounting(measured).err()?, end_seconds)));
+            .or_else(|| Some(("accounting", ledger.excuses().check_accounting(measured).err()?, end_seconds)));
         let evidence = RunEvidence { violation, missed: &missed, end_seconds, ..*evidence };
         let failure = evidence.verdict(scenario);
         let omitted_steps = evidence.optional_steps();
@@ -62,9 +62,11 @@ impl Runner {
     /// Returns the leader changes of the scenario's topics, and those of all topics.
     pub(super) fn count_leader_changes(&self) -> (u64, u64) {
         let ledger = self.cluster.ledger();
-        let is_internal = |id| ledger.image.topic(id).is_some_and(|topic| self.scenario.topic(&topic.name).is_none());
-        let own = ledger.leader_changes.iter().filter(|(id, _)| !is_internal(**id)).map(|(_, count)| count).sum();
-        (own, ledger.leader_changes.values().sum())
+        let is_internal =
+            |id| ledger.metadata.image.topic(id).is_some_and(|topic| self.scenario.topic(&topic.name).is_none());
+        let own =
+            ledger.metadata.leader_changes.iter().filter(|(id, _)| !is_internal(**id)).map(|(_, count)| count).sum();
+        (own, ledger.metadata.leader_changes.values().sum())
     }
 
     fn measure(&self, shared: &RunObservers, leader_changes: u64) -> Measurements {
@@ -100,7 +102,7 @@ impl Runner {
             omitted,
             program_error: self.program_error.as_deref(),
             recovery_time: self.recovery_time,
-            faults: ledger.faults.values().sum(),
+            faults: ledger.faults.counts.values().sum(),
             ..RunEvidence::default()
         };
         let judged =
@@ -118,11 +120,11 @@ impl Runner {
         };
         RunOutcome {
             findings,
-            faults: ledger.faults.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
+            faults: ledger.faults.counts.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,
             withheld_faults: self.count_withheld(omitted),
-            exemptions: ledger.exemptions(),
-            unguaranteed_partitions: ledger.unguaranteed_partitions(),
+            exemptions: ledger.excuses().counts(),
+            unguaranteed_partitions: ledger.guarantees.unguaranteed_partitions(&ledger.metadata.image),
             history: shared.summary(),
             record_times: RecordTimes {
                 acknowledged: seconds(&mut measured.acknowledged_at.iter().copied()),

@@ -20,7 +20,7 @@ pub fn drain(
     // An operator may have added partitions.
     let shared = world.shared();
     let partitions_of = |topic: &TopicSpec| {
-        let image = &shared.borrow().checker.ledger.image;
+        let image = &shared.borrow().checker.ledger.metadata.image;
         image.topic_by_name(&topic.name).map_or(0, |found| found.partition_count() as i32).max(topic.partitions)
     };
     let (names, partitions) = to_drain(scenario, partitions_of);

@@ -38,9 +38,9 @@ pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: SimT
 fn is_ready(world: &SimCluster, scenario: &Scenario) -> bool {
     let ledger = world.ledger();
     // A broker denies the application's requests until it has the ACLs.
-    let has_acls = |id| !scenario.cluster.secured || ledger.has_all_metadata(BrokerId(id));
+    let has_acls = |id| !scenario.cluster.secured || ledger.metadata.has_all_metadata(BrokerId(id));
     let is_healthy = |topic: &TopicSpec| {
-        ledger.image.topic_by_name(&topic.name).is_some_and(|found| {
+        ledger.metadata.image.topic_by_name(&topic.name).is_some_and(|found| {
             let replicas = scenario.replicas(topic) as usize;
             found.partition_count() == topic.partitions as usize
                 && found.partitions().all(|(_, state)| state.isr.len() == replicas && state.leader.is_some())

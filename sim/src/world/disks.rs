@@ -137,7 +137,7 @@ impl SimCluster {
             .filter(|(_, host)| host.running && host.stop.is_some() && !simulation::is_running(host.node));
         for id in exited.map(|(id, _)| *id).collect::<Vec<_>>() {
             if self.hosts[&id].exit_error.get().is_some_and(node::NodeError::needs_restart) {
-                let justified = self.shared.borrow().checker.ledger.is_quorum_restored();
+                let justified = self.shared.borrow().checker.ledger.metadata.is_quorum_restored();
                 observe::emit(|| ClusterEvent::Exited { broker: id, justified });
                 self.stop(id);
                 self.crash(id, false);
@@ -172,7 +172,7 @@ impl SimCluster {
 
     pub(super) fn may_lose_disk(&self, id: i32) -> bool {
         let ledger = &self.shared.borrow().checker.ledger;
-        !self.disks.swapped.contains(&id) && ledger.may_lose_disk(BrokerId(id), &self.disks.at_risk())
+        !self.disks.swapped.contains(&id) && ledger.budget().may_lose_disk(BrokerId(id), &self.disks.at_risk())
     }
 
     pub(super) fn empty_disks(&mut self, id: i32) {

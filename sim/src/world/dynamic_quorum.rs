@@ -80,7 +80,7 @@ impl SimCluster {
     /// Returns whether a controller with a new directory id has yet to take the place of its old voter.
     pub(super) fn is_joining(&self, id: i32) -> bool {
         self.dynamic_quorum.with_new_directory.contains(&id)
-            && self.ledger().catching_up.contains(&BrokerId(id))
+            && self.ledger().quorum.catching_up.contains(&BrokerId(id))
             && !self.dynamic_quorum.removed().contains(&BrokerId(id))
     }
 
@@ -99,7 +99,7 @@ impl SimCluster {
         if !voters.contains(&id) || removed.contains(&BrokerId(id)) || removed.len() + 1 == voters.len() {
             return Err("the node is no voter, or is the only one");
         }
-        if !self.lost.is_empty() || !self.ledger().catching_up.is_subset(&removed) {
+        if !self.lost.is_empty() || !self.ledger().quorum.catching_up.is_subset(&removed) {
             return Err("a node is lost, or a voter is catching up");
         }
         self.want_vote(id, false);

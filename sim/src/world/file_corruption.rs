@@ -131,7 +131,7 @@ fn keeps_epochs_in_order(segment: &[u8], (position, bit): (u64, u8), highest: Le
 impl SimCluster {
     /// Returns a bound on the leader epoch that a partition has when its stopped replica follows a leader again.
     fn leader_epoch_max(&self, tp: TopicPartition) -> LeaderEpoch {
-        LeaderEpoch(self.ledger().image.partition(tp).map_or(0, |state| state.leader_epoch.0) + ELECTIONS_MAX)
+        LeaderEpoch(self.ledger().metadata.image.partition(tp).map_or(0, |state| state.leader_epoch.0) + ELECTIONS_MAX)
     }
 
     /// Flips one bit in each of some files of a stopped node, as far as the fault budget allows. `pick` selects them.
@@ -163,11 +163,13 @@ impl SimCluster {
         files: &[StoredFile],
         choices: &mut Choices,
     ) {
-        let first_batch = self.ledger().replica(BrokerId(id), tp).and_then(|replica| {
+        let first_batch = self.ledger().nodes.replica(BrokerId(id), tp).and_then(|replica| {
             replica.log.between(replica.log_start_offset, replica.log_end_offset).first().map(|batch| batch.base_offset)
         });
-        let Some(first_batch) = first_batch.filter(|_| !self.ledger().is_corrupt(BrokerId(id), tp)) else { return };
-        let may_lose_data = self.ledger().may_corrupt(BrokerId(id), tp, &self.disks.at_risk());
+        let Some(first_batch) = first_batch.filter(|_| !self.ledger().corruption.is_corrupt(BrokerId(id), tp)) else {
+            return;
+        };
+        let may_lose_data = self.ledger().budget().may_corrupt(BrokerId(id), tp, &self.disks.at_risk());
         let has_all_records = files.iter().any(|file| file.path.ends_with(&format!("/{:020}.log", 0)));
         let is_allowed = |file: &&StoredFile| match file.kind {
             FileKind::Segment | FileKind::TopicId => may_lose_data,

@@ -69,7 +69,7 @@ impl SimCluster {
         if self.log_directories(id) < 2 || self.disks.absent.contains_key(&id) || self.disks.swapped.contains(&id) {
             return Err("the node has fewer than two log directories of its own");
         }
-        if self.ledger().has_corruption(BrokerId(id)) {
+        if self.ledger().corruption.affects_broker(BrokerId(id)) {
             return Err("the broker has corrupt data");
         }
         let number = pick as usize % self.log_directories(id);
@@ -112,7 +112,7 @@ impl SimCluster {
         if self.disks.swapped.contains(&id) {
             return Err("the broker has another broker's disks");
         }
-        if self.shared.borrow().checker.ledger.has_corruption(BrokerId(id)) {
+        if self.shared.borrow().checker.ledger.corruption.affects_broker(BrokerId(id)) {
             return Err("the broker has corrupt data");
         }
         if self.disks.absent.contains_key(&id) || !self.second_logs(id).is_empty() {
@@ -184,7 +184,7 @@ impl SimCluster {
 
     fn may_lose(&self, id: i32, lost: &[TopicPartition]) -> bool {
         let ledger = &self.shared.borrow().checker.ledger;
-        !self.disks.swapped.contains(&id) && ledger.may_lose(BrokerId(id), lost, &self.disks.at_risk())
+        !self.disks.swapped.contains(&id) && ledger.budget().may_lose(BrokerId(id), lost, &self.disks.at_risk())
     }
 
     /// Returns the partitions that have a log in the given log directory of a broker.
@@ -197,7 +197,7 @@ impl SimCluster {
 
     /// Returns the partition whose log is in this directory, unless its topic is deleted or it is a second log.
     pub(super) fn partition_in(&self, disk: &disk::SimDisk, directory: &str) -> Option<TopicPartition> {
-        let exists = |tp: &TopicPartition| self.ledger().image.topic(tp.topic_id).is_some();
+        let exists = |tp: &TopicPartition| self.ledger().metadata.image.topic(tp.topic_id).is_some();
         self.owner_of(disk, directory).filter(|tp| exists(tp) && !self.is_second_log(disk, *tp))
     }
 
@@ -227,6 +227,11 @@ impl SimCluster {
             let line = format!("version: 0\ntopic_id: {topic_id}");
             line.bytes().zip(&metadata).filter(|(one, other)| one != *other).count() <= 1
         };
-        ledger.topic_ids(topic).iter().find(is_stored).map(|topic_id| TopicPartition { topic_id: *topic_id, partition })
+        ledger
+            .metadata
+            .topic_ids(topic)
+            .iter()
+            .find(is_stored)
+            .map(|topic_id| TopicPartition { topic_id: *topic_id, partition })
     }
 }

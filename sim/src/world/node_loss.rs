@@ -1,6 +1,6 @@
 //! Permanent node loss.
 //!
-//! In a scenario at the edge of the fault budget, the run removes as many nodes as `Ledger::tolerates_loss_of` and the
+//! In a scenario at the edge of the fault budget, the run removes as many nodes as `FaultBudget::tolerates_loss_of` and the
 //! quorum allow once the faults end. The remaining nodes must recover without them.
 
 use super::{OVER_BUDGET, SimCluster};
@@ -35,7 +35,7 @@ impl SimCluster {
         if !self.has_quorum_without(id) || self.brokers().iter().all(|other| *other == id || self.is_lost(*other)) {
             return Err("the cluster would have no quorum or no broker for ever: write 'power-loss' for an outage");
         }
-        if self.ledger().budget != Budget::Beyond && !self.tolerates_loss_of(id, &[]) {
+        if self.ledger().setup.budget != Budget::Beyond && !self.tolerates_loss_of(id, &[]) {
             return Err(OVER_BUDGET);
         }
         self.remove(id);
@@ -66,8 +66,8 @@ impl SimCluster {
                 && self.has_majority_without(*id)
                 && self.voter_catching_up().is_none()
                 && self.may_crash(*id, false)
-                && !ledger.has_corruption(BrokerId(*id))
-                && ledger.stays_writable_without(BrokerId(*id))
+                && !ledger.corruption.affects_broker(BrokerId(*id))
+                && ledger.budget().stays_writable_without(BrokerId(*id))
         })
     }
 
@@ -78,7 +78,7 @@ impl SimCluster {
         }
         // A dedicated controller has no replicas, so only the quorum check applies to it.
         let ledger = &self.shared.borrow().checker.ledger;
-        self.has_quorum_without(id) && ledger.tolerates_loss_of(BrokerId(id), &self.lost, &at_risk)
+        self.has_quorum_without(id) && ledger.budget().tolerates_loss_of(BrokerId(id), &self.lost, &at_risk)
     }
 
     /// Returns whether a majority of the voters remains without this node, and no voter is still catching up.

@@ -23,14 +23,14 @@ impl SimCluster {
 
     /// Returns a voter that has not caught up since it lost its disk or its log.
     pub fn voter_catching_up(&self) -> Option<i32> {
-        self.shared.borrow().checker.ledger.catching_up.first().map(|id| id.0)
+        self.shared.borrow().checker.ledger.quorum.catching_up.first().map(|id| id.0)
     }
 
     /// Returns whether every controller votes, and none is about to be removed.
     pub(super) fn has_all_voters(&self) -> bool {
         self.voter_catching_up().is_none()
             && !self.dynamic_quorum.has_removed_voter()
-            && self.ledger().leaving_voters().is_empty()
+            && self.ledger().quorum.leaving_voters().is_empty()
     }
 
     /// Returns whether the quorum can tolerate another change. A voter may need all other voters in order to catch up.
@@ -85,7 +85,7 @@ impl SimCluster {
             return Err("the other voters must keep all metadata");
         }
         // A controller cannot detect that its disk is an older copy, so it votes immediately.
-        let has_all = |other: &i32| self.shared.borrow().checker.ledger.has_all_metadata(BrokerId(*other));
+        let has_all = |other: &i32| self.shared.borrow().checker.ledger.metadata.has_all_metadata(BrokerId(*other));
         if is_partial && !voters.iter().filter(|other| **other != id).all(has_all) {
             return Err("a stale disk could let a lagging voter win the election");
         }
@@ -117,7 +117,7 @@ impl SimCluster {
     /// Backs up the metadata disks of all voters.
     pub fn back_up_quorum(&self) -> QuorumBackup {
         let disks = self.voters().into_iter().map(|id| (id, self.hosts[&id].metadata_disk.copy())).collect();
-        QuorumBackup { disks, offset: self.shared.borrow().checker.ledger.image.offset() }
+        QuorumBackup { disks, offset: self.shared.borrow().checker.ledger.metadata.image.offset() }
     }
 
     /// Restores the disks of all voters from a backup. The voters must be stopped.

@@ -24,16 +24,16 @@ impl SimCluster {
         let shared = self.shared.borrow();
         let ledger = &shared.checker.ledger;
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
-        let state = |tp: Option<TopicPartition>| ledger.image.partition(tp?);
-        let partition = state(selector.partition().and_then(|name| ledger.resolve_name(name))).map(|state| {
+        let state = |tp: Option<TopicPartition>| ledger.metadata.image.partition(tp?);
+        let partition = state(selector.partition().and_then(|name| ledger.metadata.resolve_name(name))).map(|state| {
             PartitionView { leader: state.leader.map(|id| id.0), replicas: ids(&state.replicas), isr: ids(&state.isr) }
         });
         let group = self.external.as_ref().map_or_else(|| self.first_group.clone(), |service| service.group());
-        let of_group = state(group.as_deref().and_then(|group| ledger.offsets_partition(group)));
+        let of_group = state(group.as_deref().and_then(|group| ledger.metadata.offsets_partition(group)));
         let of_share_partition = selector.partition().and_then(|name| {
             let group_id = self.share_groups.get(&*name.topic).or(group.as_ref())?.clone();
-            let key = SharePartitionKey { group_id, tp: ledger.resolve_name(name)? }.to_string();
-            let topic = ledger.image.topic_by_name(SHARE_STATE_TOPIC)?;
+            let key = SharePartitionKey { group_id, tp: ledger.metadata.resolve_name(name)? }.to_string();
+            let topic = ledger.metadata.image.topic_by_name(SHARE_STATE_TOPIC)?;
             Some(TopicPartition { topic_id: topic.id, partition: partition_for(&key, topic.partition_count()) })
         });
         let view = ClusterView {
@@ -52,12 +52,12 @@ impl SimCluster {
             return Some(service.count(measure) as i64);
         }
         let ledger = self.ledger();
-        let state = |name: &PartitionName| ledger.image.partition(ledger.resolve_name(name)?);
-        let transactions = || ledger.image.topic_by_name(protocol::transaction::TRANSACTION_STATE_TOPIC);
+        let state = |name: &PartitionName| ledger.metadata.image.partition(ledger.metadata.resolve_name(name)?);
+        let transactions = || ledger.metadata.image.topic_by_name(protocol::transaction::TRANSACTION_STATE_TOPIC);
         Some(match measure {
             Measure::HighWatermark(name) => {
                 state(name)?;
-                ledger.true_high_watermark(ledger.resolve_name(name)?).0
+                ledger.committed.true_high_watermark(ledger.metadata.resolve_name(name)?).0
             }
             Measure::LeaderEpoch(name) => i64::from(state(name)?.leader_epoch.0),
             Measure::Isr(name) => state(name)?.isr.len() as i64,

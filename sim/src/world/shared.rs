@@ -177,7 +177,7 @@ impl RunObservers {
                 recording.record_violation(observed.at, violation.invariant, &violation.message);
             }
         }
-        let is_change = self.checker.ledger.new_record.is_some() || matches!(fact, AnyEvent::Coordinator(_));
+        let is_change = self.checker.ledger.metadata.new_record.is_some() || matches!(fact, AnyEvent::Coordinator(_));
         let is_awaited = matches!(fact, AnyEvent::Exchange(exchange) if exchange.is(&self.awaited_apis));
         EventEffects { is_violation: violation.is_some(), is_change: is_change || is_awaited }
     }

@@ -80,6 +80,6 @@ impl SimCluster {
             return host.log_disks.iter().all(|disk| checkpoint(disk).is_some());
         }
         host.metadata_disk.written(controller::IDENTITY_FILE).is_some()
-            && !self.ledger().catching_up.contains(&BrokerId(id))
+            && !self.ledger().quorum.catching_up.contains(&BrokerId(id))
     }
 }

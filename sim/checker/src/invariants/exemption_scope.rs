@@ -36,31 +36,35 @@ pub enum ExemptionScope {
 /// Returns whether a loss or a quorum restore explains the failure of an invariant at an event, or without one at the
 /// end of the run. It counts the exemption.
 pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Option<&ObservedEvent<'_>>) -> bool {
-    if ledger.is_quorum_restored() && !invariant.holds_after_quorum_restore {
-        return ledger.exempt(Exemption::QuorumRestored);
+    if ledger.metadata.is_quorum_restored() && !invariant.holds_after_quorum_restore {
+        return ledger.exemptions.grant(Exemption::QuorumRestored);
     }
-    let may_be_rolled_back = ledger.is_quorum_restored()
+    let may_be_rolled_back = ledger.metadata.is_quorum_restored()
         && matches!(invariant.exempts, ExemptionScope::Group | ExemptionScope::SharePartition);
-    if !ledger.has_any_loss() && !ledger.transactions.is_incomplete && !may_be_rolled_back {
+    if !ledger.losses.has_any_loss() && !ledger.transactions.is_incomplete && !may_be_rolled_back {
         return false;
     }
     let partition = observed.and_then(|observed| match observed.event {
         AnyEvent::Client(event) => {
             let (topic, partition) = event.topic_partition();
-            ledger.current_partition(topic, partition).map(|tp| tp.by_id())
+            ledger.metadata.current_partition(topic, partition).map(|tp| tp.by_id())
         }
         event => event.replica_partition(),
     });
-    let is_superseded = observed.zip(partition).is_some_and(|(observed, tp)| ledger.is_superseded(observed.broker, tp));
+    let is_superseded =
+        observed.zip(partition).is_some_and(|(observed, tp)| ledger.losses.is_superseded(observed.broker, tp));
     let exemption = match invariant.exempts {
         ExemptionScope::Replica if is_superseded => Some(Exemption::SupersededReplica),
         ExemptionScope::Nothing | ExemptionScope::Exact | ExemptionScope::Replica => None,
         ExemptionScope::Group => {
             let groups = observed.map_or_else(Vec::new, |observed| groups_of(ledger, observed.event));
-            groups.into_iter().any(|group| ledger.has_group_lost_state(group)).then_some(Exemption::LostGroupState)
+            groups
+                .into_iter()
+                .any(|group| ledger.excuses().has_group_lost_state(group))
+                .then_some(Exemption::LostGroupState)
         }
         ExemptionScope::SharePartition => match observed.map(|observed| observed.event) {
-            Some(AnyEvent::Share(ShareEvent::Leader(key, ..))) if ledger.has_share_lost_state(key) => {
+            Some(AnyEvent::Share(ShareEvent::Leader(key, ..))) if ledger.excuses().has_share_lost_state(key) => {
                 Some(Exemption::LostGroupState)
             }
             _ => None,
@@ -69,11 +73,11 @@ pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Optio
         ExemptionScope::Transaction | ExemptionScope::CoordinatorState => {
             has_lost_transaction(ledger, observed).then_some(Exemption::LostTransactionState)
         }
-        ExemptionScope::Partition => {
-            partition.map_or(ledger.has_any_loss(), |tp| ledger.has_loss(tp)).then_some(Exemption::LossInPartition)
-        }
+        ExemptionScope::Partition => partition
+            .map_or(ledger.losses.has_any_loss(), |tp| ledger.losses.has_loss(tp))
+            .then_some(Exemption::LossInPartition),
     };
-    exemption.is_some_and(|exemption| ledger.exempt(exemption))
+    exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption))
 }
 
 /// Returns the groups that an event concerns.
@@ -81,7 +85,7 @@ fn groups_of<'a>(ledger: &'a Ledger, event: AnyEvent<'a>) -> Vec<&'a str> {
     match event {
         AnyEvent::Member(event) => vec![&event.member.group],
         AnyEvent::Client(ClientEvent::Polled { reader, .. } | ClientEvent::PolledForeign { reader, .. }) => {
-            Vec::from_iter(ledger.group_of_reader(*reader))
+            Vec::from_iter(ledger.reads.group_of_reader(*reader))
         }
         AnyEvent::Replica(
             ReplicaEvent::GroupsWritten { records, .. }
@@ -99,10 +103,14 @@ fn has_lost_transaction(ledger: &Ledger, observed: Option<&ObservedEvent<'_>>) -
         let history = &ledger.client_transactions;
         return history
             .transaction_of(*tag)
-            .is_some_and(|name| ledger.has_producer_lost_state(history.producer_of(name)));
+            .is_some_and(|name| ledger.excuses().has_producer_lost_state(history.producer_of(name)));
     }
-    ledger.newly_committed.iter().any(|(_, batch)| ledger.has_producer_lost_state(batch.producer_id))
-        || ledger.transactions.newly_committed.iter().any(|transition| ledger.has_id_lost_state(&transition.id))
+    ledger.committed.new_batches.iter().any(|(_, batch)| ledger.excuses().has_producer_lost_state(batch.producer_id))
+        || ledger
+            .transactions
+            .newly_committed
+            .iter()
+            .any(|transition| ledger.excuses().has_id_lost_state(&transition.id))
 }
 
 #[cfg(test)]
@@ -133,11 +141,11 @@ mod tests {
         };
         assert!(is_excused("prefixes_agree", 1));
         assert!(!is_excused("prefixes_agree", 2) && !is_excused("one_leader_per_epoch", 1));
-        assert_eq!(ledger.exemptions(), [("superseded_replica".to_owned(), 1)].into());
+        assert_eq!(ledger.excuses().counts(), [("superseded_replica".to_owned(), 1)].into());
     }
 
     #[test]
     fn loss_affects_only_producers_of_lost_batches() {
-        assert_eq!([7, 8].map(|id| ledger().has_producer_lost_state(ProducerId(id))), [false, true]);
+        assert_eq!([7, 8].map(|id| ledger().excuses().has_producer_lost_state(ProducerId(id))), [false, true]);
     }
 }

@@ -170,7 +170,7 @@ impl Fixture {
 
     /// A controller applies a metadata record.
     pub fn record(self, record: Record) -> Self {
-        let offset = self.ledger.image.offset();
+        let offset = self.ledger.metadata.image.offset();
         self.observe(1, AnyEvent::Controller(&ControllerEvent::Applied { offset, record: Arc::new(record) }))
     }
 
@@ -261,7 +261,7 @@ impl Fixture {
     pub fn cluster(mut self) -> Self {
         self = self.inject(ClusterEvent::Built { controllers: 3, budget: Budget::Within, replica_lag_ms: 2_000 });
         for id in 1..=3 {
-            let epoch = BrokerEpoch(self.ledger.image.offset().0);
+            let epoch = BrokerEpoch(self.ledger.metadata.image.offset().0);
             self = self
                 .inject(ClusterEvent::Started { broker: id })
                 .record(register(id))

@@ -48,7 +48,7 @@ impl Schedule {
 
 /// Describes a wait that began at `since` and has outlasted `timeout` and the run's slack.
 pub(super) fn overdue(ledger: &Ledger, since: SimTime, timeout: Duration) -> Option<String> {
-    let limit = timeout + ledger.slack();
+    let limit = timeout + ledger.health.slack();
 
     (ledger.now > since + limit).then(|| {
         format!(

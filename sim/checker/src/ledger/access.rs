@@ -3,6 +3,7 @@
 //! The oldest such version is the one that the authorizing node had applied when the tenant sent the request. A revoked
 //! permission therefore holds from the next request to that node. The newest is the latest committed one.
 
+use super::{MetadataHistory, Nodes};
 use crate::{
     access::{AccessRules, client_address, requests::AclNeed},
     event::{
@@ -139,6 +140,53 @@ impl AccessHistory {
             update(self.requests.get_mut(id).expect("a pending request has been sent"));
         }
     }
+
+    pub(super) fn observe(&mut self, observed: &ObservedEvent<'_>, metadata: &MetadataHistory, nodes: &Nodes) {
+        let node = observed.broker;
+        match observed.event {
+            AnyEvent::Tenant(TenantEvent { request, reply: None }) => self.tenant_sent(node, request, metadata, nodes),
+            AnyEvent::Tenant(TenantEvent { request, reply: Some(reply) }) => {
+                self.pending.remove(&request.id);
+                self.requests.get_mut(&request.id).into_iter().for_each(|sent| sent.complete(reply));
+            }
+            AnyEvent::Log(LogEvent::Appended { partition, last_offset, .. }) if !self.pending.is_empty() => {
+                let append = (*partition, *last_offset, metadata.applied_by(node, false));
+                self.each_pending(|sent| sent.appends.extend((sent.request.broker == node).then_some(append)));
+            }
+            AnyEvent::Controller(ControllerEvent::Activated { .. }) => {
+                let applied = metadata.applied_by(node, true);
+                self.active.insert(node);
+                self.each_pending(|sent| {
+                    sent.since = if sent.request.api.is_forwarded() { sent.since.min(applied) } else { sent.since };
+                });
+            }
+            AnyEvent::Controller(ControllerEvent::Resigned { .. }) => drop(self.active.remove(&node)),
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
+                self.active.remove(&BrokerId(*broker));
+            }
+            _ => {}
+        }
+    }
+
+    fn tenant_sent(&mut self, client: BrokerId, request: &TenantRequest, metadata: &MetadataHistory, nodes: &Nodes) {
+        let broker_since = metadata.applied_by(request.broker, false);
+        let since = match request.api.is_forwarded() {
+            true => self.active.iter().map(|id| metadata.applied_by(*id, true)).fold(metadata.image.offset(), Ord::min),
+            false => broker_since,
+        };
+        let replicas = nodes.get(request.broker).into_iter().flat_map(|node| &node.replicas);
+        let sent = SentRequest {
+            request: request.clone(),
+            reply: None,
+            host: client_address(client.0 - FIRST_CLIENT),
+            since,
+            broker_since,
+            log_ends: replicas.map(|(tp, replica)| (*tp, replica.log_end_offset)).collect(),
+            appends: Vec::new(),
+        };
+        self.pending.insert(request.id);
+        self.requests.insert(request.id, sent);
+    }
 }
 
 impl SentRequest {
@@ -154,58 +202,5 @@ impl SentRequest {
             self.since = self.since.max(*applied);
             self.broker_since = self.since;
         }
-    }
-}
-
-impl super::Ledger {
-    pub(super) fn observe_access(&mut self, observed: &ObservedEvent<'_>) {
-        let node = observed.broker;
-        match observed.event {
-            AnyEvent::Tenant(TenantEvent { request, reply: None }) => self.tenant_sent(node, request),
-            AnyEvent::Tenant(TenantEvent { request, reply: Some(reply) }) => {
-                self.access.pending.remove(&request.id);
-                self.access.requests.get_mut(&request.id).into_iter().for_each(|sent| sent.complete(reply));
-            }
-            AnyEvent::Log(LogEvent::Appended { partition, last_offset, .. }) if !self.access.pending.is_empty() => {
-                let append = (*partition, *last_offset, self.applied_by(node, false));
-                self.access.each_pending(|sent| sent.appends.extend((sent.request.broker == node).then_some(append)));
-            }
-            AnyEvent::Controller(ControllerEvent::Activated { .. }) => {
-                let applied = self.applied_by(node, true);
-                self.access.active.insert(node);
-                self.access.each_pending(|sent| {
-                    sent.since = if sent.request.api.is_forwarded() { sent.since.min(applied) } else { sent.since };
-                });
-            }
-            AnyEvent::Controller(ControllerEvent::Resigned { .. }) => drop(self.access.active.remove(&node)),
-            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
-                self.access.active.remove(&BrokerId(*broker));
-            }
-            _ => {}
-        }
-    }
-
-    fn tenant_sent(&mut self, client: BrokerId, request: &TenantRequest) {
-        let broker_since = self.applied_by(request.broker, false);
-        let since = match request.api.is_forwarded() {
-            true => self.access.active.iter().map(|id| self.applied_by(*id, true)).fold(self.image.offset(), Ord::min),
-            false => broker_since,
-        };
-        let replicas = self.nodes.get(&request.broker).into_iter().flat_map(|node| &node.replicas);
-        let sent = SentRequest {
-            request: request.clone(),
-            reply: None,
-            host: client_address(client.0 - FIRST_CLIENT),
-            since,
-            broker_since,
-            log_ends: replicas.map(|(tp, replica)| (*tp, replica.log_end_offset)).collect(),
-            appends: Vec::new(),
-        };
-        self.access.pending.insert(request.id);
-        self.access.requests.insert(request.id, sent);
-    }
-
-    fn applied_by(&self, node: BrokerId, is_controller: bool) -> MetadataOffset {
-        self.metadata.get(&(node, is_controller)).copied().unwrap_or_default()
     }
 }

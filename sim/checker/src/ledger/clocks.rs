@@ -1,8 +1,8 @@
 //! Pure. How far the clocks of each node have been from the true time, which bounds how early it may take a record for
 //! old.
 
-use super::Ledger;
 use crate::time::SimTime;
+use collections::SortedMap;
 use protocol::ids::BrokerId;
 
 /// A setting of one node's clocks.
@@ -25,16 +25,22 @@ pub struct ClockError {
     pub drift_ms: u64,
 }
 
-impl Ledger {
+/// The settings that the clocks of each node have had.
+#[derive(Default)]
+pub struct ClockHistory {
+    settings: SortedMap<BrokerId, Vec<ClockSetting>>,
+}
+
+impl ClockHistory {
     /// Returns whether all clocks have always had the true time.
-    pub fn has_exact_clocks(&self) -> bool {
-        self.clocks.values().flatten().all(|setting| (setting.offset_ms, setting.rate_ppm) == (0, 0))
+    pub fn are_exact(&self) -> bool {
+        self.settings.values().flatten().all(|setting| (setting.offset_ms, setting.rate_ppm) == (0, 0))
     }
 
     /// Returns the largest errors of a node's clock since a time.
-    pub fn clock_error(&self, node: BrokerId, since: SimTime) -> ClockError {
-        let settings = self.clocks.get(&node).map_or(&[][..], Vec::as_slice);
-        let ends = settings.iter().skip(1).map(|next| next.at).chain([self.now]);
+    pub fn error(&self, node: BrokerId, since: SimTime, now: SimTime) -> ClockError {
+        let settings = self.settings.get(&node).map_or(&[][..], Vec::as_slice);
+        let ends = settings.iter().skip(1).map(|next| next.at).chain([now]);
         let mut ahead = 0;
         let mut behind = 0;
         let mut drift_ms = 0;
@@ -49,14 +55,18 @@ impl Ledger {
     }
 
     /// Returns by how many milliseconds a timestamp that any node took since a time can be too early.
-    pub fn timestamp_error_ms(&self, since: SimTime) -> u64 {
-        self.clocks.keys().map(|node| self.clock_error(*node, since).behind_ms).max().unwrap_or(0)
+    pub fn timestamp_error_ms(&self, since: SimTime, now: SimTime) -> u64 {
+        self.settings.keys().map(|node| self.error(*node, since, now).behind_ms).max().unwrap_or(0)
     }
 
     /// Returns by how many milliseconds a node can overestimate the age of a delete horizon. A broker distrusts a jump
     /// of its clock, also the one that corrects it, so an error can outlast its fault.
-    pub fn age_error_ms(&self, node: BrokerId) -> u64 {
-        self.clock_error(node, SimTime::START).ahead_ms + self.timestamp_error_ms(SimTime::START)
+    pub fn age_error_ms(&self, node: BrokerId, now: SimTime) -> u64 {
+        self.error(node, SimTime::START, now).ahead_ms + self.timestamp_error_ms(SimTime::START, now)
+    }
+
+    pub(super) fn set(&mut self, node: BrokerId, setting: ClockSetting) {
+        self.settings.entry(node).or_default().push(setting);
     }
 }
 
@@ -71,10 +81,10 @@ mod tests {
         let fixture = Fixture::default().inject(set(5_000, 10_000)).wait(10).inject(set(0, 0));
         let ledger = fixture.wait(10).inject(ClusterEvent::Healed).ledger;
         assert_eq!(
-            ledger.clock_error(BrokerId(1), SimTime::START),
+            ledger.clocks.error(BrokerId(1), SimTime::START, ledger.now),
             ClockError { ahead_ms: 5_101, behind_ms: 101, drift_ms: 101 }
         );
-        assert_eq!(ledger.clock_error(BrokerId(1), SimTime::from_millis(15_000)).ahead_ms, 101);
-        assert_eq!(ledger.clock_error(BrokerId(2), SimTime::START), ClockError::default());
+        assert_eq!(ledger.clocks.error(BrokerId(1), SimTime::from_millis(15_000), ledger.now).ahead_ms, 101);
+        assert_eq!(ledger.clocks.error(BrokerId(2), SimTime::START, ledger.now), ClockError::default());
     }
 }

@@ -1,10 +1,13 @@
 //! Pure. The committed log of each partition.
 
-use super::{Batches, Ledger, PartitionTransactions};
+use super::{Batch, Batches, PartitionTransaction, PartitionTransactions, Visibility};
 use crate::time::SimTime;
-use metadata::record::LeaderRecoveryState;
-use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::time::Duration;
+use collections::{SortedMap, SortedSet};
+use protocol::{
+    ids::{BrokerId, LeaderEpoch, Offset, TopicPartition},
+    transaction::TransactionResult,
+};
+use std::{ops::Index, time::Duration};
 use storage::event::BatchKind;
 
 /// The batches of a partition that have been below the high watermark of a legitimate leader.
@@ -35,81 +38,123 @@ impl CommittedLog {
             _ => self.highest_high_watermark,
         }
     }
-}
 
-impl Ledger {
-    /// Returns the offset below which the records of the partition are committed.
-    pub fn true_high_watermark(&self, tp: TopicPartition) -> Offset {
-        self.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark)
+    /// Returns whether a leader has started in a later epoch.
+    pub(super) fn has_leader_after(&self, epoch: LeaderEpoch) -> bool {
+        self.leader.is_some_and(|(_, latest)| epoch < latest)
     }
 
-    /// Records the start of a leader. In an exposed partition, its log decides what stays committed.
-    pub(super) fn leader_started(
-        &mut self,
-        leader: (BrokerId, LeaderEpoch),
-        tp: TopicPartition,
-        high_watermark: Offset,
-    ) {
-        let latest = &mut self.committed.entry(tp).or_default().leader;
-        if latest.is_none_or(|(_, epoch)| epoch <= leader.1) {
-            *latest = Some(leader);
-            self.replica_rejoined(leader.0, tp);
-            let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
-            if self.is_exposed(tp) {
-                self.accept_loss(leader.0, tp, Offset(i64::MAX));
-            } else if state == Some(LeaderRecoveryState::Recovering) {
-                // A log whose records were all deleted has no leader epoch, so unclean recovery prefers a longer one.
-                self.accept_loss(leader.0, tp, self.deleted_below(tp));
-            }
-        }
-        self.record_unclean_election(tp, high_watermark);
-        // It may have committed records of its own, which an earlier election had discarded.
-        if self.has_loss(tp) {
-            self.commit(leader, tp, high_watermark);
-        }
+    /// Records an unclean election, at which the old and the new leaders serve records below `served_end`.
+    pub(super) fn elected_uncleanly(&mut self, served_end: Offset, now: SimTime) {
+        self.since_unclean = Some((now, served_end));
     }
 
-    /// Commits the leader's batches below its new high watermark.
-    pub(super) fn commit(
-        &mut self,
-        (leader, epoch): (BrokerId, LeaderEpoch),
-        tp: TopicPartition,
-        high_watermark: Offset,
-    ) {
-        let is_replaced = self.committed.entry(tp).or_default().leader.is_some_and(|(_, latest)| epoch < latest);
-        let may_differ = is_replaced && (self.is_exposed(tp) || self.is_superseded(leader, tp));
-        let to = if may_differ { self.lose_stale_commits(leader, tp, high_watermark) } else { high_watermark };
-        let committed = self.committed.entry(tp).or_default();
-        let Some(replica) = self.nodes.get(&leader).and_then(|node| node.replicas.get(&tp)) else { return };
-        for batch in replica.log.between(committed.log.end(), to) {
-            committed.log.push(*batch);
-            committed.transactions.push(batch);
-            self.transactions.is_incomplete |= batch.kind == BatchKind::Control(None);
-            self.newly_committed.push((tp, *batch));
-        }
-        let to = if may_differ { to.min(committed.log.end()) } else { to };
-        committed.true_high_watermark = committed.true_high_watermark.max(to);
-        committed.highest_high_watermark = committed.highest_high_watermark.max(high_watermark);
-        if let Some((_, highest)) = &mut committed.since_unclean {
+    /// Records the high watermark of a leader whose log agrees with this one below `agreed_end`.
+    pub(super) fn advance(&mut self, agreed_end: Offset, high_watermark: Offset) {
+        self.true_high_watermark = self.true_high_watermark.max(agreed_end);
+        self.highest_high_watermark = self.highest_high_watermark.max(high_watermark);
+        if let Some((_, highest)) = &mut self.since_unclean {
             *highest = (*highest).max(high_watermark);
         }
-        self.transactions.apply_committed(tp, committed);
     }
 
-    /// Returns whether the controller has deleted this partition. A broker with stale metadata may still serve it.
-    pub fn is_topic_deleted(&self, tp: TopicPartition) -> bool {
-        self.image.offset().0 > 0 && self.image.partition(tp).is_none()
+    /// Replaces the batches by those that a new leader, whose log ends at `leader_end`, has kept.
+    pub(super) fn keep_only(&mut self, kept: Vec<Batch>, first_lost: Offset, leader_end: Offset) {
+        self.transactions = PartitionTransactions::replay(&kept);
+        self.log = kept.into_iter().collect();
+        let kept_end = self.log.end().max(first_lost);
+        self.true_high_watermark = self.true_high_watermark.min(kept_end).min(leader_end);
+    }
+}
+
+/// The committed logs of all partitions that have had a leader.
+#[derive(Default)]
+pub struct CommittedLogs {
+    logs: SortedMap<TopicPartition, CommittedLog>,
+    /// The highest log start offset that any replica of each partition has advanced to.
+    pub deleted: SortedMap<TopicPartition, Offset>,
+    /// The batches that the latest event committed, each with its partition.
+    pub new_batches: Vec<(TopicPartition, Batch)>,
+    /// The offsets of the retries that were appended again because their producer's state had expired.
+    pub expired_retries: SortedMap<TopicPartition, SortedSet<Offset>>,
+}
+
+/// Panics if the partition has never had a leader.
+impl Index<&TopicPartition> for CommittedLogs {
+    type Output = CommittedLog;
+
+    fn index(&self, tp: &TopicPartition) -> &CommittedLog {
+        &self.logs[tp]
+    }
+}
+
+impl CommittedLogs {
+    /// Returns the committed log of a partition, if it has had a leader.
+    pub fn get(&self, tp: TopicPartition) -> Option<&CommittedLog> {
+        self.logs.get(&tp)
     }
 
-    /// Records an unclean election, whose leader may be missing committed records. A partitioned old leader still
-    /// serves them until it learns of the election.
-    fn record_unclean_election(&mut self, tp: TopicPartition, high_watermark: Offset) {
-        let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
-        let Some(committed) = self.committed.get_mut(&tp) else { return };
-        if state == Some(LeaderRecoveryState::Recovering) {
-            let copies = self.nodes.values().filter_map(|node| node.replicas.get(&tp));
-            let served = copies.filter(|replica| replica.leading.is_some()).map(|replica| replica.high_watermark);
-            committed.since_unclean = Some((self.now, served.fold(high_watermark, Offset::max)));
+    /// Returns all committed logs, including those of deleted topics.
+    pub fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &CommittedLog)> {
+        self.logs.iter()
+    }
+
+    /// Returns the offset below which the records of the partition are committed.
+    pub fn true_high_watermark(&self, tp: TopicPartition) -> Offset {
+        self.logs.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark)
+    }
+
+    /// Returns the offset below which records were deleted from a partition.
+    pub fn deleted_below(&self, tp: TopicPartition) -> Offset {
+        self.deleted.get(&tp).copied().unwrap_or(Offset::ZERO)
+    }
+
+    /// Returns the visibility of a committed record. An offset that is not committed counts as visible.
+    pub fn visibility(&self, tp: TopicPartition, offset: Offset) -> Visibility {
+        let Some(committed) = self.logs.get(&tp) else { return Visibility::Visible };
+        let Some(batch) = committed.log.containing(offset) else { return Visibility::Visible };
+        match batch.kind {
+            BatchKind::Plain => Visibility::Visible,
+            BatchKind::Control(_) => Visibility::Marker,
+            BatchKind::Transactional => match committed.transactions.of(batch).and_then(PartitionTransaction::result) {
+                Some(TransactionResult::Commit) => Visibility::Visible,
+                Some(TransactionResult::Abort) => Visibility::Aborted,
+                None => Visibility::Undecided,
+            },
         }
+    }
+
+    /// Returns whether `read_committed` consumers skip this offset: it holds a marker or an aborted record.
+    pub fn is_skipped(&self, tp: TopicPartition, offset: Offset) -> bool {
+        matches!(self.visibility(tp, offset), Visibility::Aborted | Visibility::Marker)
+    }
+
+    /// Returns whether this offset is one of [`Self::expired_retries`].
+    pub fn is_expired_retry(&self, tp: TopicPartition, offset: Offset) -> bool {
+        self.expired_retries.get(&tp).is_some_and(|offsets| offsets.contains(&offset))
+    }
+
+    /// Removes the offsets that are no longer committed from [`Self::expired_retries`].
+    pub fn forget_lost_retries(&mut self, tp: TopicPartition) {
+        if let Some(retries) = self.expired_retries.get_mut(&tp) {
+            let log = &self.logs[&tp].log;
+            retries.retain(|offset| log.containing(*offset).is_some());
+        }
+    }
+
+    pub(super) fn log_mut(&mut self, tp: TopicPartition) -> &mut CommittedLog {
+        self.logs.entry(tp).or_default()
+    }
+
+    pub(super) fn push(&mut self, tp: TopicPartition, batch: &Batch) {
+        let committed = self.log_mut(tp);
+        committed.log.push(*batch);
+        committed.transactions.push(batch);
+        self.new_batches.push((tp, *batch));
+    }
+
+    pub(super) fn delete_below(&mut self, tp: TopicPartition, log_start_offset: Offset) {
+        let deleted = self.deleted.entry(tp).or_default();
+        *deleted = (*deleted).max(log_start_offset);
     }
 }

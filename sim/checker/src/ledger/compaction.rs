@@ -5,7 +5,7 @@
 //! A batch that the cleaner rewrote is identified by its original CRC. All other invariants therefore see the logs as
 //! if nothing had been compacted.
 
-use super::{Batch, Ledger, Replica};
+use super::{Batch, Replica};
 use crate::event::NamedPartition;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
@@ -25,7 +25,9 @@ pub struct CompactionHistory {
     removed: SortedSet<Offset>,
     /// Every marker that was appended, by base offset and CRC. Compaction may empty its batch, and log recovery reports
     /// only the header.
-    pub(super) markers: SortedMap<(Offset, u32), BatchKind>,
+    markers: SortedMap<(Offset, u32), BatchKind>,
+    /// The original CRC of the first batch that any replica appended, by leader epoch and base offset.
+    first_crcs: SortedMap<(LeaderEpoch, Offset), u32>,
 }
 
 impl CompactionHistory {
@@ -98,52 +100,70 @@ impl CompactionHistory {
     pub fn is_same_batch_removed(&self, batch: &Batch) -> bool {
         self.ever_removed.get(&batch.base_offset).is_some_and(|epochs| epochs.contains(&batch.leader_epoch))
     }
+
+    /// Keeps what compaction may later change in an appended batch.
+    pub(super) fn appended(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch, crc: u32, kind: BatchKind) {
+        let crc = self.written_crc(base_offset, crc);
+        self.first_crcs.entry((leader_epoch, base_offset)).or_insert(crc);
+        if let BatchKind::Control(Some(_)) = kind {
+            self.markers.insert((base_offset, crc), kind);
+        }
+    }
+
+    /// Returns whether the record at this offset was removed from any replica.
+    pub(super) fn is_record_removed(&self, offset: Offset) -> bool {
+        self.removed.contains(&offset)
+    }
 }
 
-impl Ledger {
+/// The compaction histories of all partitions.
+#[derive(Default)]
+pub struct Compactions {
+    histories: SortedMap<TopicPartition, CompactionHistory>,
+}
+
+impl Compactions {
     /// Returns the compaction history of a partition.
-    pub fn cleaned(&self, partition: TopicPartition) -> Option<&CompactionHistory> {
-        self.cleaned.get(&partition)
+    pub fn history(&self, partition: TopicPartition) -> Option<&CompactionHistory> {
+        self.histories.get(&partition)
     }
 
     /// Returns whether log compaction removed the batch from any replica.
     pub fn is_compacted_away(&self, tp: TopicPartition, batch: &Batch) -> bool {
-        self.cleaned(tp).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
-    }
-
-    /// Returns whether `[from, to)` contains a committed record that no replica has deleted or compacted away, and
-    /// that `read_committed` consumers do not skip.
-    pub fn has_records(&self, tp: TopicPartition, from: Offset, to: Offset) -> bool {
-        let from = from.max(self.deleted_below(tp));
-        let Some(log) = self.committed.get(&tp).map(|committed| &committed.log) else { return false };
-        let is_removed = |offset| self.cleaned.get(&tp).is_some_and(|cleaned| cleaned.removed.contains(&offset));
-        let batches = log.containing(from).into_iter().chain(log.between(from.plus(1), to));
-        let mut offsets = batches.flat_map(|batch| batch.base_offset.max(from).0..=batch.last_offset.0).map(Offset);
-        offsets.any(|offset| offset < to && !is_removed(offset) && !self.is_skipped(tp, offset))
+        self.history(tp).is_some_and(|cleaned| cleaned.is_batch_removed(batch.base_offset))
     }
 
     /// Returns whether log compaction removed all records of the batch from any replica.
     pub fn is_emptied(&self, tp: TopicPartition, batch: &Batch) -> bool {
-        self.cleaned(tp).is_some_and(|cleaned| {
+        self.history(tp).is_some_and(|cleaned| {
             cleaned.is_batch_removed(batch.base_offset)
                 || (batch.base_offset.0..=batch.last_offset.0).all(|offset| cleaned.removed.contains(&Offset(offset)))
         })
     }
 
-    /// Returns the original CRC of the batch at `base_offset` whose CRC is now `crc`.
-    pub fn written_crc(&self, partition: TopicPartition, base_offset: Offset, crc: u32) -> u32 {
-        self.cleaned.get(&partition).map_or(crc, |cleaned| cleaned.written_crc(base_offset, crc))
+    /// Returns whether compaction removed this record from any replica of this partition.
+    pub fn is_removed(&self, tp: &NamedPartition, offset: Offset) -> bool {
+        let cleaned = self.histories.get(&tp.by_id());
+        cleaned.is_some_and(|cleaned| cleaned.removed.contains(&offset))
     }
 
     /// Returns whether compaction removed any record from any replica of this partition.
     pub fn is_any_removed(&self, tp: &NamedPartition) -> bool {
-        self.cleaned.get(&tp.by_id()).is_some_and(|cleaned| !cleaned.removed.is_empty())
+        self.histories.get(&tp.by_id()).is_some_and(|cleaned| !cleaned.removed.is_empty())
     }
 
-    /// Returns whether compaction removed this record from any replica of this partition.
-    pub fn is_removed(&self, tp: &NamedPartition, offset: Offset) -> bool {
-        let cleaned = self.cleaned.get(&tp.by_id());
-        cleaned.is_some_and(|cleaned| cleaned.removed.contains(&offset))
+    /// Returns the original CRC of the batch at `base_offset` whose CRC is now `crc`.
+    pub fn written_crc(&self, partition: TopicPartition, base_offset: Offset, crc: u32) -> u32 {
+        self.histories.get(&partition).map_or(crc, |cleaned| cleaned.written_crc(base_offset, crc))
+    }
+
+    /// Returns the CRC of the first batch that any replica appended at this offset in this leader epoch.
+    pub fn first_written_crc(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<u32> {
+        self.history(tp)?.first_crcs.get(&(leader_epoch, base_offset)).copied()
+    }
+
+    pub(super) fn history_mut(&mut self, tp: TopicPartition) -> &mut CompactionHistory {
+        self.histories.entry(tp).or_default()
     }
 }
 
@@ -191,7 +211,7 @@ mod tests {
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: Some(88), removed: vec![] }];
         let missing = compacted_leader().log(1, LogEvent::Damaged { partition, from, to }).log(1, opened);
         let ledger = missing.log(1, LogEvent::Cleaned { partition, from, to, batches }).ledger;
-        assert_eq!([88, 89].map(|crc| ledger.written_crc(partition, from, crc)), [3, 89]);
+        assert_eq!([88, 89].map(|crc| ledger.compaction.written_crc(partition, from, crc)), [3, 89]);
     }
 
     #[test]
@@ -200,7 +220,8 @@ mod tests {
         let batch = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
         let event = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(4), batches: vec![batch] };
         let fixture = compacted_leader().log(1, event);
-        let has = |fixture: &Fixture, from, to| fixture.ledger.has_records(orders(), Offset(from), Offset(to));
+        let has =
+            |fixture: &Fixture, from, to| fixture.ledger.contents().has_records(orders(), Offset(from), Offset(to));
         assert!(has(&fixture, 0, 4) && has(&fixture, 1, 3) && has(&fixture, 2, 4));
         assert!(!has(&fixture, 1, 2) && !has(&fixture, 3, 4) && !has(&fixture, 4, 4));
         let fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 });
@@ -237,8 +258,11 @@ mod tests {
             AppendOrigin::Leader,
         );
         let fixture = fixture.log(1, remove_batch(1, 2));
-        let removed_batches =
-            fixture.ledger.cleaned(orders()).map(|cleaned| cleaned.removed_between(Offset(0), Offset(3)).collect());
+        let removed_batches = fixture
+            .ledger
+            .compaction
+            .history(orders())
+            .map(|cleaned| cleaned.removed_between(Offset(0), Offset(3)).collect());
         let removed_batches: Vec<_> = removed_batches.expect("the partition has a compaction history");
         assert_eq!(
             removed_batches.iter().map(|batch| (batch.base_offset, batch.leader_epoch.0)).collect::<Vec<_>>(),

@@ -1,7 +1,7 @@
 //! Pure. The contents of `__transaction_state`: every batch that a transaction coordinator has appended, and the state
 //! of each transactional id according to the committed ones.
 
-use super::{Batch, CommittedLog, Ledger};
+use super::{Batch, CommittedLog, CommittedLogs};
 use crate::time::SimTime;
 use broker_events::TransactionEvent;
 use collections::{SortedMap, SortedSet};
@@ -158,6 +158,32 @@ impl TransactionLogs {
             }
         }
     }
+
+    pub(super) fn observe(
+        &mut self,
+        broker: BrokerId,
+        event: &TransactionEvent,
+        committed: &CommittedLogs,
+        now: SimTime,
+    ) {
+        let TransactionEvent::Written { partition, leader_epoch, base_offset, records, .. } = event else { return };
+        self.last_writer = Some(broker);
+        for record in records.iter().filter(|record| !record.is_no_op()) {
+            let state = record.metadata.as_ref().map(|it| it.state);
+            if self.last_written.insert(record.id.clone(), (now, state)).is_none_or(|(_, last)| last != state) {
+                self.state_written_at.insert(record.id.clone(), now);
+            }
+        }
+        for metadata in records.iter().filter_map(|record| record.metadata.as_ref()) {
+            *self.counts.entry(metadata.state).or_default() += 1;
+            self.next_producer_ids += u64::from(metadata.next_producer_id.is_some());
+        }
+        self.appended.insert((*partition, *leader_epoch, *base_offset), records.clone());
+        self.applied.entry(*partition).or_default();
+        if let Some(committed) = committed.get(*partition) {
+            self.apply_committed(*partition, committed);
+        }
+    }
 }
 
 /// Returns whether a transaction has begun and is not complete.
@@ -166,42 +192,4 @@ pub fn is_in_progress(metadata: &TransactionMetadata) -> bool {
         metadata.state,
         TransactionState::Ongoing | TransactionState::PrepareCommit | TransactionState::PrepareAbort
     )
-}
-
-impl Ledger {
-    /// Returns the partitions of a transaction that exist.
-    pub fn partitions_of(&self, stored: &TransactionMetadata) -> impl Iterator<Item = TopicPartition> {
-        let all =
-            stored.partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
-        let existing = all.filter_map(|(topic, index)| self.current_partition(topic, index)).map(|tp| tp.by_id());
-        existing.filter(|tp| self.image.partition(*tp).is_some())
-    }
-
-    pub(super) fn coordinator_event(&mut self, broker: BrokerId, event: &TransactionEvent) {
-        let TransactionEvent::Written { partition, leader_epoch, base_offset, records, .. } = event else { return };
-        let logs = &mut self.transactions;
-        logs.last_writer = Some(broker);
-        for record in records.iter().filter(|record| !record.is_no_op()) {
-            let state = record.metadata.as_ref().map(|it| it.state);
-            if logs.last_written.insert(record.id.clone(), (self.now, state)).is_none_or(|(_, last)| last != state) {
-                logs.state_written_at.insert(record.id.clone(), self.now);
-            }
-        }
-        for metadata in records.iter().filter_map(|record| record.metadata.as_ref()) {
-            *logs.counts.entry(metadata.state).or_default() += 1;
-            logs.next_producer_ids += u64::from(metadata.next_producer_id.is_some());
-        }
-        logs.appended.insert((*partition, *leader_epoch, *base_offset), records.clone());
-        logs.applied.entry(*partition).or_default();
-        if let Some(committed) = self.committed.get(partition) {
-            logs.apply_committed(*partition, committed);
-        }
-    }
-
-    /// Returns whether a transaction is in progress, in a partition or at a coordinator.
-    pub fn has_transactions_in_progress(&self) -> bool {
-        let logs = &self.transactions;
-        self.open_transactions().next().is_some()
-            || !logs.is_incomplete && logs.stored.values().any(|metadata| is_in_progress(metadata))
-    }
 }

@@ -8,9 +8,9 @@
 //! marker or its decision, it may stay open for good, as in Kafka, so the run also stops waiting for transactions to
 //! end.
 
-use super::Ledger;
-use collections::SortedMap;
-use history::outcomes::{Fates, Measurements, OutcomeName};
+use collections::{SortedMap, SortedSet};
+use history::outcomes::OutcomeName;
+use std::cell::RefCell;
 
 /// Why a check that failed is not a violation. `docs/invariants.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,11 +73,22 @@ impl Exemption {
     }
 }
 
-impl Ledger {
+/// The exemptions that have applied in a run. Checks add to it while they read the rest of the ledger.
+#[derive(Default)]
+pub struct ExemptionLog {
+    /// How often each exemption has applied.
+    counts: RefCell<SortedMap<Exemption, u64>>,
+    /// For each harm that an exemption has excused, the outcomes of which one must show it.
+    excused_harms: RefCell<SortedSet<&'static [OutcomeName]>>,
+    /// For each anomaly in the clients' history of transactions, whether a loss of data explains it.
+    pub(super) excused_anomalies: Vec<bool>,
+}
+
+impl ExemptionLog {
     /// Counts one use of an exemption. Returns `true`, so that it can end the condition under which it applies. Call it
     /// only when the check would otherwise fail.
-    pub fn exempt(&self, exemption: Exemption) -> bool {
-        *self.exemptions.borrow_mut().entry(exemption).or_default() += 1;
+    pub fn grant(&self, exemption: Exemption) -> bool {
+        *self.counts.borrow_mut().entry(exemption).or_default() += 1;
         true
     }
 
@@ -87,41 +98,20 @@ impl Ledger {
         true
     }
 
-    /// Checks that the fates add up, and that the outcomes show every harm that an exemption has excused.
-    ///
-    /// # Errors
-    /// Names the fates that do not add up, or the outcomes that are all 0 although one of them must not be.
-    pub fn check_accounting(&self, Measurements { outcomes, fates, .. }: &Measurements) -> Result<(), String> {
-        fates.as_ref().map_or(Ok(()), Fates::check)?;
-        let mut harms = self.excused_harms.borrow().clone();
-        harms.extend(self.client_transactions.excused_kinds().map(|kind| kind.outcomes()));
-        let is_hidden =
-            |names: &&[OutcomeName]| !names.is_empty() && names.iter().all(|it| outcomes.get(*it) == Some(0));
-        let Some(hidden) = harms.into_iter().find(is_hidden) else { return Ok(()) };
-        let keys: Vec<&str> = hidden.iter().map(|name| name.key()).collect();
-        Err(format!(
-            "an exemption has excused harm to a client, but none of these outcomes shows it: {}",
-            keys.join(", ")
-        ))
+    pub(super) fn counts(&self) -> SortedMap<Exemption, u64> {
+        self.counts.borrow().clone()
     }
 
-    /// Returns how often each exemption has applied, by name.
-    pub fn exemptions(&self) -> SortedMap<String, u64> {
-        let history = self.client_transactions.stats();
-        let of_history =
-            [(Exemption::LateTransactionRequest, history.forgiven), (Exemption::ExpiredOffset, history.reprocessed)];
-        let mut counts = self.exemptions.borrow().clone();
-        for (exemption, count) in of_history.into_iter().filter(|(_, count)| *count > 0) {
-            *counts.entry(exemption).or_default() += count;
-        }
-        counts.into_iter().map(|(exemption, count)| (exemption.name(), count)).collect()
+    pub(super) fn excused_harms(&self) -> SortedSet<&'static [OutcomeName]> {
+        self.excused_harms.borrow().clone()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use history::outcomes::Outcomes;
+    use crate::ledger::Ledger;
+    use history::outcomes::{Measurements, Outcomes};
 
     #[test]
     fn check_fails_when_no_outcome_shows_an_excused_harm() {
@@ -130,9 +120,12 @@ mod tests {
             let outcomes = Outcomes { lost: Some(0), torn: Some(torn), ..Outcomes::default() };
             Measurements { outcomes, ..Measurements::default() }
         };
-        assert!(ledger.check_accounting(&outcomes(0)).is_ok());
-        ledger.excuse_harm(&[OutcomeName::Lost, OutcomeName::Torn]);
-        assert!(ledger.check_accounting(&outcomes(0)).is_err() && ledger.check_accounting(&outcomes(1)).is_ok());
+        assert!(ledger.excuses().check_accounting(&outcomes(0)).is_ok());
+        ledger.exemptions.excuse_harm(&[OutcomeName::Lost, OutcomeName::Torn]);
+        assert!(
+            ledger.excuses().check_accounting(&outcomes(0)).is_err()
+                && ledger.excuses().check_accounting(&outcomes(1)).is_ok()
+        );
     }
 
     #[test]

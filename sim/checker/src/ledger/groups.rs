@@ -2,20 +2,20 @@
 //!
 //! The queries by group list a transactional offset at its commit marker, if it takes effect there, and nowhere else.
 
-mod offsets;
+pub(super) mod offsets;
 
 pub use offsets::LoggedOffset;
 
-use super::Ledger;
+use super::Batch;
 use crate::event::PartitionName;
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
 use groups::{
-    ids::{Generation, GroupEpoch, GroupId, MemberEpoch, MemberId},
+    ids::{GroupEpoch, GroupId, MemberId},
     record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record},
 };
 use protocol::{
-    ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition},
+    ids::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition},
     transaction::TransactionResult,
 };
 use std::{ops::Range, sync::Arc};
@@ -151,12 +151,12 @@ impl GroupLogs {
     }
 
     /// Returns the contents of a batch, if a coordinator reported them.
-    pub(super) fn written(&self, tp: TopicPartition, batch: &super::Batch) -> Option<&BatchContents> {
+    pub(super) fn written(&self, tp: TopicPartition, batch: &Batch) -> Option<&BatchContents> {
         self.appended.get(&(tp, batch.leader_epoch, batch.base_offset))
     }
 
     /// Records that a batch also exists with another leader epoch.
-    pub(super) fn copy_to_epoch(&mut self, tp: TopicPartition, batch: &super::Batch, leader_epoch: LeaderEpoch) {
+    pub(super) fn copy_to_epoch(&mut self, tp: TopicPartition, batch: &Batch, leader_epoch: LeaderEpoch) {
         if let Some(contents) = self.written(tp, batch).cloned() {
             self.appended.entry((tp, leader_epoch, batch.base_offset)).or_insert(contents);
         }
@@ -250,51 +250,30 @@ impl GroupLogs {
             _ => None,
         })
     }
-}
 
-impl Ledger {
-    /// Puts the batches that a new leader has from `from` on into the log, if they were left out or overwritten.
-    pub(super) fn adopt_group_batches(
-        &mut self,
-        (broker, epoch): (BrokerId, LeaderEpoch),
-        tp: TopicPartition,
-        from: Offset,
-    ) {
-        let is_current = self.groups.partitions.contains_key(&tp) && self.groups.is_latest(tp, epoch);
-        let Some(replica) = self.replica(broker, tp).filter(|_| is_current) else { return };
-        let uncommitted = replica.log.between(from, replica.log_end_offset).to_vec();
-        for batch in uncommitted.iter().filter(|batch| batch.leader_epoch < epoch) {
-            let mut later = self.groups.partitions[&tp].iter().rev().take_while(|it| it.end >= batch.end());
-            let is_in_log = later.any(|it| it.end == batch.end() && it.leader_epoch == batch.leader_epoch);
-            if let Some(contents) = self.groups.written(tp, batch).filter(|_| !is_in_log).cloned() {
-                self.groups.push(tp, batch.leader_epoch, batch.base_offset..batch.end(), contents);
+    /// Returns every partition that has had a record of a group.
+    pub(super) fn partitions_with(&self, group: &str) -> impl Iterator<Item = &TopicPartition> {
+        self.indexes.get(group).into_iter().flat_map(SortedMap::keys)
+    }
+
+    /// Puts the uncommitted batches of the new leader in `epoch` into the log, if they were left out or overwritten.
+    pub(super) fn adopt(&mut self, tp: TopicPartition, epoch: LeaderEpoch, uncommitted: &[Batch]) {
+        if !self.partitions.contains_key(&tp) || !self.is_latest(tp, epoch) {
+            return;
+        }
+        for batch in uncommitted {
+            if batch.leader_epoch < epoch
+                && !self.is_in_log(tp, batch)
+                && let Some(contents) = self.written(tp, batch).cloned()
+            {
+                self.push(tp, batch.leader_epoch, batch.base_offset..batch.end(), contents);
             }
         }
     }
 
-    /// Returns whether a group had records in a `__consumer_offsets` whose creation a restore of the quorum has undone.
-    pub(super) fn is_group_rolled_back(&self, group: &str) -> bool {
-        let is_undone = |id| self.image.topic(id).is_none() && self.is_topic_rolled_back(id);
-        self.groups.indexes.get(group).is_some_and(|indexes| indexes.keys().any(|tp| is_undone(tp.topic_id)))
-    }
-
-    /// Returns the offset below which the records of a group are committed.
-    pub fn group_high_watermark(&self, group: &str) -> Offset {
-        self.groups.partition_for(group).map_or(Offset::ZERO, |log| self.true_high_watermark(log))
-    }
-
-    /// Returns the latest committed generation of a classic group.
-    pub fn committed_generation(&self, group: &str) -> Option<Generation> {
-        let committed = self.group_high_watermark(group);
-        let (_, value) = self.groups.classic(group).rev().find(|(end, _)| *end <= committed)?;
-        value.map(|value| value.generation)
-    }
-
-    /// Returns the latest committed epoch of a consumer group member.
-    pub fn committed_member_epoch(&self, group: &str, member: &str) -> Option<MemberEpoch> {
-        let committed = self.group_high_watermark(group);
-        let mut assignments = self.groups.assignments(group).rev();
-        let (_, _, value) = assignments.find(|(end, id, _)| *end <= committed && &***id == member)?;
-        value.map(|value| value.member_epoch)
+    fn is_in_log(&self, tp: TopicPartition, batch: &Batch) -> bool {
+        let latest_first = self.partitions[&tp].iter().rev();
+        let mut candidates = latest_first.take_while(|logged| logged.end >= batch.end());
+        candidates.any(|logged| logged.end == batch.end() && logged.leader_epoch == batch.leader_epoch)
     }
 }

@@ -7,7 +7,6 @@
 //! time to send again. That while is as long as the fault has lasted, up to 11 seconds, plus an allowance for the
 //! scenario's timeouts.
 
-use super::Ledger;
 use crate::{
     event::{
         ClusterEvent, Impairment,
@@ -19,15 +18,11 @@ use broker_events::{ReplicaEvent, ShareEvent, TransactionEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{
-    config::{BrokerKey, broker_keys, group_keys, topic_keys},
+    config::{BrokerKey, broker_keys, topic_keys},
     image::Image,
-    record::{ConfigResource, LeaderRecoveryState, Record},
+    record::{ConfigResource, Record},
 };
-use protocol::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use protocol::{
-    ids::{BrokerId, LeaderEpoch, MetadataOffset, Offset, TopicPartition},
-    transaction::TRANSACTION_STATE_TOPIC,
-};
+use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, Offset, TopicPartition};
 use scenario::{
     ClusterSpec, Scenario,
     fault::{DiskEffect, FaultKind, NetworkEffect},
@@ -147,23 +142,23 @@ pub struct Health {
     /// The lowest limit on the size of a batch that any node or any of the scenario's topics has had, in bytes.
     pub batch_limit_min: u64,
     /// When a config last changed.
-    configured_at: SimTime,
+    pub(super) configured_at: SimTime,
     /// The active controller, and since when it has been.
     pub active_controller: Option<(BrokerId, SimTime)>,
     /// The nodes that have acted as controllers.
     pub voters: SortedSet<BrokerId>,
     /// When the metadata of each partition, or its leader's view of the ISR, last changed.
-    changed_at: SortedMap<TopicPartition, SimTime>,
+    pub(super) changed_at: SortedMap<TopicPartition, SimTime>,
     /// The leader's log end offset at each follower's last fetch, and when a fetch last reached the one before.
-    fetches: SortedMap<(BrokerId, TopicPartition), (Offset, SimTime)>,
+    pub(super) fetches: SortedMap<(BrokerId, TopicPartition), (Offset, SimTime)>,
     /// `replica.lag.time.max.ms`.
-    replica_lag_max: Duration,
+    pub(super) replica_lag_max: Duration,
     /// When each replica last changed its role, or loaded a coordinator.
     role_changed_at: SortedMap<(BrokerId, TopicPartition), SimTime>,
     /// When each replica last ceased to be corrupt.
     pub(super) repaired_at: SortedMap<(BrokerId, TopicPartition), SimTime>,
     /// The leader epoch in which each replica last loaded a coordinator.
-    loaded: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    pub(super) loaded: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// The next offset of each image that a broker has published, with its time.
     published: SortedMap<BrokerId, Vec<(SimTime, MetadataOffset)>>,
     /// Each high watermark that a replica has set as a leader, with its time.
@@ -210,7 +205,7 @@ impl Health {
         if self.has_fast_failover() { session } else { session + session / 8 }
     }
 
-    fn has_fast_failover(&self) -> bool {
+    pub(super) fn has_fast_failover(&self) -> bool {
         self.cluster.nodes().into_iter().all(|id| self.cluster.value_on(id, broker_keys::GREGOR_FAST_FAILOVER_ENABLE))
     }
 
@@ -364,196 +359,69 @@ impl Health {
         self.loaded.insert(replica, leader_epoch);
         self.role_changed_at.insert(replica, now);
     }
-}
-
-impl Ledger {
-    pub(super) fn observe_health(&mut self, observed: &ObservedEvent<'_>) {
-        let health = &mut self.health;
-        let node = observed.broker;
-        let now = observed.at;
-        if let Some((_, record, _)) = &self.new_record {
-            health.metadata_changed_at = now;
-            health.has_had_quotas |= self.image.security.quotas().next().is_some();
-            match record {
-                Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } => {
-                    health.changed_at.insert(TopicPartition { topic_id: *topic_id, partition: *partition }, now);
-                }
-                Record::Config { resource, name, value } => {
-                    health.configured_at = now;
-                    let value = value.as_deref();
-                    let is_own = |topic: &str| !topic.starts_with("__");
-                    match (resource, name.as_str()) {
-                        (ConfigResource::Topic(topic), name)
-                            if name == topic_keys::CLEANUP_POLICY.name() && is_own(topic) =>
-                        {
-                            health.compacts |= value.is_some_and(|policy| policy.contains("compact"));
-                        }
-                        (ConfigResource::Topic(topic), _) if !is_own(topic) => {}
-                        (_, name) if BATCH_LIMITS.contains(&name) => {
-                            let limit = value.and_then(|value| value.parse().ok());
-                            health.batch_limit_min = health.batch_limit_min.min(limit.unwrap_or(u64::MAX));
-                        }
-                        (ConfigResource::Group(group), name)
-                            if name == group_keys::CONSUMER_SESSION_TIMEOUT_MS.name() =>
-                        {
-                            let timeout_ms = value.and_then(|value| value.parse::<u64>().ok());
-                            let group = self.sessions.groups.entry(group.clone()).or_default();
-                            timeout_ms.into_iter().for_each(|ms| group.add_session_timeout(Duration::from_millis(ms)));
-                        }
-                        _ => {}
-                    }
-                }
-                _ => {}
-            }
-        }
-        match observed.event {
-            AnyEvent::Simulator(event) => health.cluster_event(event, now),
-            AnyEvent::Replica(event) => health.replica_event(node, event, now),
-            AnyEvent::Coordinator(TransactionEvent::Loaded { partition, leader_epoch, .. })
-            | AnyEvent::Share(ShareEvent::Loaded { partition, leader_epoch, .. }) => {
-                health.coordinator_loaded((node, *partition), *leader_epoch, now);
-            }
-            AnyEvent::Controller(ControllerEvent::Activated { .. }) => health.active_controller = Some((node, now)),
-            AnyEvent::Controller(ControllerEvent::Resigned { .. }) => {
-                health.active_controller.take_if(|(active, _)| *active == node);
-            }
-            AnyEvent::Controller(_) => drop(health.voters.insert(node)),
-            _ => {}
-        }
-    }
 
     /// Returns the time by which every deadline is extended.
     pub fn slack(&self) -> Duration {
-        SLACK + self.health.waits + DELAYS_MAX * self.health.added_delay
-    }
-
-    /// Returns the image that a broker had published at the time `at`, if it had one that is still kept.
-    pub fn image_when(&self, broker: BrokerId, at: SimTime) -> Option<&Image> {
-        self.image_at(value_at(self.health.published.get(&broker), at)?)
-    }
-
-    /// Returns the kept images from the latest back to the one with this next offset.
-    pub fn images_back_to(&self, next: MetadataOffset) -> impl Iterator<Item = &Image> {
-        self.images.range(next..).rev().map(|(_, image)| image)
-    }
-
-    /// Returns whether any broker has a replication throttle.
-    pub fn is_throttled(&self) -> bool {
-        let mut configs = self.image.configs.iter().flat_map(|(_, configs)| configs.keys());
-        configs.any(|name| name.ends_with("replication.throttled.rate"))
-    }
-
-    /// Returns whether a partition stores the state of a coordinator.
-    pub fn has_coordinator(&self, tp: TopicPartition) -> bool {
-        self.image
-            .topic(tp.topic_id)
-            .is_some_and(|it| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&&*it.name))
-    }
-
-    /// Returns whether a partition has a coordinator that its leader has not loaded in the current leader epoch.
-    pub fn is_coordinator_loading(&self, tp: TopicPartition) -> bool {
-        let Some(state) = self.image.partition(tp) else { return false };
-        self.has_coordinator(tp)
-            && state.leader.is_some_and(|leader| self.health.loaded.get(&(leader, tp)) != Some(&state.leader_epoch))
+        SLACK + self.waits + DELAYS_MAX * self.added_delay
     }
 
     /// Returns when a replica last became a leader or a follower, stopped, or loaded its coordinator.
     pub fn role_changed_at(&self, broker: BrokerId, tp: TopicPartition) -> SimTime {
-        self.health.role_changed_at.get(&(broker, tp)).copied().unwrap_or(SimTime::START)
+        self.role_changed_at.get(&(broker, tp)).copied().unwrap_or(SimTime::START)
     }
 
-    /// Returns the time since which an undisturbed broker has led a partition in its current leader epoch, with its
-    /// coordinator loaded if it has one, or [`SimTime::NEVER`].
-    pub fn leading_since(&self, broker: BrokerId, tp: TopicPartition) -> SimTime {
-        let leads = self.image.partition(tp).is_some_and(|state| {
-            state.leader == Some(broker)
-                && state.leader_recovery_state == LeaderRecoveryState::Recovered
-                && self.replica(broker, tp).is_some_and(|replica| replica.leading == Some(state.leader_epoch))
-                && !self.is_coordinator_loading(tp)
-        });
-        if leads { self.role_changed_at(broker, tp).max(self.intact_since(broker, tp)) } else { SimTime::NEVER }
-    }
-
-    /// Returns the time since which a replica has had no damage and its broker no disturbance, or [`SimTime::NEVER`].
-    pub fn intact_since(&self, broker: BrokerId, tp: TopicPartition) -> SimTime {
-        if self.is_corrupt(broker, tp) || self.has_permanent_loss(tp) {
-            return SimTime::NEVER;
+    /// Follows a metadata record, which `image` includes.
+    pub(super) fn apply(&mut self, record: &Record, image: &Image, now: SimTime) {
+        self.metadata_changed_at = now;
+        self.has_had_quotas |= image.security.quotas().next().is_some();
+        match record {
+            Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } => {
+                self.changed_at.insert(TopicPartition { topic_id: *topic_id, partition: *partition }, now);
+            }
+            Record::Config { resource, name, value } => {
+                self.configured_at = now;
+                let value = value.as_deref();
+                let is_own = |topic: &str| !topic.starts_with("__");
+                match (resource, name.as_str()) {
+                    (ConfigResource::Topic(topic), name)
+                        if name == topic_keys::CLEANUP_POLICY.name() && is_own(topic) =>
+                    {
+                        self.compacts |= value.is_some_and(|policy| policy.contains("compact"));
+                    }
+                    (ConfigResource::Topic(topic), _) if !is_own(topic) => {}
+                    (_, name) if BATCH_LIMITS.contains(&name) => {
+                        let limit = value.and_then(|value| value.parse().ok());
+                        self.batch_limit_min = self.batch_limit_min.min(limit.unwrap_or(u64::MAX));
+                    }
+                    _ => {}
+                }
+            }
+            _ => {}
         }
-        let repaired_at = self.health.repaired_at.get(&(broker, tp)).copied().unwrap_or(SimTime::START);
-        repaired_at.max(self.health.undisturbed_since(&[broker]))
     }
 
-    /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`SimTime::NEVER`].
-    pub fn committing_since(&self, tp: TopicPartition) -> SimTime {
-        let isr = self.image.partition(tp).map(|state| &state.isr[..]).unwrap_or_default();
-        // A follower whose log is read-only holds back the high watermark, until it is repaired or leaves the ISR.
-        let appends_since = |id: &BrokerId| match self.replica(*id, tp) {
-            Some(replica) if !replica.damaged.is_empty() => SimTime::NEVER,
-            _ => self.health.repaired_at.get(&(*id, tp)).copied().unwrap_or(SimTime::START),
-        };
-        let since = isr.iter().map(appends_since).fold(self.writable_since(tp), SimTime::max);
-        since.max(self.health.undisturbed_since(isr)).max(self.waits_for_joining_until(tp))
-    }
-
-    /// Returns the time until which a disturbed or throttled follower outside the ISR may hold back the high watermark.
-    /// A leader waits for an unfenced one that has recently caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
-    fn waits_for_joining_until(&self, tp: TopicPartition) -> SimTime {
-        let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
-            return SimTime::START;
-        };
-        let until = |id: &BrokerId| {
-            let (_, caught_up_at) = self.health.fetches.get(&(*id, tp))?;
-            // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
-            let changed_at = self.health.changed_at.get(&tp).unwrap_or(&SimTime::START);
-            let recent_until = *caught_up_at.max(changed_at) + self.health.replica_lag_max;
-            // After a crash, its first flush covers all segments that it has recovered.
-            let is_slow = self.is_throttled() || self.replica(*id, tp).is_some_and(|replica| replica.unclean);
-            let slowed_until = if is_slow { SimTime::NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
-            Some(recent_until.min(slowed_until))
-        };
-        let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
-        joining.filter_map(until).max().unwrap_or(SimTime::START)
-    }
-
-    /// Returns the time since which a partition's leader has accepted records with `acks=all`, or [`SimTime::NEVER`].
-    pub fn writable_since(&self, tp: TopicPartition) -> SimTime {
-        let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
-            return SimTime::NEVER;
-        };
-        let min_isr = self.effective_min_isr(tp).max(self.min_isr.get(&tp).copied().unwrap_or(1));
-        let is_agreed = self.replica(leader, tp).is_some_and(|replica| {
-            replica.maximal_isr.len() == state.isr.len() && state.isr.iter().all(|id| replica.isr.contains(id))
-        });
-        if !is_agreed || state.isr.len() < min_isr {
-            return SimTime::NEVER;
+    pub(super) fn observe(&mut self, observed: &ObservedEvent<'_>) {
+        let node = observed.broker;
+        let now = observed.at;
+        match observed.event {
+            AnyEvent::Simulator(event) => self.cluster_event(event, now),
+            AnyEvent::Replica(event) => self.replica_event(node, event, now),
+            AnyEvent::Coordinator(TransactionEvent::Loaded { partition, leader_epoch, .. })
+            | AnyEvent::Share(ShareEvent::Loaded { partition, leader_epoch, .. }) => {
+                self.coordinator_loaded((node, *partition), *leader_epoch, now);
+            }
+            AnyEvent::Controller(ControllerEvent::Activated { .. }) => self.active_controller = Some((node, now)),
+            AnyEvent::Controller(ControllerEvent::Resigned { .. }) => {
+                self.active_controller.take_if(|(active, _)| *active == node);
+            }
+            AnyEvent::Controller(_) => drop(self.voters.insert(node)),
+            _ => {}
         }
-        let changed_at =
-            self.health.changed_at.get(&tp).copied().unwrap_or(SimTime::START).max(self.health.configured_at);
-        self.leading_since(leader, tp).max(changed_at)
     }
 
-    /// Returns whether a partition's leader has failed, and `controller` has not been active for long enough at the time
-    /// `at` for that leader's session to expire.
-    pub fn waits_for_session_expiry(&self, tp: TopicPartition, controller: BrokerId, at: SimTime) -> bool {
-        let Some((_, since)) = self.health.active_controller.filter(|(id, _)| *id == controller) else { return false };
-        let Some(leader) = self.image.partition(tp).and_then(|state| state.leader) else { return false };
-        // Only a probe shows earlier that the registered process has been replaced.
-        let is_replaced = self.replica(leader, tp).is_none_or(|replica| replica.leading.is_none());
-        at <= since + self.health.fencing_time()
-            && (self.health.silent_since(leader) <= since || is_replaced && !self.health.has_fast_failover())
-    }
-
-    /// Returns the time since which the quorum has been able to decide for `parties` without the node `without`.
-    pub fn deciding_since(&self, parties: &[BrokerId], without: BrokerId) -> SimTime {
-        let Some((_, since)) = self.health.active_controller.filter(|(active, _)| *active != without) else {
-            return SimTime::NEVER;
-        };
-        let mut nodes: Vec<BrokerId> = self.health.voters.iter().copied().filter(|id| *id != without).collect();
-        if 2 * nodes.len() <= self.controllers || !self.catching_up.is_empty() {
-            return SimTime::NEVER;
-        }
-        nodes.extend(parties);
-        since.max(self.health.undisturbed_since(&nodes))
+    /// Returns the next offset of the image that a broker had published at the time `at`.
+    pub(super) fn published_at(&self, broker: BrokerId, at: SimTime) -> Option<MetadataOffset> {
+        value_at(self.published.get(&broker), at)
     }
 }
 
@@ -587,7 +455,7 @@ mod tests {
                 fetch_offset: Offset(fetch_offset),
             };
             let ledger = fixture.inject(slow).replica(1, fetched()).ledger;
-            ledger.committing_since(orders()) <= ledger.now + silent_seconds * SECOND
+            ledger.availability().committing_since(orders()) <= ledger.now + silent_seconds * SECOND
         };
         assert!(!is_committing(Impairment::Link(3, 1), 1, 1));
         assert!(is_committing(Impairment::Link(3, 1), 0, 0));

@@ -1,7 +1,7 @@
 //! Pure. What the requests of well-behaved clients say about them: how many of each API they have sent, and when each
 //! group member last spoke.
 
-use super::Ledger;
+use super::{Health, RunSetup};
 use crate::{
     event::{Entry, Exchange},
     time::SimTime,
@@ -9,14 +9,13 @@ use crate::{
 use client::connection::RequestStage;
 use collections::SortedMap;
 use groups::record::TopicPartitions;
-use metadata::config::broker_keys;
+use metadata::config::{broker_keys, group_keys};
 use metadata::image::Image;
-use protocol::coordinator::partition_for;
+use metadata::record::{ConfigResource, Record};
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,
-    ids::{BrokerId, PartitionIndex, TopicId, TopicPartition},
-    transaction::TRANSACTION_STATE_TOPIC,
+    ids::{BrokerId, PartitionIndex, TopicPartition},
     tree::Struct,
 };
 use std::time::Duration;
@@ -136,6 +135,68 @@ impl ClientSessions {
     pub fn member(&self, group: &str, member: &str) -> Option<&MemberSession> {
         self.groups.get(group)?.members.get(member)
     }
+
+    /// Follows a metadata record, which may set the session timeout of a group.
+    pub(super) fn apply(&mut self, record: &Record) {
+        if let Record::Config { resource: ConfigResource::Group(group), name, value } = record
+            && name == group_keys::CONSUMER_SESSION_TIMEOUT_MS.name()
+        {
+            let group = self.groups.entry(group.clone()).or_default();
+            if let Some(timeout_ms) = value.as_deref().and_then(|value| value.parse().ok()) {
+                group.add_session_timeout(Duration::from_millis(timeout_ms));
+            }
+        }
+    }
+
+    pub(super) fn observe(
+        &mut self,
+        client: BrokerId,
+        exchange: &Exchange,
+        setup: &RunSetup,
+        health: &Health,
+        now: SimTime,
+    ) {
+        let counts = match exchange.stage() {
+            RequestStage::Sent => &mut self.requests,
+            RequestStage::Answered(_) => &mut self.responses,
+            RequestStage::TimedOut => return,
+        };
+        let messages = counts.entry(exchange.api.key).or_default();
+        *messages = MessageCount { count: messages.count + 1, client: Some(client) };
+        if !exchange.is(&MEMBER_APIS) {
+            return;
+        }
+        let assigned = exchange.response().and_then(|response| response.find_text(&["member_id"]));
+        let member = exchange.member().or(assigned);
+        if member.is_none() && !exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) {
+            return;
+        }
+        let session_timeouts = (exchange.generation() == Some(0))
+            .then(|| setup.property_range(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS));
+        let group = self.groups.entry(exchange.request().text("group_id").to_owned()).or_default();
+        let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
+        if exchange.is(&[api::JOIN_GROUP]) {
+            let timeout_ms = exchange.request().number("session_timeout_ms").unsigned_abs();
+            group.on_join(Duration::from_millis(timeout_ms), exchange);
+        } else if epoch == Some(0) {
+            group.on_join(health.timeout(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS), exchange);
+            // The brokers may have different values.
+            session_timeouts.into_iter().for_each(|(shortest, _)| group.add_session_timeout(shortest));
+        }
+        if exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch <= 0) {
+            group.changed_at = now;
+        }
+        if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) && exchange.response().is_some() {
+            group.rebalanced_at = now;
+        }
+        if let Some(member) = member {
+            let new = || MemberSession { appeared_at: now, ..MemberSession::default() };
+            let session = group.members.entry(member.to_owned()).or_insert_with(new);
+            session.client = Some(client);
+            session.observe(exchange, now);
+            session.track_epoch(exchange, now);
+        }
+    }
 }
 
 impl GroupSessions {
@@ -215,71 +276,6 @@ impl MemberSession {
             }
             Some(_) => {}
         }
-    }
-}
-
-impl Ledger {
-    pub(super) fn observe_exchange(&mut self, client: BrokerId, exchange: &Exchange) {
-        let counts = match exchange.stage() {
-            RequestStage::Sent => &mut self.sessions.requests,
-            RequestStage::Answered(_) => &mut self.sessions.responses,
-            RequestStage::TimedOut => return,
-        };
-        let messages = counts.entry(exchange.api.key).or_default();
-        *messages = MessageCount { count: messages.count + 1, client: Some(client) };
-        if !exchange.is(&MEMBER_APIS) {
-            return;
-        }
-        let assigned = exchange.response().and_then(|response| response.find_text(&["member_id"]));
-        let member = exchange.member().or(assigned);
-        if member.is_none() && !exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) {
-            return;
-        }
-        let session_timeouts = (exchange.generation() == Some(0))
-            .then(|| self.property_range(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS));
-        let group = self.sessions.groups.entry(exchange.request().text("group_id").to_owned()).or_default();
-        let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
-        if exchange.is(&[api::JOIN_GROUP]) {
-            let timeout_ms = exchange.request().number("session_timeout_ms").unsigned_abs();
-            group.on_join(Duration::from_millis(timeout_ms), exchange);
-        } else if epoch == Some(0) {
-            group.on_join(self.health.timeout(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS), exchange);
-            // The brokers may have different values.
-            session_timeouts.into_iter().for_each(|(shortest, _)| group.add_session_timeout(shortest));
-        }
-        if exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch <= 0) {
-            group.changed_at = self.now;
-        }
-        if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) && exchange.response().is_some() {
-            group.rebalanced_at = self.now;
-        }
-        if let Some(member) = member {
-            let new = || MemberSession { appeared_at: self.now, ..MemberSession::default() };
-            let session = group.members.entry(member.to_owned()).or_insert_with(new);
-            session.client = Some(client);
-            session.observe(exchange, self.now);
-            session.track_epoch(exchange, self.now);
-        }
-    }
-
-    /// Returns the name that a topic id has had, and how many topics had that name before it.
-    pub fn incarnation_of(&self, id: TopicId) -> Option<(&str, usize)> {
-        self.names.iter().find_map(|(name, ids)| Some((name.as_str(), ids.iter().position(|it| *it == id)?)))
-    }
-
-    /// Returns the partition whose leader coordinates a key of a FindCoordinator request, if its topic exists.
-    pub fn coordinated_by(&self, request: &Struct, key: &str) -> Option<TopicPartition> {
-        match request.number("key_type") {
-            1 => self.transaction_partition(key),
-            2 => self.share_state_partition(key),
-            _ => self.offsets_partition(key),
-        }
-    }
-
-    /// Returns the partition of `__transaction_state` that stores a transactional id, if that topic exists.
-    pub fn transaction_partition(&self, id: &str) -> Option<TopicPartition> {
-        let topic = self.image.topic_by_name(TRANSACTION_STATE_TOPIC).filter(|topic| topic.partition_count() > 0)?;
-        Some(TopicPartition { topic_id: topic.id, partition: partition_for(id, topic.partition_count()) })
     }
 }
 

@@ -1,25 +1,50 @@
 //! Pure. What the ledger must know of a scenario in advance, because no event shows it.
 
-use super::Ledger;
-use crate::event::FIRST_CLIENT;
-use client::OffsetResetStrategy;
-use metadata::config::{BrokerKey, ConfigValue, broker_keys};
-use protocol::{
-    coordinator::partition_for,
-    ids::{BrokerId, TopicPartition},
-    topic_name::OFFSETS_TOPIC,
-};
-use scenario::{Scenario, WorkloadKind};
+use crate::event::{Budget, FIRST_CLIENT};
+use collections::{SortedMap, SortedSet};
+use metadata::config::{BrokerKey, ConfigValue, Properties, broker_keys};
+use protocol::ids::BrokerId;
+use scenario::Scenario;
 use std::time::Duration;
 
-impl Ledger {
-    /// Takes the properties and timeouts of a run from its scenario.
-    pub fn configure(&mut self, scenario: &Scenario) {
-        self.health.configure(scenario);
+/// The configuration of a run.
+#[derive(Default)]
+pub struct RunSetup {
+    /// The number of controllers.
+    pub controllers: usize,
+    /// The fault budget of this run.
+    pub budget: Budget,
+    /// The server properties that the scenario sets on any node.
+    pub server_properties: SortedSet<String>,
+    /// The server properties of each controller, which decide whether it elects leaders uncleanly.
+    pub controller_properties: Vec<Properties>,
+    /// The server properties of each node.
+    pub node_properties: SortedMap<BrokerId, Properties>,
+    /// Whether the clients write so much that requests may queue behind their records.
+    pub has_heavy_load: bool,
+    /// How much longer than with short timeouts a client may have to wait for a failover.
+    pub failover_allowance: Duration,
+    /// The hosts of the consumers that take time for each record.
+    pub slow_clients: SortedSet<BrokerId>,
+    /// The longest time that a member of each such group takes for one record.
+    pub slow_groups: SortedMap<String, Duration>,
+    /// The lowest retention limits that any broker has for topics without their own: milliseconds and bytes.
+    pub default_retention: (Option<u64>, Option<u64>),
+    /// The lowest `delete.retention.ms` that any broker sets for topics without their own.
+    pub default_delete_retention_ms: Option<u64>,
+    /// The lowest `producer.id.expiration.ms` that any broker sets.
+    pub producer_expiration: Option<Duration>,
+    /// What an exact wall clock reads at the virtual time 0, in milliseconds since the Unix epoch.
+    pub start_date_ms: i64,
+    /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
+    pub untagged_topics: Option<SortedSet<String>>,
+}
+
+impl RunSetup {
+    pub(super) fn configure(&mut self, scenario: &Scenario) {
         self.untagged_topics = Some(scenario.untagged_topics());
         self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
         self.server_properties = scenario.cluster.property_names();
-        self.access.allows_unprotected = scenario.cluster.allows_unprotected();
         self.failover_allowance = scenario.failover_allowance();
         let lowest = |name: &str, unit: u64| {
             let of_node = |id| scenario.cluster.properties_of(id).get(name)?.parse::<u64>().ok();
@@ -41,18 +66,6 @@ impl Ledger {
         }
         self.default_delete_retention_ms = lowest(broker_keys::LOG_CLEANER_DELETE_RETENTION_MS.name(), 1);
         self.producer_expiration = lowest(broker_keys::PRODUCER_ID_EXPIRATION_MS.name(), 1).map(Duration::from_millis);
-        // A group also has no valid position before its first commit.
-        let may_reset = scenario.may_invalidate_positions();
-        for workload in scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group) {
-            let reset = workload.options(scenario.cluster.defaults).consumer().auto_offset_reset;
-            if reset == Some(OffsetResetStrategy::Earliest) {
-                continue;
-            }
-            self.reads.resetting_to_end.insert(workload.group());
-            if may_reset || workload.churn || workload.pattern.is_some() {
-                self.allow_skipping(workload.group());
-            }
-        }
     }
 
     /// Returns whether the scenario sets a server property on any node.
@@ -70,11 +83,5 @@ impl Ledger {
     /// Returns whether a program under test takes part. The ledger knows neither its requests nor its timestamps.
     pub fn has_service(&self) -> bool {
         self.untagged_topics.is_none()
-    }
-
-    /// Returns the partition of `__consumer_offsets` that stores a group, if that topic exists.
-    pub fn offsets_partition(&self, group: &str) -> Option<TopicPartition> {
-        let topic = self.image.topic_by_name(OFFSETS_TOPIC).filter(|topic| topic.partition_count() > 0)?;
-        Some(TopicPartition { topic_id: topic.id, partition: partition_for(group, topic.partition_count()) })
     }
 }

@@ -1,6 +1,5 @@
 //! Pure. The share partitions, record by record: what each leader holds in memory, and what it has stored.
 
-use super::Ledger;
 use crate::{
     event::{ShareAction, ShareClientEvent},
     time::SimTime,
@@ -8,10 +7,8 @@ use crate::{
 use broker_events::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::{
-    coordinator::partition_for,
-    ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicPartition},
+    ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset},
     share::{DeliveryState, SharePartitionKey, StateBatch, StateEpoch},
-    topic_name::SHARE_STATE_TOPIC,
 };
 use shares::partition::StateWrite;
 use std::sync::Arc;
@@ -145,25 +142,5 @@ impl ShareHistory {
         if matches!(event.action, ShareAction::ResetInvoked(..) | ShareAction::DeleteInvoked(_)) {
             self.replaced.insert(event.group.clone());
         }
-    }
-}
-
-impl Ledger {
-    /// Returns the partition of `__share_group_state` for the text of a [`SharePartitionKey`], if that topic exists.
-    pub fn share_state_partition(&self, key: &str) -> Option<TopicPartition> {
-        let topic = self.image.topic_by_name(SHARE_STATE_TOPIC).filter(|topic| topic.partition_count() > 0)?;
-        Some(TopicPartition { topic_id: topic.id, partition: partition_for(key, topic.partition_count()) })
-    }
-
-    /// Returns whether a restore of the quorum has rolled back `__share_group_state`.
-    pub fn is_share_state_rolled_back(&self) -> bool {
-        self.topic_ids(SHARE_STATE_TOPIC).iter().any(|id| self.is_topic_rolled_back(*id))
-    }
-
-    /// Returns whether the faults may have destroyed the stored state of a share partition, or its group's record of it.
-    pub fn has_share_lost_state(&self, key: &SharePartitionKey) -> bool {
-        self.share_state_partition(&key.to_string()).is_some_and(|tp| self.has_loss(tp))
-            || self.is_share_state_rolled_back()
-            || self.has_group_lost_state(&key.group_id)
     }
 }

@@ -4,10 +4,10 @@
 //! The last stable offset depends only on the batches below the high watermark, so the committed log determines it for
 //! every replica.
 
-use super::{Batch, Ledger};
+use super::Batch;
 use collections::SortedMap;
 use protocol::{
-    ids::{Offset, ProducerId, TopicPartition},
+    ids::{Offset, ProducerId},
     transaction::{ProducerIdAndEpoch, TransactionResult},
 };
 use storage::event::BatchKind;
@@ -114,62 +114,13 @@ impl PartitionTransactions {
     }
 }
 
-impl Ledger {
-    /// Returns the visibility of a committed record. An offset that is not committed counts as visible.
-    pub fn visibility(&self, tp: TopicPartition, offset: Offset) -> Visibility {
-        let Some(committed) = self.committed.get(&tp) else { return Visibility::Visible };
-        let Some(batch) = committed.log.containing(offset) else { return Visibility::Visible };
-        match batch.kind {
-            BatchKind::Plain => Visibility::Visible,
-            BatchKind::Control(_) => Visibility::Marker,
-            BatchKind::Transactional => match committed.transactions.of(batch).and_then(PartitionTransaction::result) {
-                Some(TransactionResult::Commit) => Visibility::Visible,
-                Some(TransactionResult::Abort) => Visibility::Aborted,
-                None => Visibility::Undecided,
-            },
-        }
-    }
-
-    /// Returns whether `read_committed` consumers skip this offset: it holds a marker or an aborted record.
-    pub fn is_skipped(&self, tp: TopicPartition, offset: Offset) -> bool {
-        matches!(self.visibility(tp, offset), Visibility::Aborted | Visibility::Marker)
-    }
-
-    /// Returns the last stable offset of the committed log.
-    pub fn true_last_stable_offset(&self, tp: TopicPartition) -> Offset {
-        let committed = self.committed.get(&tp);
-        committed
-            .map_or(Offset::ZERO, |committed| committed.transactions.last_stable_offset(committed.true_high_watermark))
-    }
-
-    /// Returns the highest offset at which an open transaction may start on a replica, or `None` if a replica need not
-    /// know of it. Its first batches may have been deleted, or compacted away before its marker was lost.
-    pub fn first_offset_max(&self, tp: TopicPartition, open: &PartitionTransaction) -> Option<Offset> {
-        let cleaned = self.cleaned(tp).filter(|_| self.has_lost_batch_of(tp, open.producer()));
-        let is_removed = |batch| cleaned.is_some_and(|cleaned| cleaned.is_same_batch_removed(batch));
-        let first =
-            open.batches.iter().find(|batch| batch.base_offset >= self.deleted_below(tp) && !is_removed(*batch));
-        first.map(|batch| batch.base_offset)
-    }
-
-    /// Returns the highest last stable offset that a replica may have.
-    pub fn last_stable_offset_max(&self, tp: TopicPartition) -> Offset {
-        let Some(committed) = self.committed.get(&tp) else { return Offset::ZERO };
-        let starts = committed.transactions.open().filter_map(|open| self.first_offset_max(tp, open));
-        starts.fold(committed.true_high_watermark, Offset::min)
-    }
-
-    /// Returns the transactions without a committed marker, in the partitions that exist.
-    pub fn open_transactions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionTransaction)> {
-        let existing = self.committed.iter().filter(|(tp, _)| !self.is_topic_deleted(**tp));
-        existing.flat_map(|(tp, committed)| committed.transactions.open().map(|open| (*tp, open)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer};
+    use crate::{
+        invariants::fixture::{Fixture, orders, producer},
+        ledger::Ledger,
+    };
 
     /// Producer 1 aborts offset 0 at 2 and leaves offset 4 open. Producer 2 commits offset 1 at 3.
     fn ledger() -> Ledger {
@@ -182,7 +133,7 @@ mod tests {
     fn visibility_follows_next_marker_of_same_producer() {
         use Visibility::{Aborted, Marker, Undecided, Visible};
         let ledger = ledger();
-        let visibilities = [0, 1, 2, 3, 4].map(|offset| ledger.visibility(orders(), Offset(offset)));
+        let visibilities = [0, 1, 2, 3, 4].map(|offset| ledger.committed.visibility(orders(), Offset(offset)));
         assert_eq!(visibilities, [Aborted, Visible, Marker, Marker, Undecided]);
     }
 

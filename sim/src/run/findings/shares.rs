@@ -30,8 +30,9 @@ impl Explainer<'_> {
         if finding.outcome == OutcomeName::GivenUp {
             sentences.push(match self.scenario.group_config(group, DEAD_LETTER_TOPIC).filter(|it| !it.is_empty()) {
                 Some(topic) => {
-                    let mut nodes = self.ledger.node_properties.values();
-                    match nodes.find_map(|node| check_dead_letter_topic(&self.ledger.image, node, topic).err()) {
+                    let mut nodes = self.ledger.setup.node_properties.values();
+                    match nodes.find_map(|node| check_dead_letter_topic(&self.ledger.metadata.image, node, topic).err())
+                    {
                         Some(reason) => format!("The brokers write no dead letters, because {reason}."),
                         None => format!(
                             "The dead-letter topic {topic} has refused or lost {}: check its max.message.bytes, \
@@ -103,13 +104,15 @@ impl Explainer<'_> {
         };
         match trace.reset_at {
             Some(at) => format!("At {} an operator reset or deleted the group's offsets.", self.time(at)),
-            None if self.ledger.has_loss(skipped.tp) => {
+            None if self.ledger.losses.has_loss(skipped.tp) => {
                 "The log lost records that the group had finished, and new records took their offsets.".into()
             }
             None if self.scenario.share_workloads().any(starts_late) => {
                 "The group had no start offset, and share.auto.offset.reset passed the records before it joined.".into()
             }
-            None if !self.ledger.is_all_durable() => "The faults may have destroyed the state of the group.".into(),
+            None if !self.ledger.guarantees.is_all_durable() => {
+                "The faults may have destroyed the state of the group.".into()
+            }
             None => "No member received them. A delivery counts towards the limit even if its response is lost.".into(),
         }
     }

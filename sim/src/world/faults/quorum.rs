@@ -62,7 +62,7 @@ fn remove_voter(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<
     let fault = Fault::on_node(node, format!("remove voter {node}"));
     Ok(fault.ended_by(move |cluster| {
         cluster.want_vote(node, true);
-        let is_voter = cluster.ledger().leaving_voters().contains(&BrokerId(node));
+        let is_voter = cluster.ledger().quorum.leaving_voters().contains(&BrokerId(node));
         if is_voter { EndResult::Incomplete("the quorum had not removed the voter yet") } else { EndResult::Done }
     }))
 }

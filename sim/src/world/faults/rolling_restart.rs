@@ -14,12 +14,15 @@ fn has_rejoined(cluster: &SimCluster, id: i32) -> bool {
     let ledger = cluster.ledger();
     let broker = BrokerId(id);
     let lags = |(tp, state): (TopicPartition, &metadata::image::PartitionImage)| {
-        let is_served = state.leader.is_some() && !ledger.has_permanent_loss(tp);
+        let is_served = state.leader.is_some() && !ledger.replication().has_permanent_loss(tp);
         is_served && state.replicas.contains(&broker) && !state.isr.contains(&broker)
     };
-    let is_serving =
-        || ledger.is_current(broker) && ledger.image.is_active(broker) && !ledger.image.partitions().any(lags);
-    ledger.has_all_metadata(broker) && (cluster.log_directories(id) == 0 || is_serving())
+    let is_serving = || {
+        ledger.replication().is_current(broker)
+            && ledger.metadata.image.is_active(broker)
+            && !ledger.metadata.image.partitions().any(lags)
+    };
+    ledger.metadata.has_all_metadata(broker) && (cluster.log_directories(id) == 0 || is_serving())
 }
 
 fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {

@@ -21,24 +21,31 @@ fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
     }
     let missing = ledger.sent.all().filter(|(_, sent)| sent.acked && !sent.drained);
     // Records of deleted topics are exempt.
-    let exists = |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
+    let exists =
+        |at: &NamedPartition| ledger.has_only_client_history() || ledger.metadata.image.partition(at.by_id()).is_some();
     let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
     let missing = missing.filter(|(_, partition, _)| exists(partition));
     // Records removed by deletion (`deletion_is_allowed`) or by compaction (`compaction_keeps_latest_value`) do not
     // count as lost.
     let lost = missing.filter(|(_, partition, offset)| match offset {
-        Some(offset) => *offset >= ledger.deleted_below(partition.by_id()) && !ledger.is_removed(partition, *offset),
-        None => ledger.deleted_below(partition.by_id()) == Offset::ZERO && !ledger.is_any_removed(partition),
+        Some(offset) => {
+            *offset >= ledger.committed.deleted_below(partition.by_id())
+                && !ledger.compaction.is_removed(partition, *offset)
+        }
+        None => {
+            ledger.committed.deleted_below(partition.by_id()) == Offset::ZERO
+                && !ledger.compaction.is_any_removed(partition)
+        }
     });
     let mut lost = lost.filter(|(tag, partition, offset)| {
         let is_destroyed = match offset {
-            Some(offset) => ledger.excuses_record_at(*tag, partition.by_id(), *offset),
-            None => ledger.excuses_offsets_from(partition.by_id(), Offset::ZERO),
+            Some(offset) => ledger.excuses().covers_record_at(*tag, partition.by_id(), *offset),
+            None => ledger.excuses().covers_offsets_from(partition.by_id(), Offset::ZERO),
         };
         // The record of a transaction is promised only by its commit, which `committed_transactions_are_durable` checks.
         let is_plain = ledger.client_transactions.transaction_of(*tag).is_none();
         let harm: &[_] = if is_plain { &[OutcomeName::Lost] } else { &[] };
-        !((is_destroyed || ledger.excuses_record(*tag)) && ledger.excuse_harm(harm))
+        !((is_destroyed || ledger.excuses().covers_record(*tag)) && ledger.exemptions.excuse_harm(harm))
     });
     let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
     let lost = 1 + lost.count();

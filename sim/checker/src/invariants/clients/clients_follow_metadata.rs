@@ -59,7 +59,7 @@ impl ClientsFollowMetadata {
             _ => None,
         };
         for id in topics.into_iter().flatten().filter_map(|topic| topic.topic_id()) {
-            let Some((name, incarnation)) = ledger.incarnation_of(id) else { continue };
+            let Some((name, incarnation)) = ledger.metadata.incarnation_of(id) else { continue };
             let (received, used) = self.latest.entry((client, name.to_owned())).or_default();
             let votes = self.votes.entry((client, id)).or_default();
             if exchange.is(&[api::METADATA]) {
@@ -82,12 +82,12 @@ impl ClientsFollowMetadata {
             let (first, last) = self.repetitions.entry((client, what.clone())).or_insert((now, now));
             let quiet_since = health.all_undisturbed_since().max(health.metadata_changed_at).max(health.injects_until);
             // A leader that cannot open its log gives the same errors to a client that has the right metadata.
-            let has_leaders = ledger.image.partitions().all(|(tp, state)| {
-                state.leader.and_then(|id| ledger.replica(id, tp)?.leading) == Some(state.leader_epoch)
+            let has_leaders = ledger.metadata.image.partitions().all(|(tp, state)| {
+                state.leader.and_then(|id| ledger.nodes.replica(id, tp)?.leading) == Some(state.leader_epoch)
             });
             *first = if now > *last + BACKOFF_MAX || !has_leaders { now } else { *first };
             *last = now;
-            if now > quiet_since.max(*first) + REPEATS_MAX + ledger.failover_allowance {
+            if now > quiet_since.max(*first) + REPEATS_MAX + ledger.setup.failover_allowance {
                 return Err(format!("{what} for {} s, although nothing has changed", (now - *first).as_secs()));
             }
         }

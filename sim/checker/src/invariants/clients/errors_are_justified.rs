@@ -45,7 +45,7 @@ fn batch(exchange: &Exchange, entry: &Entry<'_>) -> Option<(BatchHeader, Produce
 
 impl ErrorsAreJustified {
     fn on_acknowledged(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) {
-        if let Some((tp, (header, producer))) = entry.partition_in(&ledger.image).zip(batch(exchange, entry)) {
+        if let Some((tp, (header, producer))) = entry.partition_in(&ledger.metadata.image).zip(batch(exchange, entry)) {
             let acknowledged = (header.last_sequence(), ledger.now);
             let latest = self.acknowledged.entry((tp, producer)).or_insert(acknowledged);
             *latest = (*latest).max(acknowledged);
@@ -66,7 +66,7 @@ impl Check for ErrorsAreJustified {
             }
             let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
             match table::causes(code).iter().find(|cause| error.has(**cause)) {
-                Some(cause) => drop(error.exemption(*cause).map(|exemption| ledger.exempt(exemption))),
+                Some(cause) => drop(error.exemption(*cause).map(|exemption| ledger.exemptions.grant(exemption))),
                 None => return Err(format!("{exchange} got {code} for {entry}, which nothing justifies")),
             }
         }
@@ -132,7 +132,7 @@ mod tests {
     fn check_allows_too_few_replicas_from_former_leader_but_not_from_follower() {
         let too_few = || list_offsets(ErrorCode::NotEnoughReplicasAfterAppend, -1);
         let replaced = || {
-            let next = leading().ledger.image.offset();
+            let next = leading().ledger.metadata.image.offset();
             let published = || ReplicaEvent::MetadataImage { next, digest: 0 };
             let fixture = leading().replica(1, published()).record(elected(2, None)).record(in_sync(&[1, 2, 3]));
             fixture.lead(2, 1, 0).high_watermark(2, 1, 0, &[1, 2, 3], &[1, 2, 3]).replica(3, published()).wait(5)
@@ -148,7 +148,7 @@ mod tests {
         assert!(fixture().exchange(2, loading()).verdict.is_err());
         let mut election = elected(2, None);
         if let metadata::record::Record::PartitionChange { topic_id, .. } = &mut election {
-            *topic_id = fixture().ledger.image.topic_by_name(OFFSETS_TOPIC).unwrap().id;
+            *topic_id = fixture().ledger.metadata.image.topic_by_name(OFFSETS_TOPIC).unwrap().id;
         }
         assert_eq!(fixture().record(election).exchange(2, loading()).verdict, Ok(()));
     }

@@ -40,8 +40,10 @@ impl Check for OneValuePerOffset {
         let known = seen.entry(*offset).or_insert(tag);
         let first = *known;
         let is_lost = |tag: Option<RecordTag>| match tag {
-            Some(tag) => ledger.excuses_record_at(tag, tp.by_id(), *offset) || ledger.excuses_record(tag),
-            None => ledger.excuses_offset(tp.by_id(), *offset),
+            Some(tag) => {
+                ledger.excuses().covers_record_at(tag, tp.by_id(), *offset) || ledger.excuses().covers_record(tag)
+            }
+            None => ledger.excuses().covers_offset(tp.by_id(), *offset),
         };
         if first == tag || is_lost(tag) {
             return Ok(());

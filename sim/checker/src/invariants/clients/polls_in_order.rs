@@ -38,32 +38,34 @@ impl Check for PollsInOrder {
         let last = self.last.insert((*reader, from.clone()), *offset);
         if last.is_none() {
             // The first record may have been fetched before the latest loss.
-            self.repositioned.insert((*reader, from.clone()), ledger.loss_count(from.by_id()).saturating_sub(1));
+            self.repositioned.insert((*reader, from.clone()), ledger.losses.count(from.by_id()).saturating_sub(1));
         }
         let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
-        let is_removed =
-            |skipped: Offset| skipped < ledger.deleted_below(from.by_id()) || ledger.is_removed(from, skipped);
-        let is_hidden = |skipped: Offset| match ledger.visibility(from.by_id(), skipped) {
+        let is_removed = |skipped: Offset| {
+            skipped < ledger.committed.deleted_below(from.by_id()) || ledger.compaction.is_removed(from, skipped)
+        };
+        let is_hidden = |skipped: Offset| match ledger.committed.visibility(from.by_id(), skipped) {
             Visibility::Marker => true,
             Visibility::Aborted => ledger.client_transactions.is_read_committed(*reader),
             // The client history alone does not show where the markers are.
             Visibility::Visible => ledger.has_only_client_history() && ledger.client_transactions.writes(&from.topic),
             Visibility::Undecided => false,
         };
-        let is_lost = |at| ledger.excuses_offset(from.by_id(), at);
-        let was_aborted =
-            |at| ledger.client_transactions.is_read_committed(*reader) && ledger.excuses_abort(from.by_id(), at);
+        let is_lost = |at| ledger.excuses().covers_offset(from.by_id(), at);
+        let was_aborted = |at| {
+            ledger.client_transactions.is_read_committed(*reader) && ledger.excuses().covers_abort(from.by_id(), at)
+        };
         let may_skip = |at| is_removed(at) || is_hidden(at) || is_lost(at) || was_aborted(at);
         if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {
             return Ok(());
         }
         // A consumer that has passed a lost record goes back once for each loss: to where the logs diverge, or to a
         // reset position. It may notice one loss only after the next.
-        let ahead = (expected.0..ledger.true_high_watermark(from.by_id()).0).map(Offset);
+        let ahead = (expected.0..ledger.committed.true_high_watermark(from.by_id()).0).map(Offset);
         let passed = ahead.take_while(|at| is_removed(*at) || is_hidden(*at)).count() as i64;
         let repositioned = self.repositioned.get_mut(&(*reader, from.clone())).expect("the first poll added it");
         if last.is_some_and(|last| (last.0..=expected.0 + passed).map(Offset).any(is_lost))
-            && *repositioned < ledger.loss_count(from.by_id())
+            && *repositioned < ledger.losses.count(from.by_id())
         {
             *repositioned += 1;
             return Ok(());

@@ -25,10 +25,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let at = match *reader {
         ClientEvent::DRAIN => SimTime::NEVER,
         // A slow consumer may have fetched the record long before it processes it.
-        _ if ledger.slow_clients.contains(&observed.broker) => SimTime::START,
+        _ if ledger.setup.slow_clients.contains(&observed.broker) => SimTime::START,
         _ => ledger.now,
     };
-    let committed = ledger.committed.get(&from.by_id()).map_or(Offset::ZERO, |committed| committed.readable_end(at));
+    let committed = ledger.committed.get(from.by_id()).map_or(Offset::ZERO, |committed| committed.readable_end(at));
     if *offset < committed {
         return Ok(());
     }

@@ -15,7 +15,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
     if let AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.event
-        && ledger.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
+        && ledger.setup.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
     {
         return Err(format!("an untagged record was read from {from} at {offset}, but was never sent"));
     }
@@ -53,7 +53,7 @@ mod tests {
     fn check_fails_on_untagged_record_when_all_producers_tag_records() {
         let reads = |foreign| {
             let mut fixture = Fixture::new(INVARIANT);
-            fixture.ledger.untagged_topics = foreign;
+            fixture.ledger.setup.untagged_topics = foreign;
             let from = named_partition();
             let offset = protocol::ids::Offset(0);
             let reader = 0;

@@ -25,7 +25,7 @@ impl Check for RealTimeOrder {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Client(ClientEvent::SendInvoked { to, tag, safe: true, .. }) => {
-                let to = ledger.resolve_topic_id(to);
+                let to = ledger.metadata.resolve_topic_id(to);
                 if let Some(offset) = self.acknowledged.get(&to) {
                     self.at_invocation.insert(*tag, (to.topic_id, *offset));
                 }
@@ -39,8 +39,10 @@ impl Check for RealTimeOrder {
                     Some((topic_id, before))
                         if topic_id == to.topic_id
                             && before >= *offset
-                            && ![before, *offset].into_iter().any(|at| ledger.excuses_offset(to.by_id(), at))
-                            && !ledger.excuses_record(*tag) =>
+                            && ![before, *offset]
+                                .into_iter()
+                                .any(|at| ledger.excuses().covers_offset(to.by_id(), at))
+                            && !ledger.excuses().covers_record(*tag) =>
                     {
                         Err(format!(
                             "{to}: offset {before} was acknowledged before {tag} was sent, but {tag} is at offset \

@@ -42,7 +42,8 @@ fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String
 impl ResponsesMatchCluster {
     fn check_entry(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
         let unless_lost = |checked: Result<(), String>, source: Option<AnswerSource<'_>>| {
-            checked.or_else(|what| require(source.is_some_and(|it| ledger.excuses_answer(exchange, it)), || what))
+            checked
+                .or_else(|what| require(source.is_some_and(|it| ledger.excuses().covers_answer(exchange, it)), || what))
         };
         let metadata = Some(AnswerSource::Metadata);
         let member = entry.group.zip(exchange.member()).map(|(group, id)| AnswerSource::Member(group, id));
@@ -55,7 +56,10 @@ impl ResponsesMatchCluster {
             api::FIND_COORDINATOR => (lookups::check_coordinator(ledger, exchange, entry), metadata),
             api::FETCH | api::LIST_OFFSETS | api::OFFSET_FOR_LEADER_EPOCH | api::PRODUCE => {
                 unless_lost(lookups::check_replica(ledger, exchange, entry), metadata)?;
-                (logs::check(ledger, exchange, entry), entry.partition_in(&ledger.image).map(AnswerSource::Log))
+                (
+                    logs::check(ledger, exchange, entry),
+                    entry.partition_in(&ledger.metadata.image).map(AnswerSource::Log),
+                )
             }
             api::OFFSET_COMMIT | api::OFFSET_FETCH => {
                 (self.commits.check(ledger, exchange, entry), entry.group.map(AnswerSource::Group))
@@ -102,7 +106,7 @@ mod tests {
 
     fn leading() -> Fixture {
         let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
-        let next = fixture.ledger.image.offset();
+        let next = fixture.ledger.metadata.image.offset();
         fixture.replica(1, broker_events::ReplicaEvent::MetadataImage { next, digest: 0 })
     }
 
@@ -118,7 +122,7 @@ mod tests {
 
     #[test]
     fn restore_excuses_only_metadata_and_only_until_brokers_have_new_image() {
-        let offset = leading().ledger.image.offset();
+        let offset = leading().ledger.metadata.image.offset();
         let restored = || leading().inject(ClusterEvent::QuorumRestored { offset }).wait(2);
         let wrong = || topic_metadata(orders().topic_id, 3);
         assert_eq!(restored().exchange(2, wrong()).verdict, Ok(()));

@@ -33,7 +33,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 }
 
 fn coordinating_since(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> SimTime {
-    tp.map_or(SimTime::NEVER, |tp| ledger.leading_since(exchange.broker, tp))
+    tp.map_or(SimTime::NEVER, |tp| ledger.availability().leading_since(exchange.broker, tp))
 }
 
 fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
@@ -41,7 +41,7 @@ fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
     let group = exchange.subject().group?;
     let id = exchange.member()?;
     // A failover loses what a classic group has not logged, and a late join can bring a member back.
-    let since = coordinating_since(ledger, exchange, ledger.offsets_partition(group));
+    let since = coordinating_since(ledger, exchange, ledger.metadata.offsets_partition(group));
     let member = ledger.sessions.member(group, id).filter(|member| member.unanswered_joins == 0)?;
     later.retain(|received| received.sent_at > since && received.broker == exchange.broker);
     let tolerated = match exchange.api.key {
@@ -75,9 +75,9 @@ fn stale_producer(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
     // The state that the request itself has written does not show that its identity was valid.
     let mut before = states().take(states().count().max(2) - 1);
     let was_valid = before.any(|stored| stored.map_or(exchange.is(&[api::INIT_PRODUCER_ID]), knows));
-    let is_wrong = coordinating_since(ledger, exchange, ledger.transaction_partition(id)) < exchange.sent_at
+    let is_wrong = coordinating_since(ledger, exchange, ledger.metadata.transaction_partition(id)) < exchange.sent_at
         && !(was_valid && states().any(explains))
-        && !ledger.excuses_answer(exchange, AnswerSource::Transaction(id));
+        && !ledger.excuses().covers_answer(exchange, AnswerSource::Transaction(id));
     is_wrong.then(|| format!("producer {} in epoch {}, which no state of {id} permits", sent.id, sent.epoch))
 }
 

@@ -54,12 +54,12 @@ impl Check for ActiveOffsetsDoNotExpire {
                 (group.clone(), topic.clone(), *partition, commit.offset, commit.committed_at, commit.topic_id)
             };
             if let Some(commit) = value {
-                let known = ledger.image_of(observed.broker).topic_by_name(topic).map(|topic| topic.id);
+                let known = ledger.metadata.image_of(observed.broker).topic_by_name(topic).map(|topic| topic.id);
                 self.topics.insert(key(commit), known);
-            } else if let Some(logged) = ledger.logged_offset(observed.broker, log, *base_offset, record)
+            } else if let Some(logged) = ledger.contents().logged_offset(observed.broker, log, *base_offset, record)
                 && let Some(commit) = logged.committed
                 && let Some(topic_id) = self.topics.get(&key(commit)).copied().unwrap_or(commit.topic_id)
-                && ledger.image.topic(topic_id).is_some()
+                && ledger.metadata.image.topic(topic_id).is_some()
             {
                 removed.insert((group, topic));
             }
@@ -99,11 +99,14 @@ fn keeps_pending_offsets(
         }
     }
     if !deleted_groups.is_empty() {
-        lost.extend(ledger.open_offsets(broker, log, base_offset).filter(|it| deleted_groups.contains(it.group())));
+        lost.extend(
+            ledger.contents().open_offsets(broker, log, base_offset).filter(|it| deleted_groups.contains(it.group())),
+        );
     }
     for record in lost {
         if let GroupRecord::Offset { group, topic, partition, .. } = record
-            && let Some(producer) = ledger.logged_offset(broker, log, base_offset, record).and_then(|it| it.pending)
+            && let Some(producer) =
+                ledger.contents().logged_offset(broker, log, base_offset, record).and_then(|it| it.pending)
         {
             return Err(format!(
                 "{group} or its offset for {topic}-{partition} expired while producer {producer} has one pending"

@@ -56,8 +56,8 @@ impl Check for CommitsAreFenced {
         let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
         match action {
             MemberAction::CommitInvoked { attempt, id, generation, .. } => {
-                let classic = ledger.committed_generation(&member.group).map(|generation| generation.0);
-                let epoch = || ledger.committed_member_epoch(&member.group, id).map(|epoch| epoch.0);
+                let classic = ledger.contents().committed_generation(&member.group).map(|generation| generation.0);
+                let epoch = || ledger.contents().committed_member_epoch(&member.group, id).map(|epoch| epoch.0);
                 let current = classic.or_else(epoch).unwrap_or(-1);
                 self.pending.insert((member.clone(), *attempt), (current, *generation, id.clone()));
                 let reached = self.reached.entry(member.clone()).or_insert(*generation);
@@ -104,7 +104,7 @@ fn check_rejoined(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
 
 /// Returns the group's generation or the member's epoch at the end of a coordinator's log.
 fn logged_generation(ledger: &Ledger, broker: BrokerId, log: TopicPartition, group: &str, id: &str) -> Option<i32> {
-    let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().map_while(|contents| contents);
+    let batches = ledger.contents().coordinator_log(broker, log, Offset(i64::MAX)).rev().map_while(|contents| contents);
     let mut records = batches.flat_map(|batch| batch.records().iter().rev()).filter(|it| **it.group() == *group);
     records.find_map(|record| epoch_in(record, id))?
 }
@@ -116,7 +116,7 @@ fn logged_records<'a>(
     log: TopicPartition,
     group: &'a str,
 ) -> impl Iterator<Item = &'a Record> {
-    let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().flatten();
+    let batches = ledger.contents().coordinator_log(broker, log, Offset(i64::MAX)).rev().flatten();
     batches.flat_map(|batch| batch.records().iter().rev()).filter(move |it| **it.group() == *group)
 }
 

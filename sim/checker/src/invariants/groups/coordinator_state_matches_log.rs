@@ -57,14 +57,16 @@ impl CoordinatorStateMatchesLog {
         end: Offset,
     ) -> Option<ReplayedState> {
         let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
-        for contents in ledger.coordinator_log(broker, partition, end) {
+        for contents in ledger.contents().coordinator_log(broker, partition, end) {
             match contents {
                 Some(BatchContents::Plain(records)) => records.iter().for_each(|record| groups.load(record.clone())),
                 Some(BatchContents::Transactional(producer, records)) => {
                     records.iter().for_each(|record| groups.load_transactional(*producer, record.clone()));
                 }
                 Some(BatchContents::Marker(producer, result)) => drop(groups.end_transaction(*producer, *result)),
-                None if self.failed.contains(&partition) && ledger.exempt(Exemption::UnreportedWrite) => return None,
+                None if self.failed.contains(&partition) && ledger.exemptions.grant(Exemption::UnreportedWrite) => {
+                    return None;
+                }
                 None => {}
             }
         }

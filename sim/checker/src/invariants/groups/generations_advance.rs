@@ -27,7 +27,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         AnyEvent::Member(MemberEvent { member, action: MemberAction::Assigned { id, generation, .. } })
             if *generation >= 0 =>
         {
-            let committed = ledger.group_high_watermark(&member.group);
+            let committed = ledger.contents().group_high_watermark(&member.group);
             let classic = ledger.groups.classic(&member.group).filter(|(end, _)| *end <= committed);
             let assignments = ledger.groups.assignments(&member.group);
             let assignments = assignments.filter(|(end, owner, _)| *end <= committed && ***owner == **id);

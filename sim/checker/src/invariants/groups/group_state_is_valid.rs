@@ -183,20 +183,20 @@ impl GroupStateIsValid {
     fn wrong_batch(&mut self, ledger: &Ledger, name: &str, base_offset: Offset, end: Offset) -> Option<&'static str> {
         self.changed_at.insert(name.to_owned(), ledger.now);
         let [old, new] = [base_offset, end].map(|limit| LoggedGroup::before(ledger, name, limit));
-        let may_downgrade = !ledger.has_property(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY)
-            && !ledger.has_property(broker_keys::GROUP_MAX_SIZE);
+        let may_downgrade = !ledger.setup.has_property(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY)
+            && !ledger.setup.has_property(broker_keys::GROUP_MAX_SIZE);
         new.defect(&old)
             .or((may_downgrade && new.is_all_classic()).then_some("it was not downgraded to a classic group"))
     }
 
     fn wrong_response(&self, ledger: &Ledger, name: &str, exchange: &Exchange) -> Option<String> {
         let id = exchange.member()?;
-        let tp = ledger.offsets_partition(name)?;
-        let leads_since = ledger.role_changed_at(exchange.broker, tp);
-        ledger.replica(exchange.broker, tp)?.leading.filter(|epoch| ledger.groups.is_latest(tp, *epoch))?;
+        let tp = ledger.metadata.offsets_partition(name)?;
+        let leads_since = ledger.health.role_changed_at(exchange.broker, tp);
+        ledger.nodes.replica(exchange.broker, tp)?.leading.filter(|epoch| ledger.groups.is_latest(tp, *epoch))?;
         self.changed_at.get(name).filter(|at| leads_since.max(**at) < exchange.sent_at)?;
         let group = LoggedGroup::before(ledger, name, Offset(i64::MAX));
-        if group.end > ledger.true_high_watermark(tp) {
+        if group.end > ledger.committed.true_high_watermark(tp) {
             return None;
         }
         let mut errors = exchange.answers().into_iter().map(|entry| entry.error());
@@ -220,9 +220,10 @@ impl GroupStateIsValid {
     }
 
     fn verdict(&self, ledger: &Ledger, name: &str, what: &str) -> Result<(), String> {
-        let has_failed = ledger.offsets_partition(name).is_some_and(|tp| self.failed.contains(&tp));
-        let is_excused = ledger.has_group_lost_state(name) && ledger.exempt(Exemption::LostGroupState)
-            || has_failed && ledger.exempt(Exemption::UnreportedWrite);
+        let has_failed = ledger.metadata.offsets_partition(name).is_some_and(|tp| self.failed.contains(&tp));
+        let is_excused = ledger.excuses().has_group_lost_state(name)
+            && ledger.exemptions.grant(Exemption::LostGroupState)
+            || has_failed && ledger.exemptions.grant(Exemption::UnreportedWrite);
         if is_excused { Ok(()) } else { Err(format!("group {name}: {what}")) }
     }
 }

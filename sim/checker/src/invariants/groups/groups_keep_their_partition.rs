@@ -37,8 +37,9 @@ impl Check for GroupsKeepTheirPartition {
         for record in records.iter().filter(|record| !record.is_no_op()) {
             let known = self.partitions.entry(record.group().clone()).or_default();
             known.insert(*partition);
-            let is_replaced =
-                |it: &TopicPartition| it.topic_id != partition.topic_id && ledger.is_topic_rolled_back(it.topic_id);
+            let is_replaced = |it: &TopicPartition| {
+                it.topic_id != partition.topic_id && ledger.metadata.is_topic_rolled_back(it.topic_id)
+            };
             if let Some(first) = known.iter().find(|it| *it != partition && !is_replaced(it)) {
                 return Err(format!(
                     "{} was stored in {first}, but broker {} writes its records to {partition}",
@@ -87,10 +88,10 @@ mod tests {
             fixture.replica(1, ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
         };
         let backup = || Fixture::new(INVARIANT).cluster();
-        let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.image.offset() };
+        let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.metadata.image.offset() };
         let Fixture { verdict, ledger, .. } = write_to_new_topic(write_to_new_topic(backup(), 71).inject(restore), 72);
         assert_eq!(verdict, Ok(()));
-        assert!(ledger.has_group_lost_state("readers") && !ledger.has_group_lost_state("others"));
+        assert!(ledger.excuses().has_group_lost_state("readers") && !ledger.excuses().has_group_lost_state("others"));
         let removal = metadata::record::Record::RemoveTopic { topic_id: TopicId(uuid::Uuid::from_u128(71)) };
         assert!(write_to_new_topic(write_to_new_topic(backup(), 71).record(removal), 72).verdict.is_err());
     }

@@ -65,15 +65,16 @@ impl GroupsSkipNothing {
     fn track_work(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) {
         match observed.event {
             AnyEvent::Client(ClientEvent::SendAcknowledged { .. }) => self.acknowledged_at = observed.at,
-            AnyEvent::Client(ClientEvent::Polled { reader, .. }) if !ledger.slow_groups.is_empty() => {
-                self.processed_at.extend(ledger.group_of_reader(*reader).map(|group| (group.to_owned(), observed.at)));
+            AnyEvent::Client(ClientEvent::Polled { reader, .. }) if !ledger.setup.slow_groups.is_empty() => {
+                self.processed_at
+                    .extend(ledger.reads.group_of_reader(*reader).map(|group| (group.to_owned(), observed.at)));
             }
             AnyEvent::Member(MemberEvent {
                 member: GroupMember { group, .. },
                 action: MemberAction::StoppedPolling,
             }) => {
                 let since = self.processed_at.get(group).copied().unwrap_or(SimTime::START).max(self.acknowledged_at);
-                if ledger.slow_groups.get(group).is_some_and(|time| observed.at <= since + *time + IDLE_MAX) {
+                if ledger.setup.slow_groups.get(group).is_some_and(|time| observed.at <= since + *time + IDLE_MAX) {
                     self.busy.insert(group.clone());
                 }
             }
@@ -88,7 +89,7 @@ impl Check for GroupsSkipNothing {
         if let AnyEvent::Member(MemberEvent { member, action }) = observed.event
             && let MemberAction::Assigned { partitions, .. } | MemberAction::Revoked { partitions, .. } = action
         {
-            for tp in partitions.iter().filter_map(|tp| ledger.current_partition(&tp.topic, tp.partition)) {
+            for tp in partitions.iter().filter_map(|tp| ledger.metadata.current_partition(&tp.topic, tp.partition)) {
                 if let MemberAction::Assigned { .. } = action {
                     self.first_late.remove(&tp.by_id());
                     self.owners.insert(tp.by_id(), member.clone());
@@ -151,8 +152,10 @@ impl Check for GroupsSkipNothing {
                 let late = self.first_late.get(&tp.by_id()).copied().unwrap_or(last);
                 let last = last.min(late.max(self.acknowledged_end.get(&tp.by_id()).copied().unwrap_or_default()));
                 if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last)
-                    && !(ledger.group_read_same_name_topic(group, &tp) && ledger.exempt(Exemption::RecreatedTopic))
-                    && !(is_hanging_at(ledger, tp.by_id(), read) && ledger.exempt(Exemption::LostTransactionState))
+                    && !(ledger.reads.has_read_same_name_topic(group, &tp)
+                        && ledger.exemptions.grant(Exemption::RecreatedTopic))
+                    && !(is_hanging_at(ledger, tp.by_id(), read)
+                        && ledger.exemptions.grant(Exemption::LostTransactionState))
                 {
                     return Err(format!("{group} never read offset {read} of {tp}, which ends at {last}"));
                 }
@@ -169,16 +172,16 @@ fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
     let holds_back = |open: &PartitionTransaction| {
         let first = open.first_offset();
         first == offset
-            || (first.0..offset.0).any(|at| ledger.is_lost(tp, Offset(at)))
-            || (first < offset && ledger.has_lost_marker_above(tp, open, offset))
+            || (first.0..offset.0).any(|at| ledger.losses.is_lost(tp, Offset(at)))
+            || (first < offset && ledger.losses.has_lost_marker_above(tp, open, offset))
     };
-    let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && holds_back(open));
-    open.any(|(_, open)| ledger.has_producer_lost_state(open.producer().id))
+    let mut open = ledger.contents().open_transactions().filter(|(of, open)| *of == tp && holds_back(open));
+    open.any(|(_, open)| ledger.excuses().has_producer_lost_state(open.producer().id))
 }
 
 fn partitions_of(ledger: &Ledger, topic: &str) -> Vec<NamedPartition> {
-    let found = ledger.image.topic_by_name(topic).into_iter().flat_map(|topic| topic.partitions());
-    found.filter_map(|(partition, _)| ledger.current_partition(topic, partition)).collect()
+    let found = ledger.metadata.image.topic_by_name(topic).into_iter().flat_map(|topic| topic.partitions());
+    found.filter_map(|(partition, _)| ledger.metadata.current_partition(topic, partition)).collect()
 }
 
 #[cfg(test)]
@@ -227,7 +230,7 @@ mod tests {
         assert!(ends(reads(started(), 0)).is_err());
         let slow_and_idle_for = |seconds| {
             let mut fixture = started();
-            fixture.ledger.slow_groups.insert(member(1).group, SECOND);
+            fixture.ledger.setup.slow_groups.insert(member(1).group, SECOND);
             let stopped = MemberEvent { member: member(1), action: MemberAction::StoppedPolling };
             ends(reads(fixture.acknowledged(1, 1).wait(100), 0).wait(seconds).member(stopped))
         };

@@ -41,7 +41,7 @@ impl Check for OffsetCommitsAreDurable {
                 offsets.iter().try_for_each(|(tp, expected)| is_committed(ledger, (member, *attempt), tp, expected))
             }
             MemberAction::FetchInvoked { attempt, partitions } => {
-                let committed = ledger.group_high_watermark(&member.group);
+                let committed = ledger.contents().group_high_watermark(&member.group);
                 let floor = |tp: &PartitionName| {
                     let commits = ledger.groups.commits(&member.group, tp);
                     commits.rev().map(|(end, _)| end).find(|end| *end <= committed)
@@ -74,7 +74,7 @@ fn is_committed(
     tp: &PartitionName,
     expected: &CommitValue,
 ) -> Result<(), String> {
-    let committed = ledger.group_high_watermark(&member.group);
+    let committed = ledger.contents().group_high_watermark(&member.group);
     // A client that has committed a newer offset drops its unsent older commits.
     let is_newer = |written: &CommittedOffset| member.attempt_of(&written.metadata) > Some(attempt);
     let holds = |written: &CommittedOffset| is_same(written, expected) || is_newer(written);
@@ -95,10 +95,10 @@ fn is_fresh(
     floor: Option<Offset>,
     fetched: Option<&CommitValue>,
 ) -> Result<(), String> {
-    let committed = ledger.group_high_watermark(&member.group);
+    let committed = ledger.contents().group_high_watermark(&member.group);
     let is_newer = |end: Offset| end <= committed && floor.is_none_or(|floor| end >= floor);
     let mut newer = ledger.groups.commits(&member.group, tp).rev().filter(|(end, _)| is_newer(*end));
-    let is_deleted = |written: &CommittedOffset| ledger.is_of_deleted_topic(written);
+    let is_deleted = |written: &CommittedOffset| ledger.metadata.is_of_deleted_topic(written);
     let is_valid = match fetched {
         None => floor.is_none() || newer.any(|(_, written)| written.is_none_or(is_deleted)),
         Some(fetched) => newer.any(|(_, written)| written.is_some_and(|written| is_same(written, fetched))),

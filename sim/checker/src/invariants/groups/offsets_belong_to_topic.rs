@@ -48,14 +48,14 @@ impl OffsetsBelongToTopic {
 
 /// Returns the group's coordinator: the leader of its `__consumer_offsets` partition.
 fn coordinator(ledger: &Ledger, group: &str) -> Option<BrokerId> {
-    ledger.image.partition(ledger.groups.partition_for(group)?)?.leader
+    ledger.metadata.image.partition(ledger.groups.partition_for(group)?)?.leader
 }
 
 /// Resolves a partition name to the current topic, if that topic is in the broker's metadata.
 fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<KnownPartition> {
-    let at = ledger.current_partition(&tp.topic, tp.partition)?;
-    let knows = |id: &BrokerId| ledger.image_of(*id).topic(at.topic_id).is_some();
-    let brokers: Vec<BrokerId> = ledger.image.brokers().map(|(id, _)| id).filter(knows).collect();
+    let at = ledger.metadata.current_partition(&tp.topic, tp.partition)?;
+    let knows = |id: &BrokerId| ledger.metadata.image_of(*id).topic(at.topic_id).is_some();
+    let brokers: Vec<BrokerId> = ledger.metadata.image.brokers().map(|(id, _)| id).filter(knows).collect();
     brokers.contains(&broker).then_some((at, brokers))
 }
 
@@ -80,11 +80,11 @@ impl Check for OffsetsBelongToTopic {
                     return Ok(());
                 }
                 for (tp, _) in all {
-                    let is_current = ledger.current_partition(&tp.topic, tp.partition).as_ref() == Some(&tp);
+                    let is_current = ledger.metadata.current_partition(&tp.topic, tp.partition).as_ref() == Some(&tp);
                     let Some((offset, _)) = offsets.get(&tp.name()).filter(|_| is_current) else { continue };
                     let is_of_new_topic =
                         |commit: &CommittedOffset| commit.offset == *offset && commit.topic_id == Some(tp.topic_id);
-                    if ledger.group_read_same_name_topic(&member.group, &tp)
+                    if ledger.reads.has_read_same_name_topic(&member.group, &tp)
                         && ledger
                             .groups
                             .commits(&member.group, &tp.name())
@@ -184,7 +184,7 @@ mod tests {
         // Broker 1 is the coordinator, and only broker 2 has stale metadata.
         let is_allowed = |broker| {
             let fixture = committed(orders().topic_id);
-            let stale = ReplicaEvent::MetadataImage { next: fixture.ledger.image.offset(), digest: 0 };
+            let stale = ReplicaEvent::MetadataImage { next: fixture.ledger.metadata.image.offset(), digest: 0 };
             broker_returns(recreate(fixture.replica(2, stale)), broker, 2).is_ok()
         };
         assert_eq!([1, 2, 3].map(is_allowed), [false, true, false]);

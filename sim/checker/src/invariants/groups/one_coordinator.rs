@@ -44,10 +44,10 @@ impl Check for OneCoordinator {
                 {
                     return Err(format!("{broker} loaded {partition} up to {end}, but its log ended at {start}"));
                 }
-                let committed = ledger.committed.get(partition).map(|committed| committed.true_high_watermark);
+                let committed = ledger.committed.get(*partition).map(|committed| committed.true_high_watermark);
                 // A stale leader loads only its local log, which is harmless because it cannot commit.
                 let is_superseded =
-                    ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
+                    ledger.metadata.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
                 match committed.filter(|committed| committed > end && !is_superseded) {
                     Some(committed) => {
                         Err(format!("{broker} loaded {partition} up to {end}, but {committed} is committed"))

@@ -73,7 +73,9 @@ impl Check for OneOwner {
                 self.note_overtaken(ledger, member, id, *generation, partitions);
                 let owned = self.owned.entry(member.clone()).or_default();
                 owned.extend(
-                    partitions.iter().map(|tp| (tp.clone(), ledger.image.topic_by_name(&tp.topic).map(|it| it.id))),
+                    partitions
+                        .iter()
+                        .map(|tp| (tp.clone(), ledger.metadata.image.topic_by_name(&tp.topic).map(|it| it.id))),
                 );
                 if is_of_deleted_group(ledger, &member.group, id, *generation) {
                     return Ok(());
@@ -150,7 +152,7 @@ impl OneOwner {
         stored.is_some_and(|stored| {
             stored.instance.is_some()
                 && whole_millis(now - *at) >= stored.rebalance_timeout_ms as u64
-                && ledger.exempt(Exemption::MissedRebalance)
+                && ledger.exemptions.grant(Exemption::MissedRebalance)
         })
     }
 
@@ -187,7 +189,8 @@ fn assigned_topics<'a>(
     id: &'a str,
     tp: &'a PartitionName,
 ) -> impl Iterator<Item = (i32, TopicId)> {
-    let has_name = move |topic: TopicId| ledger.incarnation_of(topic).is_some_and(|(name, _)| *name == *tp.topic);
+    let has_name =
+        move |topic: TopicId| ledger.metadata.incarnation_of(topic).is_some_and(|(name, _)| *name == *tp.topic);
     ledger.groups.assignments(group).rev().filter_map(move |(_, member, value)| {
         let value = value.filter(|_| **member == *id)?;
         let (topic, _) = value.assigned.iter().find(|(topic, all)| all.contains(&tp.partition) && has_name(**topic))?;

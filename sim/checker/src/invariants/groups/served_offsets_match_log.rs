@@ -29,8 +29,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     };
     for record in offsets.iter() {
         let Record::Offset { group, topic, partition, value } = record else { continue };
-        let Some(logged) = ledger.logged_offset(observed.broker, *log, Offset(i64::MAX), record) else { continue };
-        let is_deleted = value.is_none() && logged.committed.is_some_and(|it| ledger.is_of_deleted_topic(it));
+        let Some(logged) = ledger.contents().logged_offset(observed.broker, *log, Offset(i64::MAX), record) else {
+            continue;
+        };
+        let is_deleted = value.is_none() && logged.committed.is_some_and(|it| ledger.metadata.is_of_deleted_topic(it));
         if value.as_ref() != logged.committed && !is_deleted {
             return Err(format!(
                 "broker {} has {} for {topic}-{partition} of {group}, but its log has {}",

@@ -28,7 +28,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     };
     for record in offsets.iter() {
         if let Record::Offset { group, topic, partition, .. } = record
-            && let Some(logged) = ledger.logged_offset(observed.broker, *log, Offset(i64::MAX), record)
+            && let Some(logged) = ledger.contents().logged_offset(observed.broker, *log, Offset(i64::MAX), record)
             && let Some(producer) = logged.pending
         {
             return Err(format!(

@@ -36,15 +36,18 @@ struct FailuresAreDetected {
 impl FailuresAreDetected {
     fn check_followers(&mut self, ledger: &Ledger, lag: Duration) -> Result<(), String> {
         for ((tp, follower), (fetched, behind_since)) in &mut self.fetches {
-            let state = ledger.image.partition(*tp).filter(|state| state.isr.contains(follower));
+            let state = ledger.metadata.image.partition(*tp).filter(|state| state.isr.contains(follower));
             let Some(leader) = state.and_then(|state| state.leader).filter(|leader| leader != follower) else {
                 continue;
             };
-            if ledger.replica(leader, *tp).is_none_or(|replica| replica.log_end_offset <= *fetched) {
+            if ledger.nodes.replica(leader, *tp).is_none_or(|replica| replica.log_end_offset <= *fetched) {
                 *behind_since = None;
                 continue;
             }
-            let since = ledger.leading_since(leader, *tp).max(ledger.deciding_since(&[leader], *follower));
+            let since = ledger
+                .availability()
+                .leading_since(leader, *tp)
+                .max(ledger.availability().deciding_since(&[leader], *follower));
             if let Some(late) = overdue(ledger, since.max(*behind_since.get_or_insert(ledger.now)), lag * 3 / 2) {
                 return Err(format!("{tp}: follower {follower} is still in the ISR, and has not fetched {late}"));
             }
@@ -58,7 +61,7 @@ impl Check for FailuresAreDetected {
         // A deposed leader may read a fetch long after the follower has caught up with its successor.
         if let AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) =
             observed.event
-            && ledger.image.partition(*partition).is_some_and(|state| state.leader == Some(observed.broker))
+            && ledger.metadata.image.partition(*partition).is_some_and(|state| state.leader == Some(observed.broker))
         {
             self.fetches.insert((*partition, *follower), (*fetch_offset, None));
         }
@@ -67,8 +70,8 @@ impl Check for FailuresAreDetected {
         }
         let read = || (ledger.health.fencing_time(), ledger.health.timeout(broker_keys::REPLICA_LAG_TIME_MAX_MS));
         let (session, lag) = *self.timeouts.get_or_insert_with(read);
-        for (id, _) in ledger.image.brokers().filter(|(_, broker)| !broker.fenced) {
-            let since = ledger.health.silent_since(id).max(ledger.deciding_since(&[], id));
+        for (id, _) in ledger.metadata.image.brokers().filter(|(_, broker)| !broker.fenced) {
+            let since = ledger.health.silent_since(id).max(ledger.availability().deciding_since(&[], id));
             if let Some(late) = overdue(ledger, since, session) {
                 return Err(format!("broker {id} is not fenced, and has been silent {late}"));
             }

@@ -38,18 +38,19 @@ struct GroupsMeetDeadlines {
 
 /// Returns the time since which the coordinator of a group has been able to serve a client.
 fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> SimTime {
-    let Some(tp) = ledger.offsets_partition(group) else {
+    let Some(tp) = ledger.metadata.offsets_partition(group) else {
         return SimTime::NEVER;
     };
     let parties: Vec<BrokerId> =
-        ledger.image.partition(tp).and_then(|it| it.leader).into_iter().chain(client).collect();
-    ledger.committing_since(tp).max(ledger.health.undisturbed_since(&parties))
+        ledger.metadata.image.partition(tp).and_then(|it| it.leader).into_iter().chain(client).collect();
+    ledger.availability().committing_since(tp).max(ledger.health.undisturbed_since(&parties))
 }
 
 /// Like [`serving_since`], for the broker that a client has asked. A former coordinator may not know that it is one
 /// for as long as any fault lasts.
 fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> SimTime {
-    let coordinator = ledger.offsets_partition(group).and_then(|tp| ledger.image.partition(tp)?.leader);
+    let coordinator =
+        ledger.metadata.offsets_partition(group).and_then(|tp| ledger.metadata.image.partition(tp)?.leader);
     let informed_since =
         if coordinator == Some(asked) { SimTime::START } else { ledger.health.all_undisturbed_since() };
     serving_since(ledger, group, client).max(informed_since)
@@ -57,7 +58,8 @@ fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked
 
 /// Like [`overdue`], unless the group has lost records.
 fn missed(ledger: &Ledger, group: &str, since: SimTime, timeout: Duration) -> Option<String> {
-    let is_excused = || ledger.has_group_lost_state(group) && ledger.exempt(Exemption::LostGroupState);
+    let is_excused =
+        || ledger.excuses().has_group_lost_state(group) && ledger.exemptions.grant(Exemption::LostGroupState);
     overdue(ledger, since, timeout).filter(|_| !is_excused())
 }
 
@@ -70,7 +72,7 @@ impl GroupsMeetDeadlines {
     fn check_consumer_groups(&mut self, ledger: &Ledger) -> Result<(), String> {
         let before = std::mem::take(&mut self.assignments);
         for (name, group) in &ledger.sessions.groups {
-            let committed = ledger.group_high_watermark(name);
+            let committed = ledger.contents().group_high_watermark(name);
             let logged = ledger.groups.assignments(name).take_while(|(end, ..)| *end <= committed);
             let latest: SortedMap<_, _> = logged.map(|(_, id, current)| (id, current)).collect();
             for (id, current) in latest.into_iter().filter_map(|(id, current)| Some((id, current?))) {

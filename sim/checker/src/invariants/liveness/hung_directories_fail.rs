@@ -38,13 +38,14 @@ impl HungDirectoriesFail {
         let id = BrokerId(node);
         let has_other_fault = self.faults.values().filter(|fault| fault.nodes.contains(&node)).count() > 1;
         let is_in_service =
-            ledger.image.broker(id).is_some_and(|it| !it.fenced && it.directories.len() > directories_max);
+            ledger.metadata.image.broker(id).is_some_and(|it| !it.fenced && it.directories.len() > directories_max);
         if has_other_fault || !is_in_service {
             return Ok(());
         }
         let timeout = [broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS, broker_keys::BROKER_SESSION_TIMEOUT_MS]
             .map(|key| ledger.health.timeout(key));
-        match overdue(ledger, self.changed_at.max(ledger.deciding_since(&[], id)), timeout.iter().sum()) {
+        match overdue(ledger, self.changed_at.max(ledger.availability().deciding_since(&[], id)), timeout.iter().sum())
+        {
             Some(late) => Err(format!("broker {id} still has a log directory that has hung {late}")),
             None => Ok(()),
         }

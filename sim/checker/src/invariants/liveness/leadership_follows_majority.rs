@@ -93,7 +93,7 @@ impl Check for LeadershipFollowsMajority {
             let election = ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS);
             ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS).max(2 * election)
         });
-        if !ledger.catching_up.is_empty() {
+        if !ledger.quorum.catching_up.is_empty() {
             self.changed_at = ledger.now;
         }
         let mut violation = None;

@@ -1,4 +1,4 @@
-//! Pure. Availability: while a partition has a healthy core (`ledger/healthy_core.rs`), it keeps acknowledging every
+//! Pure. Availability: while a partition has a healthy core (`ledger/questions/healthy_core.rs`), it keeps acknowledging every
 //! acks=all producer, with no stall longer than ten seconds beyond the scenario's own timeouts.
 //!
 //! Progress is checked per producer and partition: acknowledgements from other partitions or to other producers do not
@@ -60,7 +60,8 @@ impl ProgressUnderMinorityFault {
     /// Checks that no producer has waited for a healthy core longer than the limit.
     fn check_progress(&mut self, ledger: &Ledger, now: SimTime) -> Result<(), String> {
         self.next_check = now + CHECK_INTERVAL;
-        if ledger.image.security.quotas().any(|(_, quotas)| quotas.contains_key(&QuotaKind::ProducerByteRate)) {
+        if ledger.metadata.image.security.quotas().any(|(_, quotas)| quotas.contains_key(&QuotaKind::ProducerByteRate))
+        {
             self.quota_at = Some(now);
         }
         let has_quota = self.quota_at.is_some_and(|at| now <= at + CATCH_UP);
@@ -70,7 +71,11 @@ impl ProgressUnderMinorityFault {
             if now < invoked + CHECK_INTERVAL {
                 continue;
             }
-            match if has_quota { CoreStatus::Missing } else { ledger.core_status(*tp, self.hosts[writer], now) } {
+            match if has_quota {
+                CoreStatus::Missing
+            } else {
+                ledger.availability().core_status(*tp, self.hosts[writer], now)
+            } {
                 CoreStatus::Missing => drop(self.progress_at.insert(*flow, now)),
                 CoreStatus::CatchingUp => drop(self.catching_up_at.insert(*flow, now)),
                 CoreStatus::Ready => {}
@@ -78,7 +83,7 @@ impl ProgressUnderMinorityFault {
             let since = self.progress_at.get(flow).copied().unwrap_or(SimTime::START).max(invoked);
             let ready_at =
                 self.catching_up_at.get(flow).copied().unwrap_or(SimTime::START).clamp(since, since + CATCH_UP);
-            if now > ready_at + STALL_MAX + self.extra_lag + ledger.failover_allowance {
+            if now > ready_at + STALL_MAX + self.extra_lag + ledger.setup.failover_allowance {
                 let seconds = in_seconds(now - since);
                 return Err(format!(
                     "{tp} has sent a producer no acknowledgement for {seconds:.1} s, and {tag} is pending"
@@ -94,7 +99,7 @@ impl ProgressUnderMinorityFault {
             ClientEvent::SendInvoked { tag, .. } if ledger.client_transactions.transaction_of(*tag).is_some() => {}
             ClientEvent::SendInvoked { to, tag, safe: true, .. } => {
                 self.hosts.insert(tag.writer, host);
-                let flow = (ledger.resolve_topic_id(to).by_id(), tag.writer);
+                let flow = (ledger.metadata.resolve_topic_id(to).by_id(), tag.writer);
                 // An idle period ends a run of failed sends.
                 let is_idle = self.waiting.get(&flow).is_none_or(|records| records.is_empty());
                 if is_idle && self.failing.get(&flow).is_some_and(|(_, last)| at > *last + BACKOFF) {
@@ -130,7 +135,7 @@ impl Check for ProgressUnderMinorityFault {
             observed.event
         {
             for flow in self.waiting.keys() {
-                if ledger.waits_for_session_expiry(flow.0, BrokerId(*broker), observed.at) {
+                if ledger.availability().waits_for_session_expiry(flow.0, BrokerId(*broker), observed.at) {
                     self.progress_at.insert(*flow, observed.at);
                 }
             }

@@ -45,7 +45,7 @@ struct SlowDisksStayInService {
 }
 
 fn shortest(ledger: &Ledger, key: BrokerKey<Duration>) -> Duration {
-    ledger.property_range(key).0
+    ledger.setup.property_range(key).0
 }
 
 fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
@@ -55,7 +55,9 @@ fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), 
             let failed = exchange.answers().into_iter().find(|entry| entry.error() == ErrorCode::KafkaStorageError);
             failed.map_or(Ok(()), |entry| Err(format!("{exchange} got a storage error for {entry} from a slow disk")))
         }
-        AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) if !ledger.has_heavy_load => {
+        AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. })
+            if !ledger.setup.has_heavy_load =>
+        {
             let lag_max = shortest(ledger, broker_keys::REPLICA_LAG_TIME_MAX_MS);
             let had_time = lag_max >= CATCH_UP_TIME + CATCH_UP_DELAYS * ledger.health.delay_max()
                 && is_calm_since(ledger.now.saturating_sub(lag_max));
@@ -68,14 +70,17 @@ fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), 
 
 impl SlowDisksStayInService {
     fn check_hung(&self, ledger: &Ledger) -> Result<(), String> {
-        let Some(((_, _, before), began_at)) = ledger.new_record.as_ref().zip(self.began_at) else { return Ok(()) };
+        let Some(((_, _, before), began_at)) = ledger.metadata.new_record.as_ref().zip(self.began_at) else {
+            return Ok(());
+        };
         let hung_for = if self.active.is_empty() { self.ended_at } else { ledger.now } - began_at;
         // The broker's clock may be fast.
         if hung_for + hung_for / 4 >= shortest(ledger, broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS) {
             return Ok(());
         }
         let count = |image: &Image, id: i32| image.broker(BrokerId(id)).map(|broker| broker.directories.len());
-        let has_lost = |id: &&i32| count(&ledger.image, **id).is_some_and(|now| Some(now) < count(before, **id));
+        let has_lost =
+            |id: &&i32| count(&ledger.metadata.image, **id).is_some_and(|now| Some(now) < count(before, **id));
         self.impaired.iter().find(has_lost).map_or(Ok(()), |id| {
             Err(format!("broker {id} fails a log directory that has hung for only {} ms", hung_for.as_millis()))
         })
@@ -95,7 +100,7 @@ impl Check for SlowDisksStayInService {
             }
             _ => {}
         }
-        let only_fault = ledger.faults.keys().next().filter(|_| ledger.faults.len() == 1);
+        let only_fault = ledger.faults.counts.keys().next().filter(|_| ledger.faults.counts.len() == 1);
         match only_fault.map(|kind| kind.effects().disk) {
             Some(DiskEffect::Throttled) if !self.active.is_empty() => check_throttled(ledger, observed),
             Some(DiskEffect::DirectoryHung) => self.check_hung(ledger),

@@ -43,27 +43,32 @@ struct TransactionsMeetDeadlines {
 impl Phase {
     /// Returns the time since which the coordinator of `log` has had all that it needs to complete the transaction.
     fn completable_since(&self, ledger: &Ledger, log: TopicPartition, stored: &TransactionMetadata) -> Option<SimTime> {
-        let leader = |tp| ledger.image.partition(tp)?.leader;
+        let leader = |tp| ledger.metadata.image.partition(tp)?.leader;
         let coordinator = leader(log)?;
-        let all_marked_at =
-            ledger.partitions_of(stored).map(|tp| self.marked_at(ledger, log, tp)).max().unwrap_or(SimTime::NEVER);
-        let mut since = self.began_at.max(ledger.committing_since(log).min(all_marked_at));
-        since = since.max(ledger.writable_since(log));
-        for tp in ledger.partitions_of(stored) {
-            let marked_at = self.marked_at(ledger, log, tp).max(ledger.writable_since(tp));
+        let all_marked_at = ledger
+            .metadata
+            .partitions_of(stored)
+            .map(|tp| self.marked_at(ledger, log, tp))
+            .max()
+            .unwrap_or(SimTime::NEVER);
+        let mut since = self.began_at.max(ledger.availability().committing_since(log).min(all_marked_at));
+        since = since.max(ledger.availability().writable_since(log));
+        for tp in ledger.metadata.partitions_of(stored) {
+            let marked_at = self.marked_at(ledger, log, tp).max(ledger.availability().writable_since(tp));
             let parties = [coordinator, leader(tp)?];
             if !parties.iter().all(|broker| has_known_leaders(ledger, *broker, [log, tp])) {
                 return None;
             }
-            since =
-                since.max(ledger.committing_since(tp).min(marked_at)).max(ledger.health.undisturbed_since(&parties));
+            since = since
+                .max(ledger.availability().committing_since(tp).min(marked_at))
+                .max(ledger.health.undisturbed_since(&parties));
         }
         Some(since)
     }
 
     /// Returns when the marker of the current coordinator of `log` was committed in `tp`, or [`SimTime::NEVER`].
     fn marked_at(&self, ledger: &Ledger, log: TopicPartition, tp: TopicPartition) -> SimTime {
-        let current = ledger.image.partition(log).map(|state| state.leader_epoch.0);
+        let current = ledger.metadata.image.partition(log).map(|state| state.leader_epoch.0);
         self.markers.get(&tp).filter(|(_, epoch)| Some(epoch.0) == current).map_or(SimTime::NEVER, |(at, _)| *at)
     }
 }
@@ -71,13 +76,14 @@ impl Phase {
 /// Returns whether a broker has known the current leaders of these partitions for as long as a deadline's slack.
 fn has_known_leaders(ledger: &Ledger, broker: BrokerId, partitions: [TopicPartition; 2]) -> bool {
     let epochs = |image: &Image| partitions.map(|tp| image.partition(tp).map(|state| state.leader_epoch));
-    ledger.image_when(broker, ledger.now.saturating_sub(ledger.slack())).map(epochs) == Some(epochs(&ledger.image))
+    ledger.availability().image_when(broker, ledger.now.saturating_sub(ledger.health.slack())).map(epochs)
+        == Some(epochs(&ledger.metadata.image))
 }
 
 impl TransactionsMeetDeadlines {
     fn check_deadlines(&self, ledger: &Ledger) -> Result<(), String> {
         for (id, phase) in &self.phases {
-            let Some((stored, log)) = ledger.transactions.get(id).zip(ledger.transaction_partition(id)) else {
+            let Some((stored, log)) = ledger.transactions.get(id).zip(ledger.metadata.transaction_partition(id)) else {
                 continue;
             };
             // The next state may wait for a slow follower. Its own deadline starts when it is committed.
@@ -85,15 +91,16 @@ impl TransactionsMeetDeadlines {
                 _ if !ledger.transactions.is_in_committed_state(id) => None,
                 TransactionState::Ongoing => {
                     let timeout = Duration::from_millis(stored.timeout_ms.unsigned_abs().into());
-                    overdue(ledger, phase.began_at.max(ledger.committing_since(log)), timeout)
+                    overdue(ledger, phase.began_at.max(ledger.availability().committing_since(log)), timeout)
                 }
                 _ => phase
                     .completable_since(ledger, log, stored)
                     .and_then(|since| overdue(ledger, since, Duration::ZERO)),
             };
             let is_excused = || {
-                ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite)
-                    || ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState)
+                ledger.transactions.is_incomplete && ledger.exemptions.grant(Exemption::UnreportedWrite)
+                    || ledger.excuses().has_id_lost_state(id)
+                        && ledger.exemptions.grant(Exemption::LostTransactionState)
             };
             if let Some(late) = late.filter(|_| !is_excused()) {
                 return Err(format!("the transaction of {id} has stayed {} {late}", stored.state));
@@ -114,7 +121,7 @@ impl Check for TransactionsMeetDeadlines {
                 self.phases.insert(change.id.clone(), Phase { began_at: observed.at, markers: SortedMap::new() });
             }
         }
-        for (tp, batch) in &ledger.newly_committed {
+        for (tp, batch) in &ledger.committed.new_batches {
             let Some(marker) = batch.marker() else { continue };
             let has_producer = |id: &str| ledger.transactions.get(id).is_some_and(|it| it.producer == batch.producer());
             for (_, phase) in self.phases.iter_mut().filter(|(id, _)| has_producer(id)) {

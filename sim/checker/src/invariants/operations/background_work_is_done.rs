@@ -55,11 +55,11 @@ impl Check for BackgroundWorkIsDone {
         self.next_at = ledger.now + SECOND;
         let mut due = DueWork::new();
         self.logs.list(ledger, &mut due);
-        for (tp, state) in ledger.image.partitions() {
+        for (tp, state) in ledger.metadata.image.partitions() {
             list_elections(ledger, tp, state, &mut due);
             list_replication(ledger, tp, state, &mut due);
         }
-        if ledger.has_exact_clocks() && !ledger.has_service() {
+        if ledger.clocks.are_exact() && !ledger.setup.has_service() {
             list_expiries(ledger, &mut due);
         }
         let before = std::mem::take(&mut self.listed_at);
@@ -77,38 +77,47 @@ impl Check for BackgroundWorkIsDone {
 fn list_elections(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, due: &mut DueWork) {
     let preferred = state.replicas[0];
     let epoch = i64::from(state.partition_epoch.0);
-    let mut add =
-        |what, timeout| due.push((((preferred, tp), what, epoch), ledger.deciding_since(&[], BrokerId(-1)), timeout));
+    let mut add = |what, timeout| {
+        due.push((((preferred, tp), what, epoch), ledger.availability().deciding_since(&[], BrokerId(-1)), timeout))
+    };
     if state.is_reassigning() && target_replicas(state).all(|id| state.isr.contains(&id)) {
         add("had its reassignment completed", Duration::ZERO);
     }
-    let balances = || ledger.node_properties.values().all(|it| it.value(broker_keys::AUTO_LEADER_REBALANCE_ENABLE));
+    let balances =
+        || ledger.setup.node_properties.values().all(|it| it.value(broker_keys::AUTO_LEADER_REBALANCE_ENABLE));
     if state.leader != Some(preferred) && state.isr.contains(&preferred) && balances() {
-        let (_, seconds) = ledger.property_range(broker_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS);
+        let (_, seconds) = ledger.setup.property_range(broker_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS);
         add("been elected as the preferred leader", config_span(seconds.saturating_mul(1_000)));
     }
 }
 
 fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, due: &mut DueWork) {
-    let Some((leader, log)) = state.leader.and_then(|id| Some((id, ledger.replica(id, tp)?))) else { return };
+    let Some((leader, log)) = state.leader.and_then(|id| Some((id, ledger.nodes.replica(id, tp)?))) else { return };
     for &id in &state.replicas {
-        let offsets = ledger.replica(id, tp).map(|it| (it.log_start_offset, it.high_watermark, it.log_end_offset));
+        let offsets =
+            ledger.nodes.replica(id, tp).map(|it| (it.log_start_offset, it.high_watermark, it.log_end_offset));
         let (start, high_watermark, end) = offsets.unwrap_or_default();
         // A log that restarts at an offset has its high watermark there, without an event.
         let high_watermark = high_watermark.max(start);
         let (what, position) = match state.isr.contains(&id) {
-            false if ledger.is_throttled() || !ledger.image.is_online(state, id) => continue,
+            false if ledger.metadata.is_throttled() || !ledger.metadata.image.is_online(state, id) => continue,
             false => ("caught up and joined the ISR", end),
             true if start < log.log_start_offset => ("adopted its leader's log start offset", start),
             true if high_watermark < log.high_watermark => ("adopted its leader's high watermark", high_watermark),
             true if end < log.log_end_offset => ("fetched its leader's records", end),
             true => continue,
         };
-        if ledger.has_heavy_load || ledger.health.has_corruption || ledger.is_exposed(tp) || !ledger.image.is_active(id)
+        if ledger.setup.has_heavy_load
+            || ledger.health.has_corruption
+            || ledger.guarantees.is_exposed(tp)
+            || !ledger.metadata.image.is_active(id)
         {
             continue;
         }
-        let since = ledger.leading_since(leader, tp).max(ledger.deciding_since(&[leader, id], BrokerId(-1)));
+        let since = ledger
+            .availability()
+            .leading_since(leader, tp)
+            .max(ledger.availability().deciding_since(&[leader, id], BrokerId(-1)));
         due.push((((id, tp), what, position.0), since, SECOND + reconnection_time(ledger)));
     }
 }
@@ -116,29 +125,33 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
 /// Returns how long a broker may wait on a connection that an earlier fault has left half open.
 fn reconnection_time(ledger: &Ledger) -> Duration {
     let has_had_fault = ledger.health.all_undisturbed_since() > SimTime::START;
-    if has_had_fault { ledger.property_range(broker_keys::REPLICA_SOCKET_TIMEOUT_MS).1 } else { Duration::ZERO }
+    if has_had_fault { ledger.setup.property_range(broker_keys::REPLICA_SOCKET_TIMEOUT_MS).1 } else { Duration::ZERO }
 }
 
 fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
-    let longest = |key: BrokerKey<u64>| ledger.property_range(key).1;
+    let longest = |key: BrokerKey<u64>| ledger.setup.property_range(key).1;
     let mut add = |tp: Option<TopicPartition>, what, position, since: SimTime, timeout_ms| {
-        let Some((tp, leader)) = tp.and_then(|tp| Some((tp, ledger.image.partition(tp)?.leader?))) else { return };
-        if !ledger.has_loss(tp) {
-            let since = since.max(ledger.committing_since(tp)).max(ledger.injected_at.unwrap_or(SimTime::START));
+        let Some((tp, leader)) = tp.and_then(|tp| Some((tp, ledger.metadata.image.partition(tp)?.leader?))) else {
+            return;
+        };
+        if !ledger.losses.has_loss(tp) {
+            let since = since
+                .max(ledger.availability().committing_since(tp))
+                .max(ledger.faults.error_injected_at.unwrap_or(SimTime::START));
             due.push((((leader, tp), what, position), since, config_span(timeout_ms)));
         }
     };
     for (id, stored) in
         ledger.transactions.all().filter(|(_, it)| !is_in_progress(it) && !ledger.transactions.is_incomplete)
     {
-        let tp = ledger.transaction_partition(id);
+        let tp = ledger.metadata.transaction_partition(id);
         let timeout_ms = longest(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.in_millis());
         add(tp, "removed an idle transactional id", stored.last_update.0, SimTime::START, timeout_ms);
     }
     for (name, group) in &ledger.sessions.groups {
         let spoke_at = group.members.values().map(|member| member.spoke_at).fold(group.changed_at, SimTime::max);
         let empty_since = spoke_at + group.session_timeout + 2 * group.rebalance_timeout;
-        if empty_since > ledger.now || ledger.has_transactions_in_progress() {
+        if empty_since > ledger.now || ledger.contents().has_transactions_in_progress() {
             continue;
         }
         let mut records = ledger.groups.records_of(name).rev();
@@ -149,7 +162,13 @@ fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
                 + longest(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS.in_millis());
             // A new coordinator first waits for the sessions of the members that it has loaded.
             let timeout_ms = timeout_ms + whole_millis(empty_since - spoke_at);
-            add(ledger.offsets_partition(name), "removed the offsets of an empty group", end.0, spoke_at, timeout_ms);
+            add(
+                ledger.metadata.offsets_partition(name),
+                "removed the offsets of an empty group",
+                end.0,
+                spoke_at,
+                timeout_ms,
+            );
         }
     }
 }
@@ -171,7 +190,7 @@ mod tests {
         let written = || {
             let mut fixture = Fixture::new(INVARIANT).cluster();
             let properties = Properties::new().with("log.flush.interval.ms", "5000").unwrap();
-            fixture.ledger.node_properties.insert(BrokerId(1), properties);
+            fixture.ledger.setup.node_properties.insert(BrokerId(1), properties);
             after(fixture.append(1, 0, 0, 0, AppendOrigin::Leader), 1)
         };
         assert_eq!(after(written(), 5).verdict, Ok(()));

@@ -85,7 +85,7 @@ impl ChangesHaveCauses {
 
     /// Describes what a metadata record changes without a cause.
     fn uncaused(&self, ledger: &Ledger, record: &Record, before: &Image) -> Option<String> {
-        let is_requested = |api| self.has_tenants || ledger.has_service() || self.undecided.get(&api) > Some(&0);
+        let is_requested = |api| self.has_tenants || ledger.setup.has_service() || self.undecided.get(&api) > Some(&0);
         let tp = match record {
             Record::Config { resource: ConfigResource::Topic(topic), name, .. } => {
                 let is_new = before.topic_by_name(topic)?.partition_count() == 0;
@@ -101,11 +101,11 @@ impl ChangesHaveCauses {
             _ => return None,
         };
         let old = before.partition(tp)?;
-        let new = ledger.image.partition(tp)?;
+        let new = ledger.metadata.image.partition(tp)?;
         if !target_replicas(old).eq(target_replicas(new)) && !is_requested(api::ALTER_PARTITION_REASSIGNMENTS) {
             return Some(format!("{tp} gets other replicas"));
         }
-        if self.is_ending || ledger.is_quorum_restored() || old.unclean_leader(record).is_some() {
+        if self.is_ending || ledger.metadata.is_quorum_restored() || old.unclean_leader(record).is_some() {
             return None;
         }
         let is_healthy =
@@ -115,37 +115,41 @@ impl ChangesHaveCauses {
             return Some(format!("{tp}: the controller removes broker {id} from the ISR"));
         }
         let deposed = old.leader.filter(|id| new.leader != Some(*id) && new.isr.contains(id))?;
-        let balances = ledger.node_properties.values().any(|it| it.value(broker_keys::AUTO_LEADER_REBALANCE_ENABLE));
+        let balances =
+            ledger.setup.node_properties.values().any(|it| it.value(broker_keys::AUTO_LEADER_REBALANCE_ENABLE));
         let is_balancing = new.leader == new.preferred_leader() && (balances || is_requested(api::ELECT_LEADERS));
-        (!is_balancing && !ledger.was_corrupt(deposed, tp))
+        (!is_balancing && !ledger.corruption.was_corrupt(deposed, tp))
             .then(|| format!("{tp}: broker {deposed} loses its leadership"))
     }
 
     fn may_fence(&self, ledger: &Ledger, broker: BrokerId) -> bool {
-        let (shortest, longest) = ledger.property_range(broker_keys::BROKER_SESSION_TIMEOUT_MS.in_millis());
+        let (shortest, longest) = ledger.setup.property_range(broker_keys::BROKER_SESSION_TIMEOUT_MS.in_millis());
         // `buggify!` can triple the interval between two heartbeats.
-        let silence = 3 * ledger.property_range(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS).1 + 2 * margin(ledger);
-        let since = ledger.deciding_since(&[broker], BrokerId(-1));
+        let silence = 3 * ledger.setup.property_range(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS).1 + 2 * margin(ledger);
+        let since = ledger.availability().deciding_since(&[broker], BrokerId(-1));
         self.is_ending
-            || ledger.has_heavy_load
+            || ledger.setup.has_heavy_load
             || silence >= config_span(shortest)
-            || since + config_span(longest) + ledger.slack() >= ledger.now
+            || since + config_span(longest) + ledger.health.slack() >= ledger.now
     }
 
     /// A follower that was at the end of the log falls behind only if something has kept it from fetching again.
     fn may_shrink(&self, ledger: &Ledger, (leader, tp, follower): (BrokerId, TopicPartition, BrokerId)) -> bool {
-        let (shortest, longest) = ledger.property_range(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis());
+        let (shortest, longest) = ledger.setup.property_range(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis());
         let Some(Some(caught_up_at)) = self.caught_up.get(&(leader, tp, follower)) else { return true };
-        if ledger.has_exact_clocks() && ledger.now + Duration::from_millis(1) < *caught_up_at + config_span(shortest) {
+        if ledger.clocks.are_exact() && ledger.now + Duration::from_millis(1) < *caught_up_at + config_span(shortest) {
             return false;
         }
-        let silence = ledger.property_range(broker_keys::REPLICA_FETCH_WAIT_MAX_MS).1 + margin(ledger);
-        let since = ledger.deciding_since(&[leader, follower], BrokerId(-1)).max(ledger.health.metadata_changed_at);
+        let silence = ledger.setup.property_range(broker_keys::REPLICA_FETCH_WAIT_MAX_MS).1 + margin(ledger);
+        let since = ledger
+            .availability()
+            .deciding_since(&[leader, follower], BrokerId(-1))
+            .max(ledger.health.metadata_changed_at);
         self.is_ending
-            || ledger.has_heavy_load
+            || ledger.setup.has_heavy_load
             || ledger.health.has_corruption
             || silence >= config_span(shortest)
-            || since + 2 * config_span(longest) + ledger.slack() >= ledger.now
+            || since + 2 * config_span(longest) + ledger.health.slack() >= ledger.now
             || ledger.health.undisturbed_since(&[leader, follower]) >= *caught_up_at
     }
 
@@ -163,7 +167,7 @@ impl ChangesHaveCauses {
                 return (!self.may_fence(ledger, *broker_id)).then(|| format!("broker {broker_id} is fenced"));
             }
             AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) => {
-                let is_at_end = *fetch_offset >= ledger.replica(node, *partition)?.log_end_offset;
+                let is_at_end = *fetch_offset >= ledger.nodes.replica(node, *partition)?.log_end_offset;
                 self.caught_up.insert((node, *partition, *follower), is_at_end.then_some(ledger.now));
             }
             AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) => {
@@ -179,7 +183,7 @@ impl ChangesHaveCauses {
             }
             _ => {}
         }
-        ledger.new_record.as_ref().and_then(|(_, record, before)| self.uncaused(ledger, record, before))
+        ledger.metadata.new_record.as_ref().and_then(|(_, record, before)| self.uncaused(ledger, record, before))
     }
 }
 
@@ -198,7 +202,7 @@ mod tests {
 
     fn cluster() -> Fixture {
         let mut fixture = Fixture::new(INVARIANT).cluster();
-        fixture.ledger.untagged_topics = Some(SortedSet::new());
+        fixture.ledger.setup.untagged_topics = Some(SortedSet::new());
         fixture
     }
 

@@ -53,14 +53,14 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         _ => return Ok(()),
     };
     // A deposed controller may answer from old metadata if it has nothing to write.
-    let is_current = ledger.deciding_since(&[exchange.broker], BrokerId(-1)) < exchange.sent_at;
-    let oldest = ledger.image_when(exchange.broker, exchange.sent_at).filter(|_| is_current);
+    let is_current = ledger.availability().deciding_since(&[exchange.broker], BrokerId(-1)) < exchange.sent_at;
+    let oldest = ledger.availability().image_when(exchange.broker, exchange.sent_at).filter(|_| is_current);
     for entry in exchange.answers().iter().filter(|entry| entry.fields.has("error_code")) {
-        let images = || ledger.images_back_to(oldest.map_or(MetadataOffset(0), Image::offset));
+        let images = || ledger.metadata.images_back_to(oldest.map_or(MetadataOffset(0), Image::offset));
         let is_always = |result| images().all(|image| agrees(image, exchange, entry) == Some(result));
         let must_change = exchange.is(&REFUSING_REPEATS) && entry.error().is_none();
         if (is_always(false) || must_change && is_always(true))
-            && !ledger.excuses_answer(exchange, AnswerSource::Metadata)
+            && !ledger.excuses().covers_answer(exchange, AnswerSource::Metadata)
         {
             return Err(format!("{exchange} got {} for {entry}, which the metadata contradicts", entry.error()));
         }
@@ -69,10 +69,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 }
 
 fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
-    if *exchange.stage() == RequestStage::Sent || ledger.health.has_had_quotas || ledger.has_heavy_load {
+    if *exchange.stage() == RequestStage::Sent || ledger.health.has_had_quotas || ledger.setup.has_heavy_load {
         return Ok(());
     }
-    let mut since = ledger.deciding_since(&[], BrokerId(-1)).max(ledger.health.all_undisturbed_since());
+    let mut since = ledger.availability().deciding_since(&[], BrokerId(-1)).max(ledger.health.all_undisturbed_since());
     // A fault may have left the request, or the one that the broker forwards, on a dead connection.
     if ledger.health.all_undisturbed_since() > SimTime::START
         && since + (ledger.now - exchange.sent_at) > exchange.sent_at
@@ -81,9 +81,10 @@ fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
     }
     if exchange.is(&[api::DELETE_RECORDS]) {
         // It also waits for the replicas outside the ISR, which may be throttled.
-        for tp in exchange.requested().iter().filter_map(|entry| entry.partition_in(&ledger.image)) {
-            let is_full = ledger.image.partition(tp).is_some_and(|state| state.isr.len() == state.replicas.len());
-            since = since.max(if is_full { ledger.committing_since(tp) } else { ledger.now });
+        for tp in exchange.requested().iter().filter_map(|entry| entry.partition_in(&ledger.metadata.image)) {
+            let is_full =
+                ledger.metadata.image.partition(tp).is_some_and(|state| state.isr.len() == state.replicas.len());
+            since = since.max(if is_full { ledger.availability().committing_since(tp) } else { ledger.now });
         }
     }
     let late = overdue(ledger, since.max(exchange.sent_at), SECOND);
@@ -92,8 +93,10 @@ fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
 
 fn check_deletion(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
     for entry in exchange.answers() {
-        let Some((tp, sent)) = entry.partition_in(&ledger.image).zip(exchange.request_for(&entry)) else { continue };
-        let is_leading = ledger.leading_since(exchange.broker, tp) < exchange.sent_at;
+        let Some((tp, sent)) = entry.partition_in(&ledger.metadata.image).zip(exchange.request_for(&entry)) else {
+            continue;
+        };
+        let is_leading = ledger.availability().leading_since(exchange.broker, tp) < exchange.sent_at;
         let committed = ledger.health.high_watermark_at(exchange.broker, tp, exchange.sent_at).filter(|_| is_leading);
         let Some(committed) = committed else { continue };
         let before = Some(sent.number("offset")).filter(|offset| *offset != -1).unwrap_or(committed.0);

@@ -33,12 +33,12 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let leader = observed.broker;
     let violation =
         |reason: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {reason}"));
-    let Some(replica) = ledger.replica(leader, *partition) else { return violation("but has no log".into()) };
+    let Some(replica) = ledger.nodes.replica(leader, *partition) else { return violation("but has no log".into()) };
     // A group coordinator waits for its last record, which may be anywhere in a batch.
     let batch = replica.log.containing(*base_offset);
     // Producer state outlives retention: a leader detects the retry of a batch that was deleted before it
     // replicated the log.
-    let is_deleted = ledger.deleted.get(partition).is_some_and(|deleted| deleted > last_offset);
+    let is_deleted = ledger.committed.deleted.get(partition).is_some_and(|deleted| deleted > last_offset);
     if batch.is_none() && !(*duplicate && is_deleted && replica.log_start_offset > *last_offset) {
         return violation("which is not in its log".into());
     }
@@ -52,7 +52,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         return violation(format!("appended in leader epoch {leader_epoch}, but now leads in {:?}", replica.leading));
     }
     // Brokers that have applied the topic's deletion no longer have a copy.
-    if ledger.is_topic_deleted(*partition) {
+    if ledger.metadata.is_topic_deleted(*partition) {
         return Ok(());
     }
     // A retry may be acknowledged much later. Replicas added since then do not have a batch that was deleted in the
@@ -62,14 +62,15 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     // a power loss, or because recovery truncated its log at a corrupt batch.
     let holds = |(id, other): &(&BrokerId, &Replica)| {
         (other.lost_data && *last_offset < other.lost_below)
-            || ledger.lost_to_corruption(**id, *partition, *last_offset)
+            || ledger.corruption.has_destroyed(**id, *partition, *last_offset)
             || other.log.containing(*base_offset).is_some_and(|held| held.crc == batch.crc)
     };
     let replicas = ledger.nodes.iter().filter_map(|(id, node)| Some((id, node.replicas.get(partition)?)));
     // A leader that has not seen a reassignment yet still counts the in-sync replicas that it has removed.
-    let removed = replica.isr.iter().filter_map(|id| Some((id, ledger.unassigned_replica(*id, *partition)?)));
+    let removed =
+        replica.isr.iter().filter_map(|id| Some((id, ledger.replication().unassigned_replica(*id, *partition)?)));
     let holders = replicas.chain(removed).filter(holds).map(|(id, _)| id).collect::<SortedSet<_>>().len();
-    let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.min_isr_lower_bound(*partition));
+    let needed = ledger.min_isr.reported(*partition).unwrap_or(1).max(ledger.min_isr.lower_bound(*partition));
     if holders < needed {
         return violation(format!("which is on {holders} replicas, but {needed} are required"));
     }

@@ -67,19 +67,20 @@ struct CommittedCopiesSurvive {
 
 /// Returns whether a replica has an intact copy of a committed batch.
 fn has_batch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
-    let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
-    let is_corrupt = ledger.is_corrupt_at(broker, tp, batch.base_offset);
+    let held = ledger.nodes.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
+    let is_corrupt = ledger.corruption.is_corrupt_at(broker, tp, batch.base_offset);
     held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch) && !is_corrupt
 }
 
 /// Returns whether a replica has the records of a batch under a corrupt leader epoch, which the CRC does not cover, or
 /// as the first attempt of that retry. A follower that truncates there fetches the same records again.
 fn has_under_other_epoch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
-    let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
+    let held = ledger.nodes.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
     held.is_some_and(|held| {
         held.crc == batch.crc
             && (held.leader_epoch < batch.leader_epoch
-                || held.leader_epoch > batch.leader_epoch && ledger.is_corrupt_at(broker, tp, batch.base_offset))
+                || held.leader_epoch > batch.leader_epoch
+                    && ledger.corruption.is_corrupt_at(broker, tp, batch.base_offset))
     })
 }
 
@@ -91,9 +92,9 @@ fn committed_batches(
     deleted: Offset,
     from: Offset,
 ) -> impl Iterator<Item = Batch> {
-    let kept = ledger.committed.get(&tp).map(|committed| committed.log.between(from.max(deleted), Offset(i64::MAX)));
-    let given_up = ledger.unrequested_loss(tp).iter().filter(move |batch| batch.base_offset >= from.max(deleted));
-    let is_compacted = move |batch: &&Batch| ledger.is_compacted_away(tp, batch);
+    let kept = ledger.committed.get(tp).map(|committed| committed.log.between(from.max(deleted), Offset(i64::MAX)));
+    let given_up = ledger.losses.unrequested(tp).iter().filter(move |batch| batch.base_offset >= from.max(deleted));
+    let is_compacted = move |batch: &&Batch| ledger.compaction.is_compacted_away(tp, batch);
     let kept = kept
         .into_iter()
         .flatten()
@@ -105,7 +106,7 @@ fn committed_batches(
 impl CommittedCopiesSurvive {
     /// Returns the offset below which the current records have been deleted, taking reused offsets into account.
     fn deleted(&self, ledger: &Ledger, tp: TopicPartition) -> Offset {
-        let deleted = ledger.deleted_below(tp);
+        let deleted = ledger.committed.deleted_below(tp);
         self.reused_from.get(&tp).map_or(deleted, |reused| deleted.min(*reused))
     }
 
@@ -116,7 +117,7 @@ impl CommittedCopiesSurvive {
         (broker, tp): (BrokerId, TopicPartition),
         from: Offset,
     ) -> Result<(), String> {
-        let current_leader = ledger.image.partition(tp).and_then(|state| state.leader);
+        let current_leader = ledger.metadata.image.partition(tp).and_then(|state| state.leader);
         let Some(leader) = self.leaders.get(&(broker, tp)).copied() else {
             return Ok(());
         };
@@ -133,7 +134,7 @@ impl CommittedCopiesSurvive {
         let is_quarantined = self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= lost.base_offset);
         let was_out_of_reach = self.passed_over.contains(&(broker, tp))
             || self.lost_before_restore.get(&(broker, tp)).is_some_and(|batches| batches.contains(&lost));
-        if is_quarantined && was_out_of_reach && ledger.exempt(Exemption::QuarantinedCopy) {
+        if is_quarantined && was_out_of_reach && ledger.exemptions.grant(Exemption::QuarantinedCopy) {
             return Ok(());
         }
         let cause = match self.losses.get(&(leader, tp)) {
@@ -157,11 +158,11 @@ impl CommittedCopiesSurvive {
         (broker, tp): (BrokerId, TopicPartition),
         end: Offset,
     ) -> Result<(), String> {
-        let Some(replica) = ledger.replica(broker, tp) else { return Ok(()) };
-        let kept_below = ledger.corrupt_tail(broker, tp).map_or(replica.synced, |tail| tail.min(replica.synced));
+        let Some(replica) = ledger.nodes.replica(broker, tp) else { return Ok(()) };
+        let kept_below =
+            ledger.replication().corrupt_tail(broker, tp).map_or(replica.synced, |tail| tail.min(replica.synced));
         let is_only_copy = |batch: &Batch| {
-            batch.end() <= kept_below
-                && !ledger.nodes.keys().any(|id| *id != broker && has_batch(ledger, *id, tp, batch))
+            batch.end() <= kept_below && !ledger.nodes.ids().any(|id| id != broker && has_batch(ledger, id, tp, batch))
         };
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), end).find(is_only_copy) {
             Some(lost) => Err(format!(
@@ -175,18 +176,18 @@ impl CommittedCopiesSurvive {
 
     /// Checks the deletion of a whole replica: one that is corrupt, belongs to no topic, or could not be opened.
     fn check_deletion(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
-        let Some(state) = ledger.image.partition(tp) else { return Ok(()) };
+        let Some(state) = ledger.metadata.image.partition(tp) else { return Ok(()) };
         let is_unassigned = !state.replicas.contains(&broker);
         // The records of a log that cannot be opened can be recovered from its quarantined copy.
         let is_kept = self.quarantined.get(&(broker, tp)) == Some(&Offset::ZERO)
-            && (is_unassigned || ledger.is_corrupt(broker, tp));
+            && (is_unassigned || ledger.corruption.is_corrupt(broker, tp));
         // Until an unclean election shows it, a former replica cannot know that the new ones have lost their data.
-        let is_unaware = is_unassigned && ledger.is_exposed(tp) && !ledger.has_loss(tp);
+        let is_unaware = is_unassigned && ledger.guarantees.is_exposed(tp) && !ledger.losses.has_loss(tp);
         let is_only_copy =
-            |batch: &Batch| !ledger.nodes.keys().any(|id| *id != broker && has_batch(ledger, *id, tp, batch));
+            |batch: &Batch| !ledger.nodes.ids().any(|id| id != broker && has_batch(ledger, id, tp, batch));
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), Offset::ZERO).find(is_only_copy) {
-            Some(_) if is_kept && ledger.exempt(Exemption::QuarantinedCopy) => Ok(()),
-            Some(_) if is_unaware && ledger.exempt(Exemption::ExceededTolerance) => Ok(()),
+            Some(_) if is_kept && ledger.exemptions.grant(Exemption::QuarantinedCopy) => Ok(()),
+            Some(_) if is_unaware && ledger.exemptions.grant(Exemption::ExceededTolerance) => Ok(()),
             Some(lost) => Err(format!(
                 "{tp}: broker {broker} deletes its log with committed offset {}, which no other replica has",
                 lost.base_offset
@@ -198,8 +199,9 @@ impl CommittedCopiesSurvive {
     /// Clears the exemptions of replicas in the ISR, and the losses that they have made up for.
     fn isr_changed(&mut self, ledger: &Ledger, tp: TopicPartition, isr: &SortedSet<BrokerId>) {
         self.passed_over.retain(|(broker, passed_over)| *passed_over != tp || !isr.contains(broker));
-        let leader = ledger.image.partition(tp).and_then(|state| state.leader);
-        let is_full = ledger.image.partition(tp).is_some_and(|state| state.replicas.iter().all(|id| isr.contains(id)));
+        let leader = ledger.metadata.image.partition(tp).and_then(|state| state.leader);
+        let is_full =
+            ledger.metadata.image.partition(tp).is_some_and(|state| state.replicas.iter().all(|id| isr.contains(id)));
         for broker in isr {
             if is_full || Some(*broker) != leader {
                 self.losses.remove(&(*broker, tp));
@@ -210,7 +212,9 @@ impl CommittedCopiesSurvive {
     /// Passes over the replicas outside the LastKnownELR if the latest metadata record is an unclean election, unless
     /// the LastKnownELR is empty or has lost a disk.
     fn record_election(&mut self, ledger: &Ledger) {
-        let Some((_, record @ Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
+        let Some((_, record @ Record::PartitionChange { topic_id, partition, .. }, before)) =
+            &ledger.metadata.new_record
+        else {
             return;
         };
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
@@ -227,7 +231,7 @@ impl CommittedCopiesSurvive {
     }
 
     fn record_loss(&mut self, ledger: &Ledger, broker: BrokerId, loss: Loss) {
-        let replicas = ledger.nodes.get(&broker).into_iter().flat_map(|node| &node.replicas);
+        let replicas = ledger.nodes.get(broker).into_iter().flat_map(|node| &node.replicas);
         let lossy = replicas.filter(|(_, replica)| loss != Loss::Power || replica.log_end_offset > replica.synced);
         self.losses.extend(lossy.map(|(tp, _)| ((broker, *tp), loss)));
     }
@@ -262,8 +266,8 @@ impl Check for CommittedCopiesSurvive {
             AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored }) => {
                 let broker = BrokerId(*broker);
                 self.record_loss(ledger, broker, Loss::Restore);
-                for (tp, _) in ledger.image.partitions() {
-                    let lacked = ledger.unrequested_loss(tp).iter().filter(|it| !has_batch(ledger, broker, tp, it));
+                for (tp, _) in ledger.metadata.image.partitions() {
+                    let lacked = ledger.losses.unrequested(tp).iter().filter(|it| !has_batch(ledger, broker, tp, it));
                     self.lost_before_restore.entry((broker, tp)).or_default().extend(lacked);
                 }
                 Ok(())
@@ -284,18 +288,18 @@ impl Check for CommittedCopiesSurvive {
             }
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
                 self.leaders.remove(&(observed.broker, *partition));
-                let state = ledger.image.partition(*partition).map(|state| state.leader_recovery_state);
+                let state = ledger.metadata.image.partition(*partition).map(|state| state.leader_recovery_state);
                 if state == Some(LeaderRecoveryState::Recovering) {
                     self.reused_from.insert(*partition, *leader_epoch_start_offset);
                     self.passed_over.extend(self.failed.iter().filter(|(_, failed)| failed == partition));
-                    let waits_for_none = ledger.permits_unclean_election(*partition);
+                    let waits_for_none = ledger.replication().permits_unclean_election(*partition);
                     let ignored =
-                        ledger.nodes.keys().filter(|id| waits_for_none || ledger.image.broker(**id).is_none());
-                    self.passed_over.extend(ignored.map(|id| (*id, *partition)));
+                        ledger.nodes.ids().filter(|id| waits_for_none || ledger.metadata.image.broker(*id).is_none());
+                    self.passed_over.extend(ignored.map(|id| (id, *partition)));
                 }
                 // Records that the new leader deleted as a follower also count as deleted.
                 if let (Some(reused), Some(replica)) =
-                    (self.reused_from.get_mut(partition), ledger.replica(observed.broker, *partition))
+                    (self.reused_from.get_mut(partition), ledger.nodes.replica(observed.broker, *partition))
                 {
                     *reused = (*reused).max(replica.log_start_offset);
                 }
@@ -316,7 +320,7 @@ impl Check for CommittedCopiesSurvive {
             // Records that the leader deletes count as deleted, regardless of the other replicas' log start offsets.
             AnyEvent::Log(LogEvent::StartAdvanced { partition, to, .. }) => {
                 let leads =
-                    ledger.replica(observed.broker, *partition).is_some_and(|replica| replica.leading.is_some());
+                    ledger.nodes.replica(observed.broker, *partition).is_some_and(|replica| replica.leading.is_some());
                 if let Some(reused) = self.reused_from.get_mut(partition).filter(|_| leads) {
                     *reused = (*reused).max(*to);
                 }
@@ -490,7 +494,7 @@ mod tests {
     fn check_requires_quarantine_when_broker_was_unregistered_during_election() {
         let returns = || {
             let fixture = fixture().append(2, 0, 0, 7, AppendOrigin::Follower);
-            let broker_epoch = fixture.ledger.image.broker(BrokerId(3)).expect("broker 3 is registered").epoch;
+            let broker_epoch = fixture.ledger.metadata.image.broker(BrokerId(3)).expect("broker 3 is registered").epoch;
             let fixture = fixture.record(Record::UnregisterBroker { broker_id: BrokerId(3), broker_epoch });
             follows(fixture.record(elected(2, Some(LeaderRecoveryState::Recovering))).lead(2, 1, 1), 3, 2)
         };

@@ -50,13 +50,13 @@ struct CrashedReplicaIsIneligible {
 impl CrashedReplicaIsIneligible {
     /// Handles the registration of a new incarnation, which inherits the exclusions of the earlier ones.
     fn registered(&mut self, ledger: &Ledger, broker: BrokerId) {
-        let Some(epoch) = ledger.image.broker(broker).map(|registration| registration.epoch) else { return };
+        let Some(epoch) = ledger.metadata.image.broker(broker).map(|registration| registration.epoch) else { return };
         let exclusions = self.excluded.iter_mut().filter(|((_, excluded), _)| *excluded == broker);
         exclusions.for_each(|(_, fetch_epoch)| *fetch_epoch = epoch);
         if !self.crashed.remove(&broker) {
             return;
         }
-        for (tp, _) in ledger.image.partitions().filter(|(_, state)| state.replicas.contains(&broker)) {
+        for (tp, _) in ledger.metadata.image.partitions().filter(|(_, state)| state.replicas.contains(&broker)) {
             self.excluded.insert((tp, broker), epoch);
         }
     }
@@ -68,7 +68,8 @@ impl CrashedReplicaIsIneligible {
         if self.excluded.get(&(*partition, *follower)) != Some(broker_epoch) {
             return;
         }
-        let high_watermark = ledger.replica(leader, *partition).map_or(Offset::ZERO, |replica| replica.high_watermark);
+        let high_watermark =
+            ledger.nodes.replica(leader, *partition).map_or(Offset::ZERO, |replica| replica.high_watermark);
         let epoch_start = self.epoch_starts.get(&(*partition, leader)).copied().unwrap_or(Offset::ZERO);
         if *fetch_offset >= high_watermark.max(epoch_start) {
             self.excluded.remove(&(*partition, *follower));
@@ -83,7 +84,7 @@ impl Check for CrashedReplicaIsIneligible {
         }
         self.changed_at = None;
         for (tp, broker) in self.excluded.keys() {
-            let Some(state) = ledger.image.partition(*tp) else { continue };
+            let Some(state) = ledger.metadata.image.partition(*tp) else { continue };
             if state.isr.contains(broker) || state.elr.contains(broker) || state.leader == Some(*broker) {
                 return Err(format!(
                     "{tp}: broker {broker} has not caught up since its crash, but the leader is {:?}, the ISR \
@@ -126,7 +127,9 @@ impl Check for CrashedReplicaIsIneligible {
                 self.stopping.remove(&(observed.broker, *partition));
             }
             // Stopping the replica of a deleted topic does not mean that the broker is shutting down.
-            AnyEvent::Replica(ReplicaEvent::Stopped { partition }) if ledger.image.partition(*partition).is_some() => {
+            AnyEvent::Replica(ReplicaEvent::Stopped { partition })
+                if ledger.metadata.image.partition(*partition).is_some() =>
+            {
                 self.stopping.insert((observed.broker, *partition));
             }
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
@@ -135,7 +138,7 @@ impl Check for CrashedReplicaIsIneligible {
             AnyEvent::Replica(event) => self.fetched(ledger, observed.broker, event),
             _ => {}
         }
-        match &ledger.new_record {
+        match &ledger.metadata.new_record {
             Some((_, Record::RegisterBroker { broker_id, incarnation_id, .. }, before)) => {
                 let known = before.broker(*broker_id).map(|registration| registration.incarnation_id);
                 if known != Some(*incarnation_id) {
@@ -146,7 +149,7 @@ impl Check for CrashedReplicaIsIneligible {
             }
             Some((_, Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. }, _)) => {
                 let id = TopicPartition { topic_id: *topic_id, partition: *partition };
-                let state = ledger.image.partition(id).map(|state| state.leader_recovery_state);
+                let state = ledger.metadata.image.partition(id).map(|state| state.leader_recovery_state);
                 if state == Some(LeaderRecoveryState::Recovering) {
                     self.excluded.remove(&(id, *leader));
                 }

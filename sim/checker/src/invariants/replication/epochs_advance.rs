@@ -39,11 +39,12 @@ impl EpochsAdvance {
     }
 
     fn check_record(ledger: &Ledger) -> Result<(), String> {
-        let Some((offset, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
+        let Some((offset, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.metadata.new_record
+        else {
             return Ok(());
         };
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-        let (Some(before), Some(after)) = (before.partition(tp), ledger.image.partition(tp)) else {
+        let (Some(before), Some(after)) = (before.partition(tp), ledger.metadata.image.partition(tp)) else {
             return Err(format!("metadata offset {offset} changes {tp}, which does not exist"));
         };
         if after.partition_epoch != before.partition_epoch.next() {

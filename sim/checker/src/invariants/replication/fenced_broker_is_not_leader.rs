@@ -31,6 +31,7 @@ impl Check for FencedBrokerIsNotLeader {
         }
         self.changed_at = None;
         let inactive: SortedSet<BrokerId> = ledger
+            .metadata
             .image
             .brokers()
             .filter(|(_, broker)| broker.fenced || broker.controlled_shutdown)
@@ -39,7 +40,7 @@ impl Check for FencedBrokerIsNotLeader {
         if inactive.is_empty() {
             return Ok(());
         }
-        for topic in ledger.image.topics() {
+        for topic in ledger.metadata.image.topics() {
             for (partition, state) in topic.partitions() {
                 if let Some(broker) = state.isr.iter().chain(&state.leader).find(|broker| inactive.contains(broker)) {
                     return Err(format!(
@@ -63,7 +64,7 @@ impl Check for FencedBrokerIsNotLeader {
                     | Record::PartitionChange { .. }
             )
         };
-        if ledger.new_record.as_ref().is_some_and(|(_, record, _)| is_relevant(record)) {
+        if ledger.metadata.new_record.as_ref().is_some_and(|(_, record, _)| is_relevant(record)) {
             self.changed_at = Some(observed.at);
         }
         Ok(())

@@ -20,10 +20,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         return Ok(());
     };
     let broker = observed.broker;
-    let committed = ledger.true_high_watermark(*partition);
+    let committed = ledger.committed.true_high_watermark(*partition);
     // A log that was reset starts at its leader's log start offset, which is committed even if no high watermark
     // event showed it.
-    let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+    let start = ledger.nodes.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
     if *high_watermark > committed.max(start) {
         return Err(format!(
             "{partition}: follower {broker} has high watermark {high_watermark}, above committed offset \

@@ -64,16 +64,16 @@ impl Check for FollowerLogIsLeaderPrefix {
                 let from = following.compared_to;
                 let to = last_offset.plus(1);
                 // A former leader may have truncated its log since it sent the fetch response.
-                let leader = ledger.replica(following.leader, *partition);
+                let leader = ledger.nodes.replica(following.leader, *partition);
                 let Some(leader) = leader.filter(|leader| leader.leading == Some(following.leader_epoch)) else {
                     return Ok(());
                 };
-                let Some(local) = ledger.replica(follower, *partition) else { return Ok(()) };
+                let Some(local) = ledger.nodes.replica(follower, *partition) else { return Ok(()) };
                 let from = from.max(leader.log_start_offset).max(local.log_start_offset);
                 for batch in local.log.between(from, to) {
                     let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
                     // The leader may be missing a batch that compaction removed completely.
-                    let is_removed = || ledger.is_compacted_away(*partition, batch);
+                    let is_removed = || ledger.compaction.is_compacted_away(*partition, batch);
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
                         return Err(format!(
                             "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \

@@ -25,16 +25,19 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         return Ok(());
     }
     let broker = observed.broker;
-    let committed = ledger.true_high_watermark(partition);
+    let committed = ledger.committed.true_high_watermark(partition);
     let reason = match ledger.matches_committed(broker, partition, to) {
         _ if to > committed => format!("only offsets below {committed} are committed"),
         // A missing batch is not served.
         Err(difference) if difference.held.is_some() => format!("holds {difference}"),
         Ok(()) | Err(_) => return Ok(()),
     };
-    let state = ledger.image.partition(partition).filter(|state| state.leader_epoch == leader_epoch);
+    let state = ledger.metadata.image.partition(partition).filter(|state| state.leader_epoch == leader_epoch);
     let knows_of_loss = state.is_some_and(|state| state.unclean_epoch == Some(leader_epoch));
-    if ledger.is_superseded(broker, partition) && !knows_of_loss && ledger.exempt(Exemption::SupersededReplica) {
+    if ledger.losses.is_superseded(broker, partition)
+        && !knows_of_loss
+        && ledger.exemptions.grant(Exemption::SupersededReplica)
+    {
         return Ok(());
     }
     Err(format!("{partition}: follower {broker} serves offsets {from} to {}, but {reason}", to.plus(-1)))

@@ -40,12 +40,12 @@ impl Leadership {
 
 /// Returns how long after its fetch a follower's lease can last. A clock may run at half its speed.
 fn lease_max(ledger: &Ledger) -> Duration {
-    let longest = |key: BrokerKey<Duration>| ledger.property_range(key).1;
+    let longest = |key: BrokerKey<Duration>| ledger.setup.property_range(key).1;
     // A broker counts whole milliseconds.
     let lease = longest(broker_keys::REPLICA_LAG_TIME_MAX_MS)
         + longest(broker_keys::REPLICA_FETCH_WAIT_MAX_MS)
         + Duration::from_millis(1);
-    if ledger.has_exact_clocks() { lease } else { lease.saturating_mul(2) }
+    if ledger.clocks.are_exact() { lease } else { lease.saturating_mul(2) }
 }
 
 impl Check for FollowersServeUnderLease {
@@ -67,7 +67,8 @@ impl Check for FollowersServeUnderLease {
             ReplicaEvent::FollowerServed { partition, leader_epoch, .. } => {
                 let leadership = self.0.entry((partition, leader_epoch)).or_default();
                 let broker = observed.broker;
-                let end = ledger.replica(broker, partition).map_or(Offset::ZERO, |replica| replica.log_end_offset);
+                let end =
+                    ledger.nodes.replica(broker, partition).map_or(Offset::ZERO, |replica| replica.log_end_offset);
                 let behind = leadership.behind_since(end).map(|since| observed.at - since);
                 let reason = if !leadership.confirmed.contains(&broker) {
                     format!("has not caught up in leader epoch {leader_epoch}")

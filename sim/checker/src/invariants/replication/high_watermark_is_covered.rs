@@ -55,7 +55,7 @@ impl Check for HighWatermarkIsCovered {
                         "{partition}: high watermark decreased from {before} to {high_watermark} on {broker}"
                     ));
                 }
-                let min_isr = ledger.min_isr_lower_bound(*partition);
+                let min_isr = ledger.min_isr.lower_bound(*partition);
                 if *effective_min_isr < min_isr {
                     return Err(format!(
                         "{partition}: leader {broker} uses min ISR {effective_min_isr}, but the topic needs {min_isr}"
@@ -67,9 +67,12 @@ impl Check for HighWatermarkIsCovered {
                          ISR {effective_min_isr}"
                     ));
                 }
-                let others = maximal_isr.iter().filter(|member| **member != broker && ledger.is_current(**member));
-                for member in others.filter(|member| !ledger.has_stale_follower_epoch(broker, *partition, **member)) {
-                    let Some(replica) = ledger.replica(*member, *partition) else { continue };
+                let others =
+                    maximal_isr.iter().filter(|member| **member != broker && ledger.replication().is_current(**member));
+                for member in
+                    others.filter(|member| !ledger.nodes.has_stale_follower_epoch(broker, *partition, **member))
+                {
+                    let Some(replica) = ledger.nodes.replica(*member, *partition) else { continue };
                     if replica.log_end_offset < *high_watermark
                         && !is_lost_to_successor(ledger, *partition, *leader_epoch, replica.log_end_offset)
                     {
@@ -92,8 +95,8 @@ impl Check for HighWatermarkIsCovered {
 
 /// A replaced leader may count a fetch from before the follower truncated for an uncleanly elected one.
 fn is_lost_to_successor(ledger: &Ledger, tp: TopicPartition, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
-    let latest = ledger.committed.get(&tp).and_then(|committed| committed.leader);
-    latest.is_some_and(|(_, latest)| leader_epoch < latest) && ledger.excuses_offset(tp, offset)
+    let latest = ledger.committed.get(tp).and_then(|committed| committed.leader);
+    latest.is_some_and(|(_, latest)| leader_epoch < latest) && ledger.excuses().covers_offset(tp, offset)
 }
 
 fn within_log(
@@ -102,7 +105,7 @@ fn within_log(
     partition: TopicPartition,
     high_watermark: Offset,
 ) -> Result<(), String> {
-    match ledger.replica(broker, partition) {
+    match ledger.nodes.replica(broker, partition) {
         Some(replica) if high_watermark > replica.log_end_offset => Err(format!(
             "{partition}: high watermark {high_watermark} on broker {broker}, whose log ends at {}",
             replica.log_end_offset

@@ -15,21 +15,23 @@ pub const INVARIANT: Invariant = Invariant {
 };
 
 fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
-    let Some(state) = ledger.image.partition(partition) else { return Ok(()) };
+    let Some(state) = ledger.metadata.image.partition(partition) else { return Ok(()) };
     // The loss is known only when the new leader starts.
-    if ledger.is_exposed(partition) && !ledger.has_leader_started(partition) {
+    if ledger.guarantees.is_exposed(partition) && !ledger.replication().has_leader_started(partition) {
         return Ok(());
     }
     // A replica in an offline log directory cannot be elected, although the directory may return with its data.
     let members = state.isr.iter().chain(&state.elr).copied();
-    let candidates: Vec<BrokerId> = members.filter(|member| ledger.image.is_online(state, *member)).collect();
-    let Some(to) = ledger.committed.get(&partition).map(|committed| committed.true_high_watermark) else {
+    let candidates: Vec<BrokerId> = members.filter(|member| ledger.metadata.image.is_online(state, *member)).collect();
+    let Some(to) = ledger.committed.get(partition).map(|committed| committed.true_high_watermark) else {
         return Ok(());
     };
-    for candidate in candidates.into_iter().filter(|candidate| ledger.is_current(*candidate)).collect::<Vec<_>>() {
-        if ledger.replica(candidate, partition).is_none() {
+    for candidate in
+        candidates.into_iter().filter(|candidate| ledger.replication().is_current(*candidate)).collect::<Vec<_>>()
+    {
+        if ledger.nodes.replica(candidate, partition).is_none() {
             // A replica needs no log if the partition is empty or all of its records were deleted.
-            if to <= ledger.deleted_below(partition) {
+            if to <= ledger.committed.deleted_below(partition) {
                 continue;
             }
             return Err(format!(
@@ -47,7 +49,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     if let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) = observed.event {
         return candidates(ledger, *partition);
     }
-    if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record {
+    if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.metadata.new_record {
         let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
         return candidates(ledger, partition);
     }

@@ -35,10 +35,10 @@ impl Check for LeaderHasDirectory {
             return Ok(());
         }
         self.changed_at = None;
-        for (tp, state) in ledger.image.partitions() {
+        for (tp, state) in ledger.metadata.image.partitions() {
             let Some(leader) = state.leader else { continue };
             let directory = directory_of(state, leader);
-            let broker = ledger.image.broker(leader);
+            let broker = ledger.metadata.image.broker(leader);
             if let (Some(directory), Some(broker)) = (directory, broker)
                 && !broker.directories.contains(&directory)
             {
@@ -58,7 +58,7 @@ impl Check for LeaderHasDirectory {
                     | Record::PartitionChange { .. }
             )
         };
-        if ledger.new_record.as_ref().is_some_and(|(_, record, _)| is_relevant(record)) {
+        if ledger.metadata.new_record.as_ref().is_some_and(|(_, record, _)| is_relevant(record)) {
             self.changed_at = Some(observed.at);
         }
         Ok(())
@@ -84,8 +84,13 @@ mod tests {
     fn check_fails_when_leader_directory_is_not_registered() {
         let verdict = |broker_id| {
             let fixture = Fixture::new(INVARIANT).cluster();
-            let leader =
-                fixture.ledger.image.partition(orders()).and_then(|state| state.leader).expect("leader is set");
+            let leader = fixture
+                .ledger
+                .metadata
+                .image
+                .partition(orders())
+                .and_then(|state| state.leader)
+                .expect("leader is set");
             let other = if leader.0 == 1 { 2 } else { 1 };
             fixture.record(placed(if broker_id == 0 { leader.0 } else { other })).record(Record::NoOp).verdict
         };

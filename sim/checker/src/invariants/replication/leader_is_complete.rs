@@ -16,11 +16,12 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         return Ok(());
     };
     // A paused broker may learn of its election after its epoch has ended. No replica follows it.
-    let is_deposed = ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
-    if is_deposed || ledger.is_topic_deleted(*partition) {
+    let is_deposed =
+        ledger.metadata.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
+    if is_deposed || ledger.metadata.is_topic_deleted(*partition) {
         return Ok(());
     }
-    let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
+    let Some(committed) = ledger.committed.get(*partition) else { return Ok(()) };
     let to = committed.true_high_watermark;
     ledger.matches_committed(observed.broker, *partition, to).map_err(|difference| {
         let broker = observed.broker;

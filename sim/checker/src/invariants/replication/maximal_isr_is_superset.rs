@@ -27,7 +27,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    let Some(state) = ledger.image.partition(*partition) else { return Ok(()) };
+    let Some(state) = ledger.metadata.image.partition(*partition) else { return Ok(()) };
     let stale = state.leader_epoch != *leader_epoch || state.leader != Some(observed.broker);
     if isr.len() < *effective_min_isr {
         return Err(format!(

@@ -33,7 +33,7 @@ impl Check for MetadataPrefixesAgree {
                 Ok(())
             }
             // After a restore, only the next image shows which history the record belongs to.
-            AnyEvent::Replica(ReplicaEvent::MetadataApplied { .. }) if ledger.is_quorum_restored() => Ok(()),
+            AnyEvent::Replica(ReplicaEvent::MetadataApplied { .. }) if ledger.metadata.is_quorum_restored() => Ok(()),
             AnyEvent::Controller(ControllerEvent::Applied { offset, record })
             | AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, record }) => {
                 let (first, known) = self.records.entry(*offset).or_insert_with(|| (broker, Arc::clone(record)));
@@ -46,13 +46,13 @@ impl Check for MetadataPrefixesAgree {
             | AnyEvent::Replica(
                 ReplicaEvent::MetadataSnapshot { next, digest } | ReplicaEvent::MetadataImage { next, digest },
             ) => {
-                let is_wrong = match ledger.image_at(*next) {
+                let is_wrong = match ledger.metadata.image_at(*next) {
                     Some(image) => image.digest() != *digest,
                     // `served_metadata_is_committed` reports this unless the quorum was restored.
-                    None => ledger.is_quorum_restored() && *next > ledger.image.offset(),
+                    None => ledger.metadata.is_quorum_restored() && *next > ledger.metadata.image.offset(),
                 };
                 let is_broker = matches!(observed.event, AnyEvent::Replica(_));
-                if is_wrong && !(is_broker && ledger.is_lost_image(*next, *digest)) {
+                if is_wrong && !(is_broker && ledger.metadata.is_lost_image(*next, *digest)) {
                     return Err(format!(
                         "the image at metadata offset {next} on {broker} differs from a replay of the records"
                     ));
@@ -85,18 +85,18 @@ mod tests {
         let term = |id| Record::LeaderChange { term_id: protocol::ids::TermId(id) };
         let backup = || Fixture::new(INVARIANT).cluster();
         let holds = |image: metadata::image::Image| {
-            let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.image.offset() };
+            let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.metadata.image.offset() };
             let restored = backup().record(term(1)).inject(restore).record(term(2)).record(term(3));
             restored
                 .replica(2, ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() })
                 .verdict
                 .is_ok()
         };
-        assert!(holds(backup().record(term(1)).ledger.image));
-        assert!(holds(backup().record(term(2)).record(term(3)).ledger.image));
-        assert!(!holds(backup().record(term(1)).record(term(3)).ledger.image));
+        assert!(holds(backup().record(term(1)).ledger.metadata.image));
+        assert!(holds(backup().record(term(2)).record(term(3)).ledger.metadata.image));
+        assert!(!holds(backup().record(term(1)).record(term(3)).ledger.metadata.image));
         assert!(
-            !holds(backup().record(term(2)).record(term(3)).record(term(4)).ledger.image),
+            !holds(backup().record(term(2)).record(term(3)).record(term(4)).ledger.metadata.image),
             "the offset is uncommitted"
         );
     }
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn check_fails_when_image_differs_from_replay() {
         let fixture = || Fixture::new(INVARIANT).cluster();
-        let next = fixture().ledger.image.offset();
-        let digest = fixture().ledger.image.digest();
+        let next = fixture().ledger.metadata.image.offset();
+        let digest = fixture().ledger.metadata.image.digest();
         assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict.is_ok());
         assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict.is_err());
     }

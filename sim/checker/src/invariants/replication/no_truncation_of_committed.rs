@@ -42,7 +42,7 @@ impl NoTruncationOfCommitted {
 
 /// Returns whether a replica is outside the ISR, the ELR and the last known ELR.
 fn is_ineligible(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -> bool {
-    ledger.image.partition(partition).is_some_and(|state| !state.had_all_committed(broker))
+    ledger.metadata.image.partition(partition).is_some_and(|state| !state.had_all_committed(broker))
 }
 
 impl Check for NoTruncationOfCommitted {
@@ -50,11 +50,13 @@ impl Check for NoTruncationOfCommitted {
         let (partition, to) = match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
             // A reset discards the whole log, which is allowed only for records that another replica has deleted.
-            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => (partition, ledger.deleted_below(*partition)),
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => {
+                (partition, ledger.committed.deleted_below(*partition))
+            }
             _ => return Ok(()),
         };
         let (Some(committed), Some(replica)) =
-            (ledger.committed.get(partition), ledger.replica(observed.broker, *partition))
+            (ledger.committed.get(*partition), ledger.nodes.replica(observed.broker, *partition))
         else {
             return Ok(());
         };
@@ -62,14 +64,14 @@ impl Check for NoTruncationOfCommitted {
         let removed = replica.log.between(to, Offset(i64::MAX)).iter();
         // A corrupt batch is no copy, and its leader epoch may be unknown.
         let removed = removed.filter(|batch| {
-            !ledger.is_corrupt_at(observed.broker, *partition, batch.base_offset)
+            !ledger.corruption.is_corrupt_at(observed.broker, *partition, batch.base_offset)
                 || !is_ineligible(ledger, observed.broker, *partition)
         });
-        for batch in removed.skip_while(|batch| ledger.is_compacted_away(*partition, batch)) {
+        for batch in removed.skip_while(|batch| ledger.compaction.is_compacted_away(*partition, batch)) {
             let kept = committed.log.at(batch.base_offset);
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
                 && !(self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
-                    && ledger.exempt(Exemption::RefetchedRecords))
+                    && ledger.exemptions.grant(Exemption::RefetchedRecords))
             {
                 return Err(format!(
                     "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
@@ -83,7 +85,7 @@ impl Check for NoTruncationOfCommitted {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
-                if let Some((_, first)) = ledger.newly_committed.first() {
+                if let Some((_, first)) = ledger.committed.new_batches.first() {
                     let epochs = self.committed_in.entry(*partition).or_default();
                     if epochs.last_key_value().is_none_or(|(_, last)| last < leader_epoch) {
                         epochs.insert(first.base_offset, *leader_epoch);

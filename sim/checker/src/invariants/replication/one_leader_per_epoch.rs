@@ -36,8 +36,8 @@ impl Check for OneLeaderPerEpoch {
                 ));
             }
         }
-        let crc = ledger.written_crc(*partition, *base_offset, *crc);
-        let known = ledger.first_written_crc(*partition, *leader_epoch, *base_offset).unwrap_or(crc);
+        let crc = ledger.compaction.written_crc(*partition, *base_offset, *crc);
+        let known = ledger.compaction.first_written_crc(*partition, *leader_epoch, *base_offset).unwrap_or(crc);
         // This also detects a leader that lost unsynced data and then leads again in the same epoch.
         if known != crc {
             return Err(format!(

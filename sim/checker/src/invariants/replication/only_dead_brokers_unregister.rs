@@ -12,7 +12,9 @@ pub const INVARIANT: Invariant = Invariant {
 };
 
 fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-    let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.new_record else { return Ok(()) };
+    let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.metadata.new_record else {
+        return Ok(());
+    };
     let is_active = before.broker(*broker_id).is_some_and(|broker| !broker.fenced);
     if is_active {
         return Err(format!("broker {broker_id} was unregistered while it was not fenced"));

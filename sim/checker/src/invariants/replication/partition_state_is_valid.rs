@@ -17,12 +17,12 @@ fn check(ledger: &mut Ledger, _: &ObservedEvent<'_>) -> Result<(), String> {
         _,
         Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. },
         _,
-    )) = &ledger.new_record
+    )) = &ledger.metadata.new_record
     else {
         return Ok(());
     };
     let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-    let Some(state) = ledger.image.partition(tp) else { return Ok(()) };
+    let Some(state) = ledger.metadata.image.partition(tp) else { return Ok(()) };
     defect(state).map_or(Ok(()), |what| Err(format!("{tp}: {what}: {state:?}")))
 }
 

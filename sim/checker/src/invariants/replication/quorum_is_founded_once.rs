@@ -16,7 +16,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
     let node = observed.broker;
-    let end = ledger.image.offset();
+    let end = ledger.metadata.image.offset();
     match observed.event {
         AnyEvent::Controller(ControllerEvent::Founded) if end.0 > 0 => {
             Err(format!("controller {node} founds a quorum, although the cluster has committed {end} metadata records"))

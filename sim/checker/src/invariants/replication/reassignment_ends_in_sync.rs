@@ -35,11 +35,11 @@ fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage
 }
 
 fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-    let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
+    let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.metadata.new_record else {
         return Ok(());
     };
     let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-    match (before.partition(tp), ledger.image.partition(tp)) {
+    match (before.partition(tp), ledger.metadata.image.partition(tp)) {
         (Some(before), Some(after)) if !after.is_reassigning() => {
             // A reassignment that only removes replicas may start and complete in one record.
             let has_removed = before.replicas.iter().any(|id| !after.replicas.contains(id));

@@ -49,7 +49,7 @@ impl Check for ServedMetadataIsCommitted {
                 ))
             }
             AnyEvent::Replica(ReplicaEvent::IsrCommitted { partition, partition_epoch, isr, .. }) => {
-                match ledger.image.partition(*partition) {
+                match ledger.metadata.image.partition(*partition) {
                     Some(state) if state.partition_epoch < *partition_epoch => Err(format!(
                         "{partition}: leader {broker} has ISR {isr:?} at partition epoch {partition_epoch}, but \
                          the last committed epoch is {}",

@@ -15,13 +15,13 @@ pub const INVARIANT: Invariant = Invariant {
 };
 
 fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-    let Some((_, record, before)) = &ledger.new_record else { return Ok(()) };
+    let Some((_, record, before)) = &ledger.metadata.new_record else { return Ok(()) };
     let Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. } = record else {
         return Ok(());
     };
     let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-    let (Some(old), Some(new)) = (before.partition(tp), ledger.image.partition(tp)) else { return Ok(()) };
-    if !ledger.image.is_active(*leader) {
+    let (Some(old), Some(new)) = (before.partition(tp), ledger.metadata.image.partition(tp)) else { return Ok(()) };
+    if !ledger.metadata.image.is_active(*leader) {
         return Err(format!("{tp}: broker {leader} was elected although it is fenced, shutting down or unknown"));
     }
     // The record that completes a reassignment may elect a replica that it adds to the ISR: that replica was in the

@@ -50,7 +50,7 @@ fn committed_offset(event: AnyEvent<'_>) -> Option<u64> {
 
 impl Check for AccessNeedsPermission {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let changed = ledger.new_record.as_ref().and_then(|(_, record, _)| request_id(record));
+        let changed = ledger.metadata.new_record.as_ref().and_then(|(_, record, _)| request_id(record));
         let changed = changed.or_else(|| committed_offset(observed.event));
         let id = match observed.event {
             AnyEvent::Tenant(TenantEvent { request, reply: Some(_) }) => Some(request.id),

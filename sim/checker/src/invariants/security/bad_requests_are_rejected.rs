@@ -26,7 +26,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
             | (RawRequest::ManyGroups(_) | RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. }, RawReply::Closed)
     );
     // Faults can delay responses, so a timeout is a violation only if no fault has been injected.
-    let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.is_empty());
+    let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.counts.is_empty());
     if is_wrong { Err(format!("{at}: the leader was sent {request}: {reply}")) } else { Ok(()) }
 }
 

@@ -21,7 +21,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let denial = match reply {
         Some(TenantReply::Denied) if !ledger.access.may_deny(sent) => "was denied".to_owned(),
         Some(TenantReply::Listed(names)) => {
-            let mut omitted = ledger.image.topics().filter(|topic| names.iter().all(|name| **name != *topic.name));
+            let mut omitted =
+                ledger.metadata.image.topics().filter(|topic| names.iter().all(|name| **name != *topic.name));
             let Some(topic) = omitted.find(|topic| ledger.access.must_list(sent, &topic.name)) else {
                 return Ok(());
             };

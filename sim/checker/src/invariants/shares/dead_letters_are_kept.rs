@@ -34,8 +34,8 @@ struct DeadLettersAreKept {
 }
 
 fn usable_topic(ledger: &Ledger, broker: BrokerId, group: &str) -> Option<TopicId> {
-    let image = ledger.image_of(broker);
-    let properties = ledger.node_properties.get(&broker)?;
+    let image = ledger.metadata.image_of(broker);
+    let properties = ledger.setup.node_properties.get(&broker)?;
     let name = ShareGroupConfig::of(image, properties, group).dead_letter_topic?;
     check_dead_letter_topic(image, properties, &name).ok()?;
     let has_room = TopicConfig::resolve(image, properties, &name).max_message_bytes as u64 >= LETTER_BYTES_MAX;
@@ -43,11 +43,11 @@ fn usable_topic(ledger: &Ledger, broker: BrokerId, group: &str) -> Option<TopicI
 }
 
 fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
-    let Some(topic) = ledger.image.topic(topic_id) else { return true };
+    let Some(topic) = ledger.metadata.image.topic(topic_id) else { return true };
     topic.partitions().map(|(partition, _)| TopicPartition { topic_id, partition }).any(|tp| {
-        ledger.deleted_below(tp) > Offset::ZERO
-            || ledger.cleaned(tp).is_some_and(|cleaned| cleaned.has_removals())
-            || !ledger.is_durable(tp) && ledger.excuses_offsets_from(tp, Offset::ZERO)
+        ledger.committed.deleted_below(tp) > Offset::ZERO
+            || ledger.compaction.history(tp).is_some_and(|cleaned| cleaned.has_removals())
+            || !ledger.guarantees.is_durable(tp) && ledger.excuses().covers_offsets_from(tp, Offset::ZERO)
     })
 }
 
@@ -71,7 +71,7 @@ impl Check for DeadLettersAreKept {
                 action: ShareAction::DeadLetterRead(name, offset, _),
                 ..
             }) => {
-                if let Some(tp) = ledger.resolve_name(name) {
+                if let Some(tp) = ledger.metadata.resolve_name(name) {
                     self.unread.remove(&(SharePartitionKey { group_id: group.to_string(), tp }, *offset));
                 }
             }
@@ -81,7 +81,8 @@ impl Check for DeadLettersAreKept {
     }
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
-        let mut unread = self.unread.iter().filter(|((key, _), _)| end.drained && !ledger.is_topic_deleted(key.tp));
+        let mut unread =
+            self.unread.iter().filter(|((key, _), _)| end.drained && !ledger.metadata.is_topic_deleted(key.tp));
         match unread.find(|(_, topic)| !may_lack_letters(ledger, **topic)) {
             Some(((key, offset), topic)) => {
                 Err(format!("{} has given up {} offset {offset}, which {topic} lacks", key.group_id, key.tp))

@@ -18,14 +18,14 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         return Ok(());
     };
     let ShareDelivery { from, offset, is_read_committed, .. } = delivery;
-    if ledger.committed.get(&from.by_id()).is_none_or(|log| *offset >= log.highest_high_watermark) {
+    if ledger.committed.get(from.by_id()).is_none_or(|log| *offset >= log.highest_high_watermark) {
         return Err(format!("{group} got {from} offset {offset}, which is not committed"));
     }
-    match ledger.visibility(from.by_id(), *offset) {
+    match ledger.committed.visibility(from.by_id(), *offset) {
         Visibility::Visible => Ok(()),
         Visibility::Undecided | Visibility::Aborted if !is_read_committed => Ok(()),
         // The record, or the marker that committed it, may be lost.
-        _ if ledger.excuses_offsets_from(from.by_id(), *offset) => Ok(()),
+        _ if ledger.excuses().covers_offsets_from(from.by_id(), *offset) => Ok(()),
         visibility => Err(format!("{group} got {from} offset {offset}, which is {visibility:?}")),
     }
 }

@@ -25,7 +25,7 @@ impl LeaderCheck for LocksEndOnTime {
     fn step(&mut self, LeaderStep { ledger, broker, leader, action, .. }: LeaderStep<'_>) -> Result<(), String> {
         let (Some(leader), DeliveryAction::Changed(change)) = (leader, action) else { return Ok(()) };
         let changed: SortedSet<Offset> = each_offset(&change.batches).map(|(offset, _)| offset).collect();
-        let slack_ms = whole_millis(ledger.slack());
+        let slack_ms = whole_millis(ledger.health.slack());
         let running_since = ledger.health.running_since(broker);
         for (offset, lock) in leader.records.iter().filter_map(|(offset, it)| Some((offset, it.lock.as_ref()?))) {
             let is_changed = changed.contains(offset);

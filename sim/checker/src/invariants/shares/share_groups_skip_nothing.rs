@@ -51,10 +51,10 @@ impl Finished {
 }
 
 fn is_deliverable(ledger: &Ledger, tp: TopicPartition, offset: Offset, is_read_committed: bool) -> bool {
-    let is_removed = ledger.cleaned(tp).is_some_and(|it| it.removed_run_start(offset.plus(1)) <= offset);
-    match ledger.visibility(tp, offset) {
-        Visibility::Aborted => !is_read_committed && !is_removed && offset >= ledger.deleted_below(tp),
-        _ => ledger.has_records(tp, offset, offset.plus(1)),
+    let is_removed = ledger.compaction.history(tp).is_some_and(|it| it.removed_run_start(offset.plus(1)) <= offset);
+    match ledger.committed.visibility(tp, offset) {
+        Visibility::Aborted => !is_read_committed && !is_removed && offset >= ledger.committed.deleted_below(tp),
+        _ => ledger.contents().has_records(tp, offset, offset.plus(1)),
     }
 }
 
@@ -65,10 +65,10 @@ impl ShareGroupsSkipNothing {
     }
 
     fn check_added_partition(&mut self, ledger: &Ledger, key: &SharePartitionKey, start: Offset) -> Result<(), String> {
-        let Some(topic) = ledger.image.topic(key.tp.topic_id) else { return Ok(()) };
+        let Some(topic) = ledger.metadata.image.topic(key.tp.topic_id) else { return Ok(()) };
         let count = *self.partition_counts.entry((key.group_id.clone(), topic.id)).or_insert(topic.partition_count());
         let is_added = key.tp.partition.0 as usize >= count && !ledger.shares.replaced.contains(&*key.group_id);
-        if is_added && ledger.has_records(key.tp, Offset::ZERO, start) {
+        if is_added && ledger.contents().has_records(key.tp, Offset::ZERO, start) {
             return Err(format!(
                 "the partition was added while the group read the topic, and starts at offset {start}"
             ));
@@ -96,7 +96,8 @@ impl LeaderCheck for ShareGroupsSkipNothing {
                     || each_offset(&change.batches).filter(|(_, it)| it.state.is_finished()).map(|(at, _)| at);
                 self.finished(key, leader.state_epoch, leader.start_offset).others.extend(finished());
                 let ChangeCause::NoRecord { is_read_committed } = change.cause else { return Ok(()) };
-                let is_excused = |at| ledger.excuses_offset(key.tp, at) || ledger.excuses_abort(key.tp, at);
+                let is_excused =
+                    |at| ledger.excuses().covers_offset(key.tp, at) || ledger.excuses().covers_abort(key.tp, at);
                 match finished().find(|at| is_deliverable(ledger, key.tp, *at, is_read_committed) && !is_excused(*at)) {
                     Some(offset) => {
                         Err(format!("offset {offset} is archived, although the log has a record to deliver"))

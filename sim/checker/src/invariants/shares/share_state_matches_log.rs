@@ -46,14 +46,15 @@ impl Check for ShareStateMatchesLog {
             self.appended.entry(*partition).or_default().insert((*leader_epoch, *base_offset), records.clone());
         }
         let Some(tp) = observed.event.replica_partition() else { return Ok(()) };
-        let Some((appended, committed)) = self.appended.get(&tp).zip(ledger.committed.get(&tp)) else { return Ok(()) };
+        let Some((appended, committed)) = self.appended.get(&tp).zip(ledger.committed.get(tp)) else { return Ok(()) };
         let (found, whole, how) = match observed.event {
             AnyEvent::Log(LogEvent::StartAdvanced { to, .. }) => {
                 let rest = replay(appended, committed.log.between(*to, committed.log.end()));
                 (rest, replay(appended, committed.log.all()), format!("pruned below offset {to}"))
             }
             AnyEvent::Share(ShareEvent::Loaded { end, stored, .. }) => {
-                let own = ledger.replica(observed.broker, tp).map_or(&[][..], |it| it.log.between(Offset::ZERO, *end));
+                let own =
+                    ledger.nodes.replica(observed.broker, tp).map_or(&[][..], |it| it.log.between(Offset::ZERO, *end));
                 let pruned = committed.log.between(Offset::ZERO, own.first().map_or(*end, |first| first.base_offset));
                 (
                     Some((**stored).clone()),
@@ -64,11 +65,11 @@ impl Check for ShareStateMatchesLog {
             _ => return Ok(()),
         };
         let Some((found, whole)) = found.zip(whole) else {
-            ledger.exempt(Exemption::UnreportedWrite);
+            ledger.exemptions.grant(Exemption::UnreportedWrite);
             return Ok(());
         };
         // A coordinator forgets a deleted topic before its tombstones are written.
-        let mut keys = found.keys().chain(whole.keys()).filter(|key| !ledger.is_topic_deleted(key.tp));
+        let mut keys = found.keys().chain(whole.keys()).filter(|key| !ledger.metadata.is_topic_deleted(key.tp));
         match keys.find(|key| found.get(*key) != whole.get(*key)) {
             Some(key) => {
                 Err(format!("{tp}, {how}, has {:?} for {key}, but {:?} was written", found.get(key), whole.get(key)))

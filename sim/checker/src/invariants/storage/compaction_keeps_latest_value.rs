@@ -60,16 +60,18 @@ impl PartitionHistory {
 
     fn has_later(&self, ledger: &Ledger, tp: TopicPartition, key: u32, offset: Offset) -> bool {
         let mut later = self.records.range(offset.plus(1)..);
-        later.any(|(at, known)| known.keyed.key == key && ledger.visibility(tp, *at) == Visibility::Visible)
+        later.any(|(at, known)| known.keyed.key == key && ledger.committed.visibility(tp, *at) == Visibility::Visible)
     }
 
     /// Returns whether a committed offset between `after` and `to` holds a record that no client has seen.
     fn has_unknown(&self, ledger: &Ledger, tp: TopicPartition, (after, to): (Offset, Offset)) -> bool {
-        let Some(log) = ledger.committed.get(&tp).map(|committed| &committed.log) else { return false };
+        let Some(log) = ledger.committed.get(tp).map(|committed| &committed.log) else { return false };
         let batches = log.containing(after).into_iter().chain(log.between(after, to));
         let mut offsets = batches.flat_map(|batch| batch.base_offset.0..=batch.last_offset.0);
         let is_known = |offset| self.records.contains_key(&offset) || self.unkeyed.contains(&offset);
-        offsets.any(|offset| offset > after.0 && !is_known(Offset(offset)) && !ledger.is_skipped(tp, Offset(offset)))
+        offsets.any(|offset| {
+            offset > after.0 && !is_known(Offset(offset)) && !ledger.committed.is_skipped(tp, Offset(offset))
+        })
     }
 }
 
@@ -126,8 +128,9 @@ impl Check for CompactionKeepsLatestValue {
             return Ok(());
         }
         // Deleted topics are exempt, even if a new topic has the same name.
-        let exists =
-            |name: &NamedPartition| ledger.has_only_client_history() || ledger.image.topic(name.topic_id).is_some();
+        let exists = |name: &NamedPartition| {
+            ledger.has_only_client_history() || ledger.metadata.image.topic(name.topic_id).is_some()
+        };
         let mut existing = self.partitions.iter().filter(|(name, _)| exists(name));
         existing.try_for_each(|(name, partition)| self.check_drained(ledger, name, partition))
     }
@@ -137,10 +140,10 @@ impl CompactionKeepsLatestValue {
     /// Tracks the topics whose `cleanup.policy` includes `compact`.
     fn config_changed(&mut self, ledger: &Ledger) {
         if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
-            &ledger.new_record
+            &ledger.metadata.new_record
             && name == topic_keys::CLEANUP_POLICY.name()
             && value.contains("compact")
-            && let Some(topic) = ledger.image.topic_by_name(topic)
+            && let Some(topic) = ledger.metadata.image.topic_by_name(topic)
         {
             self.compacted.insert(topic.id);
         }
@@ -159,8 +162,8 @@ impl CompactionKeepsLatestValue {
         let partition = &self.partitions[name];
         let known = partition.records.range(from..).map(|(offset, known)| (*offset, known.keyed.key));
         let mut all = known.chain(partition.displaced.range((from, 0)..).copied());
-        all.any(|(offset, other)| other == key && ledger.excuses_offset(tp, offset))
-            || self.has_indeterminate(name, key, false) && ledger.excuses_offsets_from(tp, from)
+        all.any(|(offset, other)| other == key && ledger.excuses().covers_offset(tp, offset))
+            || self.has_indeterminate(name, key, false) && ledger.excuses().covers_offsets_from(tp, from)
     }
 
     fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: SimTime) {
@@ -176,7 +179,7 @@ impl CompactionKeepsLatestValue {
                 self.note_offset(ledger, (from, *offset), *tag, *reader == ClientEvent::DRAIN);
                 if *reader == ClientEvent::DRAIN
                     && let Some(partition) = self.partitions.get_mut(from)
-                    && let Some(leader) = ledger.image.partition(from.by_id()).and_then(|state| state.leader)
+                    && let Some(leader) = ledger.metadata.image.partition(from.by_id()).and_then(|state| state.leader)
                 {
                     partition.drained_from.insert(*offset, leader);
                 }
@@ -209,7 +212,7 @@ impl CompactionKeepsLatestValue {
             self.indeterminate.entry(name.name()).or_default().remove(&tag);
         }
         let partition = self.partitions.entry(name.clone()).or_default();
-        if ledger.is_lost(name.by_id(), offset) {
+        if ledger.losses.is_lost(name.by_id(), offset) {
             let earlier = partition.records.get(&offset).map(|known| known.keyed.key);
             partition.displaced.extend(earlier.into_iter().chain([keyed.key]).map(|key| (offset, key)));
         }
@@ -229,29 +232,33 @@ impl CompactionKeepsLatestValue {
         to: Offset,
         batches: &[CleanedBatch],
     ) -> Result<(), String> {
-        let committed = ledger.true_high_watermark(tp);
+        let committed = ledger.committed.true_high_watermark(tp);
         if to > committed {
             return Err(format!("{tp}: broker {broker} compacts up to {to}, past committed offset {committed}"));
         }
-        let Some(topic) = ledger.image.topic(tp.topic_id) else { return Ok(()) };
+        let Some(topic) = ledger.metadata.image.topic(tp.topic_id) else { return Ok(()) };
         let is_compacted =
-            self.compacted.contains(&tp.topic_id) || ledger.has_property(broker_keys::LOG_CLEANUP_POLICY);
+            self.compacted.contains(&tp.topic_id) || ledger.setup.has_property(broker_keys::LOG_CLEANUP_POLICY);
         if !is_compacted && batches.iter().any(|batch| !batch.removed.is_empty()) {
             return Err(format!("{tp}: broker {broker} compacts a topic whose cleanup.policy is delete"));
         }
         let name = NamedPartition { topic: topic.name.clone(), topic_id: tp.topic_id, partition: tp.partition };
         let Some(partition) = self.partitions.get(&name) else { return Ok(()) };
         for offset in batches.iter().flat_map(|batch| &batch.removed) {
-            let Some(known) = partition.records.get(offset).filter(|_| *offset >= ledger.deleted_below(tp)) else {
+            let Some(known) = partition.records.get(offset).filter(|_| *offset >= ledger.committed.deleted_below(tp))
+            else {
                 continue;
             };
             let RecordKey { key, is_tombstone } = known.keyed;
             let may_be_later = || {
                 self.has_indeterminate(&name, key, false)
                     && partition.has_unknown(ledger, tp, (*offset, committed))
-                    && ledger.exempt(Exemption::IndeterminateSend)
+                    && ledger.exemptions.grant(Exemption::IndeterminateSend)
             };
-            if ledger.is_skipped(tp, *offset) || partition.has_later(ledger, tp, key, *offset) || may_be_later() {
+            if ledger.committed.is_skipped(tp, *offset)
+                || partition.has_later(ledger, tp, key, *offset)
+                || may_be_later()
+            {
                 continue;
             }
             let age_ms = whole_millis(ledger.now.saturating_since(known.sent_at));
@@ -263,7 +270,9 @@ impl CompactionKeepsLatestValue {
             if !is_tombstone {
                 return Err(format!("{name}: broker {broker} removed {offset}, the latest value of key {key}"));
             }
-            if age_ms + ledger.age_error_ms(broker) < limit_ms || !ledger.exempt(Exemption::ClockError) {
+            if age_ms + ledger.clocks.age_error_ms(broker, ledger.now) < limit_ms
+                || !ledger.exemptions.grant(Exemption::ClockError)
+            {
                 return Err(format!(
                     "{name}: broker {broker} removed {offset}, a tombstone for key {key}, after only {age_ms} ms"
                 ));
@@ -279,21 +288,23 @@ impl CompactionKeepsLatestValue {
         name: &NamedPartition,
         partition: &PartitionHistory,
     ) -> Result<(), String> {
-        let deleted = ledger.deleted_below(name.by_id());
+        let deleted = ledger.committed.deleted_below(name.by_id());
         let mut keys: SortedMap<u32, Vec<(Offset, KnownRecord)>> = SortedMap::new();
         for (offset, known) in
-            partition.records.range(deleted..).filter(|(at, _)| !ledger.is_skipped(name.by_id(), **at))
+            partition.records.range(deleted..).filter(|(at, _)| !ledger.committed.is_skipped(name.by_id(), **at))
         {
             keys.entry(known.keyed.key).or_default().push((*offset, *known));
         }
-        let end = ledger.true_high_watermark(name.by_id());
+        let end = ledger.committed.true_high_watermark(name.by_id());
         for (key, records) in keys {
             let Some(((last, known), earlier)) = records.split_last() else { continue };
             // The client history alone does not show which offsets existed.
             let may_be_later =
                 || ledger.has_only_client_history() || partition.has_unknown(ledger, name.by_id(), (*last, end));
             let is_replaced = || {
-                self.has_indeterminate(name, key, true) && may_be_later() && ledger.exempt(Exemption::IndeterminateSend)
+                self.has_indeterminate(name, key, true)
+                    && may_be_later()
+                    && ledger.exemptions.grant(Exemption::IndeterminateSend)
             };
             if known.is_read || is_replaced() || self.has_lost(ledger, name, key, *last) {
                 continue;
@@ -302,7 +313,8 @@ impl CompactionKeepsLatestValue {
                 return Err(format!("{name}: offset {last}, the latest value of key {key}, is missing"));
             }
             let is_excused = |value: Offset| {
-                partition.is_compacted_by_next_leader(value, *last) && ledger.exempt(Exemption::ReadAcrossLeaders)
+                partition.is_compacted_by_next_leader(value, *last)
+                    && ledger.exemptions.grant(Exemption::ReadAcrossLeaders)
             };
             let mut values = earlier.iter().filter(|(_, known)| known.is_read && !known.keyed.is_tombstone);
             if let Some((stale, _)) = values.find(|(at, _)| !is_excused(*at)) {
@@ -315,10 +327,10 @@ impl CompactionKeepsLatestValue {
 
 pub(crate) fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
     let configured =
-        ledger.image.configs.get(&ConfigResource::Topic(topic.into()), topic_keys::DELETE_RETENTION_MS.name());
+        ledger.metadata.image.configs.get(&ConfigResource::Topic(topic.into()), topic_keys::DELETE_RETENTION_MS.name());
     configured
         .and_then(|configured| configured.parse().ok())
-        .or(ledger.default_delete_retention_ms)
+        .or(ledger.setup.default_delete_retention_ms)
         .unwrap_or(86_400_000)
 }
 

@@ -78,12 +78,13 @@ impl CopiesMissNoDeletion {
 
     fn note_expired(&mut self, ledger: &Ledger, tp: TopicPartition, batches: &[CleanedBatch]) {
         // The histories of the keys do not distinguish the topics of one name.
-        if ledger.image.topic(tp.topic_id).is_none_or(|topic| ledger.topic_ids(&topic.name).len() > 1) {
+        if ledger.metadata.image.topic(tp.topic_id).is_none_or(|topic| ledger.metadata.topic_ids(&topic.name).len() > 1)
+        {
             return;
         }
         for offset in batches.iter().flat_map(|batch| &batch.removed) {
             let Some(history) = self.tombstones.get(&(tp, *offset)).map(|key| &self.keys[key]) else { continue };
-            let mut visible = history.offsets.iter().rev().filter(|(at, _)| !ledger.is_skipped(tp, **at));
+            let mut visible = history.offsets.iter().rev().filter(|(at, _)| !ledger.committed.is_skipped(tp, **at));
             if history.unknown == 0 && visible.next().is_some_and(|(last, _)| last == offset) {
                 let values = visible.filter(|(_, is_tombstone)| !**is_tombstone).map(|(at, _)| *at);
                 self.expired.insert((tp, *offset), values.collect());
@@ -106,7 +107,7 @@ impl CopiesMissNoDeletion {
         match event {
             LogEvent::Appended { base_offset, last_offset, crc, .. } => {
                 let skipped = std::mem::replace(&mut log.end, last_offset.plus(1))..*base_offset;
-                if ledger.written_crc(tp, *base_offset, *crc) == *crc {
+                if ledger.compaction.written_crc(tp, *base_offset, *crc) == *crc {
                     log.records.extend((base_offset.0..=last_offset.0).map(Offset));
                 }
                 if !skipped.is_empty() {
@@ -136,9 +137,9 @@ impl CopiesMissNoDeletion {
         (broker, tp, is_future): (BrokerId, TopicPartition, bool),
         skipped: std::ops::Range<Offset>,
     ) -> Result<(), String> {
-        let Some(committed) = ledger.committed.get(&tp) else { return Ok(()) };
+        let Some(committed) = ledger.committed.get(tp) else { return Ok(()) };
         let log = &self.logs[&(broker, tp, is_future)];
-        let deleted = ledger.deleted_below(tp);
+        let deleted = ledger.committed.deleted_below(tp);
         let is_held = |offset: &Offset| *offset >= deleted && log.records.contains(offset);
         let markers = committed.log.between(skipped.start, skipped.end).iter().filter(|batch| batch.marker().is_some());
         let markers = markers.filter_map(|marker| {
@@ -222,7 +223,7 @@ mod tests {
         let copies = |source: &[i64], lost_below| {
             let mut fixture =
                 source.iter().fold(expired_tombstone(true), |it, at| it.append(2, *at, 0, 7, AppendOrigin::Follower));
-            let replicas = &mut fixture.ledger.nodes.get_mut(&BrokerId(2)).expect("broker 2 runs").replicas;
+            let replicas = &mut fixture.ledger.nodes.node_mut(BrokerId(2)).replicas;
             replicas.get_mut(&orders()).expect("broker 2 has appended").lost_below = Offset(lost_below);
             let copy = |fixture: Fixture, at| {
                 let event = LogEvent::Appended {

@@ -57,18 +57,18 @@ impl DamageIsRepaired {
                 let last = batches.iter().flat_map(|batch| &batch.removed).max();
                 self.compacted_to.extend(last.map(|last| (id, last.plus(1))));
             }
-            LogEvent::Truncated { to, .. } if self.compacted_to.get(&id) > Some(to) && ledger.has_loss(tp) => {
+            LogEvent::Truncated { to, .. } if self.compacted_to.get(&id) > Some(to) && ledger.losses.has_loss(tp) => {
                 self.compacted_to.remove(&id);
                 self.outdated.insert(id);
             }
             LogEvent::Appended { origin, base_offset, .. } if self.outdated.remove(&id) => {
-                let has_records = ledger.replica(broker, tp).is_some_and(|it| {
+                let has_records = ledger.nodes.replica(broker, tp).is_some_and(|it| {
                     it.log
                         .between(it.log_start_offset, *base_offset)
                         .iter()
-                        .any(|batch| !ledger.is_compacted_away(tp, batch))
+                        .any(|batch| !ledger.compaction.is_compacted_away(tp, batch))
                 });
-                if *origin == AppendOrigin::Follower && has_records && !ledger.is_quorum_restored() {
+                if *origin == AppendOrigin::Follower && has_records && !ledger.metadata.is_quorum_restored() {
                     return Err(format!(
                         "{tp}: broker {broker} continues a log that it compacted against lost records"
                     ));
@@ -84,12 +84,12 @@ impl DamageIsRepaired {
 
     fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
         for (&(broker, tp), since) in &mut self.damaged {
-            if !ledger.is_repairable(broker, tp)
-                || ledger.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
+            if !ledger.replication().is_repairable(broker, tp)
+                || ledger.setup.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
             {
                 *since = ledger.now;
             }
-            if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX + ledger.failover_allowance {
+            if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX + ledger.setup.failover_allowance {
                 return Err(format!(
                     "{tp}: broker {broker} does not repair its log, although other replicas have the batches"
                 ));
@@ -97,8 +97,9 @@ impl DamageIsRepaired {
         }
         // Later damage has to be noticed first.
         self.damaged.retain(|(broker, tp), _| {
-            let replica = ledger.replica(*broker, *tp);
-            replica.is_some_and(|it| ledger.corrupt_offsets(*broker, *tp).any(|offset| offset >= it.log_start_offset))
+            let replica = ledger.nodes.replica(*broker, *tp);
+            replica
+                .is_some_and(|it| ledger.corruption.offsets(*broker, *tp).any(|offset| offset >= it.log_start_offset))
         });
         Ok(())
     }
@@ -113,7 +114,8 @@ impl Check for DamageIsRepaired {
         };
         let broker = observed.broker;
         self.forget(|id| *id == (broker, tp));
-        let (copy, Some(old)) = (self.copies.remove(&(broker, tp)).unwrap_or_default(), ledger.replica(broker, tp))
+        let (copy, Some(old)) =
+            (self.copies.remove(&(broker, tp)).unwrap_or_default(), ledger.nodes.replica(broker, tp))
         else {
             return Ok(());
         };
@@ -121,7 +123,7 @@ impl Check for DamageIsRepaired {
             .log
             .all()
             .iter()
-            .filter(|batch| batch.end() > old.log_start_offset && !ledger.is_compacted_away(tp, batch));
+            .filter(|batch| batch.end() > old.log_start_offset && !ledger.compaction.is_compacted_away(tp, batch));
         match batches.find(|batch| copy.get(&batch.base_offset) != Some(&(batch.leader_epoch, batch.crc))) {
             Some(lost) => {
                 Err(format!("{tp}: broker {broker} rebuilds its log without its batch at offset {}", lost.base_offset))
@@ -146,7 +148,7 @@ impl Check for DamageIsRepaired {
             AnyEvent::Simulator(ClusterEvent::FutureLog { event, .. }) => match *event {
                 LogEvent::Opened { partition, .. } => drop(self.copies.remove(&(broker, partition))),
                 LogEvent::Appended { partition, base_offset, leader_epoch, crc, .. } => {
-                    let crc = ledger.written_crc(partition, base_offset, crc);
+                    let crc = ledger.compaction.written_crc(partition, base_offset, crc);
                     self.copies.entry((broker, partition)).or_default().insert(base_offset, (leader_epoch, crc));
                 }
                 _ => {}

@@ -118,7 +118,7 @@ impl DeletionIsAllowed {
         tp: TopicPartition,
         (to, kept_bytes): (Offset, u64),
     ) -> Result<(), String> {
-        let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.highest_high_watermark);
+        let committed = ledger.committed.get(tp).map_or(Offset::ZERO, |committed| committed.highest_high_watermark);
         if to > committed {
             return Err(format!(
                 "{tp}: broker {broker} deletes up to {to}, but offsets from {committed} on are not committed"
@@ -140,12 +140,12 @@ impl DeletionIsAllowed {
         }
         let youngest = self.youngest_deleted(ledger, broker, tp, to);
         // The share coordinator requests the deletions of its own topic.
-        if requested || ledger.image.topic(tp.topic_id).is_none_or(|topic| &*topic.name == SHARE_STATE_TOPIC) {
+        if requested || ledger.metadata.image.topic(tp.topic_id).is_none_or(|topic| &*topic.name == SHARE_STATE_TOPIC) {
             return Ok(());
         }
         // Topics without a retention config use the broker default.
         let own = self.retention.get(&tp.topic_id).copied().unwrap_or_default();
-        let (ms, bytes) = ledger.default_retention;
+        let (ms, bytes) = ledger.setup.default_retention;
         let lower = |name: &str, own: Option<u64>, default: Option<u64>| {
             own.into_iter().chain(default.filter(|_| !self.overridden.contains(&(tp.topic_id, name.into())))).min()
         };
@@ -156,7 +156,7 @@ impl DeletionIsAllowed {
         let forbids = |age_ms| retention.forbids(is_first.then_some(kept_bytes), age_ms);
         let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
         match forbids(youngest.map(|(age_ms, _)| age_ms)) {
-            Some(_) if is_clock_error() && ledger.exempt(Exemption::ClockError) => Ok(()),
+            Some(_) if is_clock_error() && ledger.exemptions.grant(Exemption::ClockError) => Ok(()),
             Some(reason) => Err(format!("{tp}: broker {broker} deletes up to {to}, {reason}")),
             None => Ok(()),
         }
@@ -165,7 +165,7 @@ impl DeletionIsAllowed {
     fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: SimTime) -> Result<(), String> {
         match event {
             ClientEvent::DeletionInvoked { tp, before } => {
-                let Some(tp) = ledger.resolve_name(tp) else { return Ok(()) };
+                let Some(tp) = ledger.metadata.resolve_name(tp) else { return Ok(()) };
                 match before {
                     Some(before) => self.note_request(tp, *before),
                     None => drop(self.delete_all_until.insert(tp, at + IN_FLIGHT_MAX)),
@@ -173,7 +173,7 @@ impl DeletionIsAllowed {
                 self.pending.insert(tp, awaited(ledger, tp));
             }
             ClientEvent::DeletionAcknowledged { tp, low_watermark } => {
-                let Some(tp) = ledger.resolve_name(tp) else { return Ok(()) };
+                let Some(tp) = ledger.metadata.resolve_name(tp) else { return Ok(()) };
                 self.raise_min_start(ledger, tp, *low_watermark);
                 return self.acknowledged(ledger, tp, *low_watermark);
             }
@@ -201,8 +201,8 @@ impl DeletionIsAllowed {
         let kept = self.kept.entry(tp).or_default();
         // A replica that has not yet learnt of an unclean election has other, older records at the same offsets.
         let is_diverged = |offset: &Offset| {
-            let own = ledger.replica(broker, tp).and_then(|replica| replica.log.at(*offset));
-            let committed = ledger.committed.get(&tp).and_then(|committed| committed.log.at(*offset));
+            let own = ledger.nodes.replica(broker, tp).and_then(|replica| replica.log.at(*offset));
+            let committed = ledger.committed.get(tp).and_then(|committed| committed.log.at(*offset));
             own.zip(committed).is_some_and(|(own, committed)| own.leader_epoch < committed.leader_epoch)
         };
         let to = kept.range(..to).map(|(offset, _)| *offset).find(is_diverged).unwrap_or(to);
@@ -211,11 +211,11 @@ impl DeletionIsAllowed {
         let exempt = self.deleted_by_wrong_clock.get(&tp).copied().unwrap_or_default();
         let sent_at = deleted.range(exempt..).map(|(_, sent_at)| *sent_at).max();
         let own_ms = match self.started_with_wrong_clock.get(&broker.0) {
-            Some(started_at) => ledger.clock_error(broker, *started_at).ahead_ms,
-            None => ledger.clock_error(broker, SimTime::START).drift_ms,
+            Some(started_at) => ledger.clocks.error(broker, *started_at, ledger.now).ahead_ms,
+            None => ledger.clocks.error(broker, SimTime::START, ledger.now).drift_ms,
         };
-        let of_timestamps =
-            uses_log_append_time(ledger, tp).then(|| ledger.timestamp_error_ms(sent_at.unwrap_or(SimTime::START)));
+        let of_timestamps = uses_log_append_time(ledger, tp)
+            .then(|| ledger.clocks.timestamp_error_ms(sent_at.unwrap_or(SimTime::START), ledger.now));
         let error_ms = own_ms + of_timestamps.unwrap_or(0);
         if error_ms > 0 {
             self.deleted_by_wrong_clock.insert(tp, to.max(exempt));
@@ -231,8 +231,9 @@ impl DeletionIsAllowed {
 
     /// Tracks the smallest retention limits of each topic.
     fn config_changed(&mut self, ledger: &Ledger) {
-        if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value }, _)) = &ledger.new_record
-            && let Some(topic) = ledger.image.topic_by_name(topic)
+        if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value }, _)) =
+            &ledger.metadata.new_record
+            && let Some(topic) = ledger.metadata.image.topic_by_name(topic)
         {
             if value.is_none() {
                 self.overridden.remove(&(topic.id, name.clone()));
@@ -241,10 +242,10 @@ impl DeletionIsAllowed {
             }
         }
         if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
-            &ledger.new_record
+            &ledger.metadata.new_record
             && name.starts_with("retention.")
             && value != "-1"
-            && let Some(topic) = ledger.image.topic_by_name(topic)
+            && let Some(topic) = ledger.metadata.image.topic_by_name(topic)
         {
             let Retention { ms, bytes } = self.retention.entry(topic.id).or_default();
             let shortest = if name == topic_keys::RETENTION_MS.name() { ms } else { bytes };
@@ -255,7 +256,8 @@ impl DeletionIsAllowed {
 
     /// Stops waiting for replicas that leave the ISR, because they may rejoin before they apply the deletion.
     fn isr_changed(&mut self, ledger: &Ledger) {
-        let Some((_, Record::PartitionChange { topic_id, partition, isr: Some(isr), .. }, _)) = &ledger.new_record
+        let Some((_, Record::PartitionChange { topic_id, partition, isr: Some(isr), .. }, _)) =
+            &ledger.metadata.new_record
         else {
             return;
         };
@@ -268,13 +270,13 @@ impl DeletionIsAllowed {
     /// Checks that every replica that stayed in the ISR has deleted up to the acknowledged low watermark.
     fn acknowledged(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) -> Result<(), String> {
         let Some(awaited) = self.pending.get_mut(&tp).and_then(Option::take) else { return Ok(()) };
-        if ledger.image.partition(tp).is_none_or(|state| state.leader_epoch != awaited.leader_epoch) {
+        if ledger.metadata.image.partition(tp).is_none_or(|state| state.leader_epoch != awaited.leader_epoch) {
             return Ok(());
         }
         let is_live =
-            |replica: &BrokerId, epoch| ledger.nodes.get(replica).is_some_and(|node| node.broker_epoch == Some(epoch));
+            |replica: &BrokerId, epoch| ledger.nodes.get(*replica).is_some_and(|node| node.broker_epoch == Some(epoch));
         for (replica, _) in awaited.in_sync.into_iter().filter(|(replica, epoch)| is_live(replica, *epoch)) {
-            let start = ledger.replica(replica, tp).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+            let start = ledger.nodes.replica(replica, tp).map_or(Offset::ZERO, |replica| replica.log_start_offset);
             if start < low_watermark {
                 return Err(format!(
                     "{tp}: deletion up to {low_watermark} was acknowledged, but the log of broker {replica}, \
@@ -286,16 +288,16 @@ impl DeletionIsAllowed {
     }
 
     fn raise_min_start(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) {
-        let Some(state) = ledger.image.partition(tp) else { return };
-        let start_of = |leader| ledger.replica(leader, tp).map(|replica| replica.log_start_offset);
-        let is_applied = ledger.deleted.get(&tp).is_some_and(|deleted| *deleted >= low_watermark);
+        let Some(state) = ledger.metadata.image.partition(tp) else { return };
+        let start_of = |leader| ledger.nodes.replica(leader, tp).map(|replica| replica.log_start_offset);
+        let is_applied = ledger.committed.deleted.get(&tp).is_some_and(|deleted| *deleted >= low_watermark);
         if is_applied && state.leader.and_then(start_of).is_some_and(|start| start < low_watermark) {
             // A stale leader applied the deletion to its own log only.
             return;
         }
-        for replica in state.replicas.iter().filter(|replica| ledger.is_current(**replica)) {
+        for replica in state.replicas.iter().filter(|replica| ledger.replication().is_current(**replica)) {
             // The leader waits only for replicas that the controller considers live.
-            if ledger.image.is_active(*replica) && state.isr.contains(replica) {
+            if ledger.metadata.image.is_active(*replica) && state.isr.contains(replica) {
                 let min_start = self.min_start.entry((*replica, tp)).or_default();
                 *min_start = (*min_start).max(low_watermark);
             }
@@ -305,18 +307,20 @@ impl DeletionIsAllowed {
 
 /// Returns whether the topic's records may have LogAppendTime timestamps.
 fn uses_log_append_time(ledger: &Ledger, tp: TopicPartition) -> bool {
-    let topic = ledger.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
-    let own = topic.and_then(|topic| ledger.image.configs.get(&topic, topic_keys::MESSAGE_TIMESTAMP_TYPE.name()));
-    own == Some("LogAppendTime") || ledger.has_property(broker_keys::LOG_MESSAGE_TIMESTAMP_TYPE)
+    let topic = ledger.metadata.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
+    let own =
+        topic.and_then(|topic| ledger.metadata.image.configs.get(&topic, topic_keys::MESSAGE_TIMESTAMP_TYPE.name()));
+    own == Some("LogAppendTime") || ledger.setup.has_property(broker_keys::LOG_MESSAGE_TIMESTAMP_TYPE)
 }
 
 /// Returns the replicas that must apply a new DeleteRecords request. Returns `None` if a broker has stale metadata: it
 /// may receive the request and wait for a different set of replicas.
 fn awaited(ledger: &Ledger, tp: TopicPartition) -> Option<PendingDeletion> {
-    let state = ledger.image.partition(tp)?;
-    let is_up_to_date = state.replicas.iter().all(|replica| ledger.has_all_metadata(*replica));
-    let epoch = |replica: &BrokerId| Some((*replica, ledger.nodes.get(replica)?.broker_epoch?));
-    let in_sync = state.isr.iter().filter(|replica| ledger.is_current(**replica)).filter_map(epoch).collect();
+    let state = ledger.metadata.image.partition(tp)?;
+    let is_up_to_date = state.replicas.iter().all(|replica| ledger.metadata.has_all_metadata(*replica));
+    let epoch = |replica: &BrokerId| Some((*replica, ledger.nodes.get(*replica)?.broker_epoch?));
+    let in_sync =
+        state.isr.iter().filter(|replica| ledger.replication().is_current(**replica)).filter_map(epoch).collect();
     is_up_to_date.then_some(PendingDeletion { leader_epoch: state.leader_epoch, in_sync })
 }
 
@@ -329,7 +333,7 @@ impl Check for DeletionIsAllowed {
             AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
                 self.starts.retain(|(id, _), _| id.0 != *broker);
-                let error = ledger.clock_error(BrokerId(*broker), observed.at);
+                let error = ledger.clocks.error(BrokerId(*broker), observed.at, ledger.now);
                 match error.ahead_ms > error.drift_ms {
                     true => drop(self.started_with_wrong_clock.insert(*broker, observed.at)),
                     false => drop(self.started_with_wrong_clock.remove(broker)),
@@ -357,7 +361,9 @@ impl Check for DeletionIsAllowed {
             AnyEvent::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
                 self.check_start_advanced(ledger, broker, *partition, (*to, *kept_bytes))
             }
-            AnyEvent::Log(LogEvent::Restarted { partition, at }) if *at > ledger.deleted_below(*partition) => {
+            AnyEvent::Log(LogEvent::Restarted { partition, at })
+                if *at > ledger.committed.deleted_below(*partition) =>
+            {
                 Err(format!("{partition}: broker {broker} resets its log to {at}, but no replica deleted that far"))
             }
             AnyEvent::Log(LogEvent::Restarted { partition, .. } | LogEvent::Deleted { partition }) => {
@@ -370,7 +376,8 @@ impl Check for DeletionIsAllowed {
                 if let Some(exempt) = self.deleted_by_wrong_clock.get_mut(partition) {
                     *exempt = (*exempt).min(*leader_epoch_start_offset);
                 }
-                let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+                let start =
+                    ledger.nodes.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
                 match self.min_start.get(&(broker, *partition)) {
                     Some(min_start) if start < *min_start => Err(format!(
                         "{partition}: all live replicas deleted the records below {min_start}, but broker \
@@ -437,7 +444,7 @@ mod tests {
     /// Deletion is requested while all brokers have current metadata, and broker 1 applies it.
     fn awaited() -> Fixture {
         let fixture = three_records();
-        let next = fixture.ledger.image.offset();
+        let next = fixture.ledger.metadata.image.offset();
         let catch_up = |fixture: Fixture, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
         let fixture = (1..=3).fold(fixture, catch_up);
         fixture.client(ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) }).log(1, to(2))
@@ -453,7 +460,7 @@ mod tests {
         let out_of_range = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(9)) };
         let retry = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) };
         let again = awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]));
-        let next = again.ledger.image.offset();
+        let next = again.ledger.metadata.image.offset();
         let catch_up = |fixture: Fixture, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
         let again = (1..=3).fold(again, catch_up).client(out_of_range).client(retry);
         assert!(acknowledge(again).is_err());
@@ -504,7 +511,7 @@ mod tests {
     fn check_allows_deletion_under_broker_default_retention() {
         let deletes = |ms| {
             let mut fixture = three_records().invoked(1).acknowledged(1, 0).wait(1);
-            fixture.ledger.default_retention = (ms, None);
+            fixture.ledger.setup.default_retention = (ms, None);
             fixture.log(1, to(1)).verdict
         };
         assert!(deletes(Some(500)).is_ok());

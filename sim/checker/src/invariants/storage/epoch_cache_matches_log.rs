@@ -70,22 +70,22 @@ impl Check for EpochCacheMatchesLog {
             _ => return Ok(()),
         };
         let truncated = self.truncated.remove(&(observed.broker, *partition));
-        let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
+        let Some(replica) = ledger.nodes.replica(observed.broker, *partition) else { return Ok(()) };
         let cached: Vec<_> = entries.iter().map(|entry| (entry.leader_epoch, entry.start_offset)).collect();
         // A newly opened log starts at its first segment until its log start offset is loaded; the epoch cache is
         // already trimmed.
-        let deleted = ledger.deleted_below(*partition);
+        let deleted = ledger.committed.deleted_below(*partition);
         let first_start = cached.first().map_or(replica.log_end_offset, |(_, start)| *start);
         let first = Some(first_start).filter(|start| *start <= deleted);
         let start = replica.log_start_offset.max(first.unwrap_or(Offset::ZERO));
         let mut expected = recomputed(replica, start);
         let end = replica.log_end_offset;
-        if let Some(cleaned) = ledger.cleaned(*partition) {
+        if let Some(cleaned) = ledger.compaction.history(*partition) {
             adjust_for_compaction(&mut expected, &cached, replica, cleaned);
         }
         // An epoch may start with batches that compaction removed, at offsets where the ledger has only another
         // leader's batches.
-        let is_removed = |batch: &Batch| ledger.is_compacted_away(*partition, batch);
+        let is_removed = |batch: &Batch| ledger.compaction.is_compacted_away(*partition, batch);
         for (epoch, start) in &mut expected {
             let earlier = cached.iter().find(|(cached, earlier)| cached == epoch && *earlier < *start);
             if let Some((_, earlier)) =

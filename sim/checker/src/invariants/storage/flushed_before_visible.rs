@@ -28,11 +28,13 @@ struct FlushedBeforeVisible {
 
 impl FlushedBeforeVisible {
     fn config_changed(&mut self, ledger: &Ledger) {
-        let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value }, _)) = &ledger.new_record
+        let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value }, _)) =
+            &ledger.metadata.new_record
         else {
             return;
         };
-        let Some(topic) = ledger.image.topic_by_name(topic).filter(|_| name == topic_keys::FLUSH_MESSAGES.name())
+        let Some(topic) =
+            ledger.metadata.image.topic_by_name(topic).filter(|_| name == topic_keys::FLUSH_MESSAGES.name())
         else {
             return;
         };
@@ -50,7 +52,7 @@ impl FlushedBeforeVisible {
 impl Check for FlushedBeforeVisible {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         self.config_changed(ledger);
-        let synced_on = |broker, tp| ledger.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.synced);
+        let synced_on = |broker, tp| ledger.nodes.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.synced);
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
                 self.last_leaders.insert(*partition, observed.broker);
@@ -66,13 +68,13 @@ impl Check for FlushedBeforeVisible {
         if !self.flushing_topics.contains(&tp.topic_id) {
             return Ok(());
         }
-        let leader = match ledger.is_quorum_restored() {
+        let leader = match ledger.metadata.is_quorum_restored() {
             true => self.last_leaders.get(&tp).copied(),
-            false => ledger.image.partition(tp).and_then(|state| state.leader),
+            false => ledger.metadata.image.partition(tp).and_then(|state| state.leader),
         };
         let Some(leader) = leader else { return Ok(()) };
         let synced = synced_on(leader, tp).max(self.synced_when_served.get(&tp).copied().unwrap_or(Offset::ZERO));
-        if *offset < synced || ledger.excuses_offset(tp, *offset) {
+        if *offset < synced || ledger.excuses().covers_offset(tp, *offset) {
             return Ok(());
         }
         Err(format!(
@@ -111,7 +113,9 @@ mod tests {
             let fixture = fixture.append(1, 0, 0, 7, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(flushed) });
             let mut fixture = fixture.high_watermark(1, 0, 1, &[1], &[1]);
-            fixture.ledger.nodes.values_mut().for_each(|node| node.replicas.clear());
+            for id in Vec::from_iter(fixture.ledger.nodes.ids()) {
+                fixture.ledger.nodes.node_mut(id).replicas.clear();
+            }
             fixture.polled(1, 0, 7).verdict
         };
         assert!(reads(1).is_ok() && reads(0).is_err());

@@ -22,7 +22,7 @@ struct LogMatchesTopicId {
 
 /// Returns whether any replica ever appended this batch to the partition.
 fn is_written(ledger: &Ledger, (tp, at, epoch, crc): (TopicPartition, Offset, LeaderEpoch, u32)) -> bool {
-    ledger.first_written_crc(tp, epoch, at) == Some(ledger.written_crc(tp, at, crc))
+    ledger.compaction.first_written_crc(tp, epoch, at) == Some(ledger.compaction.written_crc(tp, at, crc))
 }
 
 impl Check for LogMatchesTopicId {
@@ -36,7 +36,7 @@ impl Check for LogMatchesTopicId {
             AnyEvent::Log(LogEvent::Recovered { partition, base_offset, leader_epoch, crc, .. })
                 // The CRC covers neither the leader epoch nor the base offset, so either may be corrupt. A corrupt
                 // epoch shows only at the next batch, so its batch may survive as the last one in the log.
-                if !ledger.corrupt_offsets(broker, *partition).any(|corrupt| {
+                if !ledger.corruption.offsets(broker, *partition).any(|corrupt| {
                     corrupt == *base_offset || is_written(ledger, (*partition, corrupt, *leader_epoch, *crc))
                 }) && !is_written(ledger, (*partition, *base_offset, *leader_epoch, *crc)) =>
             {

@@ -59,7 +59,9 @@ impl MovesCompleteUnnoticed {
                 self.moves.insert(key, ledger.now);
             }
             DirectoryAction::Moved | DirectoryAction::MoveCancelled => drop(self.moves.remove(&key)),
-            DirectoryAction::MoveAborted if self.moves.remove(&key).is_some() && !ledger.is_corrupt(broker, tp) => {
+            DirectoryAction::MoveAborted
+                if self.moves.remove(&key).is_some() && !ledger.corruption.is_corrupt(broker, tp) =>
+            {
                 return Err(format!(
                     "{tp}: broker {broker} gives up its move, although its disks and its log are intact"
                 ));
@@ -76,14 +78,14 @@ impl MovesCompleteUnnoticed {
     }
 
     fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
-        let deadline = MOVE_MAX + ledger.failover_allowance;
+        let deadline = MOVE_MAX + ledger.setup.failover_allowance;
         let is_late = |((broker, _), since): &(&(BrokerId, _), &SimTime)| {
             let since = self.throttled_until.get(broker).map_or(**since, |until| (*until).clamp(**since, ledger.now));
             self.faults.fault_free_for(since, ledger.now) > deadline
         };
         let Some((&(broker, tp), _)) = self.moves.iter().find(is_late) else { return Ok(()) };
         self.moves.remove(&(broker, tp));
-        if ledger.is_corrupt(broker, tp) && ledger.exempt(Exemption::SlowMove) {
+        if ledger.corruption.is_corrupt(broker, tp) && ledger.exemptions.grant(Exemption::SlowMove) {
             return Ok(());
         }
         Err(format!("{tp}: broker {broker} has not completed its move after {} s without faults", deadline.as_secs()))
@@ -98,9 +100,9 @@ impl Check for MovesCompleteUnnoticed {
             }
             AnyEvent::Log(LogEvent::Deleted { partition }) => drop(self.moves.remove(&(observed.broker, *partition))),
             AnyEvent::Simulator(ClusterEvent::FutureLog { broker, event: LogEvent::Appended { .. } })
-                if ledger.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND) =>
+                if ledger.setup.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND) =>
             {
-                let [count, seconds] = THROTTLE_WINDOWS.map(|key| ledger.property_range(key).1);
+                let [count, seconds] = THROTTLE_WINDOWS.map(|key| ledger.setup.property_range(key).1);
                 self.throttled_until.insert(BrokerId(*broker), ledger.now + Duration::from_secs(count * seconds));
             }
             AnyEvent::Simulator(event) => {

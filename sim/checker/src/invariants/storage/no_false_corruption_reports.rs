@@ -20,7 +20,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    if ledger.is_corrupt(observed.broker, *partition) {
+    if ledger.corruption.is_corrupt(observed.broker, *partition) {
         return Ok(());
     }
     Err(format!("{partition}: broker {} reports its replica as corrupt, but it is intact", observed.broker))

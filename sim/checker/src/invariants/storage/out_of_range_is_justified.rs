@@ -16,7 +16,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Replica(ReplicaEvent::OutOfRange { partition, offset, leading }) = observed.event else {
         return Ok(());
     };
-    let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
+    let Some(replica) = ledger.nodes.replica(observed.broker, *partition) else { return Ok(()) };
     let start = replica.log_start_offset;
     let end = replica.log_end_offset;
     if *offset < start || (*leading && *offset > end) {

@@ -35,15 +35,15 @@ struct QuarantineHasCause {
 impl QuarantineHasCause {
     fn check_cause(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
         // Without records, the directory is that of an earlier topic of the same name.
-        if ledger.replica(broker, tp).is_none_or(|replica| replica.log_end_offset == Offset::ZERO) {
+        if ledger.nodes.replica(broker, tp).is_none_or(|replica| replica.log_end_offset == Offset::ZERO) {
             return Ok(());
         }
-        if self.elected_uncleanly.contains(&tp) || ledger.is_quorum_restored() {
+        if self.elected_uncleanly.contains(&tp) || ledger.metadata.is_quorum_restored() {
             return Ok(());
         }
-        let state = ledger.image_of(broker).partition(tp).filter(|state| state.replicas.contains(&broker));
+        let state = ledger.metadata.image_of(broker).partition(tp).filter(|state| state.replicas.contains(&broker));
         let has_cause = match state {
-            Some(_) => ledger.is_corrupt(broker, tp),
+            Some(_) => ledger.corruption.is_corrupt(broker, tp),
             None => !self.served.contains(&(broker, tp)),
         };
         match has_cause {
@@ -55,9 +55,11 @@ impl QuarantineHasCause {
     }
 
     fn metadata_changed(&mut self, ledger: &Ledger) {
-        let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record else { return };
+        let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.metadata.new_record else {
+            return;
+        };
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-        let Some(state) = ledger.image.partition(tp) else { return };
+        let Some(state) = ledger.metadata.image.partition(tp) else { return };
         let is_unclean = state.leader_recovery_state == LeaderRecoveryState::Recovering;
         self.elected_uncleanly.extend(is_unclean.then_some(tp));
     }
@@ -65,13 +67,14 @@ impl QuarantineHasCause {
 
 /// Checks that the log in use has the durable records of the second one, which the broker has quarantined.
 fn check_duplicate(ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Result<(), String> {
-    let quarantined = ledger.nodes.get(&broker).and_then(|node| node.second_logs.get(&tp));
-    let Some((kept, quarantined)) = ledger.replica(broker, tp).zip(quarantined) else { return Ok(()) };
-    let is_lost =
-        |batch: &&Batch| kept.log.at(batch.base_offset) != Some(batch) && !ledger.is_compacted_away(tp, batch);
+    let quarantined = ledger.nodes.get(broker).and_then(|node| node.second_logs.get(&tp));
+    let Some((kept, quarantined)) = ledger.nodes.replica(broker, tp).zip(quarantined) else { return Ok(()) };
+    let is_lost = |batch: &&Batch| {
+        kept.log.at(batch.base_offset) != Some(batch) && !ledger.compaction.is_compacted_away(tp, batch)
+    };
     let from = kept.log_start_offset.max(quarantined.log_start_offset);
     match quarantined.log.between(from, quarantined.synced).iter().find(is_lost) {
-        Some(lost) if !ledger.is_corrupt(broker, tp) => Err(format!(
+        Some(lost) if !ledger.corruption.is_corrupt(broker, tp) => Err(format!(
             "{tp}: broker {broker} chooses between two logs, and quarantines the only one with its batch at offset {}",
             lost.base_offset
         )),

@@ -32,13 +32,13 @@ fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), 
     let LogEvent::Recovered { partition, base_offset, leader_epoch, crc, .. } = event else {
         return Ok(());
     };
-    let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
+    let Some(replica) = ledger.nodes.replica(broker, *partition) else { return Ok(()) };
     // The CRC does not cover the leader epoch, so recovery may find a different epoch from the first corrupt batch on.
-    let is_intact = ledger.first_corrupt_offset(broker, *partition).is_none_or(|corrupt| *base_offset < corrupt);
+    let is_intact = ledger.corruption.first_offset(broker, *partition).is_none_or(|corrupt| *base_offset < corrupt);
     if !is_intact || replica.emptying {
         return Ok(());
     }
-    let written = ledger.written_crc(*partition, *base_offset, *crc);
+    let written = ledger.compaction.written_crc(*partition, *base_offset, *crc);
     match replica.log.at(*base_offset) {
         Some(held) if held.crc != written || held.leader_epoch != *leader_epoch => Err(format!(
             "{partition}: broker {broker} wrote batch {:08x} of leader epoch {} at offset {base_offset}, but \
@@ -57,9 +57,9 @@ impl Check for RecoveryKeepsSynced {
         let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
             return Ok(());
         };
-        let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
+        let Some(replica) = ledger.nodes.replica(observed.broker, *partition) else { return Ok(()) };
         let broker = observed.broker;
-        let deleted = ledger.deleted_below(*partition);
+        let deleted = ledger.committed.deleted_below(*partition);
         let start = replica.log_start_offset.max(deleted);
         if *log_start_offset > start {
             return Err(format!(
@@ -79,12 +79,12 @@ impl Check for RecoveryKeepsSynced {
         } else {
             floor
         };
-        let floor = ledger.corrupt_tail(broker, *partition).map_or(floor, |tail| tail.min(floor));
+        let floor = ledger.replication().corrupt_tail(broker, *partition).map_or(floor, |tail| tail.min(floor));
         let before = replica.log.between(Offset::ZERO, floor).iter().rev();
-        let compacted = before.take_while(|batch| ledger.is_compacted_away(*partition, batch));
+        let compacted = before.take_while(|batch| ledger.compaction.is_compacted_away(*partition, batch));
         let floor = compacted.last().map_or(floor, |batch| batch.base_offset);
         // A log that is truncated there ends with the last batch that compaction retained.
-        let floor = ledger.cleaned(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
+        let floor = ledger.compaction.history(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
         if *log_end_offset < floor {
             return Err(format!(
                 "{partition}: broker {broker} had records up to {floor}, but recovered up to {log_end_offset}"
@@ -106,7 +106,7 @@ impl Check for RecoveryKeepsSynced {
                 | ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored },
             ) => {
                 let broker = BrokerId(*broker);
-                let replicas = ledger.nodes.get(&broker).into_iter().flat_map(Node::partitions);
+                let replicas = ledger.nodes.get(broker).into_iter().flat_map(Node::partitions);
                 self.lost_power.extend(replicas.map(|partition| (broker, *partition)));
             }
             // The host may have lost power since this log was last in use.

@@ -43,27 +43,29 @@ impl TruncatedDataIsQuarantined {
         (broker, tp): (BrokerId, TopicPartition),
         to: Option<Offset>,
     ) -> Result<(), String> {
-        let Some((state, leader)) = ledger.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
+        let Some((state, leader)) = ledger.metadata.image.partition(tp).and_then(|state| Some((state, state.leader?)))
+        else {
             return Ok(());
         };
         if leader == broker {
             return Ok(());
         }
-        let (Some(committed), Some(replica)) = (self.committed.get(&tp), ledger.replica(broker, tp)) else {
+        let (Some(committed), Some(replica)) = (self.committed.get(&tp), ledger.nodes.replica(broker, tp)) else {
             return Ok(());
         };
-        let deleted = ledger.deleted_below(tp);
+        let deleted = ledger.committed.deleted_below(tp);
         let is_quarantined =
             |batch: &Batch| self.quarantined.get(&(broker, tp)).is_some_and(|kept| kept.contains(&identity(batch)));
-        let is_corrupt = |id: BrokerId, batch: &Batch| ledger.is_corrupt_at(id, tp, batch.base_offset);
+        let is_corrupt = |id: BrokerId, batch: &Batch| ledger.corruption.is_corrupt_at(id, tp, batch.base_offset);
         let in_sync = state.isr.iter().copied().filter(|replica| to.is_none() && *replica != broker);
         let others: SortedSet<BrokerId> = in_sync.chain([leader]).collect();
-        let held = |id: &BrokerId, batch: &Batch| ledger.replica(*id, tp)?.log.at(batch.base_offset).copied();
+        let held = |id: &BrokerId, batch: &Batch| ledger.nodes.replica(*id, tp)?.log.at(batch.base_offset).copied();
         let counts = |id: &BrokerId, batch: &Batch| *id == leader || !is_corrupt(*id, batch);
         let has = |batch: &Batch| others.iter().any(|id| held(id, batch).as_ref() == Some(batch) && counts(id, batch));
         let removed = replica.log.between(to.unwrap_or(Offset::ZERO).max(deleted), Offset(i64::MAX)).iter();
         // The ledger's logs include the batches that compaction has removed.
-        let is_compacted = |batch: &Batch| ledger.cleaned(tp).is_some_and(|it| it.is_same_batch_removed(batch));
+        let is_compacted =
+            |batch: &Batch| ledger.compaction.history(tp).is_some_and(|it| it.is_same_batch_removed(batch));
         let intact = removed.filter(|batch| !is_corrupt(broker, batch) && !is_compacted(batch));
         let mut lost = intact.filter(|batch| committed.contains(&identity(batch)) && !has(batch));
         match lost.find(|batch| !is_quarantined(batch)) {
@@ -88,9 +90,9 @@ impl Check for TruncatedDataIsQuarantined {
             }
             // Save the committed batches now: on this event the ledger drops those that the new leader is missing.
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
-                let state = ledger.image.partition(*partition).map(|state| state.leader_recovery_state);
+                let state = ledger.metadata.image.partition(*partition).map(|state| state.leader_recovery_state);
                 if state == Some(LeaderRecoveryState::Recovering)
-                    && let Some(committed) = ledger.committed.get(partition)
+                    && let Some(committed) = ledger.committed.get(*partition)
                 {
                     let before = committed.log.all().iter().map(identity);
                     self.committed.entry(*partition).or_default().extend(before);
@@ -104,10 +106,10 @@ impl Check for TruncatedDataIsQuarantined {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         if let AnyEvent::Replica(&ReplicaEvent::Quarantined { partition, from }) = observed.event
-            && let Some(replica) = ledger.replica(broker, partition)
+            && let Some(replica) = ledger.nodes.replica(broker, partition)
         {
             let batches = replica.log.all().iter().filter(|batch| batch.base_offset >= from);
-            let intact = batches.filter(|batch| !ledger.is_corrupt_at(broker, partition, batch.base_offset));
+            let intact = batches.filter(|batch| !ledger.corruption.is_corrupt_at(broker, partition, batch.base_offset));
             self.quarantined.entry((broker, partition)).or_default().extend(intact.map(identity));
         }
         Ok(())

@@ -46,7 +46,7 @@ impl Check for TruncationIsDurable {
             }
             _ => return Ok(()),
         };
-        match ledger.replica(broker, tp).and_then(|replica| replica.unsynced_truncation) {
+        match ledger.nodes.replica(broker, tp).and_then(|replica| replica.unsynced_truncation) {
             Some(end) => {
                 Err(format!("{tp}: broker {broker} {action} while a power loss could restore its log up to {end}"))
             }

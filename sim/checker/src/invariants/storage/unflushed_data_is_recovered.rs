@@ -31,11 +31,13 @@ impl Check for UnflushedDataIsRecovered {
         };
         let broker = observed.broker;
         let Some(recovered) = self.unclean.remove(&(broker, *partition)) else { return Ok(()) };
-        let Some(replica) = ledger.replica(broker, *partition) else { return Ok(()) };
+        let Some(replica) = ledger.nodes.replica(broker, *partition) else { return Ok(()) };
         let durable_end = replica.synced_before_truncation().max(*log_start_offset).min(*log_end_offset);
         // Recovery cannot scan records that compaction removed.
-        let end =
-            ledger.cleaned(*partition).map_or(*log_end_offset, |cleaned| cleaned.removed_run_start(*log_end_offset));
+        let end = ledger
+            .compaction
+            .history(*partition)
+            .map_or(*log_end_offset, |cleaned| cleaned.removed_run_start(*log_end_offset));
         // The ranges that the log reports as damaged count as scanned.
         let scanned = || recovered.iter().chain(&replica.found_damaged).copied();
         // So do the gaps that it replicated from its leader.
@@ -45,7 +47,7 @@ impl Check for UnflushedDataIsRecovered {
         };
         // The ledger fills such a gap with the batches that compaction removed from it, on any replica.
         let compacted = |at: Offset| {
-            let cleaned = ledger.cleaned(*partition)?;
+            let cleaned = ledger.compaction.history(*partition)?;
             let batch = replica.log.at(at)?;
             cleaned.is_same_batch_removed(batch).then(|| (at, batch.end()))
         };
@@ -68,13 +70,14 @@ impl Check for UnflushedDataIsRecovered {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. }) => {
                 let broker = BrokerId(*broker);
-                let replicas = ledger.nodes.get(&broker).into_iter().flat_map(Node::partitions);
+                let replicas = ledger.nodes.get(broker).into_iter().flat_map(Node::partitions);
                 self.unclean.extend(replicas.map(|partition| ((broker, *partition), Vec::new())));
             }
             AnyEvent::Log(LogEvent::Recovered { partition, base_offset, last_offset, .. }) => {
                 if let Some(recovered) = self.unclean.get_mut(&(observed.broker, *partition)) {
                     let begin = ledger
-                        .cleaned(*partition)
+                        .compaction
+                        .history(*partition)
                         .map_or(*base_offset, |cleaned| cleaned.removed_run_start(*base_offset));
                     match recovered.last_mut().filter(|(from, to)| (*from..=*to).contains(&begin)) {
                         Some((_, to)) => *to = (*to).max(last_offset.plus(1)),
@@ -238,7 +241,7 @@ mod tests {
         for removal in removals {
             let fixture = opens(removal);
             assert!(fixture.verdict.is_ok());
-            let replica = fixture.ledger.replica(BrokerId(1), orders()).expect("the replica exists again");
+            let replica = fixture.ledger.nodes.replica(BrokerId(1), orders()).expect("the replica exists again");
             assert_eq!(replica.log.all().len(), 3);
         }
     }

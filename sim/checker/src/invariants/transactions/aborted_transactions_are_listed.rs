@@ -25,7 +25,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Replica(ReplicaEvent::ReadCommitted { partition, offsets, aborted, .. }) = observed.event else {
         return Ok(());
     };
-    let Some(committed) = ledger.committed.get(partition).filter(|_| !offsets.is_empty()) else { return Ok(()) };
+    let Some(committed) = ledger.committed.get(*partition).filter(|_| !offsets.is_empty()) else { return Ok(()) };
     let violation = |reason: String| {
         let broker = observed.broker;
         let from = offsets.start;
@@ -39,7 +39,9 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         };
         let starts = transaction.first_offset()..=batch.base_offset;
         let is_listed = aborted.iter().any(|(id, first)| *id == batch.producer_id && starts.contains(first));
-        if transaction.result() == Some(TransactionResult::Abort) && !is_listed && !ledger.is_emptied(*partition, batch)
+        if transaction.result() == Some(TransactionResult::Abort)
+            && !is_listed
+            && !ledger.compaction.is_emptied(*partition, batch)
         {
             return violation(format!("but does not list the aborted transaction of offset {}", batch.base_offset));
         }

@@ -29,15 +29,16 @@ struct CompactionKeepsMarkers {
 
 impl Check for CompactionKeepsMarkers {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let markers = ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_some());
+        let markers = ledger.committed.new_batches.iter().filter(|(_, batch)| batch.marker().is_some());
         self.committed_at.extend(markers.map(|(tp, batch)| ((*tp, batch.base_offset), observed.at)));
         let AnyEvent::Log(LogEvent::Cleaned { partition, batches, .. }) = observed.event else { return Ok(()) };
-        let (Some(committed), Some(topic)) = (ledger.committed.get(partition), ledger.image.topic(partition.topic_id))
+        let (Some(committed), Some(topic)) =
+            (ledger.committed.get(*partition), ledger.metadata.image.topic(partition.topic_id))
         else {
             return Ok(());
         };
-        let stable = ledger.last_stable_offset_max(*partition);
-        let deleted = ledger.deleted_below(*partition);
+        let stable = ledger.contents().last_stable_offset_max(*partition);
+        let deleted = ledger.committed.deleted_below(*partition);
         for cleaned in batches.iter().filter(|cleaned| cleaned.crc.is_none() || !cleaned.removed.is_empty()) {
             let offset = cleaned.base_offset;
             let violation =
@@ -48,14 +49,16 @@ impl Check for CompactionKeepsMarkers {
             let marker = committed.log.at(offset).filter(|batch| batch.marker().is_some());
             let Some(transaction) = marker.and_then(|marker| committed.transactions.of(marker)) else { continue };
             let mut retained = transaction.batches.iter().filter(|batch| batch.base_offset >= deleted);
-            if let Some(batch) = retained.find(|batch| !ledger.is_emptied(*partition, batch)) {
+            if let Some(batch) = retained.find(|batch| !ledger.compaction.is_emptied(*partition, batch)) {
                 return violation(format!("the marker of the records at {}", batch.base_offset));
             }
             let committed_at = self.committed_at[&(*partition, offset)];
             let missing_ms =
                 delete_retention_ms(ledger, &topic.name).saturating_sub(whole_millis(observed.at - committed_at));
-            let is_clock_error =
-                || missing_ms <= ledger.age_error_ms(observed.broker) && ledger.exempt(Exemption::ClockError);
+            let is_clock_error = || {
+                missing_ms <= ledger.clocks.age_error_ms(observed.broker, ledger.now)
+                    && ledger.exemptions.grant(Exemption::ClockError)
+            };
             if missing_ms > 0 && !is_clock_error() {
                 return violation(format!("a marker, {missing_ms} ms before delete.retention.ms had passed"));
             }

@@ -27,7 +27,7 @@ impl Check for DecisionsAreStable {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         let logs = &ledger.transactions;
         self.decisions.extend(logs.newly_committed.iter().filter_map(|change| decision(change.after.as_ref()?)));
-        for (tp, batch) in &ledger.newly_committed {
+        for (tp, batch) in &ledger.committed.new_batches {
             let Some(result) = batch.marker().map(|marker| marker.result) else { continue };
             let producer = batch.producer();
             let offset = batch.base_offset;
@@ -38,7 +38,8 @@ impl Check for DecisionsAreStable {
             }
             let stored = logs.of_producer(producer.id);
             // The coordinator does not wait for the marker of a deleted partition.
-            if let Some(ended) = ledger.committed[tp].transactions.of(batch).filter(|_| !ledger.is_topic_deleted(*tp))
+            if let Some(ended) =
+                ledger.committed[tp].transactions.of(batch).filter(|_| !ledger.metadata.is_topic_deleted(*tp))
                 && stored.and_then(decision) != Some((producer, result))
             {
                 let state = stored.map_or("unknown".into(), |now| format!("{} with {}", now.state, now.producer));

@@ -25,7 +25,7 @@ struct FencedEpochsDoNotAppend {
 
 impl Check for FencedEpochsDoNotAppend {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        if let Some(tp) = ledger.newly_lost {
+        if let Some(tp) = ledger.losses.newly_lost {
             self.epochs.retain(|(other, _), _| *other != tp);
             for batch in ledger.committed[&tp].log.all() {
                 let highest = self.epochs.entry((tp, batch.producer_id)).or_insert(batch.producer_epoch);
@@ -33,10 +33,15 @@ impl Check for FencedEpochsDoNotAppend {
             }
             return Ok(());
         }
-        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.producer_id != ProducerId::NONE) {
+        for (tp, batch) in
+            ledger.committed.new_batches.iter().filter(|(_, batch)| batch.producer_id != ProducerId::NONE)
+        {
             let highest = self.epochs.entry((*tp, batch.producer_id)).or_insert(batch.producer_epoch);
             let has_effect = || batch.marker().is_none() || ledger.committed[tp].transactions.of(batch).is_some();
-            if batch.producer_epoch < *highest && has_effect() && !ledger.excuses_reused_epoch(batch.producer_id) {
+            if batch.producer_epoch < *highest
+                && has_effect()
+                && !ledger.excuses().covers_reused_epoch(batch.producer_id)
+            {
                 return Err(format!(
                     "{tp}: offset {} is from {}, after epoch {highest}",
                     batch.base_offset,
@@ -70,7 +75,7 @@ mod tests {
     fn check_allows_fenced_epoch_only_if_producer_may_expire_and_has_lost_state() {
         let verdict = |may_expire: bool, kept| {
             let mut fixture = Fixture::new(INVARIANT).cluster();
-            fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
+            fixture.ledger.setup.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
             let fixture = fixture.marker(producer(1, 1), Abort).data(producer(1, 1)).truncate(1, 2, kept);
             fixture.elect_uncleanly(1, 0, kept).data(producer(1, 0)).verdict
         };

@@ -26,7 +26,7 @@ struct MarkersEndOneTransaction {
 
 impl Check for MarkersEndOneTransaction {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_none()) {
+        for (tp, batch) in ledger.committed.new_batches.iter().filter(|(_, batch)| batch.marker().is_none()) {
             if let Some(transaction) = ledger.committed[tp].transactions.of(batch)
                 && transaction.producer() != batch.producer()
             {
@@ -47,8 +47,8 @@ impl Check for MarkersEndOneTransaction {
             return Ok(());
         };
         let clients = &ledger.client_transactions;
-        let committed = ledger.committed.get(&at.by_id()).filter(|_| !ledger.is_topic_deleted(at.by_id()));
-        let committed = committed.filter(|_| !ledger.is_lost(at.by_id(), *offset));
+        let committed = ledger.committed.get(at.by_id()).filter(|_| !ledger.metadata.is_topic_deleted(at.by_id()));
+        let committed = committed.filter(|_| !ledger.losses.is_lost(at.by_id(), *offset));
         let Some((name, committed)) = clients.transaction_of(*tag).zip(committed) else {
             return Ok(());
         };
@@ -60,8 +60,8 @@ impl Check for MarkersEndOneTransaction {
         let other = *self.seen.entry((at.by_id(), first)).or_insert(name);
         let is_late = || [name, other].into_iter().any(|name| clients.may_be_affected_by_late_request(name));
         if other == name
-            || is_late() && ledger.exempt(Exemption::LateTransactionRequest)
-            || ledger.excuses_offset(at.by_id(), first)
+            || is_late() && ledger.exemptions.grant(Exemption::LateTransactionRequest)
+            || ledger.excuses().covers_offset(at.by_id(), first)
         {
             return Ok(());
         }

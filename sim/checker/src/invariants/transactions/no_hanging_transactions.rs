@@ -20,12 +20,14 @@ pub const INVARIANT: Invariant = Invariant {
 };
 
 fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-    for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Transactional) {
+    for (tp, batch) in ledger.committed.new_batches.iter().filter(|(_, batch)| batch.kind == BatchKind::Transactional) {
         check_registered(ledger, *tp, batch.producer())
             .map_err(|reason| format!("{tp}: {} wrote offset {}, {reason}", batch.producer(), batch.base_offset))?;
     }
     for before in ledger.transactions.newly_committed.iter().filter_map(|change| change.before.as_ref()) {
-        for (tp, open) in ledger.open_transactions().filter(|(_, open)| open.producer().id == before.producer.id) {
+        for (tp, open) in
+            ledger.contents().open_transactions().filter(|(_, open)| open.producer().id == before.producer.id)
+        {
             check_registered(ledger, tp, open.producer()).map_err(|reason| {
                 format!("{tp}: {} has no marker for offset {}, {reason}", open.producer(), open.first_offset())
             })?;
@@ -36,7 +38,7 @@ fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), Strin
 
 /// Checks that the coordinator has a transaction of this producer in progress, and that it includes the partition.
 fn check_registered(ledger: &Ledger, tp: TopicPartition, producer: ProducerIdAndEpoch) -> Result<(), String> {
-    let Some(topic) = ledger.image.topic(tp.topic_id) else { return Ok(()) };
+    let Some(topic) = ledger.metadata.image.topic(tp.topic_id) else { return Ok(()) };
     let stored = ledger.transactions.of_producer(producer.id).ok_or("but no transactional id has that producer id")?;
     // A decision may bump the epoch.
     let bumps = 0..=i32::from(stored.state != TransactionState::Ongoing);

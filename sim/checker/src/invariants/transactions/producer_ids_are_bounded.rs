@@ -31,18 +31,23 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    let may_expire = || ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || ledger.has_had_clock_jump();
-    if producer_id.0 < 0 || !ledger.has_property(LIMIT) || may_expire() || ledger.has_coordinator(*partition) {
+    let may_expire =
+        || ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || ledger.faults.has_had_clock_jump();
+    if producer_id.0 < 0
+        || !ledger.setup.has_property(LIMIT)
+        || may_expire()
+        || ledger.metadata.has_coordinator(*partition)
+    {
         return Ok(());
     }
-    let batches = ledger.replica(observed.broker, *partition).map_or(&[][..], |replica| replica.log.all());
+    let batches = ledger.nodes.replica(observed.broker, *partition).map_or(&[][..], |replica| replica.log.all());
     let earlier = batches.iter().filter(|batch| batch.base_offset < *base_offset && batch.producer_id.0 >= 0);
     let known: SortedSet<_> = earlier.map(|batch| batch.producer_id).collect();
-    let properties = ledger.node_properties.get(&observed.broker);
+    let properties = ledger.setup.node_properties.get(&observed.broker);
     let limit_in =
         |image| Some(broker_value(&ConfigLayers::for_broker(image, properties?, Some(observed.broker)), LIMIT));
     // The leader may not have the latest value yet.
-    let limit = limit_in(&ledger.image).max(limit_in(ledger.image_of(observed.broker)));
+    let limit = limit_in(&ledger.metadata.image).max(limit_in(ledger.metadata.image_of(observed.broker)));
     if known.contains(producer_id) || limit.is_none_or(|limit| (known.len() as u64) < limit) {
         return Ok(());
     }
@@ -60,8 +65,12 @@ mod tests {
     fn check_fails_when_new_producer_exceeds_the_limit() {
         let verdict = |ids: [i64; 3]| {
             let mut fixture = Fixture::new(INVARIANT).cluster();
-            fixture.ledger.server_properties.insert(LIMIT.to_string());
-            fixture.ledger.node_properties.insert(BrokerId(1), Properties::new().with(LIMIT.name(), "2").unwrap());
+            fixture.ledger.setup.server_properties.insert(LIMIT.to_string());
+            fixture
+                .ledger
+                .setup
+                .node_properties
+                .insert(BrokerId(1), Properties::new().with(LIMIT.name(), "2").unwrap());
             ids.into_iter().fold(fixture, |fixture, id| fixture.data(producer(id, 0))).verdict
         };
         assert_eq!(verdict([1, 2, 1]), Ok(()));

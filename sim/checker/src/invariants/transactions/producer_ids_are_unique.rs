@@ -29,7 +29,9 @@ struct ProducerIdsAreUnique {
 
 impl Check for ProducerIdsAreUnique {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        for (partition, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Plain) {
+        for (partition, batch) in
+            ledger.committed.new_batches.iter().filter(|(_, batch)| batch.kind == BatchKind::Plain)
+        {
             if self.idempotent.insert(batch.producer_id)
                 && let Some(owner) = self.owners.get(&batch.producer_id)
             {

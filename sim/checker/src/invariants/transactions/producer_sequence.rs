@@ -47,28 +47,31 @@ impl Check for ProducerSequence {
             self.note_timestamps(ledger, exchange);
             return Ok(());
         }
-        if let Some(tp) = ledger.newly_lost {
+        if let Some(tp) = ledger.losses.newly_lost {
             // The remaining batches were checked when they were committed, and a lost one leaves a gap.
             self.next.retain(|(other, _), _| *other != tp);
             self.ends.retain(|(other, _), _| *other != tp);
+            ledger.committed.forget_lost_retries(tp);
             let log = &ledger.committed[&tp].log;
-            if let Some(retries) = ledger.expired_retries.get_mut(&tp) {
-                retries.retain(|offset| log.containing(*offset).is_some());
-            }
-            for batch in log.all().iter().filter(|batch| !ledger.is_expired_retry(tp, batch.base_offset)) {
+            for batch in log.all().iter().filter(|batch| !ledger.committed.is_expired_retry(tp, batch.base_offset)) {
                 drop(self.append(ledger, &tp, batch));
             }
             return Ok(());
         }
-        for (tp, batch) in &ledger.newly_committed {
+        for (tp, batch) in &ledger.committed.new_batches {
             let key = (*tp, batch.producer_id);
             let idle = self.written_at.get(&key).map_or(Duration::ZERO, |at| ledger.now.saturating_since(*at));
-            let may_have_expired = ledger.producer_expiration.is_some_and(|limit| idle >= limit);
+            let may_have_expired = ledger.setup.producer_expiration.is_some_and(|limit| idle >= limit);
             let is_retry = batch.kind == BatchKind::Plain
                 && self.next.get(&key).is_some_and(|next| (batch.producer_epoch, batch.base_sequence) < *next);
             // A retry has an old timestamp too, so its producer may expire again at once.
-            if is_retry && may_have_expired && ledger.exempt(Exemption::ExpiredProducer) {
-                ledger.expired_retries.entry(*tp).or_default().extend((batch.base_offset.0..batch.end().0).map(Offset));
+            if is_retry && may_have_expired && ledger.exemptions.grant(Exemption::ExpiredProducer) {
+                ledger
+                    .committed
+                    .expired_retries
+                    .entry(*tp)
+                    .or_default()
+                    .extend((batch.base_offset.0..batch.end().0).map(Offset));
             } else {
                 let timestamp = self.timestamps.get(&(batch.producer_id, batch.crc));
                 self.written_at.insert(key, timestamp.copied().unwrap_or(ledger.now));
@@ -81,12 +84,12 @@ impl Check for ProducerSequence {
 
 impl ProducerSequence {
     fn note_timestamps(&mut self, ledger: &Ledger, exchange: &Exchange) {
-        if ledger.producer_expiration.is_none() || !exchange.is(&[api::PRODUCE]) {
+        if ledger.setup.producer_expiration.is_none() || !exchange.is(&[api::PRODUCE]) {
             return;
         }
         let partitions = exchange.requested().into_iter().filter(|entry| entry.fields.has("records"));
         for header in partitions.filter_map(|entry| BatchHeader::parse(entry.fields.bytes("records")).ok()) {
-            let at_ms = header.max_timestamp.0.saturating_sub(ledger.start_date_ms).max(0) as u64;
+            let at_ms = header.max_timestamp.0.saturating_sub(ledger.setup.start_date_ms).max(0) as u64;
             self.timestamps.insert((header.producer_id, header.crc), SimTime::from_millis(at_ms));
         }
     }
@@ -105,7 +108,8 @@ impl ProducerSequence {
             return Ok(());
         }
         let is_transactional = batch.kind == BatchKind::Transactional;
-        if is_transactional && ledger.image.topic(partition.topic_id).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
+        if is_transactional
+            && ledger.metadata.image.topic(partition.topic_id).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
         {
             return Ok(());
         }
@@ -118,7 +122,8 @@ impl ProducerSequence {
         let last = self.next.insert(key, next);
         let starts_again =
             |last: (ProducerEpoch, Sequence)| last > (batch.producer_epoch, Sequence(0)) && batch.base_sequence.0 == 0;
-        if is_transactional && last.is_some_and(starts_again) && ledger.excuses_reused_epoch(batch.producer_id) {
+        if is_transactional && last.is_some_and(starts_again) && ledger.excuses().covers_reused_epoch(batch.producer_id)
+        {
             return Ok(());
         }
         let expected = match last {
@@ -134,7 +139,7 @@ impl ProducerSequence {
             None => Some(Sequence(0)),
         };
         let Some(expected) = expected.filter(|expected| *expected != batch.base_sequence) else { return Ok(()) };
-        if previous_end.is_some_and(|end| ledger.excuses_sequence_gap(*partition, batch, expected, end)) {
+        if previous_end.is_some_and(|end| ledger.excuses().covers_sequence_gap(*partition, batch, expected, end)) {
             return Ok(());
         }
         Err(format!(
@@ -245,7 +250,7 @@ mod tests {
     /// A producer that expires after 20 s writes the sequences 0 and 1, waits, and writes these.
     fn after_idling(idle_s: u64, sequences: &[i32]) -> Fixture {
         let mut fixture = Fixture::new(INVARIANT).cluster();
-        fixture.ledger.producer_expiration = Some(20 * SECOND);
+        fixture.ledger.setup.producer_expiration = Some(20 * SECOND);
         sequences.iter().copied().fold((0..2).fold(fixture, write_plain).wait(idle_s), write_plain)
     }
 
@@ -260,14 +265,14 @@ mod tests {
     #[test]
     fn lost_retry_does_not_excuse_next_record_at_its_offset() {
         let fixture = after_idling(20, &[0, 1]).truncate(1, 4, 3).elect_uncleanly(1, 0, 3);
-        assert_eq!([2, 3].map(|at| fixture.ledger.is_expired_retry(orders(), Offset(at))), [true, false]);
+        assert_eq!([2, 3].map(|at| fixture.ledger.committed.is_expired_retry(orders(), Offset(at))), [true, false]);
     }
 
     #[test]
     fn check_allows_epoch_to_start_again_only_if_producer_may_expire_and_has_lost_state() {
         let verdict = |may_expire: bool, kept, (epoch, sequence)| {
             let mut fixture = Fixture::new(INVARIANT).cluster();
-            fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
+            fixture.ledger.setup.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
             let fixture = fixture.data(producer(1, 1)).marker(producer(1, 1), TransactionResult::Abort);
             let fixture = fixture.commit_batch(orders(), producer(1, 1), Sequence(1), BatchKind::Transactional);
             let fixture = fixture.truncate(1, 3, kept).elect_uncleanly(1, 0, kept);

@@ -25,7 +25,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, producers, .. }) = observed.event else {
         return Ok(());
     };
-    let replica = ledger.replica(observed.broker, *partition).filter(|replica| replica.damaged.is_empty());
+    let replica = ledger.nodes.replica(observed.broker, *partition).filter(|replica| replica.damaged.is_empty());
     let batches = replica.map_or(&[][..], |replica| replica.log.all());
     let in_transactions = batches.iter().filter(|batch| batch.kind != BatchKind::Plain);
     let last: SortedMap<ProducerId, &Batch> = in_transactions.map(|batch| (batch.producer_id, batch)).collect();
@@ -49,9 +49,9 @@ fn difference(
     open: Option<&PartitionTransaction>,
 ) -> Option<String> {
     let at = last.base_offset;
-    let deleted = ledger.deleted_below(tp);
+    let deleted = ledger.committed.deleted_below(tp);
     let starts_at = |first| open.is_some_and(|open| open.batches.iter().any(|batch| batch.base_offset == first));
-    let open_from = open.and_then(|open| ledger.first_offset_max(tp, open));
+    let open_from = open.and_then(|open| ledger.contents().first_offset_max(tp, open));
     match (entry.and_then(|entry| entry.transaction_first_offset), open_from) {
         (Some(first), _) if last.kind != BatchKind::Transactional => {
             return Some(format!("has a transaction open from {first}, but its last batch is the marker at {at}"));
@@ -62,12 +62,12 @@ fn difference(
         }
         _ => {}
     }
-    if at < deleted || ledger.is_emptied(tp, last) {
+    if at < deleted || ledger.compaction.is_emptied(tp, last) {
         return None;
     }
     let Some(entry) = entry else {
-        let may_expire =
-            ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) && ledger.exempt(Exemption::ExpiredProducer);
+        let may_expire = ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
+            && ledger.exemptions.grant(Exemption::ExpiredProducer);
         return (!may_expire).then(|| format!("is unknown, but wrote offset {at}"));
     };
     if entry.producer_epoch != last.producer_epoch {

@@ -22,7 +22,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
+    let Some(committed) = ledger.committed.get(*partition) else { return Ok(()) };
     let broker = observed.broker;
     if !offsets.is_empty() && offsets.end > *last_stable_offset {
         return Err(format!(
@@ -31,7 +31,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         ));
     }
     let least = committed.transactions.last_stable_offset(*high_watermark);
-    let most = ledger.last_stable_offset_max(*partition).min(*high_watermark);
+    let most = ledger.contents().last_stable_offset_max(*partition).min(*high_watermark);
     if (least..=most).contains(last_stable_offset) {
         return Ok(());
     }

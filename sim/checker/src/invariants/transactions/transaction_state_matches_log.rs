@@ -27,7 +27,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Coordinator(TransactionEvent::Loaded { partition, end, stored, .. }) = observed.event else {
         return Ok(());
     };
-    let log = ledger.replica(observed.broker, *partition).map(|replica| replica.log.between(Offset::ZERO, *end));
+    let log = ledger.nodes.replica(observed.broker, *partition).map(|replica| replica.log.between(Offset::ZERO, *end));
     let mut written = SortedMap::new();
     for batch in log.into_iter().flatten() {
         let Some(records) = ledger.transactions.written(*partition, batch) else { return Ok(()) };

@@ -33,14 +33,16 @@ struct TransactionsEnd {
 /// coordinator cannot load it (`docs/repair.md`).
 fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
     let decided = ledger.transactions.get(id).filter(|stored| stored.state.prepared().is_some());
-    let partitions = decided.into_iter().flat_map(|stored| ledger.partitions_of(stored));
-    partitions.chain(ledger.transaction_partition(id)).any(|tp| {
-        let Some(state) = ledger.image.partition(tp) else { return false };
-        let is_read_only = |broker| ledger.replica(broker, tp).is_some_and(|replica| !replica.damaged.is_empty());
+    let partitions = decided.into_iter().flat_map(|stored| ledger.metadata.partitions_of(stored));
+    partitions.chain(ledger.metadata.transaction_partition(id)).any(|tp| {
+        let Some(state) = ledger.metadata.image.partition(tp) else { return false };
+        let is_read_only = |broker| ledger.nodes.replica(broker, tp).is_some_and(|replica| !replica.damaged.is_empty());
         // A read-only follower rejoins the ISR as long as it has all committed offsets, but replicates nothing.
         let writable = state.isr.iter().filter(|broker| !is_read_only(**broker)).count();
-        let cannot_commit = writable < ledger.effective_min_isr(tp) || state.leader.is_some_and(is_read_only);
-        (cannot_commit || ledger.is_coordinator_loading(tp)) && ledger.has_permanent_loss(tp)
+        let cannot_commit =
+            writable < ledger.replication().effective_min_isr(tp) || state.leader.is_some_and(is_read_only);
+        (cannot_commit || ledger.availability().is_coordinator_loading(tp))
+            && ledger.replication().has_permanent_loss(tp)
     })
 }
 
@@ -64,15 +66,20 @@ impl Check for TransactionsEnd {
             _ => {}
         }
         let Some(healthy_since) = self.healthy_since.filter(|_| !self.in_progress.is_empty()) else { return Ok(()) };
-        if ledger.may_need_operator() && ledger.exempt(Exemption::ExceededTolerance) {
+        if ledger.guarantees.may_need_operator(&ledger.metadata.image)
+            && ledger.exemptions.grant(Exemption::ExceededTolerance)
+        {
             self.healthy_since = Some(now);
             return Ok(());
         }
         let is_overdue = |(began, timeout): &(SimTime, Duration)| now > healthy_since.max(*began) + *timeout + SLACK;
         self.in_progress.retain(|id, times| {
-            let is_unknown = || ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite);
-            let is_lost = || ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState);
-            let is_blocked = || waits_for_corrupt_leader(ledger, id) && ledger.exempt(Exemption::ExceededTolerance);
+            let is_unknown =
+                || ledger.transactions.is_incomplete && ledger.exemptions.grant(Exemption::UnreportedWrite);
+            let is_lost =
+                || ledger.excuses().has_id_lost_state(id) && ledger.exemptions.grant(Exemption::LostTransactionState);
+            let is_blocked =
+                || waits_for_corrupt_leader(ledger, id) && ledger.exemptions.grant(Exemption::ExceededTolerance);
             !(is_overdue(times) && (is_unknown() || is_lost() || is_blocked()))
         });
         match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
@@ -87,8 +94,9 @@ impl Check for TransactionsEnd {
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
         // After a loss, the run does not wait for transactions to end.
-        let is_excused = || !ledger.guarantees_transactions() && ledger.exempt(Exemption::LostTransactionState);
-        match ledger.open_transactions().next().filter(|_| end.drained && !is_excused()) {
+        let is_excused =
+            || !ledger.excuses().guarantees_transactions() && ledger.exemptions.grant(Exemption::LostTransactionState);
+        match ledger.contents().open_transactions().next().filter(|_| end.drained && !is_excused()) {
             Some((tp, open)) => Err(format!(
                 "{tp}: the transaction of {} from offset {} never ended",
                 open.producer(),
@@ -142,7 +150,7 @@ mod tests {
             let name = "min.insync.replicas".into();
             let mut fixture = ongoing().inject(built).stored(state, producer(1, 0)).record(in_sync(&[1]));
             fixture = fixture.record(Record::Config { resource, name, value: Some(min_isr.into()) });
-            fixture.ledger.controller_properties = vec![Default::default()];
+            fixture.ledger.setup.controller_properties = vec![Default::default()];
             if is_corrupt {
                 fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
             }
@@ -162,7 +170,7 @@ mod tests {
             let name = "min.insync.replicas".into();
             let mut fixture = ongoing().inject(built).stored(PrepareAbort, producer(1, 0)).record(in_sync(&[1, 2]));
             fixture = fixture.record(Record::Config { resource, name, value: Some(min_isr.into()) });
-            fixture.ledger.controller_properties = vec![Default::default()];
+            fixture.ledger.setup.controller_properties = vec![Default::default()];
             let partition = orders();
             let from = Offset(0);
             let to = Offset(1);

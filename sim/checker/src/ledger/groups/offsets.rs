@@ -4,13 +4,9 @@
 //! record that is neither aborted nor in an open transaction is the committed offset. Compaction keeps the same record.
 
 use super::{BatchContents, GroupBatch};
-use crate::ledger::Ledger;
 use collections::SortedMap;
 use groups::record::{CommittedOffset, Record};
-use protocol::{
-    ids::{BrokerId, Offset, ProducerId, TopicPartition},
-    transaction::TransactionResult,
-};
+use protocol::{ids::ProducerId, transaction::TransactionResult};
 
 /// A group's offset for one partition, according to a log.
 #[derive(Debug)]
@@ -22,7 +18,7 @@ pub struct LoggedOffset<'a> {
 }
 
 /// Returns whether two records are offsets with the same key.
-fn has_same_key(one: &Record, other: &Record) -> bool {
+pub(in crate::ledger) fn has_same_key(one: &Record, other: &Record) -> bool {
     match (one, other) {
         (Record::Offset { group, topic, partition, .. }, Record::Offset { group: g, topic: t, partition: p, .. }) => {
             (partition, topic, group) == (p, t, g)
@@ -33,7 +29,7 @@ fn has_same_key(one: &Record, other: &Record) -> bool {
 
 /// Returns the records of these batches that are not aborted, from last to first. Each comes with its producer, if it
 /// is transactional, and with whether its transaction is open. `None` stands for a batch whose contents are unknown.
-fn latest_first<'a>(
+pub(in crate::ledger) fn latest_first<'a>(
     batches: impl DoubleEndedIterator<Item = Option<&'a BatchContents>>,
 ) -> impl Iterator<Item = Option<(&'a Record, Option<ProducerId>, bool)>> {
     let mut next_markers = SortedMap::new();
@@ -73,56 +69,4 @@ pub(super) fn taking_effect(batches: &[GroupBatch], producer: ProducerId) -> Vec
         }
     }
     effective
-}
-
-impl Ledger {
-    /// Returns the batches of a replica below `end` as if its log had never been compacted. A batch that no
-    /// coordinator has reported is `None`.
-    pub fn coordinator_log(
-        &self,
-        broker: BrokerId,
-        tp: TopicPartition,
-        end: Offset,
-    ) -> impl DoubleEndedIterator<Item = Option<&BatchContents>> {
-        let log = self.replica(broker, tp).map(|replica| replica.log.between(Offset::ZERO, end));
-        log.into_iter().flatten().map(move |batch| self.groups.written(tp, batch))
-    }
-
-    /// Returns what a replica's log below `end` holds for the key of an offset record; `None` if a batch with unknown
-    /// contents may decide it.
-    pub fn logged_offset(
-        &self,
-        broker: BrokerId,
-        tp: TopicPartition,
-        end: Offset,
-        key: &Record,
-    ) -> Option<LoggedOffset<'_>> {
-        let mut pending = None;
-        for entry in latest_first(self.coordinator_log(broker, tp, end)) {
-            let (record, producer, is_open) = entry?;
-            match record {
-                Record::Offset { value, .. } if has_same_key(record, key) => {
-                    if !is_open {
-                        return Some(LoggedOffset { committed: value.as_ref(), pending });
-                    }
-                    let is_live = value.as_ref().is_some_and(|value| !self.is_of_deleted_topic(value));
-                    pending = pending.or(producer.filter(|_| is_live));
-                }
-                _ => {}
-            }
-        }
-        Some(LoggedOffset { committed: None, pending })
-    }
-
-    /// Returns the records that belong to open transactions in a replica's log below `end`.
-    pub fn open_offsets(&self, broker: BrokerId, tp: TopicPartition, end: Offset) -> impl Iterator<Item = &Record> {
-        let records = latest_first(self.coordinator_log(broker, tp, end));
-        records.map_while(|entry| entry).filter_map(|(record, _, is_open)| is_open.then_some(record))
-    }
-
-    /// Returns whether an offset was committed for a topic that is deleted. A coordinator forgets such an offset before
-    /// it can write the tombstone.
-    pub fn is_of_deleted_topic(&self, offset: &CommittedOffset) -> bool {
-        offset.topic_id.is_some_and(|id| self.image.topic(id).is_none())
-    }
 }

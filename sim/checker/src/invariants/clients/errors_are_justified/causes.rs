@@ -71,13 +71,15 @@ impl<'a> ErrorResponse<'a> {
             Cause::NotLeading => self.served().is_some_and(|tp| tp.is_none_or(|tp| self.leading_since(tp) >= from)),
             Cause::FormerLeader => self.served().flatten().is_some_and(|tp| {
                 let leads = |image: &Image| image.partition(tp).is_some_and(|it| it.leader == Some(exchange.broker));
-                self.oldest_image().is_some_and(leads) && !leads(&ledger.image)
+                self.oldest_image().is_some_and(leads) && !leads(&ledger.metadata.image)
             }),
             Cause::Loading => exchange.is(&LISTINGS) && self.loads_any(),
             Cause::NoLeader => exchange.is(&LOOKUPS) && self.lacks_leader(),
             Cause::NoOffsetsTopic => exchange.is(&[api::ADD_OFFSETS_TO_TXN]) && self.cannot_create_offsets_topic(),
             Cause::OtherLeaderEpoch => self.has_other_leader_epoch(),
-            Cause::NotCommitting => self.needed().any(|tp| tp.is_none_or(|tp| ledger.committing_since(tp) >= from)),
+            Cause::NotCommitting => {
+                self.needed().any(|tp| tp.is_none_or(|tp| ledger.availability().committing_since(tp) >= from))
+            }
             Cause::CoordinatorUnreachable => self.transaction_coordinator().is_some_and(|coordinator| {
                 ledger.health.undisturbed_since(&[exchange.broker, coordinator]) >= from || self.has_new_metadata()
             }),
@@ -115,10 +117,11 @@ impl<'a> ErrorResponse<'a> {
                 ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
             }
             Cause::ProducerLimit => self.may_exceed_producer_limit(),
-            Cause::MemberLimit(keys) => keys.iter().any(|key| ledger.has_property(*key)),
+            Cause::MemberLimit(keys) => keys.iter().any(|key| ledger.setup.has_property(*key)),
             Cause::Quota => ledger.health.has_had_quotas,
             Cause::Injected => {
-                self.entry.group.or(self.entry.transactional_id).is_some() && ledger.injected_at >= Some(from)
+                self.entry.group.or(self.entry.transactional_id).is_some()
+                    && ledger.faults.error_injected_at >= Some(from)
             }
             Cause::OldIdentity => ledger.sessions.outdated_by(exchange).is_some(),
             Cause::InjectedDelay
@@ -134,22 +137,22 @@ impl<'a> ErrorResponse<'a> {
     /// Returns the exemption as which a run counts a cause that the ledger cannot confirm, if it may have held.
     pub(super) fn exemption(&self, cause: Cause) -> Option<Exemption> {
         let Self { ledger, exchange, entry, .. } = *self;
-        let loss = |source| ledger.loss_behind(exchange, source);
+        let loss = |source| ledger.excuses().loss_behind(exchange, source);
         match cause {
             Cause::InjectedDelay => {
                 (ledger.health.injects_until >= self.from && self.has_timed_out()).then_some(Exemption::InjectedDelay)
             }
             Cause::RestoredMetadata => loss(AnswerSource::Metadata),
             Cause::LostBatch => {
-                loss(AnswerSource::Producer(entry.partition_in(&ledger.image)?, batch(exchange, &entry)?.1))
+                loss(AnswerSource::Producer(entry.partition_in(&ledger.metadata.image)?, batch(exchange, &entry)?.1))
             }
             Cause::LostMember => loss(AnswerSource::Member(entry.group?, exchange.member()?)),
             Cause::LostShareState => {
-                ledger.has_share_lost_state(&self.share_key()?).then_some(Exemption::LostGroupState)
+                ledger.excuses().has_share_lost_state(&self.share_key()?).then_some(Exemption::LostGroupState)
             }
             Cause::LostOutcome => {
                 let of_any = || ledger.transactions.all().find_map(|(id, _)| loss(AnswerSource::Transaction(id)));
-                let is_torn = !ledger.guarantees_transactions();
+                let is_torn = !ledger.excuses().guarantees_transactions();
                 loss(AnswerSource::Group(entry.group?))
                     .or(is_torn.then_some(Exemption::LostTransactionState))
                     .or_else(of_any)
@@ -164,24 +167,24 @@ impl<'a> ErrorResponse<'a> {
     fn served(&self) -> Option<Option<TopicPartition>> {
         match self.entry {
             _ if self.exchange.is(&LOOKUPS) || self.exchange.is(&LISTINGS) => None,
-            _ if self.exchange.is(&LEADER_APIS) => Some(self.entry.partition_in(&self.ledger.image)),
+            _ if self.exchange.is(&LEADER_APIS) => Some(self.entry.partition_in(&self.ledger.metadata.image)),
             Entry { group: Some(group), .. } if !self.exchange.is(&[api::ADD_OFFSETS_TO_TXN]) => {
-                Some(self.ledger.offsets_partition(group))
+                Some(self.ledger.metadata.offsets_partition(group))
             }
-            _ => self.entry.transactional_id.map(|id| self.ledger.transaction_partition(id)),
+            _ => self.entry.transactional_id.map(|id| self.ledger.metadata.transaction_partition(id)),
         }
     }
 
     /// Returns the partitions that must commit records for the request to succeed.
     fn needed(&self) -> impl Iterator<Item = Option<TopicPartition>> {
-        let of_transaction = self.entry.transactional_id.map(|id| self.ledger.transaction_partition(id));
+        let of_transaction = self.entry.transactional_id.map(|id| self.ledger.metadata.transaction_partition(id));
         self.served().into_iter().chain(of_transaction)
     }
 
     /// Returns the share partition of an entry in the response of its leader.
     fn share_key(&self) -> Option<SharePartitionKey> {
         let group_id = self.entry.group.filter(|_| self.exchange.is(&LEADER_APIS))?.to_owned();
-        Some(SharePartitionKey { group_id, tp: self.entry.partition_in(&self.ledger.image)? })
+        Some(SharePartitionKey { group_id, tp: self.entry.partition_in(&self.ledger.metadata.image)? })
     }
 
     fn is_share_state_replaced(&self) -> bool {
@@ -203,60 +206,71 @@ impl<'a> ErrorResponse<'a> {
             .shares
             .leader(&key, broker)
             .and_then(|it| it.records.values().filter_map(|record| Some(record.lock.as_ref()?.since)).min());
-        held_since.is_none_or(|since| since >= self.from || since <= ledger.role_changed_at(broker, key.tp))
+        held_since.is_none_or(|since| since >= self.from || since <= ledger.health.role_changed_at(broker, key.tp))
     }
 
     fn may_lack_share_coordinator(&self) -> bool {
         let Self { ledger, from, .. } = *self;
-        let Some(topic) = ledger.image.topic_by_name(SHARE_STATE_TOPIC) else {
+        let Some(topic) = ledger.metadata.image.topic_by_name(SHARE_STATE_TOPIC) else {
             return !self.exchange.is(&[api::DELETE_GROUPS]);
         };
         let stores = topic.partitions().map(|(partition, _)| TopicPartition { topic_id: topic.id, partition });
         ledger.health.all_undisturbed_since() >= from
-            || stores.chain(self.entry.partition_in(&ledger.image)).any(|tp| ledger.committing_since(tp) >= from)
+            || stores
+                .chain(self.entry.partition_in(&ledger.metadata.image))
+                .any(|tp| ledger.availability().committing_since(tp) >= from)
     }
 
     fn transaction_coordinator(&self) -> Option<BrokerId> {
-        self.ledger.image.partition(self.ledger.transaction_partition(self.entry.transactional_id?)?)?.leader
+        self.ledger
+            .metadata
+            .image
+            .partition(self.ledger.metadata.transaction_partition(self.entry.transactional_id?)?)?
+            .leader
     }
 
     /// Returns the oldest image from which the broker may have answered.
     fn oldest_image(&self) -> Option<&Image> {
-        self.ledger.image_when(self.exchange.broker, self.from)
+        self.ledger.availability().image_when(self.exchange.broker, self.from)
     }
 
     fn has_new_metadata(&self) -> bool {
-        self.oldest_image().is_none_or(|image| image.offset() != self.ledger.image.offset())
+        self.oldest_image().is_none_or(|image| image.offset() != self.ledger.metadata.image.offset())
     }
 
     /// A coordinator is loading as soon as the broker has the image that elects it, before its replica leads.
     fn loads_any(&self) -> bool {
         let ledger = self.ledger;
         let broker = self.exchange.broker;
-        let is_unready = |tp| ledger.has_coordinator(tp) && ledger.leading_since(broker, tp) >= self.from;
+        let is_unready =
+            |tp| ledger.metadata.has_coordinator(tp) && ledger.availability().leading_since(broker, tp) >= self.from;
         let elects = |image: &Image| image.partitions().any(|(tp, it)| it.leader == Some(broker) && is_unready(tp));
-        let mut replicas = ledger.nodes.get(&broker).into_iter().flat_map(|node| &node.replicas);
+        let mut replicas = ledger.nodes.get(broker).into_iter().flat_map(|node| &node.replicas);
         replicas.any(|(tp, it)| {
-            (it.leading.is_some() || ledger.role_changed_at(broker, *tp) >= self.from) && is_unready(*tp)
-        }) || ledger.images_back_to(self.oldest_image().map_or(MetadataOffset(0), Image::offset)).any(elects)
+            (it.leading.is_some() || ledger.health.role_changed_at(broker, *tp) >= self.from) && is_unready(*tp)
+        }) || ledger.metadata.images_back_to(self.oldest_image().map_or(MetadataOffset(0), Image::offset)).any(elects)
     }
 
     fn lacks_leader(&self) -> bool {
         let ledger = self.ledger;
         let request = self.exchange.request();
         let key = self.entry.fields.find_text(&["key"]).or(request.find_text(&["key"]));
-        let tp = key.map_or_else(|| self.entry.partition_in(&ledger.image), |key| ledger.coordinated_by(request, key));
-        let leader = tp.and_then(|tp| ledger.image.partition(tp)?.leader);
-        self.has_new_metadata() || leader.is_none_or(|leader| !ledger.image.is_active(leader))
+        let tp = key.map_or_else(
+            || self.entry.partition_in(&ledger.metadata.image),
+            |key| ledger.metadata.coordinated_by(request, key),
+        );
+        let leader = tp.and_then(|tp| ledger.metadata.image.partition(tp)?.leader);
+        self.has_new_metadata() || leader.is_none_or(|leader| !ledger.metadata.image.is_active(leader))
     }
 
     /// A broker that is down can get a replica, but not one that is still shutting down.
     fn cannot_create_offsets_topic(&self) -> bool {
         let ledger = self.ledger;
-        let usable = ledger.image.brokers().filter(|(_, broker)| broker.fenced || !broker.controlled_shutdown).count();
-        self.entry.group.is_some_and(|group| ledger.offsets_partition(group).is_none())
-            && (ledger.deciding_since(&[self.exchange.broker], BrokerId::NONE) >= self.from
-                || ledger.property_range(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR).1 > usable as i32)
+        let usable =
+            ledger.metadata.image.brokers().filter(|(_, broker)| broker.fenced || !broker.controlled_shutdown).count();
+        self.entry.group.is_some_and(|group| ledger.metadata.offsets_partition(group).is_none())
+            && (ledger.availability().deciding_since(&[self.exchange.broker], BrokerId::NONE) >= self.from
+                || ledger.setup.property_range(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR).1 > usable as i32)
     }
 
     fn lacks_topic(&self) -> bool {
@@ -266,11 +280,14 @@ impl<'a> ErrorResponse<'a> {
             Entry { topic, .. } => image.topic_by_name(topic?).map(|topic| topic.id),
         };
         let before = self.oldest_image().and_then(find);
-        before.is_none() || before != find(&self.ledger.image)
+        before.is_none() || before != find(&self.ledger.metadata.image)
     }
 
     fn has_other_leader_epoch(&self) -> bool {
-        let state = self.entry.partition_in(&self.ledger.image).and_then(|tp| self.ledger.image.partition(tp));
+        let state = self
+            .entry
+            .partition_in(&self.ledger.metadata.image)
+            .and_then(|tp| self.ledger.metadata.image.partition(tp));
         // A fetch session remembers the epoch of a partition that the request omits.
         let sent = self.exchange.request_for(&self.entry).and_then(|sent| sent.find_number(&["current_leader_epoch"]));
         self.exchange.is(&LEADER_APIS) && state.zip(sent).is_none_or(|(it, sent)| i64::from(it.leader_epoch.0) != sent)
@@ -284,22 +301,22 @@ impl<'a> ErrorResponse<'a> {
             .entry
             .group
             .or(self.entry.transactional_id)
-            .map(|_| self.ledger.property_range(broker_keys::OFFSETS_COMMIT_TIMEOUT_MS.in_millis()).0);
+            .map(|_| self.ledger.setup.property_range(broker_keys::OFFSETS_COMMIT_TIMEOUT_MS.in_millis()).0);
         own.into_iter()
             .chain(of_coordinator)
             .any(|ms| self.ledger.now >= self.exchange.sent_at + Duration::from_millis(ms))
     }
 
-    /// Like [`Ledger::leading_since`]. A Produce request does not depend on the leader epoch, and after an
+    /// Like `Availability::leading_since`. A Produce request does not depend on the leader epoch, and after an
     /// error a producer without idempotence would write it twice or out of order.
     fn leading_since(&self, tp: TopicPartition) -> SimTime {
         let ledger = self.ledger;
         let broker = self.exchange.broker;
         let is_produce = self.exchange.is(&[api::PRODUCE]);
-        let is_leader = ledger.image.partition(tp).is_some_and(|state| state.leader == Some(broker));
-        match ledger.replica(broker, tp).filter(|it| it.leading.is_some() && is_produce && is_leader) {
-            Some(replica) => replica.elected_at.max(ledger.intact_since(broker, tp)),
-            None => ledger.leading_since(broker, tp),
+        let is_leader = ledger.metadata.image.partition(tp).is_some_and(|state| state.leader == Some(broker));
+        match ledger.nodes.replica(broker, tp).filter(|it| it.leading.is_some() && is_produce && is_leader) {
+            Some(replica) => replica.elected_at.max(ledger.availability().intact_since(broker, tp)),
+            None => ledger.availability().leading_since(broker, tp),
         }
     }
 
@@ -307,7 +324,7 @@ impl<'a> ErrorResponse<'a> {
     fn stable_since(&self) -> Option<(&'a GroupSessions, SimTime)> {
         let group = self.ledger.sessions.groups.get(self.entry.group?)?;
         let confirmed_at = self.exchange.member().and_then(|id| group.members.get(id)?.confirmed_at);
-        let delay_max = group.session_timeout + group.rebalance_timeout + self.ledger.slack();
+        let delay_max = group.session_timeout + group.rebalance_timeout + self.ledger.health.slack();
         Some((group, confirmed_at.unwrap_or(SimTime::START).min(self.from).saturating_sub(delay_max)))
     }
 
@@ -318,7 +335,7 @@ impl<'a> ErrorResponse<'a> {
             spoke_at >= from && spoke_at + group.timeout_min.unwrap_or(Duration::ZERO) <= ledger.now
         };
         group.changed_at.max(ledger.health.all_undisturbed_since()).max(ledger.health.metadata_changed_at) >= from
-            || ledger.injected_at >= Some(from)
+            || ledger.faults.error_injected_at >= Some(from)
             || group.members.values().any(|member| is_silent(member.spoke_at))
     }
 
@@ -329,8 +346,10 @@ impl<'a> ErrorResponse<'a> {
         let Some(member) = ledger.sessions.member(group, id) else { return true };
         let timeout = ledger.sessions.groups[group].timeout_min.unwrap_or(Duration::ZERO);
         let last = self.assignments(group, id).flatten().next();
-        let leads_since =
-            ledger.offsets_partition(group).map_or(SimTime::NEVER, |tp| ledger.leading_since(self.exchange.broker, tp));
+        let leads_since = ledger
+            .metadata
+            .offsets_partition(group)
+            .map_or(SimTime::NEVER, |tp| ledger.availability().leading_since(self.exchange.broker, tp));
         // A rejoin keeps the member id, and may overtake this response. The error that caused it was checked.
         let is_rejoining = member.joining_until >= self.exchange.sent_at
             && self.exchange.generation() != Some(0)
@@ -379,7 +398,8 @@ impl<'a> ErrorResponse<'a> {
             let has =
                 |tp: TopicPartition| current.assigned.get(&tp.topic_id).is_some_and(|it| it.contains(&tp.partition));
             let mut partitions = committed.iter().filter(|entry| entry.partition.is_some());
-            current.member_epoch.0 > 0 && partitions.all(|entry| entry.partition_in(&ledger.image).is_some_and(has))
+            current.member_epoch.0 > 0
+                && partitions.all(|entry| entry.partition_in(&ledger.metadata.image).is_some_and(has))
         };
         let mut owning = self.assignments(group, id).map_while(|current| current.filter(has_all));
         Some(sent < joined_in || !owning.any(|current| current.member_epoch.0 <= sent))
@@ -387,10 +407,11 @@ impl<'a> ErrorResponse<'a> {
 
     fn may_exceed_producer_limit(&self) -> bool {
         let Self { ledger, exchange, entry, .. } = self;
-        let sent = entry.partition_in(&ledger.image).zip(batch(exchange, entry).map(|(_, producer)| producer));
-        ledger.has_property(broker_keys::GREGOR_PRODUCER_IDS_MAX)
+        let sent = entry.partition_in(&ledger.metadata.image).zip(batch(exchange, entry).map(|(_, producer)| producer));
+        ledger.setup.has_property(broker_keys::GREGOR_PRODUCER_IDS_MAX)
             && sent.is_some_and(|sent| {
-                ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || !self.acknowledged.contains_key(&sent)
+                ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
+                    || !self.acknowledged.contains_key(&sent)
             })
     }
 
@@ -398,10 +419,10 @@ impl<'a> ErrorResponse<'a> {
     fn has_sequence_gap(&self) -> bool {
         let Self { ledger, exchange, entry, .. } = self;
         let Some((header, producer)) = batch(exchange, entry) else { return false };
-        let Some(tp) = entry.partition_in(&ledger.image) else { return true };
-        let may_be_forgotten = ledger.deleted_below(tp) > Offset::ZERO
-            || ledger.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
-            || ledger.has_had_clock_jump();
+        let Some(tp) = entry.partition_in(&ledger.metadata.image) else { return true };
+        let may_be_forgotten = ledger.committed.deleted_below(tp) > Offset::ZERO
+            || ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
+            || ledger.faults.has_had_clock_jump();
         let is_next = |(last, at): &(Sequence, SimTime)| *at < exchange.sent_at && last.0 == header.base_sequence.0 - 1;
         may_be_forgotten || !self.acknowledged.get(&(tp, producer)).is_some_and(is_next)
     }
@@ -418,7 +439,8 @@ impl<'a> ErrorResponse<'a> {
                     && self.has(Cause::NotCommitting);
             return is_changing || ledger.transactions.get(id).is_none_or(|stored| stored.producer != producer);
         }
-        let replica = entry.partition_in(&ledger.image).and_then(|tp| ledger.replica(exchange.broker, tp));
+        let replica =
+            entry.partition_in(&ledger.metadata.image).and_then(|tp| ledger.nodes.replica(exchange.broker, tp));
         let is_later = |other: ProducerIdAndEpoch| other.id == producer.id && other.epoch > producer.epoch;
         replica.is_none_or(|replica| replica.log.all().iter().rev().any(|batch| is_later(batch.producer())))
     }

@@ -22,22 +22,24 @@ impl AcknowledgedCommits {
     /// Records a partition of an OffsetCommit response, or checks that one of an OffsetFetch response does not have an
     /// offset of a deleted topic. A commit that is retried could be for either topic, so only unique ones count.
     pub(super) fn check(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
-        let topic = entry.topic.or_else(|| Some(&*ledger.image.topic(entry.topic_id?)?.name));
+        let topic = entry.topic.or_else(|| Some(&*ledger.metadata.image.topic(entry.topic_id?)?.name));
         let (Some(group), Some(topic), Some(_)) = (entry.group, topic, entry.partition) else { return Ok(()) };
         let key = |metadata: &str| [group, topic, metadata].map(str::to_owned);
         if exchange.is(&[api::OFFSET_COMMIT]) {
             let metadata = exchange.request_for(entry).and_then(|sent| sent.find_text(&["committed_metadata"]));
-            let current = entry.partition_in(&ledger.image).filter(|_| exchange.member().is_none());
+            let current = entry.partition_in(&ledger.metadata.image).filter(|_| exchange.member().is_none());
             self.0.extend(metadata.map(key).zip(current.map(|tp| tp.topic_id)));
             return Ok(());
         }
         let Some(committed_for) = self.0.get(&key(entry.fields.text("metadata"))) else { return Ok(()) };
         // A coordinator takes a moment to act on a deletion, unless it knew of it when it loaded.
-        let loaded_at =
-            ledger.offsets_partition(group).map_or(SimTime::START, |tp| ledger.role_changed_at(exchange.broker, tp));
+        let loaded_at = ledger
+            .metadata
+            .offsets_partition(group)
+            .map_or(SimTime::START, |tp| ledger.health.role_changed_at(exchange.broker, tp));
         let from = loaded_at.clamp(exchange.sent_at.saturating_sub(SECOND), exchange.sent_at);
-        let known = ledger.image_when(exchange.broker, from);
-        let current = ledger.image.topic_by_name(topic).map(|topic| topic.id).filter(|id| id != committed_for);
+        let known = ledger.availability().image_when(exchange.broker, from);
+        let current = ledger.metadata.image.topic_by_name(topic).map(|topic| topic.id).filter(|id| id != committed_for);
         // A request by id never gets the offset of another topic.
         let is_stale =
             current.is_some_and(|id| entry.topic_id.is_some() || known.is_some_and(|it| it.topic(id).is_some()));
@@ -47,7 +49,7 @@ impl AcknowledgedCommits {
 
 /// Returns whether the broker has coordinated this partition since before the request.
 fn is_served(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> bool {
-    tp.is_some_and(|tp| ledger.leading_since(exchange.broker, tp) < exchange.sent_at)
+    tp.is_some_and(|tp| ledger.availability().leading_since(exchange.broker, tp) < exchange.sent_at)
 }
 
 /// Checks that an accepted SyncGroup of the leader gives partitions only to members of its generation. Nobody would
@@ -55,10 +57,11 @@ fn is_served(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -
 fn check_assignees(ledger: &Ledger, exchange: &Exchange, group: &str, id: &str) -> Result<(), String> {
     // Another coordinator may have formed another generation with the same number.
     let last_join = ledger.sessions.member(group, id).and_then(|session| session.last_join);
-    let is_same_coordinator = last_join.zip(ledger.offsets_partition(group)).is_some_and(|((broker, at), tp)| {
-        let leader = ledger.image.partition(tp).and_then(|state| state.leader);
-        broker == exchange.broker && leader == Some(broker) && ledger.role_changed_at(broker, tp) < at
-    });
+    let is_same_coordinator =
+        last_join.zip(ledger.metadata.offsets_partition(group)).is_some_and(|((broker, at), tp)| {
+            let leader = ledger.metadata.image.partition(tp).and_then(|state| state.leader);
+            broker == exchange.broker && leader == Some(broker) && ledger.health.role_changed_at(broker, tp) < at
+        });
     let records = ledger.groups.classic(group).filter_map(|(_, value)| value);
     let members = records.filter(|it| Some(it.generation.0) == exchange.generation()).flat_map(|it| &it.members);
     let members: Vec<&str> = members.map(|member| &*member.member).collect();
@@ -76,7 +79,7 @@ pub(super) fn check_classic_assignment(ledger: &Ledger, exchange: &Exchange, ent
     let mut logged = members.filter(|member| *member.member == *id).peekable();
     // A consumer group computes the assignment of a classic member from other records.
     let is_logged = logged.peek().is_none() || logged.any(|it| it.assignment == entry.fields.bytes("assignment"));
-    let is_checked = is_served(ledger, exchange, ledger.offsets_partition(group));
+    let is_checked = is_served(ledger, exchange, ledger.metadata.offsets_partition(group));
     require(is_logged || !is_checked, || format!("another assignment for {id} than the group's record has"))
 }
 
@@ -97,7 +100,7 @@ pub(super) fn check_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Ent
             i64::from(it.member_epoch.0) == epoch && assigned.as_ref().is_none_or(|assigned| *assigned == it.assigned)
         })
     });
-    let is_checked = is_served(ledger, exchange, ledger.offsets_partition(group));
+    let is_checked = is_served(ledger, exchange, ledger.metadata.offsets_partition(group));
     require(is_logged || !is_checked, || format!("epoch {epoch} and {assigned:?}, as in no record of {id}"))
 }
 
@@ -117,9 +120,9 @@ pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Ent
                 |at| at + SECOND < exchange.sent_at && ledger.now < at + group.timeout_min.unwrap_or(Duration::ZERO);
             !member.has_left && member.confirmed_at.is_some_and(lasts) && group.changed_at + SECOND < exchange.sent_at
         };
-        if group.members.values().any(is_active) && is_served(ledger, exchange, ledger.offsets_partition(id)) {
+        if group.members.values().any(is_active) && is_served(ledger, exchange, ledger.metadata.offsets_partition(id)) {
             let is_listed = entry.fields.structs("groups").any(|listed| listed.text("group_id") == id);
-            let is_excused = || ledger.excuses_answer(exchange, AnswerSource::Group(id));
+            let is_excused = || ledger.excuses().covers_answer(exchange, AnswerSource::Group(id));
             require(is_listed || is_excused(), || format!("a list without {id}, which has members"))?;
         }
     }
@@ -131,13 +134,13 @@ pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Ent
 pub(super) fn check_transactions(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
     let logs = &ledger.transactions;
     let fields = entry.fields;
-    let is_excused = |id: &str| ledger.excuses_answer(exchange, AnswerSource::Transaction(id));
+    let is_excused = |id: &str| ledger.excuses().covers_answer(exchange, AnswerSource::Transaction(id));
     // A new coordinator takes what it has loaded as committed.
     let is_settled = |id: &str| {
-        is_served(ledger, exchange, ledger.transaction_partition(id))
-            && ledger.transaction_partition(id).is_some_and(|tp| {
-                ledger.committed.get(&tp).and_then(|it| it.log.all().last()).map(|batch| batch.leader_epoch)
-                    == ledger.image.partition(tp).map(|state| state.leader_epoch)
+        is_served(ledger, exchange, ledger.metadata.transaction_partition(id))
+            && ledger.metadata.transaction_partition(id).is_some_and(|tp| {
+                ledger.committed.get(tp).and_then(|it| it.log.all().last()).map(|batch| batch.leader_epoch)
+                    == ledger.metadata.image.partition(tp).map(|state| state.leader_epoch)
             })
     };
     if let Some(id) = entry.transactional_id.filter(|id| fields.has("transaction_state") && is_settled(id)) {

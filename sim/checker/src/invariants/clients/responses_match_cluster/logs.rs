@@ -17,8 +17,12 @@ const EARLIEST: i64 = -2;
 
 /// Checks a partition of a Fetch, ListOffsets, OffsetForLeaderEpoch or Produce response.
 pub(super) fn check(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
-    let Some(tp) = entry.partition_in(&ledger.image).filter(|_| entry.fields.has("error_code")) else { return Ok(()) };
-    let before = || ledger.image_when(exchange.broker, exchange.sent_at).and_then(|image| entry.partition_in(image));
+    let Some(tp) = entry.partition_in(&ledger.metadata.image).filter(|_| entry.fields.has("error_code")) else {
+        return Ok(());
+    };
+    let before = || {
+        ledger.availability().image_when(exchange.broker, exchange.sent_at).and_then(|image| entry.partition_in(image))
+    };
     if entry.topic_id.is_none() && before() != Some(tp) {
         // The name may have meant an earlier topic.
         return Ok(());
@@ -37,7 +41,9 @@ pub(super) fn check(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> 
         }
         api::LIST_OFFSETS => match (asked("timestamp"), exchange.request().number("isolation_level")) {
             (EARLIEST, _) => within("offset", Offset::ZERO..=log.start_max),
-            (LATEST, 1) => within("offset", log.last_stable_offset_min()..=ledger.last_stable_offset_max(tp)),
+            (LATEST, 1) => {
+                within("offset", log.last_stable_offset_min()..=ledger.contents().last_stable_offset_max(tp))
+            }
             (LATEST, _) => within("offset", log.high_watermark_min..=log.high_watermark_max),
             _ => within("offset", Offset(-1)..=log.high_watermark_max),
         },
@@ -61,26 +67,28 @@ struct LogBounds<'a> {
 impl<'a> LogBounds<'a> {
     fn new(ledger: &'a Ledger, exchange: &Exchange, tp: TopicPartition) -> Self {
         let Exchange { broker, sent_at, .. } = *exchange;
-        let own_start = ledger.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+        let own_start = ledger.nodes.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.log_start_offset);
         let before = ledger.health.high_watermark_at(broker, tp, sent_at);
         Self {
             ledger,
             tp,
-            is_replaced: ledger.committed.get(&tp).and_then(|it| it.leader).is_some_and(|(id, _)| id != broker),
-            start_max: ledger.deleted_below(tp).max(own_start),
-            high_watermark_min: before.filter(|_| ledger.leading_since(broker, tp) < sent_at).unwrap_or(Offset::ZERO),
-            high_watermark_max: ledger.true_high_watermark(tp),
+            is_replaced: ledger.committed.get(tp).and_then(|it| it.leader).is_some_and(|(id, _)| id != broker),
+            start_max: ledger.committed.deleted_below(tp).max(own_start),
+            high_watermark_min: before
+                .filter(|_| ledger.availability().leading_since(broker, tp) < sent_at)
+                .unwrap_or(Offset::ZERO),
+            high_watermark_max: ledger.committed.true_high_watermark(tp),
         }
     }
 
     fn last_stable_offset_min(&self) -> Offset {
-        let committed = self.ledger.committed.get(&self.tp);
+        let committed = self.ledger.committed.get(self.tp);
         committed.map_or(Offset::ZERO, |it| it.transactions.last_stable_offset(self.high_watermark_min))
     }
 
     /// An end that is too early makes a consumer rewind, and one that is too late hides a truncation from it (KIP-320).
     fn check_epoch_end(&self, epoch: i64, end: i64) -> Result<(), String> {
-        let Some(log) = self.ledger.committed.get(&self.tp).map(|committed| &committed.log).filter(|_| end >= 0) else {
+        let Some(log) = self.ledger.committed.get(self.tp).map(|committed| &committed.log).filter(|_| end >= 0) else {
             return Ok(());
         };
         let end = Offset(end);
@@ -89,7 +97,7 @@ impl<'a> LogBounds<'a> {
         let is_exact = |_: &&Batch| !self.ledger.health.compacts && !self.is_replaced;
         let after = log.containing(end).filter(|batch| batch.end() <= self.high_watermark_min && !is_later(batch));
         let before = log.containing(Offset(end.0 - 1)).filter(|batch| end > self.start_max && is_later(batch));
-        let after = after.filter(|batch| !self.ledger.is_compacted_away(self.tp, batch));
+        let after = after.filter(|batch| !self.ledger.compaction.is_compacted_away(self.tp, batch));
         match after.or(before.filter(is_exact)) {
             Some(batch) => Err(format!(
                 "end offset {end} of leader epoch {epoch}, but offset {} has epoch {}",
@@ -113,7 +121,7 @@ mod tests {
     fn only_replaced_leader_may_end_its_epoch_within_later_one() {
         let verdict = |broker| {
             let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0).lead(2, 1, 0);
-            let image = ReplicaEvent::MetadataImage { next: fixture.ledger.image.offset(), digest: 0 };
+            let image = ReplicaEvent::MetadataImage { next: fixture.ledger.metadata.image.offset(), digest: 0 };
             let fixture = fixture.replica(broker, image).append(2, 0, 1, 7, AppendOrigin::Leader);
             fixture.high_watermark(2, 1, 1, &[2, 3], &[2, 3]).wait(2).exchange(broker, epoch_end(0, 1)).verdict
         };

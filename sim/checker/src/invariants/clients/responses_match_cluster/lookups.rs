@@ -18,8 +18,8 @@ fn in_some_image(ledger: &Ledger, exchange: &Exchange, matches: impl Fn(&Image) 
     let from = exchange.sent_at.saturating_sub(SECOND);
     // A broker that restarts replays the metadata log.
     let is_undisturbed = ledger.health.undisturbed_since(&[exchange.broker]) < from;
-    let oldest = ledger.image_when(exchange.broker, from).filter(|_| is_undisturbed).map(Image::offset);
-    ledger.images_back_to(oldest.unwrap_or(MetadataOffset(0))).any(matches)
+    let oldest = ledger.availability().image_when(exchange.broker, from).filter(|_| is_undisturbed).map(Image::offset);
+    ledger.metadata.images_back_to(oldest.unwrap_or(MetadataOffset(0))).any(matches)
 }
 
 fn id(broker: &BrokerId) -> i64 {
@@ -53,7 +53,7 @@ pub(super) fn check_coordinator(ledger: &Ledger, exchange: &Exchange, entry: &En
     let request = exchange.request();
     let key = entry.fields.find_text(&["key"]).or(request.find_text(&["key"]));
     let Some((key, node)) = key.zip(entry.fields.find_number(&["node_id"])) else { return Ok(()) };
-    let tp = ledger.coordinated_by(request, key);
+    let tp = ledger.metadata.coordinated_by(request, key);
     let leads = |image: &Image| tp.and_then(|tp| image.partition(tp)?.leader.as_ref().map(id)) == Some(node);
     require(in_some_image(ledger, exchange, leads), || format!("coordinator {node}, which does not lead {key}"))
 }
@@ -69,7 +69,7 @@ pub(super) fn check_leader_hint(ledger: &Ledger, entry: &Entry<'_>) -> Result<()
         let state = entry.partition_in(image).and_then(|tp| image.partition(tp));
         state.is_some_and(|it| it.leader.as_ref().map(id) == Some(leader) && i64::from(it.leader_epoch.0) == epoch)
     };
-    let has_led = ledger.images_back_to(MetadataOffset(0)).any(led);
+    let has_led = ledger.metadata.images_back_to(MetadataOffset(0)).any(led);
     require(has_led, || format!("leader {leader} in epoch {epoch}, which it never was"))
 }
 

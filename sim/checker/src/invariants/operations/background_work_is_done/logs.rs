@@ -49,7 +49,7 @@ impl OpenLogs {
     pub(super) fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) {
         let broker = observed.broker;
         let reset = |log: &mut OpenLog, tp| {
-            let known_from = ledger.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.log_end_offset);
+            let known_from = ledger.nodes.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.log_end_offset);
             *log = OpenLog { changed_at: ledger.now, known_from, ..OpenLog::default() };
         };
         match observed.event {
@@ -83,6 +83,7 @@ impl OpenLogs {
             }
             AnyEvent::Replica(event) if may_configure(event) => {
                 let backoffs = ledger
+                    .metadata
                     .image
                     .configs
                     .iter()
@@ -99,7 +100,8 @@ impl OpenLogs {
 
     pub(super) fn list(&mut self, ledger: &Ledger, due: &mut DueWork) {
         for (&(broker, tp), log) in &mut self.logs {
-            let Some((replica, properties)) = ledger.replica(broker, tp).zip(ledger.node_properties.get(&broker))
+            let Some((replica, properties)) =
+                ledger.nodes.replica(broker, tp).zip(ledger.setup.node_properties.get(&broker))
             else {
                 continue;
             };
@@ -107,18 +109,24 @@ impl OpenLogs {
             let mut add = |what, position: Offset, from: SimTime, timeout| {
                 due.push((((broker, tp), what, position.0), since.max(from), timeout));
             };
-            let is_assigned = ledger.image.partition(tp).is_some_and(|state| state.replicas.contains(&broker));
-            let Some(topic) = ledger.image.topic(tp.topic_id).filter(|_| is_assigned) else {
-                let since = ledger.deciding_since(&[broker], BrokerId(-1)).max(ledger.health.metadata_changed_at);
+            let is_assigned = ledger.metadata.image.partition(tp).is_some_and(|state| state.replicas.contains(&broker));
+            let Some(topic) = ledger.metadata.image.topic(tp.topic_id).filter(|_| is_assigned) else {
+                let since = ledger
+                    .availability()
+                    .deciding_since(&[broker], BrokerId(-1))
+                    .max(ledger.health.metadata_changed_at);
                 add("removed its unassigned replica", Offset::ZERO, since, SECOND + reconnection_time(ledger));
                 continue;
             };
-            let is_informed = log.config.is_some() || ledger.image_of(broker).offset() == ledger.image.offset();
-            if !is_informed || !ledger.has_exact_clocks() || replica.log_start_offset >= replica.log_end_offset {
+            let is_informed =
+                log.config.is_some() || ledger.metadata.image_of(broker).offset() == ledger.metadata.image.offset();
+            if !is_informed || !ledger.clocks.are_exact() || replica.log_start_offset >= replica.log_end_offset {
                 continue;
             }
-            let config =
-                log.config.take().unwrap_or_else(|| TopicConfig::resolve(&ledger.image, properties, &topic.name));
+            let config = log
+                .config
+                .take()
+                .unwrap_or_else(|| TopicConfig::resolve(&ledger.metadata.image, properties, &topic.name));
             if replica.synced < replica.log_end_offset {
                 add("flushed its log", replica.synced, SimTime::START, config_span(config.flush_ms) + TICK);
                 let interval_ms = properties.value(broker_keys::GREGOR_LOG_BACKGROUND_FLUSH_INTERVAL_MS.in_millis());
@@ -127,7 +135,7 @@ impl OpenLogs {
                     add("flushed its log in the background", replica.synced, SimTime::START, two_rounds + TICK);
                 }
             }
-            if config.cleanup_policy.delete && !ledger.has_service() {
+            if config.cleanup_policy.delete && !ledger.setup.has_service() {
                 let interval =
                     config_span(properties.value(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS.in_millis())) + TICK;
                 let start = replica.log_start_offset;
@@ -136,15 +144,15 @@ impl OpenLogs {
                     add("emptied its idle log by retention.ms", replica.log_end_offset, SimTime::START, age);
                 }
                 // The cleaner merges newer records into the first segment, which then does not age.
-                if ledger.leading_since(broker, tp) < ledger.now
+                if ledger.availability().leading_since(broker, tp) < ledger.now
                     && age < ledger.now.since_start()
-                    && !ledger.has_heavy_load
+                    && !ledger.setup.has_heavy_load
                     && !config.cleanup_policy.compact
                 {
                     add(
                         "rolled and deleted a segment",
                         start,
-                        ledger.committing_since(tp),
+                        ledger.availability().committing_since(tp),
                         age + config_span(config.segment_ms),
                     );
                 }
@@ -179,11 +187,11 @@ impl OpenLog {
         replica: &Replica,
         config: &TopicConfig,
     ) -> Option<Duration> {
-        if !config.cleanup_policy.compact || ledger.has_service() || ledger.has_loss(tp) {
+        if !config.cleanup_policy.compact || ledger.setup.has_service() || ledger.losses.has_loss(tp) {
             return None;
         }
         let from = self.first_dirty.max(self.known_from).max(replica.log_start_offset);
-        let stable = ledger.committed.get(&tp)?.transactions.last_stable_offset(replica.high_watermark);
+        let stable = ledger.committed.get(tp)?.transactions.last_stable_offset(replica.high_watermark);
         let dirty = bytes_min(ledger, tp, replica, from, stable).checked_sub(config.segment_bytes + 1)? + 1;
         let clean = self.clean_bytes_max.or((self.known_from == Offset::ZERO).then_some(0));
         let is_dirty =
@@ -201,6 +209,6 @@ fn may_configure(event: &ReplicaEvent) -> bool {
 
 /// Returns a lower bound on the size of a replica's batches in `[from, to)`.
 fn bytes_min(ledger: &Ledger, tp: TopicPartition, replica: &Replica, from: Offset, to: Offset) -> u64 {
-    let kept = replica.log.between(from, to).iter().filter(|batch| !ledger.is_compacted_away(tp, batch));
+    let kept = replica.log.between(from, to).iter().filter(|batch| !ledger.compaction.is_compacted_away(tp, batch));
     kept.count() as u64 * BATCH_BYTES_MIN
 }

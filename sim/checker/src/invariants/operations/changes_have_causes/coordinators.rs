@@ -57,7 +57,7 @@ impl CoordinatorCauses {
             }
             AnyEvent::Replica(ReplicaEvent::GroupsWritten {
                 partition, leader_epoch, base_offset, records, ..
-            }) if ledger.groups.is_latest(*partition, *leader_epoch) && !ledger.has_loss(*partition) => {
+            }) if ledger.groups.is_latest(*partition, *leader_epoch) && !ledger.losses.has_loss(*partition) => {
                 let log = (observed.broker, *partition, *base_offset);
                 return records
                     .iter()
@@ -71,7 +71,8 @@ impl CoordinatorCauses {
 
     /// Returns whether a period that began at a coordinator's timestamp is known not to have passed.
     fn is_early(&self, ledger: &Ledger, from: WallMillis, period_ms: u64) -> bool {
-        let Some((wall, at)) = self.timestamp.filter(|_| ledger.has_exact_clocks() && !ledger.has_service()) else {
+        let Some((wall, at)) = self.timestamp.filter(|_| ledger.clocks.are_exact() && !ledger.setup.has_service())
+        else {
             return false;
         };
         let period_end = at + config_span(period_ms);
@@ -85,9 +86,10 @@ impl CoordinatorCauses {
         ledger: &Ledger,
         TransactionTransition { id, partition, before, after }: &TransactionTransition,
     ) -> Option<String> {
-        let before = before.as_ref().filter(|_| !ledger.has_loss(*partition) && !ledger.transactions.is_incomplete)?;
+        let before =
+            before.as_ref().filter(|_| !ledger.losses.has_loss(*partition) && !ledger.transactions.is_incomplete)?;
         let Some(after) = after else {
-            let (period_ms, _) = ledger.property_range(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.in_millis());
+            let (period_ms, _) = ledger.setup.property_range(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.in_millis());
             return self.is_early(ledger, before.last_update, period_ms).then(|| format!("{id} expires"));
         };
         let is_requested = |producer| self.aborts.get(&(id.to_string(), producer)) > Some(&0);
@@ -113,11 +115,15 @@ impl CoordinatorCauses {
             return None;
         }
         // Only tenants delete groups and offsets, and their groups have no members.
-        let last =
-            ledger.sessions.groups.get(&**group).and(ledger.logged_offset(broker, log, end, record))?.committed?;
-        let period_ms = 60_000 * ledger.property_range(broker_keys::OFFSETS_RETENTION_MINUTES).0;
-        let is_uncaused = !ledger.is_of_deleted_topic(last)
-            && !ledger.is_quorum_restored()
+        let last = ledger
+            .sessions
+            .groups
+            .get(&**group)
+            .and(ledger.contents().logged_offset(broker, log, end, record))?
+            .committed?;
+        let period_ms = 60_000 * ledger.setup.property_range(broker_keys::OFFSETS_RETENTION_MINUTES).0;
+        let is_uncaused = !ledger.metadata.is_of_deleted_topic(last)
+            && !ledger.metadata.is_quorum_restored()
             && self.is_early(ledger, last.committed_at, period_ms);
         is_uncaused.then(|| format!("the offset of {group} for {topic}-{partition} expires"))
     }
@@ -146,7 +152,8 @@ impl CoordinatorCauses {
         let tp = reported?.into_iter().find(|tp| !has(tp))?;
         let is_only_cause = exchange.response()?.number("error_code") == 0
             && !ledger.sessions.member(group, id)?.has_abandoned_heartbeat
-            && ledger.leading_since(exchange.broker, ledger.offsets_partition(group)?) < exchange.sent_at;
+            && ledger.availability().leading_since(exchange.broker, ledger.metadata.offsets_partition(group)?)
+                < exchange.sent_at;
         is_only_cause.then(|| format!("{group} releases {tp} while {id} owns it"))
     }
 }

@@ -1,6 +1,6 @@
 //! Pure. Divergence detection: compares a replica's log with the committed log.
 
-use super::{Batch, Ledger};
+use crate::ledger::{Batch, Ledger};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::fmt;
 
@@ -45,20 +45,20 @@ impl Ledger {
         partition: TopicPartition,
         to: Offset,
     ) -> Result<(), LogDivergence> {
-        let to = self.first_exposed_corruption(broker, partition).map_or(to, |corrupt| corrupt.min(to));
-        let Some(committed) = self.committed.get(&partition) else { return Ok(()) };
-        let is_compacted_away = |at| self.cleaned.get(&partition).is_some_and(|cleaned| cleaned.is_batch_removed(at));
-        let node = self.nodes.entry(broker).or_default();
-        let replica = node.replicas.entry(partition).or_default();
+        let to = self.replication().first_exposed_corruption(broker, partition).map_or(to, |corrupt| corrupt.min(to));
+        let Some(committed) = self.committed.get(partition) else { return Ok(()) };
+        let is_compacted_away =
+            |at| self.compaction.history(partition).is_some_and(|cleaned| cleaned.is_batch_removed(at));
+        let replica = self.nodes.replica_mut(broker, partition);
         // Deleted records need not match: a follower that is far behind skips them.
-        let deleted = self.deleted.get(&partition).copied().unwrap_or(Offset::ZERO);
+        let deleted = self.committed.deleted_below(partition);
         let from = replica.verified_end.max(replica.log_start_offset).max(deleted);
         for batch in committed.log.between(from, to) {
             let held = replica.log.at(batch.base_offset);
             // A batch that compaction removed entirely may be absent.
             let differs = |held: &Batch| held.crc != batch.crc || held.leader_epoch != batch.leader_epoch;
             // The ledger fills in such a batch from any replica, which after a loss may have had another one there.
-            let is_unknown = || self.losses.contains_key(&partition) && is_compacted_away(batch.base_offset);
+            let is_unknown = || self.losses.has_loss(partition) && is_compacted_away(batch.base_offset);
             if held.map_or_else(|| !is_compacted_away(batch.base_offset), differs) && !is_unknown() {
                 return Err(LogDivergence { at: batch.base_offset, committed: *batch, held: held.copied() });
             }

@@ -1,106 +1,134 @@
-//! Pure. Applies log events (appends, syncs, truncations, recoveries, deletions) to the replicas in the ledger.
+//! Pure. One replica: its role, and its log through appends, syncs, truncations and recoveries.
 
-use super::{Batch, CompactionHistory, Ledger, Replica};
-use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use storage::event::{BatchKind, LogEvent};
+use super::{Batch, Batches, CompactionHistory};
+use crate::time::SimTime;
+use collections::{SortedMap, SortedSet};
+use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
+use storage::event::LogEvent;
 
-impl Ledger {
-    /// Returns the CRC of the first batch that any replica appended at this offset in this leader epoch.
-    pub fn first_written_crc(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<u32> {
-        self.written_crcs.get(&tp)?.get(&(leader_epoch, base_offset)).copied()
+/// The state of one replica, reconstructed from its events.
+#[derive(Clone, Debug, Default)]
+pub struct Replica {
+    /// The batches in the log.
+    pub log: Batches,
+    /// The offset at which the log starts.
+    pub log_start_offset: Offset,
+    /// The log end offset. It differs from the end of `log` if the log was reset to an offset and is still empty.
+    pub log_end_offset: Offset,
+    /// The offset below which the log is durable, according to its latest events.
+    pub synced: Offset,
+    /// The high watermark in the replica's latest event.
+    pub high_watermark: Offset,
+    /// The leader epoch, while this replica is the leader.
+    pub leading: Option<LeaderEpoch>,
+    /// When it last became the leader. A new leader epoch with the same leader does not count.
+    pub elected_at: SimTime,
+    /// The leader's view of the committed ISR, while this replica is the leader.
+    pub isr: SortedSet<BrokerId>,
+    /// The maximal ISR in the replica's latest high watermark event.
+    pub maximal_isr: SortedSet<BrokerId>,
+    /// The broker epoch in each follower's latest fetch, while this replica is the leader.
+    pub follower_epochs: SortedMap<BrokerId, BrokerEpoch>,
+    /// The log end offset before a truncation, until that is durable.
+    pub unsynced_truncation: Option<Offset>,
+    /// The batches that this truncation removed. They reappear if the removal of their segments is not durable.
+    pub(super) truncated_batches: Vec<Batch>,
+    /// The offset below which the log was durable before this truncation.
+    previously_synced: Offset,
+    /// Whether a full truncation has started and not finished. The old contents need not survive.
+    pub emptying: bool,
+    /// The offset after the records that a failed write may have left partly written, since the log was opened.
+    pub failed_write_end: Offset,
+    /// The damage that log recovery has found, as half-open offset ranges, until the log is rebuilt. `log` has its batches.
+    pub damaged: Vec<(Offset, Offset)>,
+    /// The damage reported for a log that is about to be opened.
+    pub found_damaged: Vec<(Offset, Offset)>,
+    /// The stored recovery point of a log that is about to be opened after a crash.
+    pub(super) recovered_from: Option<Offset>,
+    /// Whether a rebuilt copy has replaced the log, and a power loss may still undo that.
+    pub(super) is_being_replaced: bool,
+    /// Whether the broker has stopped or crashed, and has not opened the log since.
+    pub(super) is_closed: bool,
+    /// The batches that the log recovery in progress has scanned.
+    recovered: Vec<Batch>,
+    /// The offset up to which the log is known to match the committed log.
+    pub(super) verified_end: Offset,
+    /// Whether the broker shut down uncleanly and its new incarnation has not rejoined the ISR.
+    pub unclean: bool,
+    /// Whether the replica also lost data, such as unsynced bytes in a power loss.
+    pub lost_data: bool,
+    /// The upper bound (exclusive) of the offsets that it lost.
+    pub lost_below: Offset,
+}
+
+/// Roles and faults.
+impl Replica {
+    pub(super) fn lead(&mut self, leader_epoch: LeaderEpoch, now: SimTime) {
+        if self.leading.is_none() {
+            self.elected_at = now;
+        }
+        if self.leading.replace(leader_epoch) != Some(leader_epoch) {
+            self.follower_epochs.clear();
+        }
     }
 
-    /// Applies a log event. Most are appends and syncs, which change only that log.
-    pub(super) fn log_event(&mut self, broker: BrokerId, event: &LogEvent) {
-        let tp = partition_of(event);
-        match event {
-            LogEvent::Appended { base_offset, leader_epoch, crc, kind, .. } => {
-                let cleaned = self.cleaned.entry(tp).or_default();
-                let crc = cleaned.written_crc(*base_offset, *crc);
-                if let BatchKind::Control(Some(_)) = kind {
-                    cleaned.markers.insert((*base_offset, crc), *kind);
-                }
-                self.written_crcs.entry(tp).or_default().entry((*leader_epoch, *base_offset)).or_insert(crc);
-                let node = self.nodes.entry(broker).or_default();
-                let replica = node.replicas.entry(tp).or_default();
-                replica.log_event(cleaned, event);
-            }
-            LogEvent::Synced { up_to, .. } => {
-                // A sync that was in progress when its log was deleted still completes.
-                let node = self.nodes.get_mut(&broker);
-                if let Some(replica) = node.and_then(|node| node.replicas.get_mut(&tp)) {
-                    replica.synced_up_to(*up_to);
-                }
-            }
-            LogEvent::TruncationSynced { .. } | LogEvent::TailVerified { .. } if self.replica(broker, tp).is_none() => {
-            }
-            _ => {
-                self.track_undone_truncation(broker, tp, event);
-                self.track_flipped_epoch(broker, tp, event);
-                self.log_changed(broker, tp, event);
-            }
+    pub(super) fn advance(
+        &mut self,
+        high_watermark: Offset,
+        isr: &SortedSet<BrokerId>,
+        maximal_isr: &SortedSet<BrokerId>,
+    ) {
+        self.high_watermark = high_watermark;
+        // The high watermark changes far more often than these sets.
+        if self.isr != *isr {
+            self.isr.clone_from(isr);
         }
-        if let LogEvent::Opened { .. } = event {
-            self.log_opened(broker, tp);
+        if self.maximal_isr != *maximal_isr {
+            self.maximal_isr.clone_from(maximal_isr);
         }
     }
 
-    /// Restores the corruption of a log in which recovery finds records that it had truncated.
-    fn track_undone_truncation(&mut self, broker: BrokerId, tp: TopicPartition, event: &LogEvent) {
-        let (LogEvent::Recovered { base_offset: at, .. } | LogEvent::Damaged { from: at, .. }) = event else { return };
-        if self.replica(broker, tp).is_some_and(|it| *at >= it.log_end_offset && !it.truncated_batches.is_empty()) {
-            self.restore_corruption(broker, tp);
+    /// Returns this replica after the loss of its log. It counts as having lost data until it rejoins the ISR.
+    pub(super) fn lost(&self) -> Self {
+        let lost_below = self.lost_below.max(self.log_end_offset);
+        Self { unclean: true, lost_data: true, lost_below, ..Self::default() }
+    }
+
+    /// Returns this backup as a restored replica. The records that `before` had appended since the backup are lost.
+    pub(super) fn restored(&self, before: &Self) -> Self {
+        let Self { lost_below, .. } = before.lost();
+        Self { leading: None, unclean: true, lost_data: true, lost_below, ..self.clone() }
+    }
+
+    pub(super) fn joined_isr(&mut self) {
+        self.unclean = false;
+        self.lost_data = false;
+    }
+
+    pub(super) fn crashed(&mut self, has_lost_power: bool) {
+        // An interrupted log recovery or repair starts over.
+        self.recovered.clear();
+        self.is_being_replaced = false;
+        self.unclean = true;
+        if has_lost_power && self.log_end_offset > self.synced {
+            self.lost_data = true;
+            self.lost_below = self.lost_below.max(self.log_end_offset);
         }
     }
 
-    /// Keeps a coordinator's records with their batch if log recovery finds it with a corrupt leader epoch. It may yet
-    /// be committed in that form.
-    fn track_flipped_epoch(&mut self, broker: BrokerId, tp: TopicPartition, event: &LogEvent) {
-        let LogEvent::Recovered { base_offset, leader_epoch, crc, .. } = *event else { return };
-        let held = self.replica(broker, tp).and_then(|replica| replica.log.at(base_offset)).copied();
-        if let Some(held) = held.filter(|held| held.crc == crc && held.leader_epoch != leader_epoch) {
-            self.groups.copy_to_epoch(tp, &held, leader_epoch);
-            self.transactions.copy_to_epoch(tp, &held, leader_epoch);
+    /// Returns whether a batch is missing from the log, and neither retention nor compaction explains that.
+    pub(super) fn lacks(&self, batch: &Batch, is_compacted_away: bool) -> bool {
+        if batch.base_offset < self.log_start_offset {
+            return false;
         }
-    }
-
-    fn log_changed(&mut self, broker: BrokerId, tp: TopicPartition, event: &LogEvent) {
-        let node = self.nodes.entry(broker).or_default();
-        let reappeared = match event {
-            LogEvent::Opened { log_start_offset, log_end_offset, .. } => log_end_offset > log_start_offset,
-            _ => matches!(event, LogEvent::Recovered { .. }),
-        };
-        // Creating a log makes the deletion of its predecessor durable.
-        if matches!(event, LogEvent::Opened { .. }) && !reappeared {
-            node.deleted.remove(&tp);
+        match self.log.containing(batch.base_offset) {
+            Some(held) => held != batch,
+            None => batch.end() > self.log_end_offset || !is_compacted_away,
         }
-        // A power loss undoes a deletion that was not durable.
-        if reappeared && let Some(replica) = node.deleted.remove(&tp) {
-            node.replicas.entry(tp).or_insert(replica);
-            self.restore_corruption(broker, tp);
-        }
-        let node = self.nodes.entry(broker).or_default();
-        if let LogEvent::Deleted { .. } = event {
-            node.deleted.extend(node.replicas.remove_entry(&tp));
-            self.replica_removed(broker, tp);
-        }
-        self.update_corruption(broker, tp, event);
-        if matches!(event, LogEvent::Deleted { .. }) {
-            return;
-        }
-        if let LogEvent::Failed { .. } = event {
-            self.transactions.failed.insert(tp);
-        }
-        if let LogEvent::StartAdvanced { to, .. } = event {
-            let deleted = self.deleted.entry(tp).or_default();
-            *deleted = (*deleted).max(*to);
-        }
-        let node = self.nodes.entry(broker).or_default();
-        let cleaned = self.cleaned.entry(tp).or_default();
-        node.replicas.entry(tp).or_default().log_event(cleaned, event);
     }
 }
 
+/// The log.
 impl Replica {
     /// Records that the log is now a synced copy, which has no truncated bytes.
     pub(super) fn replaced_by_copy(&mut self) {
@@ -113,7 +141,7 @@ impl Replica {
         self.unsynced_truncation.map_or(self.log_end_offset, |from| from.max(self.log_end_offset))
     }
 
-    fn synced_up_to(&mut self, up_to: Offset) {
+    pub(super) fn synced_up_to(&mut self, up_to: Offset) {
         self.synced = self.synced.max(up_to);
     }
 
@@ -127,6 +155,13 @@ impl Replica {
         self.previously_synced = self.synced_before_truncation();
         let truncated = self.log.between(from, Offset(i64::MAX)).iter().copied();
         self.truncated_batches = truncated.chain(std::mem::take(&mut self.truncated_batches)).collect();
+    }
+
+    fn truncate(&mut self, to: Offset) {
+        self.log.truncate(to);
+        self.synced = self.synced.min(to);
+        self.verified_end = self.verified_end.min(to);
+        self.high_watermark = self.high_watermark.min(to);
     }
 
     fn forget_truncated(&mut self) {
@@ -175,7 +210,7 @@ impl Replica {
         self.high_watermark = Offset::ZERO;
     }
 
-    fn log_event(&mut self, cleaned: &mut CompactionHistory, event: &LogEvent) {
+    pub(super) fn log_event(&mut self, cleaned: &mut CompactionHistory, event: &LogEvent) {
         match event {
             LogEvent::Opened { log_start_offset, log_end_offset, .. } => {
                 self.opened(cleaned, *log_start_offset, *log_end_offset);
@@ -272,33 +307,12 @@ fn batch_of(event: &LogEvent) -> Option<Batch> {
     })
 }
 
-/// Returns the partition of the log that emitted the event.
-fn partition_of(event: &LogEvent) -> TopicPartition {
-    match event {
-        LogEvent::Opened { partition, .. }
-        | LogEvent::Recovered { partition, .. }
-        | LogEvent::Appended { partition, .. }
-        | LogEvent::Damaged { partition, .. }
-        | LogEvent::Truncated { partition, .. }
-        | LogEvent::TruncationSynced { partition }
-        | LogEvent::TailVerified { partition, .. }
-        | LogEvent::Emptying { partition, .. }
-        | LogEvent::Restarted { partition, .. }
-        | LogEvent::Synced { partition, .. }
-        | LogEvent::StartAdvanced { partition, .. }
-        | LogEvent::Cleaned { partition, .. }
-        | LogEvent::Deleted { partition }
-        | LogEvent::Failed { partition, .. }
-        | LogEvent::Epochs { partition, .. } => *partition,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, STATE_PARTITION, orders, producer};
     use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
-    use storage::event::AppendOrigin;
+    use storage::event::{AppendOrigin, BatchKind};
 
     #[test]
     fn ledger_keeps_damaged_batches() {
@@ -323,7 +337,7 @@ mod tests {
         let append = |fixture: Fixture, at| fixture.append(1, at, 0, 7, AppendOrigin::Leader);
         let fixture = (0..4).fold(Fixture::default(), append);
         let ledger = open(fixture.log(1, recovered(1)).log(1, recovered(3))).ledger;
-        let log = &ledger.replica(BrokerId(1), partition).expect("the log is open").log;
+        let log = &ledger.nodes.replica(BrokerId(1), partition).expect("the log is open").log;
         assert_eq!(log.all().iter().map(|batch| batch.base_offset.0).collect::<Vec<_>>(), [0, 1, 2, 3]);
     }
 

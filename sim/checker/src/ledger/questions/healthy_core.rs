@@ -17,9 +17,9 @@
 //!
 //! A short delay on a link is no fault: up to a twentieth of the shortest timeout by which nodes detect failures.
 
-use super::Ledger;
 use crate::{
-    event::{ClusterEvent, FIRST_CLIENT, Impairment},
+    event::FIRST_CLIENT,
+    ledger::{Availability, BACKOFF, Ledger, faults::Obstacle},
     time::SimTime,
 };
 use metadata::{config::RecoveryStrategy, image::PartitionImage};
@@ -27,40 +27,6 @@ use protocol::{
     api::{self, ApiKey},
     ids::{BrokerId, TopicPartition},
 };
-use scenario::fault::{DiskEffect, FaultKind, NetworkEffect};
-use std::time::Duration;
-
-/// The longest client backoff before a retry: `reconnect.backoff.max.ms` plus `retry.backoff.max.ms`,
-/// each with its jitter. A node that is back for less time may never receive a request.
-pub const BACKOFF: Duration = Duration::from_millis(2_500);
-
-/// A fault, as what it takes away from a core.
-#[derive(Clone, Debug)]
-pub(super) struct Obstacle {
-    /// The id of the fault, or `None` for a lost node.
-    id: Option<u32>,
-    kind: FaultKind,
-    nodes: Vec<BrokerId>,
-    /// The faulty links, each in both directions.
-    links: Vec<(BrokerId, BrokerId)>,
-    /// Whether no message passes these links.
-    is_cut: bool,
-    /// The API whose requests or responses it delays for its node.
-    delayed_api: Option<ApiKey>,
-    began_at: SimTime,
-    ended_at: SimTime,
-}
-
-impl Obstacle {
-    /// Returns whether it slows the disk of an in-sync replica, or the link between one and the leader.
-    fn slows_replication(&self, leader: Option<BrokerId>, isr: &[BrokerId]) -> bool {
-        let effects = self.kind.effects();
-        let slows_disk = effects.disk == DiskEffect::Slow && self.nodes.iter().any(|id| isr.contains(id));
-        let slows_link = effects.network == NetworkEffect::Slow
-            && self.links.iter().any(|(from, to)| Some(*from) == leader && isr.contains(to));
-        slows_disk || slows_link
-    }
-}
 
 /// How soon a partition can serve a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +80,7 @@ impl Faulted<'_> {
     }
 
     fn is_silent(&self, node: BrokerId) -> bool {
-        let is_down = self.ledger.nodes.get(&node).is_some_and(|node| !node.running);
+        let is_down = self.ledger.nodes.get(node).is_some_and(|node| !node.running);
         self.obstacles.iter().any(|it| it.nodes.contains(&node) && (is_down || it.kind.pauses_node()))
     }
 
@@ -125,7 +91,7 @@ impl Faulted<'_> {
 
     fn may_reach_majority(&self, node: BrokerId) -> bool {
         let lost = self.ledger.health.voters.iter().filter(|voter| !self.may_reach(node, **voter));
-        !self.is_silent(node) && 2 * lost.count() < self.ledger.controllers
+        !self.is_silent(node) && 2 * lost.count() < self.ledger.setup.controllers
     }
 
     /// Returns the active controller, unless it must be replaced.
@@ -147,8 +113,9 @@ impl Faulted<'_> {
         if !self.is_delayed(leader, api::METADATA_FETCH) {
             return false;
         }
-        let view = self.ledger.image_of(leader);
-        let [known, current] = [view, &self.ledger.image].map(|image| image.broker(replica).map(|it| it.epoch));
+        let view = self.ledger.metadata.image_of(leader);
+        let [known, current] =
+            [view, &self.ledger.metadata.image].map(|image| image.broker(replica).map(|it| it.epoch));
         let may_be_in_sync = state.isr.contains(&replica) || view.is_active(replica) && known == current;
         let is_assigned = |it: &PartitionImage| it.leader_epoch == state.leader_epoch && it.replicas.contains(&replica);
         !(may_be_in_sync && view.partition(tp).is_some_and(is_assigned))
@@ -164,21 +131,27 @@ impl Faulted<'_> {
         outside.extend(self.peers(leader).filter(|id| Some(*id) != controller && state.replicas.contains(id)));
         // To catch up, a voter may need all the others, and so may a corrupt replica.
         let is_whole = self.obstacles.is_empty();
-        let votes = |id: &BrokerId| is_whole || !ledger.catching_up.contains(id) && !ledger.leaving_voters.contains(id);
+        let votes = |id: &BrokerId| {
+            is_whole || !ledger.quorum.catching_up.contains(id) && !ledger.quorum.leaving_voters().contains(id)
+        };
         let voters: Vec<_> = ledger.health.voters.iter().copied().filter(votes).collect();
-        let minority = ledger.controllers.saturating_sub(1) / 2;
-        let counts =
-            |id: &BrokerId| state.isr.contains(id) || may_catch_up && (is_whole || !ledger.is_corrupt(*id, tp));
+        let minority = ledger.setup.controllers.saturating_sub(1) / 2;
+        let counts = |id: &BrokerId| {
+            state.isr.contains(id) || may_catch_up && (is_whole || !ledger.corruption.is_corrupt(*id, tp))
+        };
         let is_known = |id: &BrokerId| leader.is_none_or(|leader| !self.is_hidden_from(leader, *id, tp, state));
         let replicas: Vec<_> = state.replicas.iter().copied().filter(counts).filter(is_known).collect();
-        let min_isr = ledger.effective_min_isr(tp).max(ledger.min_isr.get(&tp).copied().unwrap_or(1));
+        let min_isr = ledger.replication().effective_min_isr(tp).max(ledger.min_isr.reported(tp).unwrap_or(1));
         let spare_voters = minority.checked_sub(ledger.health.voters.len() - voters.len());
         let Some((spare_voters, spare)) = spare_voters.zip(replicas.len().checked_sub(min_isr)) else { return false };
         // Without an ISR and an ELR, the election compares the logs of all replicas (KIP-966).
         let electable = [&state.isr[..], &state.elr[..]].concat();
         let candidates = electable.len().checked_sub(1).map_or((&state.replicas[..], 0), |it| (&electable[..], it));
         let needs_operator = electable.is_empty()
-            && ledger.election_configs(tp).any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None);
+            && ledger
+                .replication()
+                .election_configs(tp)
+                .any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None);
         // A leader must not change an ISR alone (KIP-497).
         let is_frozen = leader.is_some_and(|id| self.is_delayed(id, api::ALTER_PARTITION));
         let stays = |id: &BrokerId| {
@@ -188,7 +161,7 @@ impl Faulted<'_> {
         let sets = [(&voters[..], spare_voters), (&replicas[..], spare), candidates];
         // A replica that is slow but keeps up stays in the ISR, and delays every commit.
         let is_slowed = self.obstacles.iter().any(|obstacle| obstacle.slows_replication(leader, &state.isr));
-        !ledger.is_exposed(tp)
+        !ledger.guarantees.is_exposed(tp)
             && !needs_operator
             && !is_slowed
             && (!is_frozen || state.replicas.iter().all(stays))
@@ -197,13 +170,13 @@ impl Faulted<'_> {
 
     fn status(&self, tp: TopicPartition, client: BrokerId) -> CoreStatus {
         let ledger = self.ledger;
-        let Some(state) = ledger.image.partition(tp) else { return CoreStatus::Missing };
+        let Some(state) = ledger.metadata.image.partition(tp) else { return CoreStatus::Missing };
         let leader = state.leader.filter(|id| self.may_keep_session(*id));
         // The metadata of the brokers that may get no updates, but answer this client.
         let views = || {
-            let brokers = ledger.image.brokers().map(|(id, _)| id).filter(|id| self.may_reach(client, *id));
+            let brokers = ledger.metadata.image.brokers().map(|(id, _)| id).filter(|id| self.may_reach(client, *id));
             let faulty = brokers.filter(|id| self.is_impaired(*id) || self.peers(Some(*id)).next().is_some());
-            faulty.map(|id| ledger.image_of(id))
+            faulty.map(|id| ledger.metadata.image_of(id))
         };
         // A client asks only the brokers that its metadata lists, and so may never leave one that omits the leader.
         let is_misled =
@@ -213,7 +186,7 @@ impl Faulted<'_> {
             CoreStatus::Missing
         } else if is_current && self.has_core(tp, state, false) {
             CoreStatus::Ready
-        } else if self.has_core(tp, state, !ledger.is_throttled()) {
+        } else if self.has_core(tp, state, !ledger.metadata.is_throttled()) {
             CoreStatus::CatchingUp
         } else {
             CoreStatus::Missing
@@ -223,10 +196,10 @@ impl Faulted<'_> {
     /// Returns whether every partition has a core, and no client has to wait for a host that stays slow or out of
     /// reach: a consumer may read from any member of an ISR, and a transaction or a share group spans the leaders.
     fn serves_all(&self, spans_leaders: bool) -> bool {
-        let partitions = || self.ledger.image.partitions();
+        let partitions = || self.ledger.metadata.image.partitions();
         let is_client = |id: &BrokerId| id.0 >= FIRST_CLIENT;
         let leads = |id: &BrokerId| self.may_keep_session(*id) && partitions().any(|(_, it)| it.leader == Some(*id));
-        let serves = |id: &BrokerId| self.may_keep_session(*id) && self.ledger.image.is_active(*id);
+        let serves = |id: &BrokerId| self.may_keep_session(*id) && self.ledger.metadata.image.is_active(*id);
         let is_needed = |id: &BrokerId| is_client(id) || serves(id) || self.controller() == Some(*id);
         let delays = |it: &&Obstacle| {
             let matters = |(one, other): &(BrokerId, BrokerId)| match it.is_cut {
@@ -241,59 +214,19 @@ impl Faulted<'_> {
     }
 }
 
-impl Ledger {
-    pub(super) fn track_obstacles(&mut self, event: &ClusterEvent) {
-        let now = self.now;
-        self.obstacles.retain(|it| now <= it.ended_at + BACKOFF);
-        let (id, kind, impairs) = match event {
-            ClusterEvent::FaultBegan { id, kind, impairs, .. } => (Some(*id), *kind, impairs),
-            ClusterEvent::NodeLost { broker } => (None, FaultKind::NodeLoss, &Impairment::Nodes(vec![*broker])),
-            ClusterEvent::FaultEnded { id, .. } => {
-                let ended = self.obstacles.iter_mut().filter(|it| it.id == Some(*id));
-                return ended.for_each(|it| (it.ended_at, it.is_cut) = (now, false));
-            }
-            // The new process is not paused, although the fault has not ended yet.
-            ClusterEvent::Started { broker } => {
-                let ended =
-                    self.obstacles.iter_mut().filter(|it| it.kind.pauses_node() && it.nodes == [BrokerId(*broker)]);
-                return ended.for_each(|it| it.kind = FaultKind::Restart);
-            }
-            _ => return,
-        };
-        let (nodes, links) = match impairs {
-            _ if self.health.slight_delay(impairs).is_some() => (Vec::new(), Vec::new()),
-            Impairment::Nodes(nodes) if nodes.is_empty() => return,
-            Impairment::Nodes(_) | Impairment::Messages(..) => (impairs.hosts(), Vec::new()),
-            Impairment::Link(one, other) | Impairment::Delay(one, other, _) => (Vec::new(), vec![(*one, *other)]),
-            Impairment::Cut(_, links) => (Vec::new(), links.clone()),
-            Impairment::Connecting(node, peers) => (Vec::new(), peers.iter().map(|peer| (*node, *peer)).collect()),
-        };
-        self.obstacles.push(Obstacle {
-            id,
-            kind,
-            nodes: nodes.into_iter().map(BrokerId).collect(),
-            links: links
-                .into_iter()
-                .flat_map(|(a, b)| [(BrokerId(a), BrokerId(b)), (BrokerId(b), BrokerId(a))])
-                .collect(),
-            is_cut: matches!(impairs, Impairment::Cut(..)) || kind.effects().network.blocks_links(),
-            delayed_api: if let Impairment::Messages(_, key) = impairs { Some(*key) } else { None },
-            began_at: now,
-            ended_at: if kind.effects().network == NetworkEffect::Reset { now } else { SimTime::NEVER },
-        });
-    }
-
+impl Availability<'_> {
     /// Returns how soon a partition can serve a client at the time `at`. A fault counts for [`BACKOFF`] after its end.
-    pub fn core_status(&self, tp: TopicPartition, client: BrokerId, at: SimTime) -> CoreStatus {
-        let obstacles = self.obstacles.iter().filter(|it| at <= it.ended_at + BACKOFF).collect();
-        Faulted { ledger: self, obstacles }.status(tp, client)
+    pub fn core_status(self, tp: TopicPartition, client: BrokerId, at: SimTime) -> CoreStatus {
+        let obstacles = self.ledger.faults.obstacles().iter().filter(|it| at <= it.ended_at + BACKOFF).collect();
+        Faulted { ledger: self.ledger, obstacles }.status(tp, client)
     }
 
     /// Chooses a core that serves all clients, and returns as many of the `candidates` as it can that do not touch it.
-    pub fn faults_outside_core(&self, candidates: &[u32], spans_leaders: bool) -> LastingFaults {
-        let all = self.obstacles.iter().filter(|it| it.id.is_none_or(|id| candidates.contains(&id)));
+    pub fn faults_outside_core(self, candidates: &[u32], spans_leaders: bool) -> LastingFaults {
+        let ledger = self.ledger;
+        let all = ledger.faults.obstacles().iter().filter(|it| it.id.is_none_or(|id| candidates.contains(&id)));
         let (lost, rest): (Vec<_>, Vec<_>) = all.partition(|it| it.id.is_none());
-        let mut faulted = Faulted { ledger: self, obstacles: lost };
+        let mut faulted = Faulted { ledger, obstacles: lost };
         // The faults of one step stay together, because only all of its cuts may take a role from a node.
         for step in rest.chunk_by(|one, next| (one.kind, one.began_at) == (next.kind, next.began_at)) {
             let before = faulted.obstacles.len();
@@ -306,7 +239,7 @@ impl Ledger {
         let since = kept().filter(|it| !it.nodes.is_empty() || !it.links.is_empty()).map(|it| it.began_at).max();
         let is_healthy =
             |id: &BrokerId| !faulted.is_impaired(*id) && faulted.peers(faulted.controller()).all(|it| it != *id);
-        let healthy_brokers = self.image.brokers().map(|(id, _)| id).filter(is_healthy).collect();
+        let healthy_brokers = ledger.metadata.image.brokers().map(|(id, _)| id).filter(is_healthy).collect();
         since
             .map(|since| LastingFaults { ids: kept().filter_map(|it| it.id).collect(), since, healthy_brokers })
             .unwrap_or_default()
@@ -317,11 +250,12 @@ impl Ledger {
 mod tests {
     use super::{CoreStatus::*, *};
     use crate::{
-        event::observed::AnyEvent,
+        event::{ClusterEvent, Impairment, observed::AnyEvent},
         invariants::fixture::{Fixture, elected, in_sync, orders, register},
     };
     use Impairment::{Cut, Delay, Link, Messages, Nodes};
     use metadata::{event::ControllerEvent, record::Record};
+    use scenario::fault::FaultKind;
 
     /// Broker 1 leads three replicas, of which two must be in sync. 101 is the active one of three controllers.
     fn under(faults: &[Impairment]) -> Fixture {
@@ -335,7 +269,7 @@ mod tests {
     }
 
     fn status(fixture: Fixture) -> CoreStatus {
-        fixture.ledger.core_status(orders(), BrokerId(FIRST_CLIENT), fixture.ledger.now)
+        fixture.ledger.availability().core_status(orders(), BrokerId(FIRST_CLIENT), fixture.ledger.now)
     }
 
     fn cut(node: i32, others: &[i32]) -> Impairment {
@@ -377,8 +311,8 @@ mod tests {
     fn core_has_only_replicas_that_leader_knows_while_its_metadata_is_delayed() {
         let stale = |node, key| {
             let mut fixture = under(&[Messages(node, key)]);
-            let applied = fixture.ledger.image.offset();
-            fixture.ledger.nodes.entry(BrokerId(node)).or_default().applied = applied;
+            let applied = fixture.ledger.metadata.image.offset();
+            fixture.ledger.metadata.broker_reached(BrokerId(node), applied);
             fixture
         };
         let in_new_epoch = |fixture: Fixture| status(fixture.record(elected(1, None)).record(in_sync(&[1, 2, 3])));
@@ -398,7 +332,7 @@ mod tests {
     #[test]
     fn core_does_not_count_voter_that_is_catching_up() {
         let mut fixture = under(&[Nodes(vec![102])]);
-        fixture.ledger.catching_up = [BrokerId(103)].into();
+        fixture.ledger.quorum.catching_up = [BrokerId(103)].into();
         assert_eq!(status(fixture), Missing);
     }
 
@@ -406,7 +340,7 @@ mod tests {
     fn only_faults_outside_core_stay() {
         let faults = [Nodes(vec![2]), cut(101, &[102, 103]), Link(102, 103), Delay(1, 2, 2), cut(3, &[1, 2])];
         let ledger = under(&faults).ledger;
-        assert_eq!(ledger.faults_outside_core(&[1, 2, 3, 4, 5], false).ids, [2, 4, 5]);
-        assert_eq!(ledger.faults_outside_core(&[1, 4], false), LastingFaults::default());
+        assert_eq!(ledger.availability().faults_outside_core(&[1, 2, 3, 4, 5], false).ids, [2, 4, 5]);
+        assert_eq!(ledger.availability().faults_outside_core(&[1, 4], false), LastingFaults::default());
     }
 }

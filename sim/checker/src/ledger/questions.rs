@@ -1,0 +1,56 @@
+//! Pure. The questions that need several subjects of the ledger. Most are asked of a view, which borrows the ledger.
+//!
+//! Those in `agreement` and `read_progress` save how far they have come, so that no record is examined twice. They are
+//! asked of a mutable ledger.
+
+use super::Ledger;
+use protocol::ids::MetadataOffset;
+
+mod agreement;
+mod availability;
+mod budget;
+mod contents;
+mod excuses;
+mod healthy_core;
+mod read_progress;
+mod replication;
+
+pub use agreement::LogDivergence;
+pub use availability::Availability;
+pub use budget::FaultBudget;
+pub use contents::LogContents;
+pub use excuses::{AnswerSource, Excuses};
+pub use healthy_core::{CoreStatus, LastingFaults};
+pub use replication::ReplicationView;
+
+impl Ledger {
+    /// Asks which replicas a partition can rely on.
+    pub fn replication(&self) -> ReplicationView<'_> {
+        ReplicationView { ledger: self }
+    }
+
+    /// Asks what a reader must find in a log.
+    pub fn contents(&self) -> LogContents<'_> {
+        LogContents { ledger: self }
+    }
+
+    /// Asks since when a partition, or the quorum, has been able to serve.
+    pub fn availability(&self) -> Availability<'_> {
+        Availability { ledger: self }
+    }
+
+    /// Asks whether a loss of data explains a failed check.
+    pub fn excuses(&self) -> Excuses<'_> {
+        Excuses { ledger: self }
+    }
+
+    /// Asks whether the cluster can take one more fault.
+    pub fn budget(&self) -> FaultBudget<'_> {
+        FaultBudget { ledger: self }
+    }
+
+    /// Returns whether the ledger has seen only client events and no cluster metadata.
+    pub fn has_only_client_history(&self) -> bool {
+        self.metadata.image.offset() == MetadataOffset(0)
+    }
+}

@@ -1,0 +1,61 @@
+//! Pure. Passes each event to the subjects of the ledger that it concerns, with what they need to know of the others.
+
+use super::Ledger;
+use crate::event::observed::{AnyEvent, ObservedEvent};
+use metadata::event::ControllerEvent;
+use scenario::Scenario;
+
+mod clients;
+mod cluster;
+mod logs;
+mod records;
+mod replicas;
+
+impl Ledger {
+    /// Takes the properties and timeouts of a run from its scenario.
+    pub fn configure(&mut self, scenario: &Scenario) {
+        self.setup.configure(scenario);
+        self.health.configure(scenario);
+        self.reads.configure(scenario);
+        self.access.allows_unprotected = scenario.cluster.allows_unprotected();
+    }
+
+    /// Updates the ledger with one event.
+    pub fn apply(&mut self, observed: &ObservedEvent<'_>) {
+        let node = observed.broker;
+        self.now = observed.at;
+        self.forget_previous_event();
+        self.metadata.track_offsets(observed);
+        self.quorum.forget_abandoned_removals(&self.health, self.now);
+
+        match observed.event {
+            AnyEvent::Log(event) => self.log_event(node, event),
+            AnyEvent::Replica(event) => self.replica_event(node, event),
+            AnyEvent::Coordinator(event) => self.transactions.observe(node, event, &self.committed, self.now),
+            AnyEvent::Controller(ControllerEvent::Applied { offset, record }) => self.metadata_record(*offset, record),
+            AnyEvent::Controller(event) => self.quorum.observe(node, event),
+            AnyEvent::Simulator(event) => self.cluster_event(event),
+            AnyEvent::Client(event) => {
+                self.sent.observe(event, self.now);
+                self.reads.client_event(event);
+            }
+            AnyEvent::Share(event) => self.shares.observe(node, event, self.now),
+            AnyEvent::ShareClient(event) => self.shares.client_event(event),
+            AnyEvent::Member(event) => self.reads.member_event(event),
+            AnyEvent::Exchange(exchange) => self.sessions.observe(node, exchange, &self.setup, &self.health, self.now),
+            AnyEvent::Transaction(_) | AnyEvent::Tenant(_) => {}
+        }
+
+        self.transactions.date_transitions(self.now);
+        self.health.observe(observed);
+        self.access.observe(observed, &self.metadata, &self.nodes);
+        self.observe_client_transactions(observed.event);
+    }
+
+    fn forget_previous_event(&mut self) {
+        self.metadata.new_record = None;
+        self.committed.new_batches.clear();
+        self.transactions.newly_committed.clear();
+        self.losses.newly_lost = None;
+    }
+}
