@@ -18,6 +18,9 @@ SAME_FEATURES = -p gregor-sim-program
 BENCH_MANIFEST = --manifest-path tests/bench/Cargo.toml
 BENCH_BUILD = $(BENCH_MANIFEST) --target-dir target/bench --locked
 BENCH = $(CARGO) run $(BENCH_BUILD) --release --
+# So are the tests with threads.
+THREADS_MANIFEST = --manifest-path tests/threads/Cargo.toml
+THREADS_BUILD = $(THREADS_MANIFEST) --target-dir target/threads --locked
 STATIC = $(shell uname -m)-unknown-linux-gnu
 # The files of a release.
 DIST = target/dist
@@ -25,7 +28,7 @@ VERSION = $(shell packaging/version)
 IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 
 .DEFAULT_GOAL := help
-.PHONY: help build server simulator release install dist static image cluster quick test test-clusters \
+.PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-crates test-pins check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-docs check-alerts deny scenarios sweep score selftest auto-mutants interop calibrate upgrade-test deb \
 	book testkit bench bench-partitions bench-scale soak check-bench sim-bench fmt fix bless verify clean
@@ -108,11 +111,15 @@ test-pins:
 	nice $(GREGOR) sim run --pins-only
 	nice $(GREGOR) sim run examples/ci/scenarios
 
+test-threads: ## Run the locks and the hand-offs between threads in many orders of their threads; ARGS=disk_lock
+	$(CARGO) test $(THREADS_BUILD) --quiet -- $(ARGS)
+
 check: check-format check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
 
 check-format:
 	$(CARGO) fmt --all --check
 	$(CARGO) fmt $(BENCH_MANIFEST) --check
+	$(CARGO) fmt $(THREADS_MANIFEST) --all --check
 
 check-production:
 	$(CARGO) clippy --quiet -- -D warnings
@@ -201,6 +208,7 @@ sim-bench: simulator ## Measure the simulator's speed and the cost of its checks
 fmt: ## Format the code
 	$(CARGO) fmt --all
 	$(CARGO) fmt $(BENCH_MANIFEST)
+	$(CARGO) fmt $(THREADS_MANIFEST) --all
 
 fix: ## Format the code and apply lint fixes
 	$(CARGO) clippy $(DEVELOPMENT) --all-targets --fix --allow-dirty --allow-staged --quiet
@@ -209,7 +217,7 @@ fix: ## Format the code and apply lint fixes
 bless: build ## Accept changed snapshots; review them first
 	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test $(DEVELOPMENT) --quiet
 
-verify: check test scenarios ## Run everything that should pass before a push
+verify: check test test-threads scenarios ## Run everything that should pass before a push
 	$(GREGOR) sim sweep --seeds 50 --twice
 
 clean: ## Remove all build output

@@ -28,6 +28,13 @@ jobs:
           path: gregor-runs
           if-no-files-found: ignore
 
+  threads:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - run: make test-threads
+
   check:
     runs-on: ubuntu-latest
     timeout-minutes: 60
