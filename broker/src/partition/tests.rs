@@ -589,10 +589,9 @@ fn record_commits_only_after_forced_flush() {
         assert_eq!(high_watermark(), Offset(0));
         for (at, delayed) in produces.into_iter().enumerate() {
             delayed.wait_until(soon()).await.unwrap();
-            assert!(
-                high_watermark() > Offset(at as i64)
-                    && fixture.partition.locked().log().recovery_point() >= high_watermark()
-            );
+            let committed = high_watermark();
+            assert!(committed > Offset(at as i64));
+            assert!(fixture.partition.locked().log().recovery_point() >= committed);
         }
         fixture.append(Acks::Leader).unwrap().flush.expect("a flush is pending").finish().await.unwrap();
         assert_eq!(fixture.partition.locked().log().recovery_point(), Offset(4));

@@ -371,10 +371,8 @@ fn partial_copy_starts_again_with_other_leader_when_it_ends_inside_transaction()
         protocol::record_batch::patch(&mut records, Offset(1), LeaderEpoch(0));
         let data =
             LeaderData { records: &records, high_watermark: Offset(60), log_start_offset: Offset(0), compaction };
-        partition
-            .locked()
-            .append_as_follower(&partition.locked().follower_position(LeaderEpoch(0)).unwrap(), &data)
-            .unwrap();
+        let position = partition.locked().follower_position(LeaderEpoch(0)).unwrap();
+        partition.locked().append_as_follower(&position, &data).unwrap();
         assert_eq!(receive(&partition, 20, expired(9, 2)).await, 2);
         assert!(partition.locked().needs_repair());
     });
