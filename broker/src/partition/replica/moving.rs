@@ -174,6 +174,10 @@ impl Partition {
         {
             return Err(Box::new(copy));
         }
+        // Other tasks may have given the lock up for lost, so the replica must fail with its old log directory.
+        if self.replica.has_timed_out() {
+            return Err(Box::new(copy));
+        }
         self.replica.set_disk(copy.disk().clone());
         self.changes.on_moved(directory);
         copy.set_config(replica.log.config().clone());
