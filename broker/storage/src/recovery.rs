@@ -97,13 +97,7 @@ impl Log {
 }
 
 /// Returns a log with these segments, and otherwise the state of an empty one.
-fn new_log(
-    disk: &Disk,
-    directory: &str,
-    partition: TopicPartition,
-    config: LogConfig,
-    segments: Vec<Segment>,
-) -> Log {
+fn new_log(disk: &Disk, directory: &str, partition: TopicPartition, config: LogConfig, segments: Vec<Segment>) -> Log {
     let epochs = LeaderEpochs::default();
     let durability = Durability::new(disk, directory, partition, Offset::ZERO, Offset::ZERO, &epochs);
     Log {

@@ -58,23 +58,44 @@ impl AccessRules {
             return true;
         }
         let Some(name) = name else {
-            // Every topic is treated like one of these: a name in an ACL, a continuation of one, or an unrelated name.
-            let names = self.acls.iter().flat_map(|acl| [acl.resource_name.clone(), format!("{}?", acl.resource_name)]);
-            return names.chain(["?".to_owned()]).any(|name| self.allows(user, host, (operation, kind, Some(&name))));
+            let names = self.representative_names();
+            return names.iter().any(|name| self.allows(user, host, (operation, kind, Some(name))));
         };
-        let of_resource = self.acls.iter().filter(|acl| acl.resource_type == kind && has_resource(acl, name));
+
         let principal = format!("User:{user}");
         let host = host.to_string();
-        let own = of_resource.clone().filter(|acl| {
-            [principal.as_str(), "User:*"].contains(&acl.principal.as_str())
-                && [host.as_str(), "*"].contains(&acl.host.as_str())
-        });
-        let has = |permission, operations: &[AclOperation]| {
-            own.clone().any(|acl| acl.permission == permission && operations.contains(&acl.operation))
-        };
-        let named = [operation, AclOperation::All];
-        let is_allowed = has(AclPermission::Allow, &named) || has(AclPermission::Allow, implying(operation));
-        !has(AclPermission::Deny, &named) && (is_allowed || (self.allows_unprotected && of_resource.count() == 0))
+        let mut is_protected = false;
+        let mut is_allowed = false;
+        for acl in &self.acls {
+            if acl.resource_type != kind || !has_resource(acl, name) {
+                continue;
+            }
+            is_protected = true;
+
+            let names_user = acl.principal == principal || acl.principal == "User:*";
+            let names_host = acl.host == host || acl.host == "*";
+            if !names_user || !names_host {
+                continue;
+            }
+            let names_operation = acl.operation == operation || acl.operation == AclOperation::All;
+            if acl.permission == AclPermission::Deny && names_operation {
+                return false;
+            }
+            if acl.permission == AclPermission::Allow {
+                is_allowed |= names_operation || implying(operation).contains(&acl.operation);
+            }
+        }
+        is_allowed || self.allows_unprotected && !is_protected
+    }
+
+    /// Every topic is treated like one of these: a name in an ACL, a continuation of one, or an unrelated name.
+    fn representative_names(&self) -> Vec<String> {
+        let mut names = vec!["?".to_owned()];
+        for acl in &self.acls {
+            names.push(acl.resource_name.clone());
+            names.push(format!("{}?", acl.resource_name));
+        }
+        names
     }
 }
 

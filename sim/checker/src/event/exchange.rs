@@ -173,9 +173,20 @@ impl<'a> Entry<'a> {
 
 impl fmt::Display for Entry<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let topic = self.topic.map(str::to_owned).or_else(|| self.topic_id.map(|id| id.to_string()));
-        let topic = topic.map(|topic| self.partition.map_or(topic.clone(), |index| format!("{topic}-{index}")));
+        let mut topic = match self.topic {
+            Some(name) => Some(name.to_owned()),
+            None => self.topic_id.map(|id| id.to_string()),
+        };
+        if let Some(name) = &topic
+            && let Some(index) = self.partition
+        {
+            topic = Some(format!("{name}-{index}"));
+        }
+
         let names: Vec<&str> = [self.group, self.transactional_id, topic.as_deref()].into_iter().flatten().collect();
-        f.write_str(&if names.is_empty() { "the whole request".to_owned() } else { names.join(", ") })
+        if names.is_empty() {
+            return f.write_str("the whole request");
+        }
+        f.write_str(&names.join(", "))
     }
 }

@@ -174,17 +174,31 @@ fn value_at<T: Copy>(history: Option<&Vec<(SimTime, T)>>, at: SimTime) -> Option
 impl Health {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         self.cluster = scenario.cluster.clone();
-        let delays = DELAYS_MAX * self.delay_max();
-        self.waits = delays + WAITS.iter().map(|key| self.timeout(*key)).sum::<Duration>();
-        self.slight_delay_max =
-            TIMEOUTS.iter().map(|key| self.timeout(*key) / DELAYS_MAX).min().unwrap_or(Duration::ZERO);
         self.replica_lag_max = self.timeout(broker_keys::REPLICA_LAG_TIME_MAX_MS);
         self.allowance = scenario.failover_allowance();
-        let of_nodes = self.cluster.nodes().into_iter().map(|id| self.cluster.properties_of(id));
-        let limits =
-            of_nodes.flat_map(|all| BATCH_LIMITS.map(|name| all.get(name)?.trim().parse::<u64>().ok())).flatten();
-        self.batch_limit_min = limits.fold(self.cluster.longest(broker_keys::MESSAGE_MAX_BYTES), u64::min);
         self.injects_until = if scenario.stress { SimTime::NEVER } else { SimTime::START };
+        self.batch_limit_min = self.lowest_batch_limit_of_nodes();
+
+        let waits: Duration = WAITS.iter().map(|key| self.timeout(*key)).sum();
+        self.waits = waits + DELAYS_MAX * self.delay_max();
+
+        let shortest_timeout = TIMEOUTS.iter().map(|key| self.timeout(*key)).min();
+        self.slight_delay_max = shortest_timeout.expect("`TIMEOUTS` is not empty") / DELAYS_MAX;
+    }
+
+    fn lowest_batch_limit_of_nodes(&self) -> u64 {
+        let mut lowest = self.cluster.longest(broker_keys::MESSAGE_MAX_BYTES);
+        for node in self.cluster.nodes() {
+            let properties = self.cluster.properties_of(node);
+            for name in BATCH_LIMITS {
+                if let Some(value) = properties.get(name)
+                    && let Ok(limit) = value.trim().parse::<u64>()
+                {
+                    lowest = lowest.min(limit);
+                }
+            }
+        }
+        lowest
     }
 
     /// Returns the longest one-way delay of a link that is not impaired.
@@ -242,29 +256,47 @@ impl Health {
 
     /// Returns the time since which no message of a node can have reached the others, or [`SimTime::NEVER`].
     pub fn silent_since(&self, node: BrokerId) -> SimTime {
-        let of_node = || self.disturbances.iter().filter(|it| it.affects(&[node]));
-        // An isolation can also cut off a group of nodes, which may include the controller.
-        let is_alone = |it: &Disturbance| self.voters.iter().all(|id| *id == node || !it.affects(&[*id]));
-        // A restart ends a pause early.
-        let may_end = |pause: &Disturbance, other: &Disturbance| {
-            other.kind == DisturbanceKind::Down && other.until > pause.began_at
-        };
-        let lasts = |it: &Disturbance| {
-            it.until == SimTime::NEVER && (!it.kind.pauses_node() || !of_node().any(|other| may_end(it, other)))
-        };
-        let silences = of_node().filter(|it| lasts(it) && it.kind.silences_node() && is_alone(it));
-        let began_at = silences.map(|it| it.began_at).min().unwrap_or(SimTime::NEVER);
+        let mut silenced_at = SimTime::NEVER;
+        for disturbance in &self.disturbances {
+            if self.still_silences(disturbance, node) {
+                silenced_at = silenced_at.min(disturbance.began_at);
+            }
+        }
+
         // A faulty link to a controller may still deliver what the node has sent before.
-        let delays = |it: &&Disturbance| {
-            it.affects(&[node])
-                || it.impairs.hosts().contains(&node.0) && self.voters.iter().any(|id| it.affects(&[node, *id]))
-        };
-        self.disturbances
-            .iter()
-            .filter(|it| it.began_at < began_at)
-            .filter(delays)
-            .map(|it| it.until)
-            .fold(began_at, SimTime::max)
+        let mut since = silenced_at;
+        for disturbance in &self.disturbances {
+            if disturbance.began_at < silenced_at && self.delays_messages_to_quorum(disturbance, node) {
+                since = since.max(disturbance.until);
+            }
+        }
+        since
+    }
+
+    fn still_silences(&self, disturbance: &Disturbance, node: BrokerId) -> bool {
+        let lasts = disturbance.until == SimTime::NEVER;
+        if !lasts || !disturbance.affects(&[node]) || !disturbance.kind.silences_node() {
+            return false;
+        }
+        // A restart ends a pause early.
+        if disturbance.kind.pauses_node() && self.was_down_after(node, disturbance.began_at) {
+            return false;
+        }
+        // An isolation can also cut off a group of nodes, which may include the controller.
+        self.voters.iter().all(|voter| *voter == node || !disturbance.affects(&[*voter]))
+    }
+
+    fn was_down_after(&self, node: BrokerId, at: SimTime) -> bool {
+        let mut downtimes = self.disturbances.iter().filter(|disturbance| disturbance.kind == DisturbanceKind::Down);
+        downtimes.any(|downtime| downtime.affects(&[node]) && downtime.until > at)
+    }
+
+    fn delays_messages_to_quorum(&self, disturbance: &Disturbance, node: BrokerId) -> bool {
+        if disturbance.affects(&[node]) {
+            return true;
+        }
+        let is_on_own_link = disturbance.impairs.hosts().contains(&node.0);
+        is_on_own_link && self.voters.iter().any(|voter| disturbance.affects(&[node, *voter]))
     }
 
     /// Returns the high watermark that a replica had last set as a leader before the time `at`.

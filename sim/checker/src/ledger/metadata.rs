@@ -118,10 +118,17 @@ impl MetadataHistory {
 
     /// Returns the partitions of a transaction that exist.
     pub fn partitions_of(&self, stored: &TransactionMetadata) -> impl Iterator<Item = TopicPartition> {
-        let all =
-            stored.partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
-        let existing = all.filter_map(|(topic, index)| self.current_partition(topic, index)).map(|tp| tp.by_id());
-        existing.filter(|tp| self.image.partition(*tp).is_some())
+        let mut existing = Vec::new();
+        for (name, indexes) in stored.partitions.iter() {
+            let Some(topic) = self.image.topic_by_name(name) else { continue };
+            for &partition in indexes.iter() {
+                let tp = TopicPartition { topic_id: topic.id, partition };
+                if self.image.partition(tp).is_some() {
+                    existing.push(tp);
+                }
+            }
+        }
+        existing.into_iter()
     }
 
     /// Returns whether any broker has a replication throttle.

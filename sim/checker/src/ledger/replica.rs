@@ -170,44 +170,85 @@ impl Replica {
     }
 
     fn opened(&mut self, cleaned: &CompactionHistory, log_start_offset: Offset, log_end_offset: Offset) {
-        // Log recovery shows what the device kept: a power loss undoes unsynced truncations.
+        let synced_before = self.synced;
         let mut recovered = std::mem::take(&mut self.recovered);
-        let synced = self.synced;
         self.damaged = std::mem::take(&mut self.found_damaged);
-        let is_damaged =
-            |batch: &&Batch| self.damaged.iter().any(|(from, to)| (*from..*to).contains(&batch.base_offset));
         if !self.damaged.is_empty() {
-            recovered.extend(self.log.all().iter().chain(&self.truncated_batches).filter(is_damaged));
-            recovered.sort_by_key(|batch| batch.base_offset);
-            recovered.dedup_by_key(|batch| batch.base_offset);
-            // Compaction may have removed batches next to the damage.
-            let between =
-                recovered.windows(2).flat_map(|pair| cleaned.removed_between(pair[0].end(), pair[1].base_offset));
-            recovered.extend(between.collect::<Vec<_>>());
-            recovered.sort_by_key(|batch| batch.base_offset);
+            self.fill_in_damage(&mut recovered, cleaned);
         }
-        if let Some(first) = recovered.first() {
-            let end = self.log.end();
-            let reappeared = |batch: &Batch| end <= batch.base_offset && batch.base_offset < first.base_offset;
-            std::mem::take(&mut self.truncated_batches)
-                .into_iter()
-                .filter(reappeared)
-                .for_each(|batch| self.log.push(batch));
-            self.truncate(first.base_offset);
-            let end = recovered.last().map_or(first.base_offset, Batch::end);
-            let removed = cleaned.removed_between(end, log_end_offset);
-            recovered.iter().copied().chain(removed).for_each(|batch| self.log.push(batch));
-        }
+        self.replace_tail(&recovered, cleaned, log_end_offset);
         self.truncate(log_end_offset);
         self.forget_truncated();
+
         self.recovered_from = None;
         self.is_closed = false;
-        (self.failed_write_end, self.emptying) = (Offset::ZERO, false);
+        self.failed_write_end = Offset::ZERO;
+        self.emptying = false;
         self.log_start_offset = log_start_offset;
         self.log_end_offset = log_end_offset;
         // Log recovery does not make durable data less durable.
-        self.synced = synced.min(log_end_offset);
+        self.synced = synced_before.min(log_end_offset);
         self.high_watermark = Offset::ZERO;
+    }
+
+    /// Adds the batches that log recovery could not read to those that it has scanned.
+    fn fill_in_damage(&self, recovered: &mut Vec<Batch>, cleaned: &CompactionHistory) {
+        for batch in self.log.all().iter().chain(&self.truncated_batches) {
+            let is_damaged = self.damaged.iter().any(|(from, to)| (*from..*to).contains(&batch.base_offset));
+            if is_damaged {
+                recovered.push(*batch);
+            }
+        }
+        recovered.sort_by_key(|batch| batch.base_offset);
+        recovered.dedup_by_key(|batch| batch.base_offset);
+
+        // Compaction may have removed batches next to the damage.
+        let mut compacted = Vec::new();
+        for pair in recovered.windows(2) {
+            compacted.extend(cleaned.removed_between(pair[0].end(), pair[1].base_offset));
+        }
+        recovered.extend(compacted);
+        recovered.sort_by_key(|batch| batch.base_offset);
+    }
+
+    /// Replaces the end of the log by what log recovery has found, which is what the device kept.
+    fn replace_tail(&mut self, recovered: &[Batch], cleaned: &CompactionHistory, log_end_offset: Offset) {
+        let (Some(first), Some(last)) = (recovered.first(), recovered.last()) else { return };
+
+        // A power loss undoes unsynced truncations.
+        let reappeared = self.log.end()..first.base_offset;
+        for batch in &self.truncated_batches {
+            if reappeared.contains(&batch.base_offset) {
+                self.log.push(*batch);
+            }
+        }
+
+        self.truncate(first.base_offset);
+        for batch in recovered {
+            self.log.push(*batch);
+        }
+        for compacted in cleaned.removed_between(last.end(), log_end_offset) {
+            self.log.push(compacted);
+        }
+    }
+
+    fn scanned(&mut self, batch: Batch, cleaned: &CompactionHistory) {
+        // After an inconsistency, the log is scanned again from its start.
+        while self.recovered.last().is_some_and(|last| batch.base_offset <= last.base_offset) {
+            self.recovered.pop();
+        }
+        if let Some(scanned_end) = self.recovered.last().map(Batch::end) {
+            self.recovered.extend(cleaned.removed_between(scanned_end, batch.base_offset));
+        }
+        self.recovered.push(batch);
+    }
+
+    fn appended(&mut self, batch: Batch, cleaned: &CompactionHistory) {
+        for compacted in cleaned.removed_between(self.log_end_offset, batch.base_offset) {
+            self.log.push(compacted);
+        }
+        self.log.push(batch);
+        self.log_end_offset = batch.end();
     }
 
     pub(super) fn log_event(&mut self, cleaned: &mut CompactionHistory, event: &LogEvent) {
@@ -216,25 +257,8 @@ impl Replica {
                 self.opened(cleaned, *log_start_offset, *log_end_offset);
             }
             LogEvent::Damaged { from, to, .. } => self.found_damaged.push((*from, *to)),
-            LogEvent::Recovered { .. } => {
-                let batch = batch_of(event).map(|batch| cleaned.as_written(batch));
-                // After an inconsistency, the log is scanned again from its start.
-                while self
-                    .recovered
-                    .pop_if(|last| batch.is_some_and(|batch| batch.base_offset <= last.base_offset))
-                    .is_some()
-                {}
-                let before = self.recovered.last().map(Batch::end).zip(batch);
-                let removed = before.map(|(end, batch)| cleaned.removed_between(end, batch.base_offset));
-                self.recovered.extend(removed.into_iter().flatten().chain(batch));
-            }
-            LogEvent::Appended { last_offset, .. } => {
-                if let Some(batch) = batch_of(event).map(|batch| cleaned.as_written(batch)) {
-                    let removed = cleaned.removed_between(self.log_end_offset, batch.base_offset);
-                    removed.chain([batch]).for_each(|batch| self.log.push(batch));
-                }
-                self.log_end_offset = last_offset.plus(1);
-            }
+            LogEvent::Recovered { .. } => self.scanned(cleaned.as_written(batch_of(event)), cleaned),
+            LogEvent::Appended { .. } => self.appended(cleaned.as_written(batch_of(event)), cleaned),
             LogEvent::Cleaned { from, to, batches, .. } => cleaned.observe(self, (*from, *to), batches),
             LogEvent::TailVerified { from, .. } => self.recovered_from = Some(*from),
             LogEvent::TruncationSynced { .. } => self.forget_truncated(),
@@ -269,7 +293,7 @@ impl Replica {
 }
 
 /// Returns the batch that an `Appended` or `Recovered` event describes.
-fn batch_of(event: &LogEvent) -> Option<Batch> {
+fn batch_of(event: &LogEvent) -> Batch {
     let (LogEvent::Appended {
         base_offset,
         last_offset,
@@ -293,9 +317,9 @@ fn batch_of(event: &LogEvent) -> Option<Batch> {
         ..
     }) = event
     else {
-        return None;
+        unreachable!("{event:?} describes no batch");
     };
-    Some(Batch {
+    Batch {
         base_offset: *base_offset,
         last_offset: *last_offset,
         leader_epoch: *leader_epoch,
@@ -304,7 +328,7 @@ fn batch_of(event: &LogEvent) -> Option<Batch> {
         producer_epoch: *producer_epoch,
         base_sequence: *base_sequence,
         kind: *kind,
-    })
+    }
 }
 
 #[cfg(test)]
@@ -356,7 +380,7 @@ mod tests {
             base_sequence: Sequence::NONE,
             kind: BatchKind::Plain,
         };
-        let flipped = batch_of(&recovered).unwrap();
+        let flipped = batch_of(&recovered);
         assert!(fixture.ledger.transactions.written(STATE_PARTITION, &flipped).is_none());
         assert!(fixture.log(1, recovered).ledger.transactions.written(STATE_PARTITION, &flipped).is_some());
     }

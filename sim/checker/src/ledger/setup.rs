@@ -4,7 +4,7 @@ use crate::event::{Budget, FIRST_CLIENT};
 use collections::{SortedMap, SortedSet};
 use metadata::config::{BrokerKey, ConfigValue, Properties, broker_keys};
 use protocol::ids::BrokerId;
-use scenario::Scenario;
+use scenario::{ClusterSpec, Scenario};
 use std::time::Duration;
 
 /// The configuration of a run.
@@ -42,30 +42,28 @@ pub struct RunSetup {
 
 impl RunSetup {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
+        let cluster = &scenario.cluster;
         self.untagged_topics = Some(scenario.untagged_topics());
         self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
-        self.server_properties = scenario.cluster.property_names();
+        self.server_properties = cluster.property_names();
         self.failover_allowance = scenario.failover_allowance();
-        let lowest = |name: &str, unit: u64| {
-            let of_node = |id| scenario.cluster.properties_of(id).get(name)?.parse::<u64>().ok();
-            scenario.cluster.nodes().into_iter().filter_map(of_node).min().map(|value| value.saturating_mul(unit))
-        };
-        let ages = [
-            (broker_keys::LOG_RETENTION_MS.name(), 1),
-            (broker_keys::LOG_RETENTION_MINUTES.name(), 60_000),
-            (broker_keys::LOG_RETENTION_HOURS.name(), 3_600_000),
-        ];
-        let age_ms = ages.into_iter().filter_map(|(name, unit)| lowest(name, unit)).min();
-        self.default_retention = (age_ms, lowest(broker_keys::LOG_RETENTION_BYTES.name(), 1));
-        for (host, workload) in (FIRST_CLIENT + 1..).zip(scenario.clients()).filter(|(_, it)| it.is_slow()) {
+
+        let retention_bytes = lowest_setting(cluster, broker_keys::LOG_RETENTION_BYTES.name());
+        self.default_retention = (lowest_retention_ms(cluster), retention_bytes);
+        self.default_delete_retention_ms = lowest_setting(cluster, broker_keys::LOG_CLEANER_DELETE_RETENTION_MS.name());
+        let expiration_ms = lowest_setting(cluster, broker_keys::PRODUCER_ID_EXPIRATION_MS.name());
+        self.producer_expiration = expiration_ms.map(Duration::from_millis);
+
+        for (host, workload) in (FIRST_CLIENT + 1..).zip(scenario.clients()) {
+            if !workload.is_slow() {
+                continue;
+            }
             self.slow_clients.insert(BrokerId(host));
             if workload.kind.joins_group() {
                 let longest = self.slow_groups.entry(workload.group()).or_default();
                 *longest = workload.processing_time.0.max(*longest);
             }
         }
-        self.default_delete_retention_ms = lowest(broker_keys::LOG_CLEANER_DELETE_RETENTION_MS.name(), 1);
-        self.producer_expiration = lowest(broker_keys::PRODUCER_ID_EXPIRATION_MS.name(), 1).map(Duration::from_millis);
     }
 
     /// Returns whether the scenario sets a server property on any node.
@@ -84,4 +82,25 @@ impl RunSetup {
     pub fn has_service(&self) -> bool {
         self.untagged_topics.is_none()
     }
+}
+
+/// Returns the lowest value to which any node sets a property. Defaults and negative values do not count.
+fn lowest_setting(cluster: &ClusterSpec, name: &str) -> Option<u64> {
+    let setting_of = |node| cluster.properties_of(node).get(name)?.parse::<u64>().ok();
+    cluster.nodes().into_iter().filter_map(setting_of).min()
+}
+
+fn lowest_retention_ms(cluster: &ClusterSpec) -> Option<u64> {
+    let units = [
+        (broker_keys::LOG_RETENTION_MS.name(), 1),
+        (broker_keys::LOG_RETENTION_MINUTES.name(), 60_000),
+        (broker_keys::LOG_RETENTION_HOURS.name(), 3_600_000),
+    ];
+    let mut limits_ms = Vec::new();
+    for (name, unit_ms) in units {
+        if let Some(limit) = lowest_setting(cluster, name) {
+            limits_ms.push(limit.saturating_mul(unit_ms));
+        }
+    }
+    limits_ms.into_iter().min()
 }

@@ -24,14 +24,25 @@ impl<'a> LogContents<'a> {
     /// Returns whether `[from, to)` contains a committed record that no replica has deleted or compacted away, and
     /// that `read_committed` consumers do not skip.
     pub fn has_records(self, tp: TopicPartition, from: Offset, to: Offset) -> bool {
-        let ledger = self.ledger;
-        let from = from.max(ledger.committed.deleted_below(tp));
-        let Some(log) = ledger.committed.get(tp).map(|committed| &committed.log) else { return false };
-        let is_removed =
-            |offset| ledger.compaction.history(tp).is_some_and(|cleaned| cleaned.is_record_removed(offset));
-        let batches = log.containing(from).into_iter().chain(log.between(from.plus(1), to));
-        let mut offsets = batches.flat_map(|batch| batch.base_offset.max(from).0..=batch.last_offset.0).map(Offset);
-        offsets.any(|offset| offset < to && !is_removed(offset) && !ledger.committed.is_skipped(tp, offset))
+        let Some(committed) = self.ledger.committed.get(tp) else { return false };
+        let from = from.max(self.ledger.committed.deleted_below(tp));
+        let first_batch = committed.log.containing(from);
+        let later_batches = committed.log.between(from.plus(1), to);
+
+        for batch in first_batch.into_iter().chain(later_batches) {
+            let start = batch.base_offset.max(from);
+            let end = batch.end().min(to);
+            if (start.0..end.0).any(|offset| self.is_readable(tp, Offset(offset))) {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn is_readable(self, tp: TopicPartition, offset: Offset) -> bool {
+        let history = self.ledger.compaction.history(tp);
+        let is_compacted_away = history.is_some_and(|history| history.is_record_removed(offset));
+        !is_compacted_away && !self.ledger.committed.is_skipped(tp, offset)
     }
 
     pub(in crate::ledger) fn may_be_removed(self, tp: &NamedPartition, offset: Option<Offset>) -> bool {

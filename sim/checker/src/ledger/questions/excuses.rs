@@ -18,7 +18,7 @@
 //! budget, or if a restore has undone a change of the topic.
 
 use crate::{
-    event::{Exchange, NamedPartition, RecordTag},
+    event::{Exchange, RecordTag},
     ledger::{Batch, BatchContents, Exemption, Ledger},
     time::{SECOND, SimTime},
 };
@@ -98,14 +98,16 @@ impl<'a> Excuses<'a> {
                 self.has_id_lost_state(id).then_some(Exemption::LostTransactionState),
             ),
         };
-        let of_partition = [
-            (
-                ledger.guarantees.is_exposed(tp) && ledger.corruption.is_corrupt(broker, tp),
-                Exemption::ExceededTolerance,
-            ),
-            (ledger.metadata.is_topic_rolled_back(tp.topic_id), Exemption::QuorumRestored),
-        ];
-        loss.or(of_partition.into_iter().find(|(applies, _)| *applies).map(|(_, exemption)| exemption))
+
+        if loss.is_some() {
+            loss
+        } else if ledger.guarantees.is_exposed(tp) && ledger.corruption.is_corrupt(broker, tp) {
+            Some(Exemption::ExceededTolerance)
+        } else if ledger.metadata.is_topic_rolled_back(tp.topic_id) {
+            Some(Exemption::QuorumRestored)
+        } else {
+            None
+        }
     }
 
     /// Returns whether there is such a loss, and counts the exemption.
@@ -270,29 +272,42 @@ impl<'a> Excuses<'a> {
         all.filter_map(|(anomaly, is_excused)| (!is_excused).then_some(anomaly))
     }
 
-    pub(in crate::ledger) fn exemption_of(
-        self,
-        Anomaly { kind, transactions, record, group, .. }: &Anomaly,
-    ) -> Option<Exemption> {
-        let ledger = self.ledger;
-        // A consumer whose position was lost may process any input again, and any of its group's transactions may be torn.
-        let is_of_pipeline = matches!(kind, AnomalyKind::ProcessedTwice | AnomalyKind::NotProcessed);
-        let is_lost = |(tp, offset): &(NamedPartition, Offset)| {
-            let tp = ledger.metadata.resolve_topic_id(tp).by_id();
-            if group.is_some() { ledger.losses.has_loss(tp) } else { ledger.losses.is_lost(tp, *offset) }
-        };
-        let history = &ledger.client_transactions;
-        let members = group.iter().filter(|_| is_of_pipeline).flat_map(|group| history.producers_in(group));
-        let mut producers = transactions.iter().map(|name| history.producer_of(*name)).chain(members);
-        if record.as_ref().is_some_and(is_lost) {
-            Some(Exemption::LostRecord)
-        } else if group.as_ref().is_some_and(|group| self.has_group_lost_state(group)) {
-            Some(Exemption::LostGroupState)
-        } else if !is_of_pipeline && transactions.is_empty() {
-            (!self.guarantees_transactions()).then_some(Exemption::LostTransactionState)
-        } else {
-            producers.any(|id| self.has_producer_lost_state(id)).then_some(Exemption::LostTransactionState)
+    /// Returns the loss, if any, that explains an anomaly in the history of transactions.
+    pub(in crate::ledger) fn exemption_of(self, anomaly: &Anomaly) -> Option<Exemption> {
+        if self.concerns_lost_record(anomaly) {
+            return Some(Exemption::LostRecord);
         }
+        if let Some(group) = &anomaly.group
+            && self.has_group_lost_state(group)
+        {
+            return Some(Exemption::LostGroupState);
+        }
+        self.concerns_lost_transaction(anomaly).then_some(Exemption::LostTransactionState)
+    }
+
+    fn concerns_lost_record(self, anomaly: &Anomaly) -> bool {
+        let Some((partition, offset)) = &anomaly.record else { return false };
+        let tp = self.ledger.metadata.resolve_topic_id(partition).by_id();
+        match anomaly.group {
+            // A consumer whose position was lost may process any input again.
+            Some(_) => self.ledger.losses.has_loss(tp),
+            None => self.ledger.losses.is_lost(tp, *offset),
+        }
+    }
+
+    fn concerns_lost_transaction(self, anomaly: &Anomaly) -> bool {
+        let is_of_pipeline = matches!(anomaly.kind, AnomalyKind::ProcessedTwice | AnomalyKind::NotProcessed);
+        if !is_of_pipeline && anomaly.transactions.is_empty() {
+            return !self.guarantees_transactions();
+        }
+
+        let history = &self.ledger.client_transactions;
+        let mut producers: Vec<_> = anomaly.transactions.iter().map(|name| history.producer_of(*name)).collect();
+        // Any of the transactions of a pipeline's group may be the torn one.
+        if is_of_pipeline && let Some(group) = &anomaly.group {
+            producers.extend(history.producers_in(group));
+        }
+        producers.into_iter().any(|producer| self.has_producer_lost_state(producer))
     }
 
     /// Checks that the fates add up, and that the outcomes show every harm that an exemption has excused.

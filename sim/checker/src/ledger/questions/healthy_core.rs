@@ -56,13 +56,40 @@ struct Faulted<'a> {
     obstacles: Vec<&'a Obstacle>,
 }
 
-/// Returns whether the nodes in `outside` and one end of each link leave a core. Each set can spare so many nodes.
-fn leaves_core(sets: &[(&[BrokerId], usize)], outside: &[BrokerId], links: &[(BrokerId, BrokerId)]) -> bool {
-    let is_inside = |id: &BrokerId| !outside.contains(id) && sets.iter().any(|(set, _)| set.contains(id));
-    sets.iter().all(|(set, spare)| set.iter().filter(|id| outside.contains(id)).count() <= *spare)
-        && (links.iter().find(|(one, other)| is_inside(one) && is_inside(other))).is_none_or(|(one, other)| {
-            [one, other].iter().any(|id| leaves_core(sets, &[outside, &[**id]].concat(), links))
-        })
+/// Some nodes, of which a core needs all but `spare`.
+struct NeededNodes {
+    nodes: Vec<BrokerId>,
+    spare: usize,
+}
+
+impl NeededNodes {
+    /// Returns `None` if there are fewer than `count` nodes.
+    fn at_least(count: usize, nodes: Vec<BrokerId>) -> Option<Self> {
+        let spare = nodes.len().checked_sub(count)?;
+        Some(Self { nodes, spare })
+    }
+
+    fn can_spare(&self, outside: &[BrokerId]) -> bool {
+        let missing = self.nodes.iter().filter(|id| outside.contains(id));
+        missing.count() <= self.spare
+    }
+}
+
+/// Returns whether enough nodes remain without those in `outside`, and without one end of each faulty link.
+fn leaves_core(needs: &[NeededNodes], outside: &[BrokerId], links: &[(BrokerId, BrokerId)]) -> bool {
+    if !needs.iter().all(|need| need.can_spare(outside)) {
+        return false;
+    }
+
+    let is_inside = |id| !outside.contains(&id) && needs.iter().any(|need| need.nodes.contains(&id));
+    for &(one, other) in links {
+        if is_inside(one) && is_inside(other) {
+            let without_one = [outside, &[one]].concat();
+            let without_other = [outside, &[other]].concat();
+            return leaves_core(needs, &without_one, links) || leaves_core(needs, &without_other, links);
+        }
+    }
+    true
 }
 
 impl Faulted<'_> {
@@ -123,70 +150,137 @@ impl Faulted<'_> {
 
     /// Returns whether a partition has a core. With `may_catch_up`, replicas outside the ISR can belong to it.
     fn has_core(&self, tp: TopicPartition, state: &PartitionImage, may_catch_up: bool) -> bool {
-        let ledger = self.ledger;
-        let controller = self.controller();
-        let leader = state.leader.filter(|id| self.may_keep_session(*id));
-        let mut outside: Vec<_> = self.obstacles.iter().flat_map(|it| &it.nodes).copied().collect();
-        outside.extend(self.peers(controller));
-        outside.extend(self.peers(leader).filter(|id| Some(*id) != controller && state.replicas.contains(id)));
-        // To catch up, a voter may need all the others, and so may a corrupt replica.
-        let is_whole = self.obstacles.is_empty();
-        let votes = |id: &BrokerId| {
-            is_whole || !ledger.quorum.catching_up.contains(id) && !ledger.quorum.leaving_voters().contains(id)
-        };
-        let voters: Vec<_> = ledger.health.voters.iter().copied().filter(votes).collect();
-        let minority = ledger.setup.controllers.saturating_sub(1) / 2;
-        let counts = |id: &BrokerId| {
-            state.isr.contains(id) || may_catch_up && (is_whole || !ledger.corruption.is_corrupt(*id, tp))
-        };
-        let is_known = |id: &BrokerId| leader.is_none_or(|leader| !self.is_hidden_from(leader, *id, tp, state));
-        let replicas: Vec<_> = state.replicas.iter().copied().filter(counts).filter(is_known).collect();
-        let min_isr = ledger.replication().effective_min_isr(tp).max(ledger.min_isr.reported(tp).unwrap_or(1));
-        let spare_voters = minority.checked_sub(ledger.health.voters.len() - voters.len());
-        let Some((spare_voters, spare)) = spare_voters.zip(replicas.len().checked_sub(min_isr)) else { return false };
-        // Without an ISR and an ELR, the election compares the logs of all replicas (KIP-966).
-        let electable = [&state.isr[..], &state.elr[..]].concat();
-        let candidates = electable.len().checked_sub(1).map_or((&state.replicas[..], 0), |it| (&electable[..], it));
-        let needs_operator = electable.is_empty()
-            && ledger
-                .replication()
-                .election_configs(tp)
-                .any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None);
-        // A leader must not change an ISR alone (KIP-497).
-        let is_frozen = leader.is_some_and(|id| self.is_delayed(id, api::ALTER_PARTITION));
-        let stays = |id: &BrokerId| {
-            Some(*id) == leader
-                || state.isr.contains(id) && !outside.contains(id) && self.peers(leader).all(|it| it != *id)
-        };
-        let sets = [(&voters[..], spare_voters), (&replicas[..], spare), candidates];
+        if self.ledger.guarantees.is_exposed(tp) {
+            return false;
+        }
         // A replica that is slow but keeps up stays in the ISR, and delays every commit.
-        let is_slowed = self.obstacles.iter().any(|obstacle| obstacle.slows_replication(leader, &state.isr));
-        !ledger.guarantees.is_exposed(tp)
-            && !needs_operator
-            && !is_slowed
-            && (!is_frozen || state.replicas.iter().all(stays))
-            && leaves_core(&sets, &outside, &Vec::from_iter(self.links()))
+        let leader = self.leader(state);
+        if self.obstacles.iter().any(|obstacle| obstacle.slows_replication(leader, &state.isr)) {
+            return false;
+        }
+        let outside = self.nodes_outside_core(state);
+        if self.is_isr_change_blocked(state, &outside) {
+            return false;
+        }
+
+        let Some(voters) = self.needed_voters() else { return false };
+        let Some(replicas) = self.needed_replicas(tp, state, may_catch_up) else { return false };
+        let Some(candidates) = self.needed_candidates(tp, state) else { return false };
+        let links = Vec::from_iter(self.links());
+        leaves_core(&[voters, replicas, candidates], &outside, &links)
+    }
+
+    /// Returns the leader of a partition, unless it must be replaced.
+    fn leader(&self, state: &PartitionImage) -> Option<BrokerId> {
+        state.leader.filter(|id| self.may_keep_session(*id))
+    }
+
+    fn has_faulty_link(&self, from: Option<BrokerId>, to: BrokerId) -> bool {
+        self.peers(from).any(|peer| peer == to)
+    }
+
+    /// Returns the nodes that are impaired, or have a faulty link to a controller or a leader that keeps its role.
+    fn nodes_outside_core(&self, state: &PartitionImage) -> Vec<BrokerId> {
+        let controller = self.controller();
+        let mut outside = Vec::from_iter(self.peers(controller));
+        for obstacle in &self.obstacles {
+            outside.extend(&obstacle.nodes);
+        }
+        for peer in self.peers(self.leader(state)) {
+            if Some(peer) != controller && state.replicas.contains(&peer) {
+                outside.push(peer);
+            }
+        }
+        outside
+    }
+
+    /// Returns whether the ISR may have to change while the leader's requests for that are delayed. A leader must not
+    /// change it alone (KIP-497).
+    fn is_isr_change_blocked(&self, state: &PartitionImage, outside: &[BrokerId]) -> bool {
+        let Some(leader) = self.leader(state) else { return false };
+        if !self.is_delayed(leader, api::ALTER_PARTITION) {
+            return false;
+        }
+        let mut followers = state.replicas.iter().filter(|id| **id != leader);
+        followers.any(|id| !state.isr.contains(id) || outside.contains(id) || self.has_faulty_link(Some(leader), *id))
+    }
+
+    /// Returns the voters from which a majority must come, or `None` if they are too few.
+    fn needed_voters(&self) -> Option<NeededNodes> {
+        let quorum = &self.ledger.quorum;
+        let voters = &self.ledger.health.voters;
+        let mut nodes = Vec::from_iter(voters.iter().copied());
+        // To catch up, a voter may need all the others.
+        if !self.obstacles.is_empty() {
+            nodes.retain(|id| !quorum.catching_up.contains(id) && !quorum.leaving_voters().contains(id));
+        }
+
+        let minority = self.ledger.setup.controllers.saturating_sub(1) / 2;
+        let spare = minority.checked_sub(voters.len() - nodes.len())?;
+        Some(NeededNodes { nodes, spare })
+    }
+
+    /// Returns the replicas from which `min.insync.replicas` must come, or `None` if they are too few.
+    fn needed_replicas(&self, tp: TopicPartition, state: &PartitionImage, may_catch_up: bool) -> Option<NeededNodes> {
+        let ledger = self.ledger;
+        let leader = self.leader(state);
+        let mut replicas = Vec::new();
+        for &replica in &state.replicas[..] {
+            // To catch up, a corrupt replica may need all the others.
+            let can_catch_up = self.obstacles.is_empty() || !ledger.corruption.is_corrupt(replica, tp);
+            let can_be_in_sync = state.isr.contains(&replica) || may_catch_up && can_catch_up;
+            let is_hidden = leader.is_some_and(|leader| self.is_hidden_from(leader, replica, tp, state));
+            if can_be_in_sync && !is_hidden {
+                replicas.push(replica);
+            }
+        }
+
+        let configured = ledger.replication().effective_min_isr(tp);
+        let reported = ledger.min_isr.reported(tp).unwrap_or(1);
+        NeededNodes::at_least(configured.max(reported), replicas)
+    }
+
+    /// Returns the replicas that an election needs, or `None` if it waits for an operator.
+    fn needed_candidates(&self, tp: TopicPartition, state: &PartitionImage) -> Option<NeededNodes> {
+        let electable = [&state.isr[..], &state.elr[..]].concat();
+        if !electable.is_empty() {
+            return NeededNodes::at_least(1, electable);
+        }
+
+        let mut configs = self.ledger.replication().election_configs(tp);
+        if configs.any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None) {
+            return None;
+        }
+        // Without an ISR and an ELR, the election compares the logs of all replicas (KIP-966).
+        Some(NeededNodes { nodes: state.replicas.to_vec(), spare: 0 })
     }
 
     fn status(&self, tp: TopicPartition, client: BrokerId) -> CoreStatus {
-        let ledger = self.ledger;
-        let Some(state) = ledger.metadata.image.partition(tp) else { return CoreStatus::Missing };
-        let leader = state.leader.filter(|id| self.may_keep_session(*id));
-        // The metadata of the brokers that may get no updates, but answer this client.
-        let views = || {
-            let brokers = ledger.metadata.image.brokers().map(|(id, _)| id).filter(|id| self.may_reach(client, *id));
-            let faulty = brokers.filter(|id| self.is_impaired(*id) || self.peers(Some(*id)).next().is_some());
-            faulty.map(|id| ledger.metadata.image_of(id))
-        };
-        // A client asks only the brokers that its metadata lists, and so may never leave one that omits the leader.
-        let is_misled =
-            views().any(|view| view.partition(tp).is_none() || leader.is_some_and(|id| !view.is_active(id)));
-        let is_current = views().all(|view| view.partition(tp).is_some_and(|it| it.leader == state.leader));
-        if self.is_impaired(client) || is_misled || self.peers(leader).any(|id| id == client) {
-            CoreStatus::Missing
-        } else if is_current && self.has_core(tp, state, false) {
+        let metadata = &self.ledger.metadata;
+        let Some(state) = metadata.image.partition(tp) else { return CoreStatus::Missing };
+        let leader = self.leader(state);
+        if self.is_impaired(client) || self.has_faulty_link(leader, client) {
+            return CoreStatus::Missing;
+        }
+
+        let mut all_know_leader = true;
+        for (broker, _) in metadata.image.brokers() {
+            let may_be_stale = self.is_impaired(broker) || self.peers(Some(broker)).next().is_some();
+            if !may_be_stale || !self.may_reach(client, broker) {
+                continue;
+            }
+            // A client asks only the brokers that its metadata lists, and so may never leave one that omits the leader.
+            let image = metadata.image_of(broker);
+            let Some(known) = image.partition(tp) else { return CoreStatus::Missing };
+            if leader.is_some_and(|leader| !image.is_active(leader)) {
+                return CoreStatus::Missing;
+            }
+            all_know_leader &= known.leader == state.leader;
+        }
+
+        if all_know_leader && self.has_core(tp, state, false) {
             CoreStatus::Ready
-        } else if self.has_core(tp, state, !ledger.metadata.is_throttled()) {
+        } else if self.has_core(tp, state, !metadata.is_throttled()) {
             CoreStatus::CatchingUp
         } else {
             CoreStatus::Missing
@@ -196,21 +290,63 @@ impl Faulted<'_> {
     /// Returns whether every partition has a core, and no client has to wait for a host that stays slow or out of
     /// reach: a consumer may read from any member of an ISR, and a transaction or a share group spans the leaders.
     fn serves_all(&self, spans_leaders: bool) -> bool {
-        let partitions = || self.ledger.metadata.image.partitions();
-        let is_client = |id: &BrokerId| id.0 >= FIRST_CLIENT;
-        let leads = |id: &BrokerId| self.may_keep_session(*id) && partitions().any(|(_, it)| it.leader == Some(*id));
-        let serves = |id: &BrokerId| self.may_keep_session(*id) && self.ledger.metadata.image.is_active(*id);
-        let is_needed = |id: &BrokerId| is_client(id) || serves(id) || self.controller() == Some(*id);
-        let delays = |it: &&Obstacle| {
-            let matters = |(one, other): &(BrokerId, BrokerId)| match it.is_cut {
-                true => is_client(one) && serves(other) || spans_leaders && leads(one) && leads(other),
-                false => is_needed(one) && is_needed(other),
+        if self.obstacles.iter().any(|obstacle| self.delays_clients(obstacle, spans_leaders)) {
+            return false;
+        }
+        let mut partitions = self.ledger.metadata.image.partitions();
+        partitions.all(|(tp, _)| self.status(tp, BrokerId::NONE) != CoreStatus::Missing)
+    }
+
+    fn delays_clients(&self, obstacle: &Obstacle, spans_leaders: bool) -> bool {
+        for &(from, to) in &obstacle.links {
+            let is_link_needed = if obstacle.is_cut {
+                let cuts_off_client = from.0 >= FIRST_CLIENT && self.stays_active(to);
+                cuts_off_client || spans_leaders && self.stays_leader(from) && self.stays_leader(to)
+            } else {
+                self.is_needed(from) && self.is_needed(to)
             };
-            let gives_up_partitions = it.kind.effects().disk.takes_directory_offline();
-            it.links.iter().any(matters) || !gives_up_partitions && it.nodes.iter().any(is_needed)
-        };
-        !self.obstacles.iter().any(delays)
-            && partitions().all(|(tp, _)| self.status(tp, BrokerId::NONE) != CoreStatus::Missing)
+            if is_link_needed {
+                return true;
+            }
+        }
+
+        let gives_up_partitions = obstacle.kind.effects().disk.takes_directory_offline();
+        !gives_up_partitions && obstacle.nodes.iter().any(|node| self.is_needed(*node))
+    }
+
+    fn stays_active(&self, broker: BrokerId) -> bool {
+        self.may_keep_session(broker) && self.ledger.metadata.image.is_active(broker)
+    }
+
+    fn stays_leader(&self, broker: BrokerId) -> bool {
+        let mut partitions = self.ledger.metadata.image.partitions();
+        self.may_keep_session(broker) && partitions.any(|(_, state)| state.leader == Some(broker))
+    }
+
+    /// Returns whether a host is a client, or a node that keeps its role.
+    fn is_needed(&self, host: BrokerId) -> bool {
+        host.0 >= FIRST_CLIENT || self.stays_active(host) || self.controller() == Some(host)
+    }
+
+    fn lasting_faults(&self) -> LastingFaults {
+        let mut ids = Vec::new();
+        let mut last_began_at = None;
+        for obstacle in &self.obstacles {
+            let Some(id) = obstacle.id else { continue };
+            ids.push(id);
+            if !obstacle.nodes.is_empty() || !obstacle.links.is_empty() {
+                last_began_at = last_began_at.max(Some(obstacle.began_at));
+            }
+        }
+        let Some(since) = last_began_at else { return LastingFaults::default() };
+
+        let mut healthy_brokers = Vec::new();
+        for (broker, _) in self.ledger.metadata.image.brokers() {
+            if !self.is_impaired(broker) && !self.has_faulty_link(self.controller(), broker) {
+                healthy_brokers.push(broker);
+            }
+        }
+        LastingFaults { ids, since, healthy_brokers }
     }
 }
 
@@ -223,26 +359,26 @@ impl Availability<'_> {
 
     /// Chooses a core that serves all clients, and returns as many of the `candidates` as it can that do not touch it.
     pub fn faults_outside_core(self, candidates: &[u32], spans_leaders: bool) -> LastingFaults {
-        let ledger = self.ledger;
-        let all = ledger.faults.obstacles().iter().filter(|it| it.id.is_none_or(|id| candidates.contains(&id)));
-        let (lost, rest): (Vec<_>, Vec<_>) = all.partition(|it| it.id.is_none());
-        let mut faulted = Faulted { ledger, obstacles: lost };
-        // The faults of one step stay together, because only all of its cuts may take a role from a node.
-        for step in rest.chunk_by(|one, next| (one.kind, one.began_at) == (next.kind, next.began_at)) {
-            let before = faulted.obstacles.len();
-            faulted.obstacles.extend(step);
-            if !faulted.serves_all(spans_leaders) {
-                faulted.obstacles.truncate(before);
+        let mut lost_nodes = Vec::new();
+        let mut optional = Vec::new();
+        for obstacle in self.ledger.faults.obstacles() {
+            match obstacle.id {
+                None => lost_nodes.push(obstacle),
+                Some(id) if candidates.contains(&id) => optional.push(obstacle),
+                Some(_) => {}
             }
         }
-        let kept = || faulted.obstacles.iter().filter(|it| it.id.is_some());
-        let since = kept().filter(|it| !it.nodes.is_empty() || !it.links.is_empty()).map(|it| it.began_at).max();
-        let is_healthy =
-            |id: &BrokerId| !faulted.is_impaired(*id) && faulted.peers(faulted.controller()).all(|it| it != *id);
-        let healthy_brokers = ledger.metadata.image.brokers().map(|(id, _)| id).filter(is_healthy).collect();
-        since
-            .map(|since| LastingFaults { ids: kept().filter_map(|it| it.id).collect(), since, healthy_brokers })
-            .unwrap_or_default()
+
+        let mut faulted = Faulted { ledger: self.ledger, obstacles: lost_nodes };
+        // The faults of one step stay together, because only all of its cuts may take a role from a node.
+        for step in optional.chunk_by(|one, next| one.kind == next.kind && one.began_at == next.began_at) {
+            let kept = faulted.obstacles.len();
+            faulted.obstacles.extend(step);
+            if !faulted.serves_all(spans_leaders) {
+                faulted.obstacles.truncate(kept);
+            }
+        }
+        faulted.lasting_faults()
     }
 }
 
