@@ -23,7 +23,7 @@ impl SimTime {
     /// The start of the run. A condition that has always held has done so since this time.
     pub const START: Self = Self::from_nanos(0);
 
-    /// A time that no run reaches, such as the end of a fault that still lasts. Adding timeouts to it does not overflow.
+    /// A time that no run reaches, such as the end of a lasting fault. Adding timeouts to it does not overflow.
     pub const NEVER: Self = Self::from_nanos(u64::MAX / 4);
 
     /// Returns the time that is so many nanoseconds after the start.

@@ -181,7 +181,7 @@ impl MetadataHistory {
         Some(TopicPartition { topic_id: topic.id, partition: partition_for(id, topic.partition_count()) })
     }
 
-    /// Returns the partition of `__share_group_state` for the text of a [`SharePartitionKey`], if that topic exists.
+    /// Returns the partition of `__share_group_state` for the text of a `SharePartitionKey`, if that topic exists.
     pub fn share_state_partition(&self, key: &str) -> Option<TopicPartition> {
         let topic = self.image.topic_by_name(SHARE_STATE_TOPIC).filter(|topic| topic.partition_count() > 0)?;
         Some(TopicPartition { topic_id: topic.id, partition: partition_for(key, topic.partition_count()) })

@@ -52,7 +52,7 @@ impl<'a> Availability<'a> {
         repaired_at.max(ledger.health.undisturbed_since(&[broker]))
     }
 
-    /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`SimTime::NEVER`].
+    /// Returns since when a partition's leader and ISR have been able to commit records, or [`SimTime::NEVER`].
     pub fn committing_since(self, tp: TopicPartition) -> SimTime {
         let ledger = self.ledger;
         let isr = ledger.metadata.image.partition(tp).map(|state| &state.isr[..]).unwrap_or_default();
