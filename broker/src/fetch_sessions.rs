@@ -174,6 +174,17 @@ impl Session {
         matches!(self.owner, SessionOwner::Follower(_))
     }
 
+    /// Orders sessions for eviction, lowest first: consumers before followers, and then by their number of partitions.
+    fn priority(&self) -> (bool, usize) {
+        (self.is_privileged(), self.positions.len())
+    }
+
+    /// Returns whether this new session may evict `cached`, provided that it has the higher priority.
+    fn competes_with(&self, cached: &Session, now: MonotonicMillis) -> bool {
+        let is_old = now.since(cached.created) > EVICTION_MS;
+        if self.is_privileged() { is_old || !cached.is_privileged() } else { is_old && cached.owner == self.owner }
+    }
+
     fn is_idle(&self, now: MonotonicMillis) -> bool {
         now.since(self.last_used) > EVICTION_MS
     }
@@ -513,15 +524,9 @@ impl FetchSessionCache {
     /// outrank smaller ones. A recently created session is evicted only if it is a consumer's and the new one is a
     /// follower's (`FetchSessionCache.tryEvict`). A consumer competes in this way only with its own principal.
     fn outranked_by(&self, new: &Session, now: MonotonicMillis) -> Option<i32> {
-        let is_old = |session: &Session| now.since(session.created) > EVICTION_MS;
-        let is_evictable = |session: &Session| match new.is_privileged() {
-            true => is_old(session) || !session.is_privileged(),
-            false => is_old(session) && session.owner == new.owner,
-        };
-        let priority = |session: &Session| (session.is_privileged(), session.positions.len());
-        let evictable = self.sessions.iter().filter(|(_, session)| is_evictable(session));
-        let (least, id) = evictable.map(|(id, session)| (priority(session), *id)).min()?;
-        (least < priority(new)).then_some(id)
+        let evictable = self.sessions.iter().filter(|(_, session)| new.competes_with(session, now));
+        let (lowest_priority, id) = evictable.map(|(id, session)| (session.priority(), *id)).min()?;
+        if lowest_priority < new.priority() { Some(id) } else { None }
     }
 
     /// Returns the least recently used session of the principal that has the most, if it would still have as many as

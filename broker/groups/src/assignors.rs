@@ -93,19 +93,24 @@ impl GroupSpec {
     /// subscribes to their topic, and no earlier member keeps them.
     fn retained(&self) -> Vec<Vec<(TopicId, PartitionIndex)>> {
         let mut taken = SortedSet::new();
-        let keep = |member: &MemberSpec| {
-            let subscribed = member.target.iter().filter(|(topic, _)| member.topics.contains(topic));
-            subscribed
-                .flat_map(|(topic, partitions)| {
-                    let count = self.partition_counts.get(topic).copied().unwrap_or(0);
-                    let exists =
-                        move |partition: &PartitionIndex| usize::try_from(partition.0).is_ok_and(|p| p < count);
-                    partitions.iter().copied().filter(exists).map(|partition| (*topic, partition))
-                })
-                .filter(|partition| taken.insert(*partition))
-                .collect()
-        };
-        self.members.values().map(keep).collect()
+        let mut by_member = Vec::with_capacity(self.members.len());
+        for member in self.members.values() {
+            let mut kept = Vec::new();
+            for (topic, partitions) in member.target.iter() {
+                if !member.topics.contains(topic) {
+                    continue;
+                }
+                let count = self.partition_counts.get(topic).copied().unwrap_or(0);
+                for partition in partitions {
+                    let exists = usize::try_from(partition.0).is_ok_and(|index| index < count);
+                    if exists && taken.insert((*topic, *partition)) {
+                        kept.push((*topic, *partition));
+                    }
+                }
+            }
+            by_member.push(kept);
+        }
+        by_member
     }
 }
 

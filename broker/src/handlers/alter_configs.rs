@@ -19,12 +19,18 @@ impl ForwardedRequest for AlterConfigsRequest {
     /// Forwards only the resources that pass local validation (`KafkaApis.handleAlterConfigsRequest`).
     async fn process(&self, forwarder: &Forwarder) -> AlterConfigsResponse {
         let node_id = forwarder.services.config.node_id;
-        let own = self.resources.iter().filter(|resource| config_validation::is_own(node_id, resource_key(resource)));
-        let changes =
-            own.flat_map(|resource| &resource.configs).map(|config| (config.name.as_str(), config.value.as_deref()));
-        let rejection = listener_configs::rejection(forwarder, changes.collect(), false).await;
+        let mut own_changes = Vec::new();
+        for resource in &self.resources {
+            if config_validation::is_own(node_id, resource_key(resource)) {
+                for config in &resource.configs {
+                    own_changes.push((config.name.as_str(), config.value.as_deref()));
+                }
+            }
+        }
+        let own_rejection = listener_configs::rejection(forwarder, own_changes, false).await;
+
         let (valid, mut results) =
-            config_validation::split((node_id, rejection), &self.resources, resource_key, error_result);
+            config_validation::split(node_id, own_rejection, &self.resources, resource_key, error_result);
         if !valid.is_empty() {
             let request = Self::default().with_resources(valid).with_validate_only(self.validate_only);
             let responses = forwarder.send(&request).await.responses;

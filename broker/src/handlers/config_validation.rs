@@ -14,7 +14,8 @@ const BROKER: i8 = 4;
 /// `key` returns a resource's type and name, and `error_result` builds its result from an error and a message.
 /// `own_rejection` rejects the resource of this broker.
 pub(super) fn split<T: Clone, R>(
-    (node_id, own_rejection): (BrokerId, Option<String>),
+    node_id: BrokerId,
+    own_rejection: Option<String>,
     resources: &[T],
     key: fn(&T) -> (i8, &str),
     error_result: fn(&T, ErrorCode, &str) -> R,

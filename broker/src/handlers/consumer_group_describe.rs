@@ -51,13 +51,18 @@ async fn describe(
     let shard = shard_for_nonempty(services, context, AclOperation::Describe, group.as_str())?;
     let topics = shard.topics();
     let pending = shard.execute(|groups, _| (groups.describe_consumer(group.as_str(), &topics), Default::default()));
-    let described = committed(services, pending).await?;
-    let members = described.iter().flat_map(|group| &group.members);
-    let assigned = members.flat_map(|member| member.assignment.iter().chain(&member.target));
-    for topic in assigned.map(|assigned| &assigned.topic).collect::<SortedSet<_>>() {
+    let Some(described) = committed(services, pending).await? else { return Ok(None) };
+
+    let mut assigned_topics = SortedSet::new();
+    for member in &described.members {
+        for assigned in member.assignment.iter().chain(&member.target) {
+            assigned_topics.insert(&assigned.topic);
+        }
+    }
+    for topic in assigned_topics {
         context.authorize(AclOperation::Describe, Resource::Topic(topic))?;
     }
-    Ok(described)
+    Ok(Some(described))
 }
 
 fn group_result(group: GroupId, described: Result<Option<ConsumerGroupDescription>, ErrorCode>) -> DescribedGroup {

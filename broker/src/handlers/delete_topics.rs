@@ -42,16 +42,22 @@ impl ForwardedRequest for DeleteTopicsRequest {
 
     /// Returns a response with `error` for every topic.
     fn error_response(&self, version: i16, error: ErrorCode) -> DeleteTopicsResponse {
-        let result = || DeletableTopicResult::default().with_error_code(error.code());
-        let by_name = self.topic_names.iter().map(|name| result().with_name(Some(name.clone())));
-        let by_state =
-            self.topics.iter().map(|topic| result().with_name(topic.name.clone()).with_topic_id(topic.topic_id));
-        let results: Vec<_> = if version < TOPIC_IDS_SINCE { by_name.collect() } else { by_state.collect() };
-        let message = |result: DeletableTopicResult| match version {
-            5.. => result.with_error_message(Some(text(error.message()))),
-            _ => result,
-        };
-        DeleteTopicsResponse::default().with_responses(results.into_iter().map(message).collect())
+        let mut failed = DeletableTopicResult::default().with_error_code(error.code());
+        if version >= 5 {
+            failed.error_message = Some(text(error.message()));
+        }
+
+        let mut results = Vec::new();
+        if version < TOPIC_IDS_SINCE {
+            for name in &self.topic_names {
+                results.push(failed.clone().with_name(Some(name.clone())));
+            }
+        } else {
+            for topic in &self.topics {
+                results.push(failed.clone().with_name(topic.name.clone()).with_topic_id(topic.topic_id));
+            }
+        }
+        DeleteTopicsResponse::default().with_responses(results)
     }
 
     fn set_throttle_time(response: &mut DeleteTopicsResponse, throttle_time_ms: i32) {

@@ -52,15 +52,26 @@ pub(super) fn handle(
 
 /// A strict filter matches only the entities that have no part other than those it names.
 fn matches(request: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool {
-    let has_part = |component: &ComponentData| {
-        let mut wanted = component._match.as_deref().map(str::to_owned);
-        if component.entity_type.as_str() == IP {
-            wanted = wanted.map(|ip| canonical_ip(&ip).unwrap_or(ip));
-        }
-        let name = entity.parts().find(|(entity_type, _)| *entity_type == component.entity_type.as_str());
-        name.is_some_and(|(_, name)| component.match_type == SPECIFIED || name == wanted.as_deref())
-    };
-    request.components.iter().all(has_part) && (!request.strict || entity.parts().count() == request.components.len())
+    if request.strict && entity.parts().count() != request.components.len() {
+        return false;
+    }
+    request.components.iter().all(|component| has_matching_part(entity, component))
+}
+
+fn has_matching_part(entity: &QuotaEntity, component: &ComponentData) -> bool {
+    let wanted_type = component.entity_type.as_str();
+    let Some((_, name)) = entity.parts().find(|(entity_type, _)| *entity_type == wanted_type) else { return false };
+    if component.match_type == SPECIFIED {
+        return true;
+    }
+
+    let wanted_name = component._match.as_deref();
+    if wanted_type == IP
+        && let Some(wanted_ip) = wanted_name.and_then(canonical_ip)
+    {
+        return name == Some(wanted_ip.as_str());
+    }
+    name == wanted_name
 }
 
 fn entry((entity, values): (&QuotaEntity, &SortedMap<QuotaKind, QuotaValue>)) -> EntryData {

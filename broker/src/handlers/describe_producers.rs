@@ -13,7 +13,6 @@ use protocol::{
     ids::{Offset, PartitionIndex, ProducerId, Sequence},
     messages::{
         DescribeProducersRequest, DescribeProducersResponse,
-        describe_producers_request::TopicRequest,
         describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
     },
 };
@@ -30,20 +29,25 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let image = services.metadata.image();
     let mut seen = collections::SortedSet::new();
-    let topic = |topic: &TopicRequest| {
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
         let found = TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image);
-        // Skip duplicates: each would list all producers of the partition again.
-        let id = found.ok().map(|found| found.id);
-        let is_new = |index: &&i32| id.is_none_or(|id| seen.insert((id, **index)));
-        let partition =
-            |partition: &i32| partition_result(*partition, found.and_then(|topic| find(services, topic, *partition)));
-        TopicResponse::default()
-            .with_name(topic.name.clone())
-            .with_partitions(topic.partition_indexes.iter().filter(is_new).map(partition).collect())
-    };
-    let response = DescribeProducersResponse::default()
-        .with_throttle_time_ms(context.throttle_time_ms())
-        .with_topics(request.topics.iter().map(topic).collect());
+        let mut partitions = Vec::new();
+        for &index in &topic.partition_indexes {
+            // Skip duplicates: each would list all producers of the partition again.
+            if let Ok(found) = found
+                && !seen.insert((found.id, index))
+            {
+                continue;
+            }
+            let producers = found.and_then(|found| find(services, found, index));
+            partitions.push(partition_result(index, producers));
+        }
+        topics.push(TopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions));
+    }
+
+    let response =
+        DescribeProducersResponse::default().with_throttle_time_ms(context.throttle_time_ms()).with_topics(topics);
     context.done(&response)
 }
 

@@ -102,18 +102,33 @@ fn authorize(context: &RequestContext, key_type: i8, key: &str) -> Result<(), Er
 
 fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId, &'a Endpoint), ErrorCode> {
     let leader = match key_type {
-        GROUP => view
-            .image
-            .topic_by_name(OFFSETS_TOPIC)
-            .and_then(|topic| topic.partition(partition_for(key, topic.partition_count()))?.leader),
+        GROUP => group_coordinator(view, key),
         TRANSACTION => coordinator_of(view.image, key),
-        SHARE => SharePartitionKey::parse(key)
-            .and_then(|key| view.image.partition(state_partition(view.image, &key)?)?.leader),
+        SHARE => share_coordinator(view, key),
         _ => return Err(ErrorCode::InvalidRequest),
     };
-    let leader = leader.filter(|leader| view.is_alive(*leader)).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let broker = view.image.broker(leader).and_then(|broker| broker.listener(view.listener));
-    broker.map(|endpoint| (leader, endpoint)).ok_or(ErrorCode::CoordinatorNotAvailable)
+
+    if let Some(leader) = leader
+        && view.is_alive(leader)
+        && let Some(broker) = view.image.broker(leader)
+        && let Some(endpoint) = broker.listener(view.listener)
+    {
+        Ok((leader, endpoint))
+    } else {
+        Err(ErrorCode::CoordinatorNotAvailable)
+    }
+}
+
+fn group_coordinator(view: ClusterView<'_>, group_id: &str) -> Option<BrokerId> {
+    let topic = view.image.topic_by_name(OFFSETS_TOPIC)?;
+    let index = partition_for(group_id, topic.partition_count());
+    topic.partition(index)?.leader
+}
+
+fn share_coordinator(view: ClusterView<'_>, key: &str) -> Option<BrokerId> {
+    let key = SharePartitionKey::parse(key)?;
+    let tp = state_partition(view.image, &key)?;
+    view.image.partition(tp)?.leader
 }
 
 fn describe(key: &StrBytes, found: Result<(BrokerId, &Endpoint), ErrorCode>) -> Coordinator {

@@ -24,13 +24,20 @@ impl ForwardedRequest for IncrementalAlterConfigsRequest {
     /// KIP-339).
     async fn process(&self, forwarder: &Forwarder) -> IncrementalAlterConfigsResponse {
         let node_id = forwarder.services.config.node_id;
-        let own = self.resources.iter().filter(|resource| config_validation::is_own(node_id, resource_key(resource)));
-        let changes = own.flat_map(|resource| &resource.configs).map(|config| {
-            (config.name.as_str(), config.value.as_deref().filter(|_| !REMOVALS.contains(&config.config_operation)))
-        });
-        let rejection = listener_configs::rejection(forwarder, changes.collect(), true).await;
+        let mut own_changes = Vec::new();
+        for resource in &self.resources {
+            if config_validation::is_own(node_id, resource_key(resource)) {
+                for config in &resource.configs {
+                    let is_removal = REMOVALS.contains(&config.config_operation);
+                    let value = if is_removal { None } else { config.value.as_deref() };
+                    own_changes.push((config.name.as_str(), value));
+                }
+            }
+        }
+        let own_rejection = listener_configs::rejection(forwarder, own_changes, true).await;
+
         let (valid, mut results) =
-            config_validation::split((node_id, rejection), &self.resources, resource_key, error_result);
+            config_validation::split(node_id, own_rejection, &self.resources, resource_key, error_result);
         if !valid.is_empty() {
             let request = Self::default().with_resources(valid).with_validate_only(self.validate_only);
             let responses = forwarder.send(&request).await.responses;

@@ -86,9 +86,14 @@ fn filter(request: &ListTransactionsRequest, now: WallMillis) -> impl Fn(&Transa
     let states: SortedSet<&str> = request.state_filters.iter().map(|name| name.as_str()).collect();
     let producer_ids: SortedSet<ProducerId> = request.producer_id_filters.iter().map(|id| (*id).into()).collect();
     let duration_ms = request.duration_filter;
+
     move |metadata| {
-        (states.is_empty() || states.contains(metadata.state.name()))
-            && (producer_ids.is_empty() || producer_ids.contains(&metadata.producer.id))
-            && (duration_ms < 0 || metadata.start.is_none_or(|start| now.0.saturating_sub(start.0) > duration_ms))
+        let state_matches = states.is_empty() || states.contains(metadata.state.name());
+        let producer_matches = producer_ids.is_empty() || producer_ids.contains(&metadata.producer.id);
+        let duration_matches = match metadata.start {
+            Some(start) if duration_ms >= 0 => now.0.saturating_sub(start.0) > duration_ms,
+            _ => true,
+        };
+        state_matches && producer_matches && duration_matches
     }
 }

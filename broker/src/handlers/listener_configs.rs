@@ -22,27 +22,40 @@ pub(super) async fn rejection(
     if changes.is_empty() || !forwarder.context.is_authorized(AclOperation::AlterConfigs, Resource::Cluster) {
         return None;
     }
-    let mut stores = changes.iter().filter(|(name, value)| value.is_some() && is_listener_store(name));
-    if let Err(error) = stores.try_for_each(|(name, _)| services.security.check_store_key(name)) {
-        return Some(error.to_string());
+
+    for &(name, value) in &changes {
+        if value.is_some()
+            && is_listener_store(name)
+            && let Err(error) = services.security.check_store_key(name)
+        {
+            return Some(error.to_string());
+        }
     }
     let image = services.metadata.image();
-    let own = ConfigResource::Broker(Some(services.config.node_id));
     if let Err(error) = limits::check_thread_counts(&image, &services.config.properties, &changes) {
         return Some(error.to_string());
     }
-    let mut cordons = changes.iter().filter_map(|(name, value)| value.filter(|_| *name == cordon::KEY));
-    if let Err(error) = cordons.try_for_each(|value| cordon::validate(value, &services.config.properties)) {
-        return Some(error.to_string());
+    for &(name, value) in &changes {
+        if name == cordon::KEY
+            && let Some(value) = value
+            && let Err(error) = cordon::validate(value, &services.config.properties)
+        {
+            return Some(error.to_string());
+        }
     }
+
+    let own = ConfigResource::Broker(Some(services.config.node_id));
     let before = image.configs.for_resource(&own).filter(|(name, _)| is_listener_store(name)).collect();
     let after = stores_after(before, changes, is_incremental)?;
     let after: Vec<_> = after.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+
     let security = services.security.clone();
     let validate = move || security.validate(after.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    task::blocking(validate)
-        .await
-        .map_or_else(|error| Some(error.to_string()), |result| result.err().map(|error| error.to_string()))
+    match task::blocking(validate).await {
+        Ok(Ok(_)) => None,
+        Ok(Err(invalid)) => Some(invalid.to_string()),
+        Err(task_error) => Some(task_error.to_string()),
+    }
 }
 
 /// Returns the dynamic store configs after `changes`, or `None` if they leave the stores alone. A store file that has

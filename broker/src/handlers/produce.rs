@@ -32,7 +32,10 @@ use crate::partition::{
 use crate::transaction_coordinator::verification::VerificationError;
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::join_all};
-use metadata::{config::share::accepts_dead_letters, image::Image};
+use metadata::{
+    config::share::accepts_dead_letters,
+    image::{Image, TopicImage},
+};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition},
@@ -148,39 +151,56 @@ fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceR
 
 /// Authorizes each topic, extracts its batches, and drops every reference to the request buffer except the records.
 fn extract_batches(context: &RequestContext, image: &Image, request: ProduceRequest) -> Vec<TopicBatches> {
-    let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|data| &data.records);
-    // As in Kafka, the id does not matter without a transactional batch. A partition's second batch is rejected later.
-    let transactional_id =
-        request.transactional_id.as_ref().map(|id| Resource::TransactionalId(id.as_str())).filter(|_| {
-            batches.any(|records| {
-                protocol::record_batch::BatchHeader::parse(records).map_or(true, |header| header.is_transactional())
-            })
-        });
-    let authorized = transactional_id.map_or(Ok(()), |id| context.authorize(AclOperation::Write, id));
+    let authorized = authorize_transactional_id(context, &request);
     let topics = request.topic_data.into_iter().map(|topic| {
         let requested = topic_ref(&topic, context.api_version);
-        let found = authorized.and_then(|()| {
-            if !context.is_from_broker() {
-                return requested.find_authorized(context, AclOperation::Write, image);
-            }
-            // A broker produces only dead letters, for which the topic's configuration is the permission.
-            let topic = requested.find(image)?;
-            accepts_dead_letters(image, &topic.name).then_some(topic).ok_or(ErrorCode::TopicAuthorizationFailed)
-        });
-        let (name, topic_id, topic_error) = match found {
+        let found = authorized.and_then(|()| find_writable(context, image, requested));
+        let (name, topic_id) = match found {
+            Ok(found) => (text(&found.name), found.id),
+            Err(_) => (text(topic.name.as_str()), TopicId(topic.topic_id)),
+        };
+        let topic_error = match found {
             // Kafka makes an exception for the client id `__admin_client`, which any client can claim.
-            Ok(topic) if is_internal(&topic.name) => {
-                (text(&topic.name), topic.id, Some(ErrorCode::InvalidTopicException))
-            }
-            Ok(topic) => (text(&topic.name), topic.id, None),
-            Err(error) => (text(topic.name.as_str()), TopicId(topic.topic_id), Some(error)),
+            Ok(found) if is_internal(&found.name) => Some(ErrorCode::InvalidTopicException),
+            Ok(_) => None,
+            Err(error) => Some(error),
         };
-        let batch = |data: protocol::messages::produce_request::PartitionProduceData| {
-            (PartitionIndex(data.index), data.records.unwrap_or_default())
-        };
-        TopicBatches { name, topic_id, topic_error, batches: topic.partition_data.into_iter().map(batch).collect() }
+
+        let partitions = topic.partition_data.into_iter();
+        let batches = partitions.map(|data| (PartitionIndex(data.index), data.records.unwrap_or_default())).collect();
+        TopicBatches { name, topic_id, topic_error, batches }
     });
     topics.collect()
+}
+
+/// As in Kafka, the id does not matter without a transactional batch. A partition's second batch is rejected later.
+fn authorize_transactional_id(context: &RequestContext, request: &ProduceRequest) -> Result<(), ErrorCode> {
+    let Some(id) = &request.transactional_id else { return Ok(()) };
+    for partition in request.topic_data.iter().flat_map(|topic| &topic.partition_data) {
+        let Some(records) = &partition.records else { continue };
+        let may_be_transactional = match protocol::record_batch::BatchHeader::parse(records) {
+            Ok(header) => header.is_transactional(),
+            Err(_) => true,
+        };
+        if may_be_transactional {
+            return context.authorize(AclOperation::Write, Resource::TransactionalId(id.as_str()));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the requested topic if the sender has the permission to write to it.
+fn find_writable<'a>(
+    context: &RequestContext,
+    image: &'a Image,
+    requested: TopicRef<'_>,
+) -> Result<&'a TopicImage, ErrorCode> {
+    if !context.is_from_broker() {
+        return requested.find_authorized(context, AclOperation::Write, image);
+    }
+    // A broker produces only dead letters, for which the topic's configuration is the permission.
+    let topic = requested.find(image)?;
+    if accepts_dead_letters(image, &topic.name) { Ok(topic) } else { Err(ErrorCode::TopicAuthorizationFailed) }
 }
 
 async fn append(
@@ -329,7 +349,9 @@ fn append_result(
         Err(rejection) => return error_result(partition, rejection, version),
     };
     let condition = appended.delayed.map(AckCondition::Committed).or(appended.flush.map(AckCondition::Flushed));
-    pending.extend(condition.map(|condition| PendingAck { position, condition }));
+    if let Some(condition) = condition {
+        pending.push(PendingAck { position, condition });
+    }
     partition_result(partition)
         .with_base_offset(mutated!("ack-with-wrong-offset", appended.base_offset, appended.log_start_offset).0)
         .with_log_append_time_ms(appended.log_append_time.map_or(NO_TIMESTAMP, |time| time.0))

@@ -194,11 +194,16 @@ impl ReplicaManager {
     fn waits_for_leader(&self, tp: TopicPartition) -> bool {
         let image = self.context.image.get();
         let local = self.context.local;
-        let Some(state) = image.partition(tp).filter(|state| state.leader.is_none()) else { return false };
-        let has = |replica| state.elr.contains(&replica) || image.is_online(state, replica);
-        let may_have = |replica: &BrokerId| *replica != local && has(*replica);
-        let waits = !image.is_online(state, local)
-            && (state.replicas.iter().any(may_have) || replica_to_start_empty(&image, state) != Some(local));
+        let Some(state) = image.partition(tp) else { return false };
+        if state.leader.is_some() {
+            return false;
+        }
+
+        let is_directory_missing = !image.is_online(state, local);
+        let mut others = state.replicas.iter().filter(|replica| **replica != local);
+        let other_may_have_records = others.any(|other| state.elr.contains(other) || image.is_online(state, *other));
+        let waits =
+            is_directory_missing && (other_may_have_records || replica_to_start_empty(&image, state) != Some(local));
         mutated!("replaced-disk-is-trusted", waits, false)
     }
 
@@ -323,17 +328,29 @@ impl ReplicaManager {
     /// A cordoned directory is used only if all are: the replica is already assigned to this broker
     /// (`LogManager.nextLogDirs`).
     fn choose_directory(&self, tp: TopicPartition, state: Option<&PartitionImage>) -> usize {
-        let is_online = |dir_index: &usize| !self.directories[*dir_index].has_failed();
-        let mut open: Vec<usize> = (0..self.directories.len()).filter(is_online).collect();
-        narrow(&mut open, &|dir_index| !self.is_cordoned(&self.directories[dir_index].disk));
-        if let Some(preferred) = self.moves.lock().preferred.remove(&tp).filter(|preferred| open.contains(preferred)) {
-            return preferred;
+        let count = self.directories.len();
+        let mut candidates: Vec<usize> =
+            (0..count).filter(|dir_index| !self.directories[*dir_index].has_failed()).collect();
+        narrow(&mut candidates, &|dir_index| !self.is_cordoned(&self.directories[dir_index].disk));
+
+        let requested = self.moves.lock().preferred.remove(&tp);
+        if let Some(requested) = requested
+            && candidates.contains(&requested)
+        {
+            return requested;
         }
-        let assigned = state.map(|state| state.directory_of(self.context.local));
-        let named = open.iter().copied().find(|dir_index| Some(self.directories[*dir_index].id) == assigned);
-        narrow(&mut open, &|dir_index| !self.directories[dir_index].disk.is_stalled());
-        let is_usable = |dir_index: &usize| open.contains(dir_index);
-        named.unwrap_or_else(|| self.replicas.lock().assign_least_loaded(tp, self.directories.len(), is_usable))
+
+        if let Some(state) = state {
+            let assigned = state.directory_of(self.context.local);
+            for &dir_index in &candidates {
+                if self.directories[dir_index].id == assigned {
+                    return dir_index;
+                }
+            }
+        }
+
+        narrow(&mut candidates, &|dir_index| !self.directories[dir_index].disk.is_stalled());
+        self.replicas.lock().assign_least_loaded(tp, count, |dir_index| candidates.contains(dir_index))
     }
 }
 

@@ -70,12 +70,15 @@ impl ReplicaManager {
         self.replicas.lock().is_active = true;
         self.check_min_insync_replicas(image);
         self.configure_limits(image);
-        let assigned = image.partitions().filter(|(_, state)| state.replicas.contains(&self.context.local));
+
+        let local = self.context.local;
+        let assigned = image.partitions().filter(|(_, state)| state.replicas.contains(&local));
         self.reconcile_each(assigned.map(|(tp, _)| tp), Arc::default());
         self.resume_moves(image);
+
         let stray: Vec<_> = self.replicas.lock().unclaimed.keys().copied().collect();
         sometimes!(!stray.is_empty(), "broker found a log that is not assigned to it");
-        self.update_each(stray, |this, image, tp| this.quarantine_if_stray(image, tp));
+        self.update_each(stray, |manager, image, tp| manager.quarantine_if_stray(image, tp));
     }
 
     /// Quarantines a log from before the start that the metadata does not assign to this broker. It is never used again

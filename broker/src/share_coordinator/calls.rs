@@ -166,13 +166,21 @@ impl BatchedCall for ProduceCall {
     }
 
     async fn send(connection: &Connection, calls: Vec<Self>) -> CallResults<Self> {
-        let tp @ TopicPartition { topic_id: TopicId(id), partition } = calls[0].tp;
+        let call = &calls[0];
+        let TopicId(topic_id) = call.tp.topic_id;
         let data = produce_request::PartitionProduceData::default()
-            .with_index(partition.0)
-            .with_records(Some(calls[0].batch.clone()));
-        let topic = produce_request::TopicProduceData::default().with_topic_id(id).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(PRODUCE_TIMEOUT.as_millis() as i32);
-        let topics = connection.call(&request.with_topic_data(vec![topic])).await?.responses.into_iter();
-        Ok(topics.flat_map(|topic| topic.partition_responses).map(|it| (tp, result_of(it.error_code))).collect())
+            .with_index(call.tp.partition.0)
+            .with_records(Some(call.batch.clone()));
+        let topic =
+            produce_request::TopicProduceData::default().with_topic_id(topic_id).with_partition_data(vec![data]);
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(PRODUCE_TIMEOUT.as_millis() as i32)
+            .with_topic_data(vec![topic]);
+
+        let response = connection.call(&request).await?;
+        let partitions = response.responses.into_iter().flat_map(|topic| topic.partition_responses);
+        let results = partitions.map(|partition| (call.tp, result_of(partition.error_code)));
+        Ok(results.collect())
     }
 }

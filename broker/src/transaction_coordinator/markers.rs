@@ -295,18 +295,31 @@ fn must_retry(
 }
 
 fn to_wire(marker: &TransactionMarker, partitions: &[Addressee]) -> WritableTxnMarker {
-    let topics = partitions.chunk_by(|a, b| a.topic_id == b.topic_id).map(|partitions| {
-        let (indexes, epochs): (_, Vec<_>) = partitions.iter().map(|one| (one.name.1.0, one.leader_epoch)).unzip();
-        let topic = WritableTxnMarkerTopic::default().with_name(topic_name(&partitions[0].name.0));
-        with_leader_epochs(topic.with_partition_indexes(indexes), partitions[0].topic_id, &epochs)
-    });
+    let topics = partitions.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic_to_wire);
     let wire = WritableTxnMarker::default()
         .with_producer_id(marker.producer.id.into())
         .with_producer_epoch(marker.producer.epoch.0)
         .with_transaction_result(marker.result.is_commit())
         .with_coordinator_epoch(marker.coordinator_epoch.0)
         .with_topics(topics.collect());
-    with_decision(wire, marker.version, marker.decided_at.expect("a coordinator's marker has a decision"))
+    let decided_at = marker.decided_at.expect("a coordinator's marker has a decision");
+    with_decision(wire, marker.version, decided_at)
+}
+
+/// `partitions` belong to one topic, and there is at least one.
+fn topic_to_wire(partitions: &[Addressee]) -> WritableTxnMarkerTopic {
+    let mut indexes = Vec::with_capacity(partitions.len());
+    let mut leader_epochs = Vec::with_capacity(partitions.len());
+    for partition in partitions {
+        let (_, index) = &partition.name;
+        indexes.push(index.0);
+        leader_epochs.push(partition.leader_epoch);
+    }
+
+    let first = &partitions[0];
+    let (name, _) = &first.name;
+    let topic = WritableTxnMarkerTopic::default().with_name(topic_name(name)).with_partition_indexes(indexes);
+    with_leader_epochs(topic, first.topic_id, &leader_epochs)
 }
 
 impl BatchedCall for WritableTxnMarker {

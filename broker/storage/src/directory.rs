@@ -61,24 +61,33 @@ impl MetaProperties {
     /// # Errors
     /// Names the property that is missing or invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let lines = text.lines().filter(|line| !line.starts_with(['#', '!']));
-        let properties: Vec<(&str, String)> = lines
-            .filter_map(|line| line.split_once('='))
-            .map(|(key, value)| (key.trim(), value.trim().replace('\\', "")))
-            .collect();
-        let get = |wanted: &str| properties.iter().find(|(key, _)| *key == wanted).map(|(_, value)| value.as_str());
-        match get("version") {
-            Some("1") => {}
-            other => return Err(format!("unsupported version {other:?}, expected 1")),
+        let version = Self::property(text, "version");
+        if version.as_deref() != Some("1") {
+            return Err(format!("unsupported version {version:?}, expected 1"));
         }
-        let cluster_id = get("cluster.id").ok_or("cluster.id is missing")?.to_owned();
-        let node_id = get("node.id").ok_or("node.id is missing")?;
+
+        let cluster_id = Self::property(text, "cluster.id").ok_or("cluster.id is missing")?;
+        let node_id = Self::property(text, "node.id").ok_or("node.id is missing")?;
         let node_id = node_id.parse().map_err(|_| format!("node.id {node_id:?} is not a number"))?;
-        let directory_id = match get("directory.id") {
-            Some(id) => Some(DirectoryId::parse(id).ok_or_else(|| format!("directory.id {id:?} is not a valid id"))?),
+        let directory_id = match Self::property(text, "directory.id") {
+            Some(id) => Some(DirectoryId::parse(&id).ok_or_else(|| format!("directory.id {id:?} is not a valid id"))?),
             None => None,
         };
         Ok(Self { cluster_id, node_id: BrokerId(node_id), directory_id })
+    }
+
+    /// Returns the first value of the key `wanted`, without the backslashes with which Java escapes it.
+    fn property(text: &str, wanted: &str) -> Option<String> {
+        for line in text.lines() {
+            let is_comment = line.starts_with(['#', '!']);
+            if !is_comment
+                && let Some((key, value)) = line.split_once('=')
+                && key.trim() == wanted
+            {
+                return Some(value.trim().replace('\\', ""));
+            }
+        }
+        None
     }
 
     /// Reads `meta.properties`. Returns `None` if the directory was never formatted.

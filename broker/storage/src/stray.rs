@@ -32,14 +32,21 @@ impl Log {
     /// Prepares a copy of the records from `offset` on. A damaged segment is copied in full.
     pub fn stray_copy(&self, offset: Offset) -> StrayCopy {
         let offset = offset.max(self.log_start_offset);
-        let tails = self.segments.iter().filter(|segment| segment.end_offset > offset).map(|segment| {
+        let mut tails = Vec::new();
+        for segment in self.segments.iter().filter(|segment| segment.end_offset > offset) {
+            let mut tail =
+                SegmentTail { base_offset: segment.base_offset, file: segment.file.clone(), bytes: 0..segment.size };
             let is_partial = segment.base_offset < offset && segment.damage.is_empty();
-            let first = is_partial.then(|| segment.look_up(offset).ok()?.span).flatten();
-            let (base_offset, from) =
-                first.map_or((segment.base_offset, 0), |first| (first.base_offset.min(offset), first.position));
-            SegmentTail { base_offset, file: segment.file.clone(), bytes: from..segment.size }
-        });
-        StrayCopy::new(self, tails.collect())
+            if is_partial
+                && let Ok(lookup) = segment.look_up(offset)
+                && let Some(first_batch) = lookup.span
+            {
+                tail.base_offset = first_batch.base_offset.min(offset);
+                tail.bytes.start = first_batch.position;
+            }
+            tails.push(tail);
+        }
+        StrayCopy::new(self, tails)
     }
 }
 
@@ -70,14 +77,22 @@ impl StrayCopy {
 
     async fn write_in(&self, incomplete: &str) -> Result<String, LogError> {
         let failed = |error| LogError::io("write", incomplete, error);
-        check_space(&self.disk, self.size()).and_then(|()| self.disk.create_directory(incomplete)).map_err(failed)?;
-        for tail in self.tails.iter().filter(|tail| !tail.bytes.is_empty()).cloned() {
+        check_space(&self.disk, self.size()).map_err(failed)?;
+        self.disk.create_directory(incomplete).map_err(failed)?;
+
+        for tail in &self.tails {
+            if tail.bytes.is_empty() {
+                continue;
+            }
+            let tail = tail.clone();
             let disk = self.disk.clone();
             let path = format!("{}.log", stem(incomplete, tail.base_offset));
             let copied = self.disk.blocking(DiskWork::Maintenance, move || tail.copy_to(&disk, &path)).await;
-            copied.flatten().map_err(failed)?.sync().await.map_err(failed)?;
+            let file = copied.flatten().map_err(failed)?;
+            file.sync().await.map_err(failed)?;
         }
         recovery::write_partition_metadata(&self.disk, incomplete, self.partition).await?;
+
         let name = directory::stray_name(&self.log_directory);
         self.disk.rename(incomplete, &name).map_err(failed)?;
         self.disk.sync_directory("").await.map_err(failed)?;

@@ -102,7 +102,7 @@ impl TransactionRecord {
 
 #[instrumentation::mutate]
 fn encode_value(metadata: &TransactionMetadata) -> Bytes {
-    let TransactionMetadata { producer, last_producer, version, .. } = *metadata;
+    let producer = metadata.producer;
     let mut writer = RecordWriter::new(VALUE_VERSION, true);
     writer.bytes.put_i64(producer.id.0);
     writer.bytes.put_i16(producer.epoch.0);
@@ -119,18 +119,29 @@ fn encode_value(metadata: &TransactionMetadata) -> Bytes {
     }
     writer.bytes.put_i64(metadata.last_update.0);
     writer.bytes.put_i64(metadata.start.map_or(-1, |start| start.0));
-    let previous_id = last_producer.filter(|last| last.id != producer.id).map(|last| last.id.0.to_be_bytes());
-    let next_id =
-        mutated!("next-producer-id-not-written", metadata.next_producer_id, None).map(|id| id.0.to_be_bytes());
-    let version = (version != TransactionVersion::V0).then(|| version.level().to_be_bytes());
+    write_tagged_fields(&mut writer, metadata);
+    writer.finish()
+}
+
+/// Writes the tagged fields of a value, without those that have their default.
+#[instrumentation::mutate]
+fn write_tagged_fields(writer: &mut RecordWriter, metadata: &TransactionMetadata) {
+    let TransactionMetadata { producer, last_producer, version, .. } = *metadata;
+    let previous_id = match last_producer {
+        Some(last) if last.id != producer.id => Some(last.id.0.to_be_bytes()),
+        _ => None,
+    };
+    let next_producer_id = mutated!("next-producer-id-not-written", metadata.next_producer_id, None);
+    let next_id = next_producer_id.map(|id| id.0.to_be_bytes());
+    let version = if version == TransactionVersion::V0 { None } else { Some(version.level().to_be_bytes()) };
     let last_epoch = last_producer.map(|last| last.epoch.0.to_be_bytes());
+
     writer.tagged_values(&[
         (PREVIOUS_PRODUCER_ID_TAG, previous_id.as_ref().map(|bytes| &bytes[..])),
         (NEXT_PRODUCER_ID_TAG, next_id.as_ref().map(|bytes| &bytes[..])),
         (CLIENT_TRANSACTION_VERSION_TAG, version.as_ref().map(|bytes| &bytes[..])),
         (LAST_PRODUCER_EPOCH_TAG, last_epoch.as_ref().map(|bytes| &bytes[..])),
     ]);
-    writer.finish()
 }
 
 #[instrumentation::mutate]

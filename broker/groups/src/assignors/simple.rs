@@ -19,13 +19,21 @@ pub(crate) fn assign(
     members: &SortedMap<MemberId, MemberSpec>,
     assignable: &TopicPartitions,
 ) -> SortedMap<MemberId, TopicPartitions> {
-    let mut targets: SortedMap<_, _> = members.keys().map(|id| (id.clone(), TopicPartitions::new())).collect();
     let topics: SortedSet<TopicId> = members.values().flat_map(|member| member.topics.iter().copied()).collect();
-    let is_homogeneous = members.values().all(|member| member.topics.len() == topics.len());
     let topics: Vec<TopicId> = topics.into_iter().collect();
-    for pool in topics.chunks(if is_homogeneous { topics.len().max(1) } else { 1 }) {
-        let subscribers = members.iter().filter(|(_, member)| member.topics.contains(&pool[0]));
-        let mut held: Vec<_> = subscribers.map(|(id, member)| (id, partitions_of(pool, &member.target))).collect();
+
+    // If all members subscribe to the same topics, these are balanced together. Otherwise each is balanced alone.
+    let is_homogeneous = members.values().all(|member| member.topics.len() == topics.len());
+    let topics_per_pool = if is_homogeneous { topics.len().max(1) } else { 1 };
+
+    let mut targets: SortedMap<_, _> = members.keys().map(|id| (id.clone(), TopicPartitions::new())).collect();
+    for pool in topics.chunks(topics_per_pool) {
+        let mut held = Vec::new();
+        for (id, member) in members {
+            if member.topics.contains(&pool[0]) {
+                held.push((id, partitions_of(pool, &member.target)));
+            }
+        }
         spread(&partitions_of(pool, assignable), &mut held);
         for (id, partitions) in held {
             targets.entry(id.clone()).or_default().extend(super::by_topic(partitions));

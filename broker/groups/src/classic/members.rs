@@ -182,14 +182,21 @@ impl Members {
     /// and ties go to the first by name (`ClassicGroup.selectProtocol`). Returns `None` without members. Linear in the
     /// number of members.
     pub(super) fn select_protocol(&self) -> Option<&str> {
-        let is_candidate = |name: &str| self.protocol_counts.get(name) == Some(&self.members.len());
         let mut votes = SortedMap::<&str, usize>::new();
         for member in self.members.values() {
-            let vote = member.protocols.iter().map(|(name, _)| name.as_str()).find(|name| is_candidate(name));
-            *votes.entry(vote.expect("all members share a protocol")).or_default() += 1;
+            *votes.entry(self.vote_of(member)).or_default() += 1;
         }
-        let most = votes.values().copied().max();
-        votes.into_iter().find(|(_, count)| Some(*count) == most).map(|(name, _)| name)
+
+        let most_votes = *votes.values().max()?;
+        let (winner, _) = votes.into_iter().find(|(_, count)| *count == most_votes)?;
+        Some(winner)
+    }
+
+    /// Returns the first of the member's protocols that all members support.
+    fn vote_of<'a>(&self, member: &'a Member) -> &'a str {
+        let mut names = member.protocols.iter().map(|(name, _)| name.as_str());
+        let vote = names.find(|name| self.protocol_counts.get(*name) == Some(&self.members.len()));
+        vote.expect("all members share a protocol")
     }
 
     /// Adds a member, which may have been pending. Asserts that its member id and instance id are unused, and that it
@@ -370,22 +377,37 @@ impl Members {
     pub(super) fn assert_consistent(&self) {
         let mut protocol_counts = SortedMap::<String, usize>::new();
         let mut deadlines = SortedSet::new();
+        let mut instances = SortedMap::new();
+        let mut record_bytes = 0;
+        let mut joining = 0;
         for (id, member) in &self.members {
-            for (name, _) in &member.protocols {
-                *protocol_counts.entry(name.clone()).or_default() += 1;
-            }
-            deadlines.extend(member.session_deadline.map(|deadline| (deadline, id.clone())));
             assert!(member.session_deadline.is_some() || member.is_exempt(), "the session of {id} can never expire");
             assert!(member.join.is_none() || member.sync.is_none(), "{id} has both a pending join and a pending sync");
             assert!(!self.pending.contains_key(id), "{id} is both a member and a pending member");
+
+            for (name, _) in &member.protocols {
+                *protocol_counts.entry(name.clone()).or_default() += 1;
+            }
+            if let Some(deadline) = member.session_deadline {
+                deadlines.insert((deadline, id.clone()));
+            }
+            if let Some(instance) = &member.instance {
+                instances.insert(instance.clone(), id.clone());
+            }
+            if member.join.is_some() {
+                joining += 1;
+            }
+            record_bytes += member.record_bytes();
         }
-        deadlines.extend(self.pending.iter().map(|(id, until)| (*until, id.clone())));
+        for (id, deadline) in &self.pending {
+            deadlines.insert((*deadline, id.clone()));
+        }
+
         assert_eq!(self.protocol_counts, protocol_counts);
-        assert_eq!(self.record_bytes, self.members.values().map(Member::record_bytes).sum::<usize>());
+        assert_eq!(self.record_bytes, record_bytes);
         assert_eq!(self.deadlines, deadlines);
-        assert_eq!(self.joining, self.members.values().filter(|member| member.join.is_some()).count());
-        let instances = self.members.iter().filter_map(|(id, member)| Some((member.instance.clone()?, id.clone())));
-        assert_eq!(self.instances, instances.collect());
+        assert_eq!(self.joining, joining);
+        assert_eq!(self.instances, instances);
     }
 
     /// Returns the number of pending SyncGroup requests.

@@ -261,12 +261,18 @@ impl ConsumerGroup {
     fn has_unreleased(&self, member: &MemberId) -> bool {
         let state = self.state();
         let current = state.current(member);
-        let target = state.targets().get(member).into_iter().flatten();
-        let mut partitions = target.flat_map(|(topic, set)| set.iter().map(move |partition| (topic, partition)));
-        partitions.any(|(topic, partition)| {
-            let has = current.assigned.get(topic).is_some_and(|set| set.contains(partition));
-            !has && state.owner(*topic, *partition).is_some()
-        })
+        let Some(target) = state.targets().get(member) else { return false };
+
+        for (topic, partitions) in target {
+            let assigned = current.assigned.get(topic);
+            for partition in partitions {
+                let is_own = assigned.is_some_and(|assigned| assigned.contains(partition));
+                if !is_own && state.owner(*topic, *partition).is_some() {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Validates a LeaveGroup, and returns the result for each identity and the members to remove. An admin client may

@@ -53,21 +53,36 @@ impl Fetch {
 
     /// Sets aside the idle partitions among those that the response omits. `sent` says which it includes.
     pub(super) fn set_idle(&self, results: &ReadResults, sent: &[bool]) {
-        let (&FetchContext::Incremental { session_id, epoch }, Some(changes)) = (&self.session, &self.changes) else {
-            return;
-        };
-        let requested = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.key, it)));
-        let omitted = requested.zip(&results.partitions).zip(sent).filter(|(_, is_sent)| !**is_sent);
-        let watches = omitted.filter_map(|(((topic, requested), fetched), _)| {
-            let (SessionTopic::Id(_), FetchOrigin::Follower(fetch)) = (topic, requested.reader) else { return None };
-            let leader_epoch = requested.position.current_leader_epoch?;
-            let log_start_offset = fetched.as_ref().ok()?.log_start_offset;
-            let condition = IdleCondition::Leader { fetch, leader_epoch, log_start_offset };
-            let partition = requested.replica.as_ref().ok()?;
-            let watch = partition.lock_unless_busy().ok()?.watch(condition, changes)?;
-            Some(((topic.clone(), requested.partition), watch))
-        });
-        let watches: Vec<_> = watches.collect();
+        let FetchContext::Incremental { session_id, epoch } = self.session else { return };
+        let Some(changes) = &self.changes else { return };
+
+        // The results of all topics are in one list, in the order of the request.
+        let mut outcomes = results.partitions.iter().zip(sent);
+        let mut watches = Vec::new();
+        for topic in &self.topics {
+            for requested in &topic.partitions {
+                let Some((fetched, &is_sent)) = outcomes.next() else { break };
+                if is_sent || !matches!(topic.key, SessionTopic::Id(_)) {
+                    continue;
+                }
+                let FetchOrigin::Follower(fetch) = requested.reader else { continue };
+                let Some(leader_epoch) = requested.position.current_leader_epoch else { continue };
+                let Ok(fetched) = fetched else { continue };
+                let Ok(partition) = &requested.replica else { continue };
+
+                let condition =
+                    IdleCondition::Leader { fetch, leader_epoch, log_start_offset: fetched.log_start_offset };
+                let watch = match partition.lock_unless_busy() {
+                    Ok(mut replica) => replica.watch(condition, changes),
+                    Err(_) => None,
+                };
+                if let Some(watch) = watch {
+                    let tp = (topic.key.clone(), requested.partition);
+                    watches.push((tp, watch));
+                }
+            }
+        }
+
         if !watches.is_empty() {
             self.services.fetch_sessions.lock().set_idle(session_id, epoch, watches);
         }

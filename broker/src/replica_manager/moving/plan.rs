@@ -66,14 +66,33 @@ impl Source {
 /// for a fetch (`LeaderEpochFileCache.endOffsetFor`).
 #[instrumentation::mutate]
 fn common_end(one: &LogDescription, other: &LogDescription) -> Offset {
-    let end_of = |log: &LogDescription, epoch| {
-        let at = log.epochs.binary_search_by_key(&epoch, |(epoch, _)| *epoch).ok()?;
-        Some(log.epochs.get(at + 1).map_or(log.offsets.end, |(_, start)| *start))
+    for (epoch, _) in one.epochs.iter().rev() {
+        if let Some(one_end) = epoch_end(one, *epoch)
+            && let Some(other_end) = epoch_end(other, *epoch)
+        {
+            return one_end.min(other_end);
+        }
+    }
+
+    let compacted_below = if let Some((first_epoch, first_offset)) = one.epochs.first()
+        && let Some((other_last_epoch, _)) = other.epochs.last()
+        && other_last_epoch < first_epoch
+    {
+        one.compaction.compacted_below.min(*first_offset)
+    } else {
+        Offset::ZERO
     };
-    let mut common = one.epochs.iter().rev().filter_map(|(epoch, _)| end_of(one, *epoch).zip(end_of(other, *epoch)));
-    let later = one.epochs.first().filter(|(first, _)| other.epochs.last().is_some_and(|(last, _)| last < first));
-    let compacted = later.map_or(Offset::ZERO, |(_, start)| one.compaction.compacted_below.min(*start));
-    common.next().map_or(compacted.min(other.offsets.end), |(one, other)| one.min(other))
+    compacted_below.min(other.offsets.end)
+}
+
+/// Returns the offset after the last record of `leader_epoch`, or `None` if the log does not have that epoch.
+#[instrumentation::mutate]
+fn epoch_end(log: &LogDescription, leader_epoch: LeaderEpoch) -> Option<Offset> {
+    let index = log.epochs.binary_search_by_key(&leader_epoch, |(epoch, _)| *epoch).ok()?;
+    match log.epochs.get(index + 1) {
+        Some((_, next_start)) => Some(*next_start),
+        None => Some(log.offsets.end),
+    }
 }
 
 /// Returns `own` with the leader epochs that its sources must have. A log that has lost all of them with its batches
@@ -177,15 +196,26 @@ impl<'a> CopyPlan<'a> {
 
     /// Returns each source that can continue the copy, with the position after its part.
     fn steps(&self, copy: CopyPosition) -> impl Iterator<Item = (&'a Source, CopyPosition)> {
-        self.sources.iter().filter_map(move |source| {
-            let end = source.end_from(copy.offset)?.min(self.offsets.end);
-            let state = copy.continued_from(source)?;
-            let cheapest = self.sources.first().filter(|cheapest| cheapest.broker != source.broker);
-            let back = cheapest
-                .and_then(|it| it.first_from(copy.offset.max(it.compaction.expiry.below).max(state.expiry.below)));
-            let offset = back.filter(|back| *back > copy.offset).map_or(end, |back| back.min(end));
-            Some((source, CopyPosition { offset, compaction: Some(state) }))
-        })
+        self.sources.iter().filter_map(move |source| Some((source, self.position_after(source, copy)?)))
+    }
+
+    /// Returns the position after the part that `source` supplies, or `None` if it cannot continue the copy.
+    fn position_after(&self, source: &Source, copy: CopyPosition) -> Option<CopyPosition> {
+        let mut end = source.end_from(copy.offset)?.min(self.offsets.end);
+        let compaction = copy.continued_from(source)?;
+
+        // The part ends early where the cheapest source can take over.
+        if let Some(cheapest) = self.sources.first()
+            && cheapest.broker != source.broker
+        {
+            let expired_below = cheapest.compaction.expiry.below.max(compaction.expiry.below);
+            if let Some(takeover) = cheapest.first_from(copy.offset.max(expired_below))
+                && takeover > copy.offset
+            {
+                end = end.min(takeover);
+            }
+        }
+        Some(CopyPosition { offset: end, compaction: Some(compaction) })
     }
 }
 

@@ -70,32 +70,51 @@ pub(crate) fn cleanable(
     // A checkpointed offset outside the log is stale, so the whole log counts as dirty.
     let is_valid = at.log_start_offset <= at.first_dirty && at.first_dirty <= at.log_end_offset;
     let first_dirty = if is_valid { at.first_dirty } else { at.log_start_offset };
-    let (closed, active) = segments.split_at(segments.len() - 1);
-    let dirty = &closed[segment_index(closed, first_dirty)..];
-    let dirty = if first_dirty >= active[0].base_offset { &[] } else { dirty };
-    let young = |segment: &&CleanerSegmentInfo| {
-        segment.largest_timestamp.0 > now.0.saturating_sub(config.min_compaction_lag_ms)
-    };
-    let lagging = if config.min_compaction_lag_ms > 0 { dirty.iter().find(young) } else { None };
-    let bounds = [Some(at.last_stable_offset), Some(active[0].base_offset), lagging.map(|segment| segment.base_offset)];
-    let first_uncleanable = bounds.into_iter().flatten().fold(Offset(i64::MAX), Offset::min).max(first_dirty);
-    let uncleanable_from = if first_uncleanable >= active[0].base_offset {
-        active[0].base_offset
+    let (active, closed) = segments.split_last().expect("a log has an active segment");
+    let dirty = if first_dirty >= active.base_offset { &[] } else { &closed[segment_index(closed, first_dirty)..] };
+
+    let mut limit = at.last_stable_offset.min(active.base_offset);
+    if let Some(too_recent) = first_within_min_lag(dirty, config, now) {
+        limit = limit.min(too_recent);
+    }
+    let first_uncleanable = limit.max(first_dirty);
+
+    // The sizes count only whole segments.
+    let uncleanable_segment = if first_uncleanable >= active.base_offset {
+        active
     } else {
-        closed[segment_index(closed, first_uncleanable)].base_offset
+        &closed[segment_index(closed, first_uncleanable)]
     };
-    let size = |segments: &[CleanerSegmentInfo]| segments.iter().map(|segment| segment.size).sum();
-    let clean = closed.partition_point(|segment| segment.base_offset < first_dirty);
-    let whole = dirty.partition_point(|segment| segment.base_offset < uncleanable_from);
-    let oldest = dirty.iter().filter_map(|segment| segment.first_timestamp).filter(|first| first.0 > 0).min();
-    let latest = now.0.saturating_sub(config.max_compaction_lag_ms);
     CleanableRange {
         first_dirty,
         first_uncleanable,
-        clean_bytes: size(&closed[..clean]),
-        cleanable_bytes: size(&dirty[..whole]),
-        is_overdue: oldest.is_some_and(|oldest| oldest.0 < latest),
+        clean_bytes: size_below(closed, first_dirty),
+        cleanable_bytes: size_below(dirty, uncleanable_segment.base_offset),
+        is_overdue: exceeds_max_lag(dirty, config, now),
     }
+}
+
+/// Returns the base offset of the first segment with a record that is younger than `min.compaction.lag.ms`.
+fn first_within_min_lag(segments: &[CleanerSegmentInfo], config: &LogConfig, now: WallMillis) -> Option<Offset> {
+    if config.min_compaction_lag_ms <= 0 {
+        return None;
+    }
+    let cutoff_ms = now.0.saturating_sub(config.min_compaction_lag_ms);
+    let segment = segments.iter().find(|segment| segment.largest_timestamp.0 > cutoff_ms)?;
+    Some(segment.base_offset)
+}
+
+/// Returns whether the first timestamp of any segment is older than `max.compaction.lag.ms`.
+fn exceeds_max_lag(segments: &[CleanerSegmentInfo], config: &LogConfig, now: WallMillis) -> bool {
+    let cutoff_ms = now.0.saturating_sub(config.max_compaction_lag_ms);
+    let mut first_timestamps = segments.iter().filter_map(|segment| segment.first_timestamp);
+    first_timestamps.any(|timestamp| timestamp.0 > 0 && timestamp.0 < cutoff_ms)
+}
+
+/// Returns the bytes of the segments that start below `offset`.
+fn size_below(segments: &[CleanerSegmentInfo], offset: Offset) -> u64 {
+    let count = segments.partition_point(|segment| segment.base_offset < offset);
+    segments[..count].iter().map(|segment| segment.size).sum()
 }
 
 /// Returns the index of the segment that contains `offset`, or 0 if the offset precedes all segments.

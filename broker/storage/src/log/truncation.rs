@@ -123,19 +123,33 @@ impl Log {
     /// batch pass for the first of them.
     fn verified_cut(&self, offset: Offset) -> Result<BatchBoundary, LogError> {
         let active = self.active();
-        let look_up = |offset: Offset| -> Result<BatchLookup, LogError> {
-            self.read_first(offset..active.end_offset)?.map_or(Ok(()), |first| first.check())?;
-            active.look_up(offset)
+        let cut = match self.look_up_verified(offset)?.span {
+            Some(first_removed) => {
+                BatchBoundary { position: first_removed.position, offset: first_removed.base_offset.min(offset) }
+            }
+            None => BatchBoundary { position: active.size, offset },
         };
-        let first = look_up(offset)?.span;
-        let (position, offset) =
-            first.map_or((active.size, offset), |span| (span.position, span.base_offset.min(offset)));
-        if !self.gaps || offset == active.base_offset {
-            return Ok(BatchBoundary { position, offset });
+        if !self.gaps || cut.offset == active.base_offset {
+            return Ok(cut);
         }
-        let BatchLookup { span, previous } = look_up(offset.plus(-1))?;
-        let last = span.filter(|span| span.position < position).or(previous);
-        Ok(BatchBoundary { position, offset: last.map_or(active.base_offset, |last| last.next_offset) })
+
+        // A gap may precede the cut, so the last batch that remains determines the end offset.
+        let BatchLookup { span, previous } = self.look_up_verified(cut.offset.plus(-1))?;
+        let last_kept = match span {
+            Some(span) if span.position < cut.position => Some(span),
+            _ => previous,
+        };
+        let end_offset = last_kept.map_or(active.base_offset, |batch| batch.next_offset);
+        Ok(BatchBoundary { position: cut.position, offset: end_offset })
+    }
+
+    /// Looks up `offset` in the last segment, after verifying the first batch from there on.
+    fn look_up_verified(&self, offset: Offset) -> Result<BatchLookup, LogError> {
+        let active = self.active();
+        if let Some(batch) = self.read_first(offset..active.end_offset)? {
+            batch.check()?;
+        }
+        active.look_up(offset)
     }
 
     /// Truncates the last segment in memory.

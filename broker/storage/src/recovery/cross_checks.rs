@@ -49,14 +49,21 @@ impl LogLoader {
     /// Checks that the leader epoch checkpoint belongs to the segments that are open, whose batches are not scanned.
     pub(super) fn check_last_epoch(&self, stored: Option<&LeaderEpochs>) -> Result<(), LogError> {
         let Some(segment) = self.segments.iter().rfind(|segment| segment.size > 0) else { return Ok(()) };
-        let matches = |last: &BatchHeader, stored: &LeaderEpochs| match stored.epoch_for(last.last_offset()) {
-            Some(listed) => listed == last.leader_epoch,
-            None => last.leader_epoch.0 < 0 || last.last_offset() < self.log_start_offset,
-        };
-        let last = self.headers_around(segment.end_offset.plus(-1))?.pop();
-        match last.zip(stored).is_some_and(|(last, stored)| matches(&last, stored)) {
-            true => Ok(()),
-            false => Err(corrupt(segment.stem(), segment.size, "the leader epoch checkpoint lacks the last batch")),
+        let last_batch = self.headers_around(segment.end_offset.plus(-1))?.pop();
+        if let Some(last_batch) = last_batch
+            && let Some(stored) = stored
+            && self.epoch_agrees(&last_batch, stored)
+        {
+            return Ok(());
+        }
+        Err(corrupt(segment.stem(), segment.size, "the leader epoch checkpoint lacks the last batch"))
+    }
+
+    /// Returns whether `stored` lists the batch's leader epoch for its offset, or has no reason to list one.
+    fn epoch_agrees(&self, batch: &BatchHeader, stored: &LeaderEpochs) -> bool {
+        match stored.epoch_for(batch.last_offset()) {
+            Some(listed) => listed == batch.leader_epoch,
+            None => batch.leader_epoch.0 < 0 || batch.last_offset() < self.log_start_offset,
         }
     }
 

@@ -55,19 +55,29 @@ pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<To
     let bytes = disk.read(&path).map_err(|error| LogError::io("read", &path, error))?;
     let text = String::from_utf8_lossy(&bytes);
     let malformed = |reason: &str| LogError::Malformed { path: path.clone(), reason: reason.to_owned() };
+
+    let topic_id = parse_topic_id(&text).map_err(malformed)?;
+    let Some((_, partition)) = directory::parse_name(directory) else {
+        return Err(malformed("the directory name must be <topic>-<partition>"));
+    };
+    Ok(TopicPartition { topic_id: runtime::mutated!("topic-id-lost-on-restart", topic_id, TopicId::ZERO), partition })
+}
+
+/// Returns the topic id in the text of `partition.metadata`, or what is wrong with the text.
+fn parse_topic_id(text: &str) -> Result<TopicId, &'static str> {
     let mut lines = text.lines();
     if lines.next() != Some("version: 0") {
-        return Err(malformed("the first line must be version: 0"));
+        return Err("the first line must be version: 0");
     }
-    let topic_id = lines.next().and_then(|line| line.strip_prefix("topic_id: "));
-    let topic_id = topic_id.ok_or_else(|| malformed("topic_id is missing"))?;
-    if lines.next().is_some_and(|line| line != checksum_line(topic_id)) {
-        return Err(malformed("the checksum does not match; write the topic's id, and delete the last line"));
+
+    let id_line = lines.next().unwrap_or_default();
+    let topic_id = id_line.strip_prefix("topic_id: ").ok_or("topic_id is missing")?;
+    if let Some(checksum) = lines.next()
+        && checksum != checksum_line(topic_id)
+    {
+        return Err("the checksum does not match; write the topic's id, and delete the last line");
     }
-    let topic_id = TopicId::parse(topic_id).ok_or_else(|| malformed("topic_id is not a valid id"))?;
-    let (_, partition) =
-        directory::parse_name(directory).ok_or_else(|| malformed("the directory name must be <topic>-<partition>"))?;
-    Ok(TopicPartition { topic_id: runtime::mutated!("topic-id-lost-on-restart", topic_id, TopicId::ZERO), partition })
+    TopicId::parse(topic_id).ok_or("topic_id is not a valid id")
 }
 
 /// Returns whether Apache Kafka created the directory, whose `partition.metadata` then has no checksum.

@@ -115,14 +115,30 @@ fn write_topics(writer: &mut RecordWriter, value: &ShareTopicsValue) {
 /// Decodes a record of the key versions 10 to 15. `key` is positioned after the group id.
 #[instrumentation::mutate]
 pub(super) fn decode(version: i16, key: &mut RecordReader<'_>, bytes: Option<&[u8]>) -> Decoded<ShareRecord> {
-    Ok(match version {
-        10 => ShareRecord::Member(key.string()?.into(), bytes.map(read_member).transpose()?),
-        11 => ShareRecord::Epoch(bytes.map(read_epoch).transpose()?),
-        12 => ShareRecord::TargetEpoch(bytes.map(read_target_epoch).transpose()?),
-        13 => ShareRecord::TargetAssignment(key.string()?.into(), bytes.map(read_target).transpose()?),
-        14 => ShareRecord::CurrentAssignment(key.string()?.into(), bytes.map(read_current).transpose()?),
-        _ => ShareRecord::Topics(bytes.map(read_topics).transpose()?),
-    })
+    let record = match version {
+        10 => {
+            let member_id = key.string()?.into();
+            ShareRecord::Member(member_id, unless_tombstone(bytes, read_member)?)
+        }
+        11 => ShareRecord::Epoch(unless_tombstone(bytes, read_epoch)?),
+        12 => ShareRecord::TargetEpoch(unless_tombstone(bytes, read_target_epoch)?),
+        13 => {
+            let member_id = key.string()?.into();
+            ShareRecord::TargetAssignment(member_id, unless_tombstone(bytes, read_target)?)
+        }
+        14 => {
+            let member_id = key.string()?.into();
+            ShareRecord::CurrentAssignment(member_id, unless_tombstone(bytes, read_current)?)
+        }
+        _ => ShareRecord::Topics(unless_tombstone(bytes, read_topics)?),
+    };
+    Ok(record)
+}
+
+/// Decodes a record's value with `read`. A tombstone has no value.
+#[instrumentation::mutate]
+fn unless_tombstone<T>(value: Option<&[u8]>, read: fn(&[u8]) -> Decoded<T>) -> Decoded<Option<T>> {
+    value.map(read).transpose()
 }
 
 #[instrumentation::mutate]
