@@ -175,7 +175,9 @@ impl ControllerLink {
     pub async fn disconnected(&self) {
         let closed = self.state.lock().active.as_ref().map(|active| active.connection.closed());
         match closed {
-            Some(closed) => drop(closed.await),
+            Some(closed) => {
+                let _ = closed.await;
+            }
             None => std::future::pending().await,
         }
     }
@@ -319,7 +321,10 @@ impl ControllerLink {
     /// Asks the active controller for the voters, if it is found before the deadline.
     pub async fn refresh_voters(&self, deadline: Instant) {
         let Ok(active) = self.active(deadline).await else { return };
-        let Some(address) = self.controllers.known().remove(&active.id) else { return self.abandon(&active) };
+        let Some(address) = self.controllers.known().remove(&active.id) else {
+            self.abandon(&active);
+            return;
+        };
         let described = self.describe(Some(active.id), &address, &active.connection).await;
         if described.and_then(|(_, leader)| leader) != Some(active.id) {
             self.abandon(&active);

@@ -220,13 +220,17 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 });
             }
         }
-        closed.iter().for_each(|shard| shard.close());
+        for shard in &closed {
+            shard.close();
+        }
     }
 
     /// Closes all shards during broker shutdown.
     pub fn stop(&self) {
         let all = std::mem::take(&mut *self.shards.lock());
-        all.values().for_each(|shard| shard.close());
+        for shard in all.values() {
+            shard.close();
+        }
     }
 
     /// Returns all shards in partition order.

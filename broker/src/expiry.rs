@@ -32,7 +32,8 @@ impl ExpiryClock {
         let is_accepted = runtime::mutated!("clock-jump-deletes-segments", is_near(accepted), true)
             || self.jumped.is_some_and(|(to, at)| is_near(to) && monotonic.since(at) >= ACCEPT_AFTER_MS);
         if is_accepted {
-            (self.offset_ms, self.jumped) = (Some(offset_ms), None);
+            self.offset_ms = Some(offset_ms);
+            self.jumped = None;
             return wall;
         }
         if self.jumped.is_none_or(|(to, _)| !is_near(to)) {

@@ -328,9 +328,12 @@ impl FetchSessionCache {
         for (tp, params) in runtime::mutated!("session-forgets-positions", &requested[..], &requested[..0]) {
             session.put(tp.clone(), *params, None);
         }
-        forgotten.iter().for_each(|tp| session.forget(tp));
+        for tp in forgotten.iter() {
+            session.forget(tp);
+        }
         let epoch = epoch.checked_add(1).unwrap_or(1);
-        (session.epoch, session.last_used) = (epoch, now);
+        session.epoch = epoch;
+        session.last_used = now;
         if session.positions.is_empty() {
             return Ok(FetchContext::Sessionless);
         }
@@ -441,7 +444,8 @@ impl FetchSessionCache {
 
     fn insert(&mut self, session_id: i32, session: Session) {
         let share = self.shares.entry(session.owner.clone()).or_default();
-        (share.sessions, share.bytes) = (share.sessions + 1, share.bytes + session.bytes);
+        share.sessions += 1;
+        share.bytes += session.bytes;
         self.bytes += session.bytes;
         self.sessions.insert(session_id, session);
     }
@@ -449,7 +453,8 @@ impl FetchSessionCache {
     fn remove(&mut self, session_id: i32) -> Session {
         let session = self.sessions.remove(&session_id).expect("the caller has found the session");
         let share = self.shares.get_mut(&session.owner).expect("the owner of a session has a share");
-        (share.sessions, share.bytes) = (share.sessions - 1, share.bytes - session.bytes);
+        share.sessions -= 1;
+        share.bytes -= session.bytes;
         if share.sessions == 0 {
             self.shares.remove(&session.owner);
         }
@@ -469,7 +474,9 @@ impl FetchSessionCache {
     fn remove_expired(&mut self, now: MonotonicMillis) {
         let expired = self.sessions.iter().filter(|(_, session)| now.since(session.last_used) > EXPIRY_MS);
         let expired: Vec<i32> = expired.map(|(id, _)| *id).collect();
-        expired.into_iter().for_each(|id| drop(self.remove(id)));
+        for id in expired {
+            self.remove(id);
+        }
     }
 
     /// Removes a follower's sessions except the most recently used: a follower has one fetcher per leader, and abandons
@@ -480,7 +487,9 @@ impl FetchSessionCache {
         let mut owned: Vec<_> = owned.map(|(id, session)| (session.last_used, *id)).collect();
         owned.sort_unstable();
         owned.pop();
-        owned.into_iter().for_each(|(_, id)| drop(self.remove(id)));
+        for (_, id) in owned {
+            self.remove(id);
+        }
     }
 
     /// Returns whether `new`, which is not in the cache, fits after evictions: first of idle sessions, and then of the
@@ -499,12 +508,15 @@ impl FetchSessionCache {
         for (id, session) in candidates {
             let held = held.get_mut(&session.owner).expect("the owner of a session has a share");
             if excess > 0 && (session.is_idle(now) || (!session.is_privileged() && *held > claim)) {
-                (*held, excess) = (*held - session.bytes, excess.saturating_sub(session.bytes));
+                *held -= session.bytes;
+                excess = excess.saturating_sub(session.bytes);
                 evicted.push(*id);
             }
         }
         if excess == 0 {
-            evicted.into_iter().for_each(|id| self.evict(id));
+            for id in evicted {
+                self.evict(id);
+            }
         }
         excess == 0
     }

@@ -546,7 +546,9 @@ async fn serve_when_unfenced(
         failure.send_replace(Some(error));
         return;
     }
-    clients.into_iter().for_each(|listener| listener.serve(&server));
+    for listener in clients {
+        listener.serve(&server);
+    }
     serving.send_replace(true);
     tracing::info!(%node_id, "broker unfenced: serving clients");
     if security.needs_refresh() {

@@ -98,7 +98,9 @@ pub async fn test_others(brokers: InterBrokerClient, metadata: MetadataCache) {
         let has_failed = results.iter().any(Result::is_err);
         for ((broker_id, epoch), result) in due.into_iter().zip(results) {
             match result {
-                Ok(()) => drop(reached.insert(broker_id, epoch)),
+                Ok(()) => {
+                    reached.insert(broker_id, epoch);
+                }
                 Err(error) if time::now() >= quiet_until => {
                     tracing::warn!(%broker_id, error, "cannot reach a broker at its advertised address");
                     warn_at = None;

@@ -443,7 +443,9 @@ impl ConfigChanges {
                 ConfigResource::Broker(broker_id) => {
                     reconfigured.all_topics |= broker_id.is_none_or(|broker_id| broker_id == local);
                 }
-                ConfigResource::Topic(topic) => drop(reconfigured.topics.insert(topic.clone())),
+                ConfigResource::Topic(topic) => {
+                    reconfigured.topics.insert(topic.clone());
+                }
                 ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {}
             }
         }

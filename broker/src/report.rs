@@ -102,9 +102,10 @@ fn topics(out: &mut MetricWriter<'_>, replicas: &[Arc<Partition>]) -> fmt::Resul
             *sum += count(replica.traffic()).get();
         }
     }
-    TOPIC_COUNTS.iter().enumerate().try_for_each(|(at, (name, help, _))| {
-        out.counters(name, help, by_topic.iter().map(|(topic, sums)| ([("topic", *topic)], sums[at])))
-    })
+    for (at, (name, help, _)) in TOPIC_COUNTS.iter().enumerate() {
+        out.counters(name, help, by_topic.iter().map(|(topic, sums)| ([("topic", *topic)], sums[at])))?;
+    }
+    Ok(())
 }
 
 /// The numbers of the cluster's partitions, by state.
@@ -375,7 +376,8 @@ fn partitions(
         led.push((labels, values));
     }
     out.gauges("kafka_log_log_size", "Total size of a replica's segments, in bytes", sizes)?;
-    LEADER_GAUGES.iter().enumerate().try_for_each(|(at, (name, help))| {
-        out.gauges(name, help, led.iter().map(|(labels, values)| (*labels, values[at])))
-    })
+    for (at, (name, help)) in LEADER_GAUGES.iter().enumerate() {
+        out.gauges(name, help, led.iter().map(|(labels, values)| (*labels, values[at])))?;
+    }
+    Ok(())
 }

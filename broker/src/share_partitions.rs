@@ -185,7 +185,9 @@ impl SharePartitionManager {
         sessions.cache.close(key);
         sessions.fetches.remove(key);
         if let Some(group) = self.partitions.lock().get(&key.group_id) {
-            group.values().for_each(|partition| partition.release(&key.member_id));
+            for partition in group.values() {
+                partition.release(&key.member_id);
+            }
         }
     }
 
@@ -276,6 +278,8 @@ impl SharePartitionManager {
 
     /// Ends all share partitions.
     pub(crate) fn stop(&self) {
-        self.all().iter().for_each(|partition| partition.close(ErrorCode::NotLeaderOrFollower));
+        for partition in self.all().iter() {
+            partition.close(ErrorCode::NotLeaderOrFollower);
+        }
     }
 }

@@ -216,7 +216,9 @@ impl TransactionCoordinator {
         for shard in self.shards.all() {
             // The only error is that the shard is not loaded.
             let _ = shard.execute(|hosted, _| {
-                counts.iter_mut().for_each(|(state, count)| *count += hosted.transactions.count(*state));
+                for (state, count) in &mut counts {
+                    *count += hosted.transactions.count(*state);
+                }
                 ((), Effects::default())
             });
         }

@@ -336,7 +336,9 @@ impl Event for ReplicaEvent {
             Self::BecameFollower { partition, leader_epoch, leader, log_end_offset, high_watermark } => {
                 partition_and_epoch(into, partition, *leader_epoch);
                 let leader = leader.map_or(-1, |leader| i64::from(leader.0));
-                [leader, log_end_offset.0, high_watermark.0].into_iter().for_each(|number| into.i64(number));
+                into.i64(leader);
+                into.i64(log_end_offset.0);
+                into.i64(high_watermark.0);
             }
             Self::HighWatermark { partition, leader_epoch, high_watermark, maximal_isr, .. } => {
                 partition_and_epoch(into, partition, *leader_epoch);
@@ -359,7 +361,9 @@ impl Event for ReplicaEvent {
             }
             Self::Acknowledged { partition, leader_epoch, base_offset, last_offset, acks, .. } => {
                 partition_and_epoch(into, partition, *leader_epoch);
-                [base_offset.0, last_offset.0, i64::from(*acks)].into_iter().for_each(|number| into.i64(number));
+                into.i64(base_offset.0);
+                into.i64(last_offset.0);
+                into.i64(i64::from(*acks));
             }
             Self::Diverged { partition, leader_epoch, truncated_to: offset }
             | Self::FollowerServed { partition, leader_epoch, to: offset, .. }
@@ -408,5 +412,7 @@ fn group_records(into: &mut Digest, base_offset: Offset, records: &[groups::reco
 
 fn brokers(into: &mut Digest, brokers: &SortedSet<BrokerId>) {
     into.u64(brokers.len() as u64);
-    brokers.iter().for_each(|broker| into.i64(i64::from(broker.0)));
+    for broker in brokers {
+        into.i64(i64::from(broker.0));
+    }
 }

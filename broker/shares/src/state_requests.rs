@@ -79,8 +79,10 @@ macro_rules! put_batches {
     ($wire:ident, $batches:expr) => {
         for batch in $batches {
             let wire = push_default(&mut $wire.state_batches);
-            (wire.first_offset, wire.last_offset) = (batch.first_offset.0, batch.last_offset.0);
-            (wire.delivery_state, wire.delivery_count) = (batch.state as i8, batch.delivery_count);
+            wire.first_offset = batch.first_offset.0;
+            wire.last_offset = batch.last_offset.0;
+            wire.delivery_state = batch.state as i8;
+            wire.delivery_count = batch.delivery_count;
         }
     };
 }
@@ -144,7 +146,8 @@ macro_rules! state_request {
 
 state_request! { InitializeShareGroupStateRequest, wire;
     put StateOperation::Initialize(state_epoch, start_offset) => {
-        (wire.state_epoch, wire.start_offset) = (state_epoch.0, start_to_wire(*start_offset));
+        wire.state_epoch = state_epoch.0;
+        wire.start_offset = start_to_wire(*start_offset);
     }
     get Ok(StateOperation::Initialize(StateEpoch(wire.state_epoch), start_from_wire(wire.start_offset)));
     put _ => {}
@@ -157,7 +160,8 @@ state_request! { ReadShareGroupStateRequest, wire;
     }
     get Ok(StateOperation::Read(LeaderEpoch(wire.leader_epoch)));
     put state => {
-        (wire.state_epoch, wire.start_offset) = (state.state_epoch.0, start_to_wire(state.start_offset));
+        wire.state_epoch = state.state_epoch.0;
+        wire.start_offset = start_to_wire(state.start_offset);
         put_batches!(wire, &state.batches);
     }
     get get_batches!(wire).map(|batches| {
@@ -168,7 +172,8 @@ state_request! { ReadShareGroupStateRequest, wire;
 
 state_request! { WriteShareGroupStateRequest, wire;
     put StateOperation::Write(state_epoch, leader_epoch, start_offset, batches) => {
-        (wire.state_epoch, wire.leader_epoch) = (state_epoch.0, leader_epoch.0);
+        wire.state_epoch = state_epoch.0;
+        wire.leader_epoch = leader_epoch.0;
         wire.start_offset = start_to_wire(*start_offset);
         put_batches!(wire, batches);
     }
@@ -197,7 +202,8 @@ state_request! { ReadShareGroupStateSummaryRequest, wire;
     put StateOperation::ReadSummary => {}
     get Ok(StateOperation::ReadSummary);
     put state => {
-        (wire.state_epoch, wire.leader_epoch) = (state.state_epoch.0, state.leader_epoch.0);
+        wire.state_epoch = state.state_epoch.0;
+        wire.leader_epoch = state.leader_epoch.0;
         wire.start_offset = start_to_wire(state.start_offset);
         wire.delivery_complete_count = state.delivery_complete_count;
     }

@@ -268,7 +268,8 @@ impl<S: CoordinatorShard> Shard<S> {
             if self.require_writable(&mut self.state.lock()).is_err() {
                 let _ = self.execute(|machine, clock| (machine.on_timers_postponed(clock), Effects::default()));
             }
-            return time::sleep(UNWRITABLE_BACKOFF).await;
+            time::sleep(UNWRITABLE_BACKOFF).await;
+            return;
         };
         if let Some(before) = first_needed
             && barrier.committed(time::now() + PRUNE_TIMEOUT).await.is_ok()
@@ -389,7 +390,9 @@ impl<S: CoordinatorShard> Shard<S> {
         // An operation without records does not depend on the deferred ones, which stay queued.
         let appended = if records.is_empty() { Ok(()) } else { appended };
         if runtime::mutated!("applies-after-failed-append", appended.is_ok(), true) {
-            records.iter().for_each(|record| active.apply(end_before, record));
+            for record in records.iter() {
+                active.apply(end_before, record);
+            }
             active.trim_undo_log(self.context.leader_epoch);
             active.machine.on_applied(self.clock());
         } else {

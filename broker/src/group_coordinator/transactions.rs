@@ -85,7 +85,9 @@ impl TransactionalShard for GroupShard {
         records: &[Record],
     ) {
         context.report(|| OffsetsAction::Written { base_offset, end, producer, records: records.into() });
-        records.iter().for_each(|record| self.apply_transactional(producer.id, record));
+        for record in records {
+            self.apply_transactional(producer.id, record);
+        }
     }
 
     fn on_marker(&mut self, context: &ShardContext<Self>, marker: &TransactionMarker, offset: Offset) {

@@ -35,9 +35,12 @@ pub(super) fn handle(
             for partition in &topic.partitions {
                 let started = authorized
                     .and_then(|()| resolve(services, &topic.name, PartitionIndex(*partition)))
-                    .and_then(|tp| match accepts_data_loss(&request) {
-                        true => accept_data_loss(services, tp),
-                        false => services.partitions.move_replica(tp, &directory.path),
+                    .and_then(|tp| {
+                        if accepts_data_loss(&request) {
+                            accept_data_loss(services, tp)
+                        } else {
+                            services.partitions.move_replica(tp, &directory.path)
+                        }
                     });
                 let code = started.err().unwrap_or(ErrorCode::None);
                 let result = AlterReplicaLogDirPartitionResult::default().with_partition_index(*partition);

@@ -41,9 +41,10 @@ pub(super) fn handle(
     if let Err(error) = context.authorize(AclOperation::Read, Resource::Group(request.group_id.as_str())) {
         return HandlerResult::Done(error_response(context, error, None));
     }
-    let mut subscribed = request.subscribed_topic_names.iter().flatten().map(|topic| Resource::Topic(topic.as_str()));
-    if let Err(error) = subscribed.try_for_each(|topic| context.authorize(AclOperation::Describe, topic)) {
-        return HandlerResult::Done(error_response(context, error, None));
+    for topic in request.subscribed_topic_names.iter().flatten() {
+        if let Err(error) = context.authorize(AclOperation::Describe, Resource::Topic(topic.as_str())) {
+            return HandlerResult::Done(error_response(context, error, None));
+        }
     }
     let group = GroupId::from(request.group_id.as_str());
     let heartbeat = to_heartbeat(context, &request);

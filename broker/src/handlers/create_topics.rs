@@ -25,10 +25,13 @@ impl ForwardedRequest for CreateTopicsRequest {
             let created: Vec<&CreatableTopicResult> =
                 response.topics.iter().filter(|topic| topic.error_code == ErrorCode::None.code()).collect();
             let propagated = forwarder.wait_until(|image| {
-                created.iter().all(|topic| match topic.topic_id.is_nil() {
-                    // Before version 7 the response has no topic ids.
-                    true => image.topic_by_name(topic.name.as_str()).is_some(),
-                    false => image.topic(TopicId(topic.topic_id)).is_some(),
+                created.iter().all(|topic| {
+                    if topic.topic_id.is_nil() {
+                        // Before version 7 the response has no topic ids.
+                        image.topic_by_name(topic.name.as_str()).is_some()
+                    } else {
+                        image.topic(TopicId(topic.topic_id)).is_some()
+                    }
                 })
             });
             propagated.await;

@@ -72,7 +72,8 @@ pub(super) fn handle(
     HandlerResult::Waiting(Box::pin(async move {
         for ((topic, partition), low_watermark, code) in await_all(&services, pending, deadline).await {
             let result = &mut response.topics[topic].partitions[partition];
-            (result.low_watermark, result.error_code) = (low_watermark.0, code.code());
+            result.low_watermark = low_watermark.0;
+            result.error_code = code.code();
         }
         context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
@@ -115,9 +116,10 @@ async fn await_all(
             // The log may have moved to another directory meanwhile.
             is_stored = covers(&Box::pin(services.partitions.checkpoint_log_starts(partition.directory())).await);
         }
-        let waited = match is_stored {
-            true => deletion.wait_for_replicas(deadline).await,
-            false => deletion.low_watermark().and(Err(DeleteRecordsError::Offline)),
+        let waited = if is_stored {
+            deletion.wait_for_replicas(deadline).await
+        } else {
+            deletion.low_watermark().and(Err(DeleteRecordsError::Offline))
         };
         match waited {
             Ok(low_watermark) => (position, low_watermark, ErrorCode::None),

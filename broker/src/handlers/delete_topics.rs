@@ -30,9 +30,12 @@ impl ForwardedRequest for DeleteTopicsRequest {
             .responses
             .iter()
             .filter(|topic| topic.error_code == ErrorCode::None.code())
-            .filter_map(|topic| match topic.topic_id.is_nil() {
-                true => before.get(topic.name.as_ref()?).copied(),
-                false => Some(TopicId(topic.topic_id)),
+            .filter_map(|topic| {
+                if topic.topic_id.is_nil() {
+                    before.get(topic.name.as_ref()?).copied()
+                } else {
+                    Some(TopicId(topic.topic_id))
+                }
             })
             .collect();
         let is_deleted = |image: &Image| deleted.iter().all(|topic_id| image.topic(*topic_id).is_none());

@@ -55,9 +55,10 @@ fn describe(
         None => ("", PartitionIndex(0)),
     };
     let is_visible = |name: &&str| context.is_authorized(AclOperation::Describe, Resource::Topic(name));
-    let names: SortedSet<&str> = match request.topics.is_empty() {
-        true => view.image.topic_names_from(from_topic).filter(is_visible).collect(),
-        false => request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= from_topic).collect(),
+    let names: SortedSet<&str> = if request.topics.is_empty() {
+        view.image.topic_names_from(from_topic).filter(is_visible).collect()
+    } else {
+        request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= from_topic).collect()
     };
     let mut response = DescribeTopicPartitionsResponse::default();
     let is_requested = request.topics.is_empty() || names.contains(from_topic);

@@ -224,9 +224,10 @@ impl Fetch {
                 SessionTopic::Id(id) => TopicRef::Id(*id),
                 SessionTopic::Name(name) => TopicRef::Name(name),
             };
-            let found = match self.is_from_follower() {
-                true => found.find(image),
-                false => found.find_authorized(&self.context, AclOperation::Read, image),
+            let found = if self.is_from_follower() {
+                found.find(image)
+            } else {
+                found.find_authorized(&self.context, AclOperation::Read, image)
             };
             let is_denied =
                 mutated!("client-fetches-as-follower", self.follower.is_some() && !self.is_from_follower(), false);
@@ -398,7 +399,8 @@ impl Fetch {
                 checked_bytes = 0;
                 task::yield_now().await;
             }
-            (checked_bytes, unpaced_bytes) = (checked_bytes + bytes, unpaced_bytes + bytes);
+            checked_bytes += bytes;
+            unpaced_bytes += bytes;
             if self.follower.is_none() && unpaced_bytes > UNPACED_CHECK_BYTES_MAX {
                 unpaced_bytes = 0;
                 task::yield_to_cheap_work().await;
@@ -452,7 +454,8 @@ impl Fetch {
                 *result = Err(error);
             } else if is_throttled || is_deleted {
                 sometimes!(is_throttled, "quota withholds records from a consumer");
-                (fetched.records, results.bytes) = (None, 0);
+                fetched.records = None;
+                results.bytes = 0;
                 fetched.aborted_transactions.clear();
             }
         }

@@ -51,7 +51,9 @@ async fn delete(
         let found = TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image);
         for partition in topic.partitions.iter().map(|entry| PartitionIndex(entry.partition_index)) {
             let rejection = found.and_then(|found| locate::topic_id(found, partition)).err();
-            to_delete.extend(rejection.is_none().then(|| (topic.name.as_str().into(), partition)));
+            if rejection.is_none() {
+                to_delete.push((topic.name.as_str().into(), partition));
+            }
             rejections.push(rejection);
         }
     }

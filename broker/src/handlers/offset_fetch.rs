@@ -120,9 +120,12 @@ async fn fetch_group(
     });
     let member = (group.member_id.as_deref().map(MemberId::from), MemberEpoch(group.member_epoch));
     let fetched = fetch(services, context, &group.group_id, &requested, member, require_stable, probed).await;
-    let topic = |(name, partitions): (TopicName, _)| match has_ids {
-        true => topic_result_by_id(&image, &name, partitions),
-        false => Some(topic_result(partitions).with_name(name)),
+    let topic = |(name, partitions): (TopicName, _)| {
+        if has_ids {
+            topic_result_by_id(&image, &name, partitions)
+        } else {
+            Some(topic_result(partitions).with_name(name))
+        }
     };
     let result = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
     match fetched {

@@ -83,16 +83,17 @@ impl RequestedPartitions {
         &mut self,
         topic_id: TopicId,
         partition: i32,
-        mut batches: impl Iterator<Item = (i64, i64, &'a [i8])>,
+        batches: impl Iterator<Item = (i64, i64, &'a [i8])>,
         is_renewal: bool,
     ) {
         let tp = TopicPartition { topic_id, partition: PartitionIndex(partition) };
         let entry = self.0.entry(tp).or_insert(Ok(Acknowledgements::default()));
-        if let Ok(all) = entry
-            && let Err(error) =
-                batches.try_for_each(|(first, last, types)| all.push(Offset(first), Offset(last), types, is_renewal))
-        {
-            *entry = Err(error);
+        let Ok(all) = entry else { return };
+        for (first, last, types) in batches {
+            if let Err(error) = all.push(Offset(first), Offset(last), types, is_renewal) {
+                *entry = Err(error);
+                return;
+            }
         }
     }
 }

@@ -280,7 +280,8 @@ impl ShareFetch {
                     self.limits.bytes = FetchLimits { bytes_max, at_least_one: false };
                     self.fetched_bytes += encoding::length(&records);
                     let result = self.exchange.result(tp);
-                    (result.records, result.acquired) = (Some(records), acquired);
+                    result.records = Some(records);
+                    result.acquired = acquired;
                 }
                 Ok(nothing) => {
                     should_retry |= matches!(nothing, SharedRecords::Retry);

@@ -29,7 +29,9 @@ impl ReplicaManager {
                 DirectoryChanges { has_removals: replicas.len() < listed.len(), replicas }
             }
         };
-        changes.replicas.iter().for_each(|partition| partition.changes().on_taken(job));
+        for partition in &changes.replicas {
+            partition.changes().on_taken(job);
+        }
         changes
     }
 

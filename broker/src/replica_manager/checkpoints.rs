@@ -302,7 +302,9 @@ impl ReplicaManager {
             let kept: SortedSet<_> =
                 of_topic.map(|other| other.id().partition).filter(|index| *index != partition).collect();
             let others = current.iter().filter(|(other_topic, index, _)| *other_topic != topic || kept.contains(index));
-            others.for_each(|(other_topic, index, offset)| next.set(other_topic, index, offset));
+            for (other_topic, index, offset) in others {
+                next.set(other_topic, index, offset);
+            }
             replace(directory, (current, unopened), next, name).await?;
         }
         if current.topic_ids.contains_key(&Log::directory_name(topic, partition)) {

@@ -243,9 +243,10 @@ impl ReplicaManager {
         let config = log_config(&self.topic_configs.get(&image, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
         // The checkpoint entries of a log that could not be opened remain valid while that log exists.
-        let cleared = match has_log(disk, name).await {
-            true => Ok(()),
-            false => self.remove_checkpoints(dir_index, topic, tp.partition).await,
+        let cleared = if has_log(disk, name).await {
+            Ok(())
+        } else {
+            self.remove_checkpoints(dir_index, topic, tp.partition).await
         };
         let is_placeholder = state.is_some_and(|state| is_placeholder(&image, state, local));
         let created = match cleared {
@@ -375,10 +376,11 @@ fn replica_to_start_empty(image: &Image, state: &PartitionImage) -> Option<Broke
 
 /// Returns whether a new log stands in for a missing one that unclean recovery must compare with other replicas' logs.
 fn is_placeholder(image: &Image, state: &PartitionImage, local: BrokerId) -> bool {
-    let is_missing = match image.is_online(state, local) {
+    let is_missing = if image.is_online(state, local) {
         // It had a log in this directory, so that was removed.
-        true => state.last_known_elr.contains(&local),
-        false => state.directory_of(local) != DirectoryId::LOST,
+        state.last_known_elr.contains(&local)
+    } else {
+        state.directory_of(local) != DirectoryId::LOST
     };
     let has_others = state.replicas.iter().any(|replica| *replica != local && image.broker(*replica).is_some());
     state.leader.is_none() && is_missing && has_others
@@ -433,8 +435,11 @@ impl ReplicaMap {
         if load.replicas.is_empty() || load.choices_since_count * COUNTED_PER_CHOICE >= hosted.len() {
             load.chosen
                 .retain(|other, _| *other != tp && matches!(hosted.get(other), Some(HostedPartition::Creating(_))));
-            (load.replicas, load.choices_since_count) = (vec![0; directories], 0);
-            load.chosen.values().for_each(|dir_index| load.replicas[*dir_index] += 1);
+            load.replicas = vec![0; directories];
+            load.choices_since_count = 0;
+            for dir_index in load.chosen.values() {
+                load.replicas[*dir_index] += 1;
+            }
             for replica in hosted.values() {
                 if let HostedPartition::Online(partition) = replica {
                     load.replicas[partition.directory()] += 1;

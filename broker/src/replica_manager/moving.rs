@@ -161,7 +161,8 @@ impl ReplicaManager {
         }
         moves.in_progress.remove(&tp);
         if partition.directory() == to {
-            return DirectoryAction::MoveCancelled.emit(tp);
+            DirectoryAction::MoveCancelled.emit(tp);
+            return;
         }
         DirectoryAction::MoveStarted.emit(tp);
         moves.in_progress.insert(tp, self.spawn_move(partition, to));
@@ -326,9 +327,10 @@ impl ReplicaManager {
         if origin.is_kept {
             tracing::warn!(partition = %tp, topic = %partition.topic(), "quarantining damaged log as stray: it may have records that its copy lacks");
         }
-        match is_in_place {
-            true => self.swap_in_place(partition, copy, origin, held).await,
-            false => self.swap_in(partition, to, name, origin, held).await,
+        if is_in_place {
+            self.swap_in_place(partition, copy, origin, held).await
+        } else {
+            self.swap_in(partition, to, name, origin, held).await
         }
     }
 

@@ -65,7 +65,9 @@ impl Peers {
         let response =
             time::timeout(READ_TIMEOUT, call(self.connections.get(&broker)?, tp, offsets)).await.ok().flatten();
         match &response {
-            Some(response) => drop(self.logs.insert(broker, response.log.clone())),
+            Some(response) => {
+                self.logs.insert(broker, response.log.clone());
+            }
             None => {
                 self.connections.remove(&broker);
                 self.logs.remove(&broker);

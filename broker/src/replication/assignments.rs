@@ -67,9 +67,9 @@ async fn send_batch(context: &ReplicaContext, controller: &ControllerLink, pendi
     let broker_epoch = context.image.broker_epoch(context.local).unwrap_or(BrokerEpoch::UNKNOWN);
     match controller.call(&request(context.local, broker_epoch, &sent), time::now() + REQUEST_TIMEOUT).await {
         Ok(response) if response.error_code == ErrorCode::None.code() => {
-            partition_errors(&response).for_each(|(topic_id, partition, code)| {
+            for (topic_id, partition, code) in partition_errors(&response) {
                 tracing::warn!(%topic_id, partition, code, "controller rejected a replica's log directory assignment");
-            });
+            }
             pending.retain(|tp, directory| sent.get(tp) != Some(directory));
             true
         }

@@ -173,9 +173,10 @@ impl Fetcher {
             let wait = next.map_or(self.config.wait_max, |next| (next - time::now()).min(self.config.wait_max));
             let unseeded = self.unseeded_replicas(&positions);
             let due = monotonic_now().plus(wait.as_millis() as u64);
-            let polled = match unseeded.is_empty() {
-                true => self.poll(wait).await,
-                false => self.seed_producers(unseeded).await.map(|()| FetchOutcome::Postponed),
+            let polled = if unseeded.is_empty() {
+                self.poll(wait).await
+            } else {
+                self.seed_producers(unseeded).await.map(|()| FetchOutcome::Postponed)
             };
             match polled {
                 Ok(FetchOutcome::Response(response)) => {

@@ -186,7 +186,8 @@ impl DeadLetterWriter {
         };
         let topic_config = self.topic_configs.get(&image, &topic.name);
         if !config.copies_dead_letters {
-            (letters.originals, letters.read_end) = (SortedMap::new(), letters.range.last_offset.plus(1));
+            letters.originals = SortedMap::new();
+            letters.read_end = letters.range.last_offset.plus(1);
         } else if letters.read_end <= first {
             self.read_originals(letters, topic_config.max_message_bytes as usize).await?;
         }

@@ -63,9 +63,10 @@ impl SharePartition {
             self.emit_change(state, &deleted, &|| ChangeCause::NoRecord { is_read_committed: false });
             self.schedule(delivery);
         }
-        let (isolation, max_offset) = match delivery.config.is_read_committed {
-            true => (IsolationLevel::ReadCommitted, summary.last_stable_offset),
-            false => (IsolationLevel::ReadUncommitted, summary.high_watermark),
+        let (isolation, max_offset) = if delivery.config.is_read_committed {
+            (IsolationLevel::ReadCommitted, summary.last_stable_offset)
+        } else {
+            (IsolationLevel::ReadUncommitted, summary.high_watermark)
         };
         // A replica whose disk has timed out may never publish another summary.
         let is_serving = summary.is_leader && !self.replica.disk().has_timed_out();

@@ -103,7 +103,11 @@ impl Delivery {
     }
 
     pub fn wake_fetches(&mut self) {
-        self.delayed_fetches.drain(..).filter_map(|fetch| fetch.upgrade()).for_each(|fetch| fetch.notify());
+        for fetch in self.delayed_fetches.drain(..) {
+            if let Some(fetch) = fetch.upgrade() {
+                fetch.notify();
+            }
+        }
     }
 
     /// Drops the state with all its locks, and fails the acknowledgements that wait.

@@ -121,7 +121,9 @@ impl CoordinatorShard for HostedTransactions {
                 let start = || Completion::start(&self.address, id, decided, DecisionSource::Appended);
                 self.completions.entry(id.clone()).or_insert_with(start);
             }
-            None => drop(self.completions.remove(id)),
+            None => {
+                self.completions.remove(id);
+            }
         }
     }
 

@@ -228,7 +228,8 @@ impl LogCompaction {
         let aborted = self.find_aborted_txns()?;
         if let Some(undecided) = aborted.first_undecided_offset() {
             let bound = self.cleanable.first_uncleanable.min(undecided).max(self.cleanable.first_dirty);
-            (self.cleanable.first_uncleanable, self.filter.first_uncleanable) = (bound, bound);
+            self.cleanable.first_uncleanable = bound;
+            self.filter.first_uncleanable = bound;
         }
         let map = self.build_offset_map(&aborted)?;
         let end = map.latest().plus(1);
@@ -405,7 +406,9 @@ impl LogCompaction {
                 let stored = StoredBatch { header: &header, bytes, marker, is_last, starts_epoch };
                 let mut removed = Vec::new();
                 let result = self.filter.apply(&stored, &plan.map, &mut plan.transactions, &mut |offset| {
-                    removed.extend(self.is_observed.then_some(offset));
+                    if self.is_observed {
+                        removed.push(offset);
+                    }
                 });
                 let result = result.unwrap_or(FilterResult::Retain);
                 let kept = match &result {
@@ -417,7 +420,9 @@ impl LogCompaction {
                 if result != FilterResult::Retain {
                     changed = true;
                     self.filter.record_removal(&header, &plan.map, &mut state);
-                    observed.extend(self.is_observed.then(|| CleanedBatch::of(&header, kept, removed)));
+                    if self.is_observed {
+                        observed.push(CleanedBatch::of(&header, kept, removed));
+                    }
                 }
             }
         }
@@ -489,8 +494,11 @@ impl CleanedSegment {
 
     /// Deletes the files of a cleaned segment that will not be swapped in.
     pub(crate) fn discard(&self) -> Result<(), LogError> {
-        let mut files = suffixes().map(|suffix| self.segment.path(suffix) + CLEANED_SUFFIX);
-        files.try_for_each(|path| recovery::remove_if_present(&self.disk, &path))
+        for suffix in suffixes() {
+            let path = self.segment.path(suffix) + CLEANED_SUFFIX;
+            recovery::remove_if_present(&self.disk, &path)?;
+        }
+        Ok(())
     }
 
     /// Returns the size of the cleaned segment in bytes.
@@ -548,7 +556,8 @@ impl CheckedBatches<'_> {
         if let Some(epoch) = epoch.filter(|epoch| *epoch != header.leader_epoch) {
             return Err(corrupt(stem, at, format!("leader epoch {} instead of {epoch}", header.leader_epoch)));
         }
-        (*position, *offset) = (at + header.size() as u64, header.next_offset());
+        *position = at + header.size() as u64;
+        *offset = header.next_offset();
         Ok(Some(Batch { header, bytes, is_last: *position == source.size }))
     }
 }

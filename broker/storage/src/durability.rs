@@ -230,7 +230,9 @@ impl Durability {
         let state = &mut *self.state.lock();
         state.recovery_point = state.recovery_point.min(to);
         // The tasks in flight started before the truncation.
-        state.running.values_mut().for_each(|target| *target = (*target).min(to));
+        for target in state.running.values_mut() {
+            *target = (*target).min(to);
+        }
     }
 
     /// Resets the state after a full truncation. The new start offset `at` may be higher than the old end.
@@ -479,10 +481,11 @@ impl Durability {
         } else {
             done
         };
-        let done = done.and_then(|()| match has_failed {
-            true => Err(LogError::Offline { directory: self.directory.clone() }),
-            false => Ok(()),
-        });
+        let done = if done.is_ok() && has_failed {
+            Err(LogError::Offline { directory: self.directory.clone() })
+        } else {
+            done
+        };
         let target = {
             let state = &mut *self.state.lock();
             if done.is_ok() {

@@ -312,7 +312,9 @@ impl Event for LogEvent {
                 for batch in batches {
                     into.i64(batch.base_offset.0);
                     into.u64(batch.crc.map_or(0, |crc| u64::from(crc) << 1 | 1));
-                    batch.removed.iter().for_each(|offset| into.i64(offset.0));
+                    for offset in &batch.removed {
+                        into.i64(offset.0);
+                    }
                 }
             }
             Self::Damaged { partition: tp, from, to } => {

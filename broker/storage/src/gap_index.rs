@@ -241,7 +241,9 @@ impl GapIndex {
             return Ok(None);
         }
         let mut bytes = Vec::with_capacity(self.entries.len() * ENTRY_BYTES);
-        self.entries.iter().for_each(|entry| entry.encode(&mut bytes));
+        for entry in self.entries.iter() {
+            entry.encode(&mut bytes);
+        }
         let failed = |error: io::Error| LogError::io("write", path, error);
         let file = disk.open(path, OpenMode::Create).map_err(failed)?;
         // Overwrite in place, so that a power loss preserves the entries that were already durable.

@@ -135,7 +135,9 @@ impl<E: IndexEntry> Index<E> {
     /// Writes an in-memory index to its file, and keeps it in memory. Returns the file for syncing.
     pub fn write(&mut self, disk: &Disk, path: &str) -> Result<File, LogError> {
         let mut bytes = Vec::with_capacity(self.len() * E::BYTES);
-        self.entries_mut().iter().for_each(|entry| entry.encode(&mut bytes));
+        for entry in self.entries_mut().iter() {
+            entry.encode(&mut bytes);
+        }
         write_file(disk, path, &bytes)
     }
 }

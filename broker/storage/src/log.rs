@@ -137,9 +137,10 @@ impl Log {
         now: WallMillis,
     ) -> Result<Self, LogError> {
         let mut log = recovery::open(disk, directory, config, (recovery, log_start_offset), now).await?;
-        match log_start_offset > log.log_end_offset() {
-            true => log.truncate_fully_and_start_at(log_start_offset)?.await?,
-            false => log.set_log_start_offset(log_start_offset)?,
+        if log_start_offset > log.log_end_offset() {
+            log.truncate_fully_and_start_at(log_start_offset)?.await?;
+        } else {
+            log.set_log_start_offset(log_start_offset)?;
         }
         Ok(log)
     }
@@ -304,7 +305,9 @@ impl Log {
         let base_offset = self.log_end_offset();
         let disk = self.disk.clone();
         let indexes = self.active_mut().close(&disk, base_offset, "")?;
-        indexes.into_iter().for_each(|file| self.durability.register_aux_file(base_offset, file));
+        for file in indexes {
+            self.durability.register_aux_file(base_offset, file);
+        }
         self.write_snapshot()?;
         let segment = Segment::open(&disk, &self.directory, base_offset, OpenMode::CreateNew, now)?;
         self.segments.push(segment);
@@ -370,10 +373,12 @@ impl Log {
             return Ok(());
         }
         self.check_online()?;
-        self.offline_on_error(match is_placeholder {
-            true => Marker::Placeholder.create(&self.disk, &self.directory).map(drop),
-            false => Marker::Placeholder.remove(&self.disk, &self.directory),
-        })?;
+        let marked = if is_placeholder {
+            Marker::Placeholder.create(&self.disk, &self.directory).map(drop)
+        } else {
+            Marker::Placeholder.remove(&self.disk, &self.directory)
+        };
+        self.offline_on_error(marked)?;
         self.durability.dir_changed();
         self.is_placeholder = is_placeholder;
         Ok(())

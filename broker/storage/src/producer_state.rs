@@ -496,7 +496,9 @@ impl ProducerState {
         for (producer_id, entry) in &self.producers {
             let mut batches = RecentBatches::EMPTY;
             let earlier = entry.batches.as_slice().iter().filter(|batch| batch.last_offset < offset);
-            earlier.for_each(|batch| batches.push(*batch));
+            for batch in earlier {
+                batches.push(*batch);
+            }
             let transaction_first_offset = entry.transaction_first_offset.filter(|first| *first < offset);
             let last_timestamp = match (batches.as_slice().last(), transaction_first_offset) {
                 (Some(batch), _) => batch.timestamp,

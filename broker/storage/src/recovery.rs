@@ -209,7 +209,8 @@ async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogEr
         // A node must start on a full disk.
         Err(error) if error.is_disk_full() => tracing::warn!(directory, %error, "no space to keep the torn tail"),
         Ok(stray) if copy.size() > 0 => tracing::warn!(directory, stray, "quarantined the torn tail of the log"),
-        kept => drop(kept?),
+        Ok(_) => {}
+        Err(error) => return Err(error),
     }
     // The active segment is cut last, so that the next start comes to the same result after a crash.
     for (base, _) in torn.iter().rev().filter(|(base, _)| *base > log.active().base_offset) {
@@ -224,7 +225,10 @@ async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogEr
 /// Deletes a segment's log file, indexes and producer snapshot.
 pub(crate) fn remove_segment(disk: &Disk, directory: &str, base: Offset) -> Result<(), LogError> {
     let stem = stem(directory, base);
-    suffixes().chain(["snapshot"]).try_for_each(|suffix| remove_if_present(disk, &format!("{stem}.{suffix}")))
+    for suffix in suffixes().chain(["snapshot"]) {
+        remove_if_present(disk, &format!("{stem}.{suffix}"))?;
+    }
+    Ok(())
 }
 
 fn emit_opened(log: &Log, truncated_bytes: u64) {
@@ -419,9 +423,9 @@ impl LogLoader {
         if log.truncated_to.is_some() && !self.is_clean {
             log.durability.truncated(self.synced_below);
         }
-        self.unsynced
-            .drain(..)
-            .for_each(|(min_end_offset, file)| log.durability.register_aux_file(min_end_offset, file));
+        for (min_end_offset, file) in self.unsynced.drain(..) {
+            log.durability.register_aux_file(min_end_offset, file);
+        }
         log
     }
 

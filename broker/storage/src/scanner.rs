@@ -79,7 +79,8 @@ impl SegmentScanner {
             Err(reason) => {
                 let end = (self.size, expected.next.unwrap_or(expected.offset));
                 let (position, offset) = self.next_intact(from)?.unwrap_or(end);
-                (self.position, self.facts.expected.offset) = (position, offset);
+                self.position = position;
+                self.facts.expected.offset = offset;
                 Found::Damage(Damage { offsets: expected.offset..offset, positions: from..position }, reason)
             }
         }))

@@ -390,7 +390,8 @@ impl Segment {
 
     /// Discards the in-memory state from a boundary on; the caller truncates the file. The indexes must be in memory.
     pub fn discard_from(&mut self, to: BatchBoundary) -> Result<(), LogError> {
-        (self.size, self.end_offset) = (to.position, to.offset);
+        self.size = to.position;
+        self.end_offset = to.offset;
         self.offset_index.truncate(to.position);
         self.time_index.truncate(to.offset);
         self.gap_index.truncate(to.position);
@@ -449,8 +450,11 @@ impl Segment {
         self.offset_index = OffsetIndex::new(self.base_offset);
         self.time_index = TimeIndex::new(self.base_offset);
         self.gap_index = GapIndex::default();
-        (self.largest, self.first_timestamp) = (TimestampOffset::NONE, None);
-        (self.bytes_since_index, self.end_offset, self.size) = (0, self.base_offset, 0);
+        self.largest = TimestampOffset::NONE;
+        self.first_timestamp = None;
+        self.bytes_since_index = 0;
+        self.end_offset = self.base_offset;
+        self.size = 0;
         self.recent.clear();
     }
 
@@ -500,7 +504,8 @@ impl Segment {
         }
         let first = self.headers(0, self.size).next()?;
         self.first_timestamp = first.map(|(header, _)| header.max_timestamp);
-        (self.end_offset, self.recent) = (end_offset, tail);
+        self.end_offset = end_offset;
+        self.recent = tail;
         self.bytes_since_index = self.size - from;
         self.recompute_largest()
     }

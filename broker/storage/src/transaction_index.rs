@@ -101,7 +101,9 @@ impl TransactionIndex {
     /// Returns an in-memory index with these entries, for a segment with markers.
     pub fn from_entries(entries: impl IntoIterator<Item = AbortedTransaction>) -> Self {
         let mut index = Self { has_markers: true, ..Self::default() };
-        entries.into_iter().for_each(|entry| index.append(entry));
+        for entry in entries {
+            index.append(entry);
+        }
         index
     }
 
@@ -257,9 +259,10 @@ impl TransactionIndex {
             Entries::Unknown => Ok(vec![write_file(disk, &checksum, &[])?]),
             Entries::Memory(bytes) => {
                 let mut files = vec![write_file(disk, &checksum, &checksums(bytes, segment))?];
-                match bytes.is_empty() {
-                    true => remove_if_present(disk, &index)?,
-                    false => files.push(write_file(disk, &index, bytes)?),
+                if bytes.is_empty() {
+                    remove_if_present(disk, &index)?;
+                } else {
+                    files.push(write_file(disk, &index, bytes)?);
                 }
                 Ok(files)
             }

@@ -44,7 +44,8 @@ impl<S: CoordinatorShard> Shard<S> {
     /// Closes the shard when its leader epoch ends. Requests that wait for a later operation get `NOT_COORDINATOR`.
     pub(in crate::coordinator) fn close(self: &Arc<Self>) {
         if let Some(state) = self.lock_unless_blocked() {
-            return self.close_locked(state);
+            self.close_locked(state);
+            return;
         }
         // Until then, the replica rejects the shard's appends.
         let shard = self.clone();

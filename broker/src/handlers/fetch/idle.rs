@@ -31,7 +31,10 @@ pub(super) fn changes(
 impl Fetch {
     /// Waits until a partition that was read notifies `wait`, or an idle one changes.
     pub(super) async fn woken(&self, wait: &DelayedFetch) {
-        let Some(changes) = &self.changes else { return wait.ready().await };
+        let Some(changes) = &self.changes else {
+            wait.ready().await;
+            return;
+        };
         runtime::select! {
             () = wait.ready() => {}
             () = changes.ready() => {}

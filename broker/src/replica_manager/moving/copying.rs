@@ -128,7 +128,8 @@ impl FutureLog<'_> {
             }
             // A replica may have started since the copy began.
             Step::Skip(_) if self.asked_for != Some(from) => {
-                (self.asked_for, self.peers) = (Some(from), None);
+                self.asked_for = Some(from);
+                self.peers = None;
                 return Ok(None);
             }
             Step::Skip(to) => return self.give_up(to).await.map(|()| None),
@@ -203,9 +204,10 @@ impl FutureLog<'_> {
     }
 
     fn source(&self, broker: BrokerId, log: &LogDescription, own: &LogDescription) -> Source {
-        match broker == self.manager.context.local {
-            true => Source::own(broker, log),
-            false => Source::peer(broker, log, own, self.manager.context.unclean_epoch(self.partition.id())),
+        if broker == self.manager.context.local {
+            Source::own(broker, log)
+        } else {
+            Source::peer(broker, log, own, self.manager.context.unclean_epoch(self.partition.id()))
         }
     }
 
@@ -237,7 +239,8 @@ impl FutureLog<'_> {
         let high_watermark = self.partition.lock()?.state().high_watermark();
         self.log.release_transactions(high_watermark);
         self.manager.context.throttles.moves.record(records.len() as u64, monotonic_now());
-        (self.position.offset, self.position.compaction) = (next, Some(compaction));
+        self.position.offset = next;
+        self.position.compaction = Some(compaction);
         Ok(())
     }
 

@@ -141,8 +141,9 @@ pub(crate) fn groups(segments: &[CleanerSegmentInfo], first_uncleanable: Offset,
             if !fits {
                 break;
             }
-            (size, index, time_index) =
-                (size + next.size, index + next.index_bytes, time_index + next.time_index_bytes);
+            size += next.size;
+            index += next.index_bytes;
+            time_index += next.time_index_bytes;
             count += 1;
         }
         groups.push(count);

@@ -140,7 +140,9 @@ impl CleanedTransactions {
         };
         let reached = (header.producer_id, Offset::ZERO)..=(header.producer_id, header.base_offset);
         let reached: Vec<_> = self.retained.range(reached).copied().collect();
-        reached.iter().for_each(|entry| _ = self.retained.remove(entry));
+        for entry in &reached {
+            self.retained.remove(entry);
+        }
         !has_batches && reached.is_empty()
     }
 

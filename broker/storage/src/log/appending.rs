@@ -95,10 +95,11 @@ impl Log {
         let mut rest = &headers[..];
         let mut end = self.log_end_offset();
         while let Some(first) = rest.first() {
-            let rolled = match first.last_offset().0 - end.0 > i64::from(i32::MAX) {
+            let rolled = if first.last_offset().0 - end.0 > i64::from(i32::MAX) {
                 // A segment at the log end offset could not index the batch.
-                true => self.roll_at(first.base_offset, now),
-                false => self.roll_if_full(first.size(), first.last_offset(), first.max_timestamp, now),
+                self.roll_at(first.base_offset, now)
+            } else {
+                self.roll_if_full(first.size(), first.last_offset(), first.max_timestamp, now)
             };
             match rolled {
                 // The next fetch returns the remaining batches.
@@ -252,7 +253,8 @@ fn batches_that_fit(headers: &[BatchHeader], segment: &Segment, segment_bytes: u
         if count > 0 && ((size + header.size()) as u64 > room || !segment.can_index(header.last_offset())) {
             break;
         }
-        (count, size) = (count + 1, size + header.size());
+        count += 1;
+        size += header.size();
     }
     (count, size)
 }

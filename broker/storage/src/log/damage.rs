@@ -111,14 +111,18 @@ impl SegmentScrub {
         let mut damage = Vec::new();
         let mut rest = Damage { offsets: start..end, positions: 0..self.size };
         while let Some(found) = scanner.next().map_err(failed)? {
-            (rest.offsets.start, rest.positions.start) = match found {
-                Found::Batch(header) => (header.next_offset(), rest.positions.start + header.size() as u64),
+            match found {
+                Found::Batch(header) => {
+                    rest.offsets.start = header.next_offset();
+                    rest.positions.start += header.size() as u64;
+                }
                 Found::Damage(found, _) if found.positions.end == size => break,
                 Found::Damage(found, _) => {
-                    damage.push(found.clone());
-                    (found.offsets.end, found.positions.end)
+                    rest.offsets.start = found.offsets.end;
+                    rest.positions.start = found.positions.end;
+                    damage.push(found);
                 }
-            };
+            }
         }
         if !rest.positions.is_empty() || !rest.offsets.is_empty() && self.ends_with_batch {
             damage.push(rest);
@@ -215,15 +219,17 @@ impl Log {
     /// As [`Self::read`]. The log end offset is out of range too.
     pub fn read_for_copy(&self, offsets: Range<Offset>, max_bytes: usize) -> Result<Option<LogSlice>, ReadError> {
         let found = self.read_slice(offsets.clone(), max_bytes, true, |_, _| false)?;
-        match found.slice.is_empty() {
-            true if offsets.start == self.log_end_offset() => Err(ReadError::OutOfRange {
+        if !found.slice.is_empty() {
+            return Ok(Some(found));
+        }
+        if offsets.start == self.log_end_offset() {
+            return Err(ReadError::OutOfRange {
                 offset: offsets.start,
                 log_start_offset: self.log_start_offset,
                 log_end_offset: offsets.start,
-            }),
-            true => Ok(self.read_first(offsets)?),
-            false => Ok(Some(found)),
+            });
         }
+        Ok(self.read_first(offsets)?)
     }
 
     /// Replaces this log with the closed one in the directory `copy` of the same disk, and renames the old directory to

@@ -39,7 +39,10 @@ impl DeletedFiles {
     /// # Errors
     /// On an I/O error.
     pub fn remove(&self, disk: &Disk) -> Result<(), LogError> {
-        self.0.iter().try_for_each(|path| recovery::remove_if_present(disk, path))
+        for path in &self.0 {
+            recovery::remove_if_present(disk, path)?;
+        }
+        Ok(())
     }
 }
 

@@ -58,7 +58,9 @@ impl Log {
         match self.truncated_to {
             Some(old) if old <= to => return Ok(()),
             Some(old) => Marker::Truncated(to).replace(Marker::Truncated(old), &self.disk, &self.directory)?,
-            None => drop(Marker::Truncated(to).create(&self.disk, &self.directory)?),
+            None => {
+                Marker::Truncated(to).create(&self.disk, &self.directory)?;
+            }
         }
         self.truncated_to = Some(to);
         Ok(())

@@ -197,7 +197,8 @@ impl LogSlice {
                 ));
             }
             let is_contiguous = at > self.slice.position && header.base_offset == offset;
-            (at, offset) = (at + header.size() as u64, header.next_offset());
+            at += header.size() as u64;
+            offset = header.next_offset();
             if is_contiguous {
                 advance(at, offset);
             }

@@ -147,7 +147,8 @@ impl TimestampLookup {
     pub fn step(mut self) -> Result<ControlFlow<Option<TimestampAndOffset>, Self>, LogError> {
         let found = match (self.scan(), self.is_hint) {
             (Err(LogError::Corrupt { .. }), true) => {
-                (self.next, self.is_hint) = ((0, 0), false);
+                self.next = (0, 0);
+                self.is_hint = false;
                 ControlFlow::Continue(())
             }
             (found, _) => found?,
@@ -167,7 +168,8 @@ impl TimestampLookup {
         let (index, position) = self.next;
         let Some(segment) = self.segments.get(index) else {
             let Target::Largest { best: Some((_, best)) } = self.target else { return Ok(ControlFlow::Break(None)) };
-            (self.target, self.next) = (Target::LargestOfBatch, best);
+            self.target = Target::LargestOfBatch;
+            self.next = best;
             return Ok(ControlFlow::Continue(()));
         };
         let mut headers = segment.headers(position);
@@ -183,7 +185,8 @@ impl TimestampLookup {
             if header.base_offset < previous_end || header.next_offset() > segment.offsets.end {
                 return Err(corrupt(&segment.stem, position, format!("offset {} is out of order", header.base_offset)));
             }
-            (self.next, previous_end) = ((index, position + header.size() as u64), header.next_offset());
+            self.next = (index, position + header.size() as u64);
+            previous_end = header.next_offset();
             let is_live = header.record_count > 0 && header.last_offset() >= self.log_start_offset;
             match self.target {
                 Target::AtLeast(_) if header.base_offset >= self.bound => return Ok(ControlFlow::Break(None)),
@@ -199,7 +202,8 @@ impl TimestampLookup {
                 // A batch that compaction emptied keeps its timestamp, so a segment's largest one is only an upper
                 // bound.
                 Target::LargestOfBatch if header.record_count == 0 => {
-                    (self.target, self.next) = (Target::Largest { best: None }, (0, 0));
+                    self.target = Target::Largest { best: None };
+                    self.next = (0, 0);
                     break;
                 }
                 Target::LargestOfBatch => {

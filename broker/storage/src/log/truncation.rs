@@ -230,7 +230,8 @@ impl Log {
         // On an I/O error keep the old segment list: the log goes offline, but callers still read its end offset.
         self.remove_segments(self.segments.iter().map(|segment| segment.base_offset).collect())?;
         self.segments = vec![Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)?];
-        (self.log_start_offset, self.is_read_only) = (offset, false);
+        self.log_start_offset = offset;
+        self.is_read_only = false;
         self.epochs.truncate_from_end(Offset::ZERO);
         self.producers = ProducerState::new(offset);
         self.store_epochs();
@@ -299,7 +300,9 @@ impl Log {
         // Delete in reverse order, so that a crash at any point leaves no gap.
         for base in bases.into_iter().rev() {
             let stem = stem(&self.directory, base);
-            suffixes().try_for_each(|suffix| recovery::remove_if_present(&self.disk, &format!("{stem}.{suffix}")))?;
+            for suffix in suffixes() {
+                recovery::remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
+            }
             self.remove_snapshots(|offset| offset == base)?;
             self.durability.dir_changed();
         }

@@ -31,7 +31,9 @@ pub(super) fn assign_epochs_in_gap(
             && entry.start_offset <= header.base_offset
             && entry.leader_epoch <= header.leader_epoch
     });
-    within.for_each(|entry| assign_if_newer(epochs, entry.leader_epoch, entry.start_offset));
+    for entry in within {
+        assign_if_newer(epochs, entry.leader_epoch, entry.start_offset);
+    }
     if is_damaged {
         assign_if_newer(epochs, header.leader_epoch, from);
     }

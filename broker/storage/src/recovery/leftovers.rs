@@ -67,7 +67,9 @@ impl LogLoader {
                     self.snapshots.insert(offset);
                 }
                 (_, Some(base)) if INDEX_SUFFIXES.contains(&suffix) => {
-                    self.transaction_indexes.extend(matches!(suffix, TXN_INDEX | TXN_CHECKSUM).then_some(base));
+                    if matches!(suffix, TXN_INDEX | TXN_CHECKSUM) {
+                        self.transaction_indexes.insert(base);
+                    }
                     listing.indexes.push((base, path));
                 }
                 ("swap", _)

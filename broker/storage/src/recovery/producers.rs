@@ -77,10 +77,9 @@ pub(super) fn replay(
     producers: &mut ProducerState,
     on_aborted: impl FnMut(AbortedTransaction),
 ) -> Result<(), LogError> {
-    segment
-        .damage
-        .iter()
-        .try_for_each(|damage| segment.check_intact(damage.offsets.start.max(producers.end_offset())))?;
+    for damage in &segment.damage {
+        segment.check_intact(damage.offsets.start.max(producers.end_offset()))?;
+    }
     replay_intact(segment, producers, on_aborted)
 }
 

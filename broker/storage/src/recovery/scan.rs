@@ -65,7 +65,9 @@ impl LogLoader {
                 self.discard_transaction_index(&mut segment);
             }
             if is_torn {
-                self.torn.extend((segment.size < size).then_some((*base, segment.size)));
+                if segment.size < size {
+                    self.torn.push((*base, segment.size));
+                }
                 self.torn.extend(bases[at + 1..].iter().map(|later| (*later, 0)));
                 self.segments.push(segment);
                 break;
@@ -125,9 +127,10 @@ impl LogLoader {
         next: Option<Offset>,
         stored: Option<&LeaderEpochs>,
     ) -> Result<SegmentScanner, LogError> {
-        let gap_entries = match self.gaps {
-            true => GapIndex::open(&self.disk, segment.stem())?.entries(segment.stem(), 0..segment.size)?,
-            false => GapEntries::default(),
+        let gap_entries = if self.gaps {
+            GapIndex::open(&self.disk, segment.stem())?.entries(segment.stem(), 0..segment.size)?
+        } else {
+            GapEntries::default()
         };
         let last_epoch = self.epochs.latest().map(|entry| entry.leader_epoch);
         let facts = SegmentFacts {

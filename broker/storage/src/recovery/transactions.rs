@@ -86,7 +86,9 @@ impl Log {
         replay(segment, producers, |aborted| index.append(aborted))?;
         if is_closed {
             let files = index.store(&self.disk, (segment.stem(), ""), segment.identity())?;
-            files.into_iter().for_each(|file| self.durability.register_aux_file(segment.end_offset, file));
+            for file in files {
+                self.durability.register_aux_file(segment.end_offset, file);
+            }
             self.durability.dir_changed();
         }
         segment.transaction_index = index;

@@ -53,7 +53,8 @@ impl VerifiedTail {
 impl Segment {
     /// Extends a segment that is being scanned over a damaged range.
     pub fn push_damage(&mut self, damage: Damage) {
-        (self.size, self.end_offset) = (damage.positions.end, damage.offsets.end);
+        self.size = damage.positions.end;
+        self.end_offset = damage.offsets.end;
         self.damage.push(damage);
     }
 
@@ -76,7 +77,8 @@ impl Segment {
         self.size = removed.first().map_or(end.position, |removed| removed.positions.start.min(end.position));
         self.end_offset = end.offset;
         if let Some(last) = damage.last_mut().filter(|last| last.offsets.end >= end.offset) {
-            (last.offsets.end, self.size) = (end.offset, last.positions.end);
+            last.offsets.end = end.offset;
+            self.size = last.positions.end;
         }
         self.set_damage(damage);
     }

@@ -70,7 +70,8 @@ impl HeaderIterator {
             let length = (self.end - position).min(HEADER_BUFFER_BYTES as u64) as usize;
             let read = self.file.read_at(&mut self.buffer[..length], position);
             let read = read.map_err(|error| LogError::io("read", format!("{}.log", self.stem), error))?;
-            (self.buffered_at, self.buffered) = (position, read);
+            self.buffered_at = position;
+            self.buffered = read;
         }
         let from = (position - self.buffered_at) as usize;
         Ok(&self.buffer[from..self.buffered])

@@ -53,10 +53,12 @@ impl Segment {
         let base = self.base_offset;
         let end = self.size;
         let is_closed = next.is_some();
-        self.gap_index = match gaps {
-            true if is_closed => GapIndex::open(disk, &self.stem)?,
-            true => GapIndex::load(disk, &self.stem, end)?,
-            false => GapIndex::default(),
+        self.gap_index = if !gaps {
+            GapIndex::default()
+        } else if is_closed {
+            GapIndex::open(disk, &self.stem)?
+        } else {
+            GapIndex::load(disk, &self.stem, end)?
         };
         let offsets = OffsetIndex::open(disk, &self.path("index"), base, is_closed, |last| {
             (1..end).contains(&u64::from(last.position))
@@ -65,7 +67,8 @@ impl Segment {
             last.timestamp >= 0 && next.is_none_or(|next| base.plus(last.relative_offset.into()) < next)
         })?;
         let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
-        (self.offset_index, self.time_index) = (offset_index, time_index);
+        self.offset_index = offset_index;
+        self.time_index = time_index;
         let scanned = self.scan_tail(gaps);
         if is_closed {
             self.recent = VecDeque::new();
