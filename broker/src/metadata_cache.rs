@@ -1,7 +1,8 @@
 //! The metadata cache: fetches the metadata log from the controllers and holds the resulting image.
 //!
 //! The cache contains only committed records and makes no decisions. Handlers read the image and wait for it to reflect
-//! the changes that they requested from the controller. `partitions` receives every image, with its changes, in order.
+//! the changes that they requested from the controller. `replica_manager` receives every image, with its changes,
+//! in order.
 //!
 //! A fetch is a long poll to any controller for the records after the image's offset. If the controllers do not have
 //! the image's offset and term id, they were restored from a backup, and the broker must restart

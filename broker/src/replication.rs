@@ -1,7 +1,7 @@
 //! Replication: followers fetch from leaders, and leaders propose ISR changes to the controller.
 //!
 //! The decisions are made in pure modules: [`truncation`] chooses the truncation offset, and `partition::isr` the ISR.
-//! `partitions` drives this module as it applies metadata changes.
+//! `replica_manager` drives this module as it applies metadata changes.
 //!
 //! # Leader failover
 //!

@@ -209,7 +209,7 @@ impl SharePartitionManager {
         let tp = replica.id();
         let leader_epoch = self.leader_epoch(tp)?;
         if let Some(known) = partitions.get(group_id).and_then(|group| group.get(&tp)) {
-            if Arc::ptr_eq(&known.replica, &replica) {
+            if Arc::ptr_eq(&known.partition, &replica) {
                 return Ok(Some(known.clone()));
             }
             known.close(ErrorCode::NotLeaderOrFollower);

@@ -20,7 +20,7 @@ const BATCH_BYTES_MAX: usize = 100 << 20;
 
 /// The state after replaying the log up to the offset `end`.
 pub(super) struct ReplayedLog<S: CoordinatorShard> {
-    pub replica: Arc<Partition>,
+    pub partition: Arc<Partition>,
     pub loader: S::Loader,
     pub end: Offset,
 }
@@ -49,8 +49,8 @@ pub(super) async fn load<S: CoordinatorShard>(
     load_bytes: usize,
 ) -> Result<ReplayedLog<S>, ShardLoadError> {
     let ShardContext { tp, leader_epoch, .. } = *context;
-    let replica = context.partitions.get(tp).ok_or(ShardLoadError::NotLeader)?;
-    let end = replica.lock()?.log_end_if_leader(leader_epoch).ok_or(ShardLoadError::NotLeader)?;
+    let partition = context.partitions.get(tp).ok_or(ShardLoadError::NotLeader)?;
+    let end = partition.lock()?.log_end_if_leader(leader_epoch).ok_or(ShardLoadError::NotLeader)?;
     let mut loader = S::loader(context);
     let mut reads = 0;
     let mut skipped = 0;
@@ -59,8 +59,8 @@ pub(super) async fn load<S: CoordinatorShard>(
         if buggify!("slow-coordinator-load") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
-        replica.prefetch(DiskWork::InternalRead, offset..end, load_bytes).await;
-        let read = replica.lock()?.read_in_epoch(leader_epoch, offset, load_bytes);
+        partition.prefetch(DiskWork::InternalRead, offset..end, load_bytes).await;
+        let read = partition.lock()?.read_in_epoch(leader_epoch, offset, load_bytes);
         let (slice, generation) = match read {
             Ok(Some(slice)) => slice,
             Ok(None) => break,
@@ -70,7 +70,7 @@ pub(super) async fn load<S: CoordinatorShard>(
                 return Err(ShardLoadError::Unreadable);
             }
         };
-        let checked = replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.read())).await;
+        let checked = partition.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.read())).await;
         match checked {
             Ok((Ok(()), Ok((bytes, next_offset)))) => {
                 offset = next_offset;
@@ -79,7 +79,7 @@ pub(super) async fn load<S: CoordinatorShard>(
             }
             Ok((Err(error), _)) => {
                 // The log was truncated or moved during the read, so the error does not indicate corruption.
-                if !replica.on_read_error(&error, generation) {
+                if !partition.on_read_error(&error, generation) {
                     return Err(ShardLoadError::NotLeader);
                 }
                 tracing::error!(partition = %tp, %error, "{} loading failed: the log is corrupt", S::NAME);
@@ -96,7 +96,7 @@ pub(super) async fn load<S: CoordinatorShard>(
         tracing::warn!(partition = %tp, skipped, "{} skipped undecodable batches or records", S::NAME);
     }
     sometimes!(reads > 1, "coordinator loads its log in several reads");
-    Ok(ReplayedLog { replica, loader, end })
+    Ok(ReplayedLog { partition, loader, end })
 }
 
 /// Replays the batches of one read, and returns how many batches and records cannot be decoded.

@@ -93,7 +93,7 @@ enum ShardState<S: CoordinatorShard> {
 }
 
 struct Active<S: CoordinatorShard> {
-    replica: Arc<Partition>,
+    partition: Arc<Partition>,
     machine: S,
     /// The offset after the last record that was loaded or appended.
     written_end: Offset,
@@ -120,22 +120,22 @@ impl<S: CoordinatorShard> Active<S> {
     }
 
     fn lock_to_write(&self) -> Result<LockGuard<'_, Replica>, ErrorCode> {
-        self.replica.lock_to_write(Patience::UntilLost).map_err(|stalled| error_code_for(stalled.into()))
+        self.partition.lock_to_write(Patience::UntilLost).map_err(|stalled| error_code_for(stalled.into()))
     }
 
     fn check_append(&self, leader_epoch: LeaderEpoch) -> Result<(), AppendRejection> {
-        self.replica.lock()?.check_append_in_epoch(leader_epoch)
+        self.partition.lock()?.check_append_in_epoch(leader_epoch)
     }
 
     /// Returns whether the replica still leads in `leader_epoch`, and has nothing from `end` on.
     fn log_ends_at(&self, leader_epoch: LeaderEpoch, end: Offset) -> bool {
-        self.replica.lock().is_ok_and(|replica| replica.log_end_if_leader(leader_epoch) == Some(end))
+        self.partition.lock().is_ok_and(|replica| replica.log_end_if_leader(leader_epoch) == Some(end))
     }
 
     /// Drops the committed part of the undo log.
     fn trim_undo_log(&mut self, leader_epoch: LeaderEpoch) {
         if !self.undo_log.is_empty()
-            && let Ok(replica) = self.replica.lock()
+            && let Ok(replica) = self.partition.lock()
             && let Some(high_watermark) = replica.high_watermark_if_leader(leader_epoch)
         {
             self.undo_log.drain(..self.undo_log.partition_point(|(end, _)| *end <= high_watermark));
@@ -145,7 +145,7 @@ impl<S: CoordinatorShard> Active<S> {
 
 /// The offset that this leader's high watermark must reach before the result of an operation may be returned.
 pub struct CommitBarrier {
-    replica: Arc<Partition>,
+    partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     end: Offset,
 }
@@ -166,7 +166,7 @@ impl CommitBarrier {
     /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
     pub async fn committed(&self, deadline: Instant) -> Result<(), ErrorCode> {
         let end = runtime::mutated!("coordinator-responds-before-commit", self.end, Offset::ZERO);
-        let wait = match self.replica.lock() {
+        let wait = match self.partition.lock() {
             Ok(mut replica) => replica.wait_committed(self.leader_epoch, end),
             Err(stalled) => Err(stalled.into()),
         };
@@ -212,7 +212,7 @@ impl<S: CoordinatorShard> Shard<S> {
 
     /// Starts serving the replayed state.
     fn activate(&self, replayed: ReplayedLog<S>) -> Result<(), ShardLoadError> {
-        let ReplayedLog { replica, loader, end } = replayed;
+        let ReplayedLog { partition, loader, end } = replayed;
         let mut state = self.state.lock();
         if matches!(*state, ShardState::Closed) {
             return Err(ShardLoadError::NotLeader);
@@ -221,7 +221,7 @@ impl<S: CoordinatorShard> Shard<S> {
         let waiting = SortedMap::new();
         let wakeup_at = None;
         let active = Active {
-            replica,
+            partition,
             machine,
             written_end: end,
             undo_log: VecDeque::new(),
@@ -273,7 +273,7 @@ impl<S: CoordinatorShard> Shard<S> {
         };
         if let Some(before) = first_needed
             && barrier.committed(time::now() + PRUNE_TIMEOUT).await.is_ok()
-            && let Ok(mut replica) = barrier.replica.lock()
+            && let Ok(mut replica) = barrier.partition.lock()
             && let Err(error) = replica.delete_records_in_epoch(barrier.leader_epoch, before)
         {
             tracing::warn!(partition = %self.context.tp, %error, "{} failed to prune its log", S::NAME);
@@ -482,7 +482,7 @@ impl<S: CoordinatorShard> Shard<S> {
 
     fn barrier(&self, active: &Active<S>) -> CommitBarrier {
         let leader_epoch = self.context.leader_epoch;
-        CommitBarrier { replica: active.replica.clone(), leader_epoch, end: active.written_end }
+        CommitBarrier { partition: active.partition.clone(), leader_epoch, end: active.written_end }
     }
 }
 

@@ -48,10 +48,10 @@ fn lookup(
     topic: Result<&TopicImage, ErrorCode>,
     requested: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEnd>, ErrorCode> {
-    let replica = locate::replica(services, topic?, PartitionIndex(requested.partition))?;
+    let partition = locate::replica(services, topic?, PartitionIndex(requested.partition))?;
     let current_leader_epoch =
         (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
-    let replica = replica.lock().map_err(storage_error)?;
+    let replica = partition.lock().map_err(storage_error)?;
     let end = replica.end_offset_for_epoch(current_leader_epoch, LeaderEpoch(requested.leader_epoch));
     end.map_err(|error| error.error_code())
 }

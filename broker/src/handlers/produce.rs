@@ -225,10 +225,11 @@ async fn append(
                 (Some(_), Some(error)) => Some(Err(Rejection::Code(error))),
                 (Some(acks), None) => match validate(&services, image, tp, records, &mut validator).await {
                     Ok((replica, bytes, header)) if header.is_transactional() => {
-                        transactional.append(ValidBatch { replica, bytes, header, acks, position }).await
+                        transactional.append(ValidBatch { partition: replica, bytes, header, acks, position }).await
                     }
                     Ok((replica, bytes, header)) => {
-                        Some(append_batch(&services, ValidBatch { replica, bytes, header, acks, position }).await)
+                        let batch = ValidBatch { partition: replica, bytes, header, acks, position };
+                        Some(append_batch(&services, batch).await)
                     }
                     Err(rejection) => Some(Err(rejection)),
                 },
@@ -269,20 +270,20 @@ async fn append(
 
 /// Appends a batch that is not transactional.
 async fn append_batch(services: &Services, batch: ValidBatch) -> Result<LogAppendResult, Rejection> {
-    let ValidBatch { replica, mut bytes, header, acks, .. } = batch;
-    let isolated_from = services.partitions.has_several_directories().then(|| replica.clone());
+    let ValidBatch { partition, mut bytes, header, acks, .. } = batch;
+    let isolated_from = services.partitions.has_several_directories().then(|| partition.clone());
     let append = async move {
         let mut append = |leader: &mut Replica| leader.append_as_leader(&mut bytes, &[header], acks);
-        let mut appended = replica.append_when_ready(&mut append).await;
+        let mut appended = partition.append_when_ready(&mut append).await;
         let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
-        let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch(&header)).await;
+        let leads_now = is_not_leader && Box::pin(partition.wait_for_next_epoch(&header)).await;
         if mutated!("new-epoch-rejects-produce", leads_now, false) {
-            appended = replica.append_when_ready(append).await;
+            appended = partition.append_when_ready(append).await;
         }
         if matches!(appended, Err(AppendError::Rejected(AppendRejection::Stalled | AppendRejection::Frozen))) {
-            replica.expect_retry_after_stall(&header);
+            partition.expect_retry_after_stall(&header);
         }
-        appended.inspect_err(|_| replica.traffic().failed_produces.add(1))
+        appended.inspect_err(|_| partition.traffic().failed_produces.add(1))
     };
     isolate(isolated_from, header, append).await?.map_err(Rejection::Append)
 }

@@ -34,7 +34,7 @@ pub(super) fn handle(
 fn producers(services: &Services, request: &ProducerSnapshotRequest) -> Result<ProducerState, ErrorCode> {
     let image = services.metadata.image();
     let topic = TopicRef::Id(request.partition.topic_id).find(&image)?;
-    let replica = locate::replica(services, topic, request.partition.partition)?;
-    let replica = replica.lock().map_err(storage_error)?;
+    let partition = locate::replica(services, topic, request.partition.partition)?;
+    let replica = partition.lock().map_err(storage_error)?;
     replica.committed_producers_below(request.current_leader_epoch, request.offset).map_err(|error| error.error_code())
 }

@@ -1,6 +1,6 @@
 //! The replica fetcher manager: assigns each followed partition to the fetcher of its leader, one fetcher per leader.
 //!
-//! This module only applies the changes that `partitions` sends. It stops a fetcher that has no partitions left.
+//! This module only applies the changes that `replica_manager` sends. It stops a fetcher that has no partitions left.
 
 use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
 use crate::inter_broker::InterBrokerClient;

@@ -229,9 +229,9 @@ impl SharePersister {
             let call = OffsetCall { topic: topic_name(&topic.name), partition: tp.partition, bound };
             return while_leader(&self.metadata, tp, leader, self.leaders.call(&image, (leader, None), call)).await?;
         }
-        let replica = self.coordinator.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let partition = self.coordinator.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let origin = LookupOrigin::Client(IsolationLevel::ReadUncommitted);
-        let replica = replica.lock_unless_stalled().map_err(storage_error)?;
+        let replica = partition.lock_unless_stalled().map_err(storage_error)?;
         let listed = match bound {
             LogBound::Start => replica.list_earliest(None, origin),
             LogBound::HighWatermark => replica.list_latest(None, origin),

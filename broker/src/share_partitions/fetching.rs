@@ -56,7 +56,7 @@ impl SharePartition {
             return Ok(None);
         }
         let Some(state) = &mut delivery.state else { return Ok(None) };
-        let summary = self.replica.summary();
+        let summary = self.partition.summary();
         let deleted = state.archive_deleted(summary.log_start_offset);
         let offsets = state.offsets_to_fetch(records_max);
         if !deleted.is_empty() {
@@ -69,7 +69,7 @@ impl SharePartition {
             (IsolationLevel::ReadUncommitted, summary.high_watermark)
         };
         // A replica whose disk has timed out may never publish another summary.
-        let is_serving = summary.is_leader && !self.replica.disk().has_timed_out();
+        let is_serving = summary.is_leader && !self.partition.disk().has_timed_out();
         Ok(offsets.map(|offsets| NextRead {
             position: FetchPosition {
                 current_leader_epoch: None,
@@ -92,7 +92,7 @@ impl SharePartition {
         delivery.delayed_fetches.push(Arc::downgrade(wait));
         drop(delivery);
         let Ok(Some(read)) = self.next_read(member_id, 1) else { return };
-        match self.replica.lock_unless_busy() {
+        match self.partition.lock_unless_busy() {
             Ok(mut replica) => replica.delay_fetch(wait, &read.position, &read.reader, read.max_offset),
             Err(_) => wait.notify(),
         }
@@ -100,11 +100,11 @@ impl SharePartition {
 
     /// Locates records, and loads what that needs into the page cache. Returns `None` if the caller should try again.
     async fn locate(&self, read: &NextRead, limits: FetchLimits) -> Result<Option<LogReadResult>, ErrorCode> {
-        let replica = &self.replica;
+        let partition = &self.partition;
         for attempt in [FetchAttempt::First, FetchAttempt::Prefetched, FetchAttempt::Blocking] {
-            let fetched = match replica.lock_unless_busy() {
+            let fetched = match partition.lock_unless_busy() {
                 Ok(mut leader) => leader.fetch(&read.position, &read.reader, limits, attempt),
-                Err(_) if replica.is_responsive() => break,
+                Err(_) if partition.is_responsive() => break,
                 Err(stalled) => return Err(storage_error(stalled)),
             };
             match fetched.map_err(|error| error.error_code()) {
@@ -112,8 +112,8 @@ impl SharePartition {
                 // leadership, the share partition is about to end.
                 Err(ErrorCode::OffsetOutOfRange | ErrorCode::NotLeaderOrFollower) => break,
                 Ok(LogReadResult { uncached_bytes: Some(bytes), max_offset, .. }) => {
-                    let prefetch = replica.prefetch(DiskWork::Read, read.offsets.start..max_offset, bytes);
-                    Box::pin(replica.until_stalled(prefetch)).await.ok_or(ErrorCode::KafkaStorageError)?;
+                    let prefetch = partition.prefetch(DiskWork::Read, read.offsets.start..max_offset, bytes);
+                    Box::pin(partition.until_stalled(prefetch)).await.ok_or(ErrorCode::KafkaStorageError)?;
                 }
                 fetched => return fetched.map(Some),
             }
@@ -146,16 +146,16 @@ impl SharePartition {
         limits: ShareFetchLimits,
     ) -> Result<SharedRecords, ErrorCode> {
         let _turn = self.fetch_turn.lock().await;
-        let replica = &self.replica;
+        let partition = &self.partition;
         let read = self.next_read(member_id, limits.records.records_max)?;
         let Some(read) = read.filter(|read| !read.is_at_end) else {
             return Ok(SharedRecords::None);
         };
         let bytes = FetchLimits { bytes_max: limits.bytes.bytes_max.min(PARTITION_BYTES_MAX), ..limits.bytes };
         let Some(mut fetched) = self.locate(&read, bytes).await? else { return Ok(SharedRecords::Retry) };
-        let headers = replica.until_stalled(replica.verify_until(read.offsets.end, &mut fetched)).await;
+        let headers = partition.until_stalled(partition.verify_until(read.offsets.end, &mut fetched)).await;
         let headers = headers.ok_or(ErrorCode::KafkaStorageError)?.map_err(|error| error.error_code())?;
-        if !replica.pin(&mut fetched) {
+        if !partition.pin(&mut fetched) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let Some(records) = fetched.records else { return Ok(SharedRecords::None) };
@@ -165,7 +165,7 @@ impl SharePartition {
         let size = |headers: &[BatchHeader]| headers.iter().map(|header| header.size() as u64).sum::<u64>();
         let start = size(&headers[..headers.partition_point(|header| header.last_offset() < first.first_offset)]);
         let end = size(&headers[..headers.partition_point(|header| header.base_offset <= last.last_offset)]);
-        replica.traffic().bytes_out.add(end - start);
+        partition.traffic().bytes_out.add(end - start);
         let slice = FileSlice { position: records.slice.position + start, length: end - start, ..records.slice };
         Ok(SharedRecords::Acquired(slice, acquired))
     }

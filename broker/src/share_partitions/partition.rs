@@ -26,7 +26,7 @@ pub(crate) struct SharePartition {
     pub(super) key: SharePartitionKey,
     /// The leader epoch in which the share partition started, and in which it reads and writes its state.
     pub(super) leader_epoch: LeaderEpoch,
-    pub(super) replica: Arc<Partition>,
+    pub(super) partition: Arc<Partition>,
     pub(super) metrics: Arc<DeliveryMetrics>,
     /// Held from the choice of offsets to their acquisition, so that members do not read the same records for nothing.
     pub(super) fetch_turn: AsyncMutex<()>,
@@ -121,7 +121,7 @@ impl SharePartition {
     pub(super) fn new(
         manager: &SharePartitionManager,
         group_id: &str,
-        replica: Arc<Partition>,
+        partition: Arc<Partition>,
         leader_epoch: LeaderEpoch,
     ) -> Self {
         let image = manager.metadata.image();
@@ -141,9 +141,9 @@ impl SharePartition {
             alarm: MonotonicMillis(0),
         };
         Self {
-            key: SharePartitionKey { group_id: group_id.to_owned(), tp: replica.id() },
+            key: SharePartitionKey { group_id: group_id.to_owned(), tp: partition.id() },
             leader_epoch,
-            replica,
+            partition,
             metrics: manager.metrics.clone(),
             fetch_turn: AsyncMutex::new(()),
             store_due: Notify::new(),

@@ -96,7 +96,7 @@ impl SharePartition {
                 write.start_offset
             }
         };
-        let log_end_offset = self.replica.lock_unless_stalled().ok().map(|replica| replica.state().log_end_offset());
+        let log_end_offset = self.partition.lock_unless_stalled().ok().map(|replica| replica.state().log_end_offset());
         let delivery = &mut *self.lock();
         delivery.error.map_or(Ok(()), Err)?;
         let state = SharePartitionState::load(delivery.delivery_config(), start_offset, &batches);
@@ -129,7 +129,7 @@ impl SharePartition {
         let mut offset = None;
         let origin = LookupOrigin::Client(IsolationLevel::ReadUncommitted);
         for spec in specs {
-            let listed = self.replica.list_offset(None, spec, origin).await;
+            let listed = self.partition.list_offset(None, spec, origin).await;
             offset = listed.map_err(|error| error.error_code())?.map(|listed| listed.offset).or(offset);
         }
         offset.ok_or(ErrorCode::OffsetNotAvailable)

@@ -43,7 +43,7 @@ impl<S: TransactionalShard> Shard<S> {
     /// # Errors
     /// If the shard cannot write now, as [`Self::execute_write`].
     pub fn writable_replica(&self) -> Result<Arc<Partition>, ErrorCode> {
-        Ok(self.require_writable(&mut *self.lock()?)?.replica.clone())
+        Ok(self.require_writable(&mut *self.lock()?)?.partition.clone())
     }
 
     /// Like [`Self::execute_write`], for an operation whose records belong to the transaction of `producer`.

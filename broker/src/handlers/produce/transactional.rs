@@ -23,7 +23,7 @@ use std::{sync::Arc, time::Duration};
 
 /// A validated batch with its leader replica.
 pub(super) struct ValidBatch {
-    pub replica: Arc<Partition>,
+    pub partition: Arc<Partition>,
     pub bytes: BytesMut,
     pub header: BatchHeader,
     pub acks: Acks,
@@ -97,7 +97,7 @@ impl TransactionalAppends {
         }
         let mut outcomes = Vec::new();
         while !batches.is_empty() {
-            let replicas: Vec<_> = batches.iter().map(|batch| batch.replica.clone()).collect();
+            let replicas: Vec<_> = batches.iter().map(|batch| batch.partition.clone()).collect();
             for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {
                 let position = batch.position;
                 let outcome = match guard {
@@ -123,19 +123,19 @@ impl TransactionalAppends {
     async fn try_append(&mut self, mut batch: ValidBatch, mut guard: Option<VerificationGuard>) -> Outcome {
         let version = self.operation.version();
         let header = batch.header;
-        let isolated_from = self.has_several_directories.then(|| batch.replica.clone());
+        let isolated_from = self.has_several_directories.then(|| batch.partition.clone());
         let append = async move {
-            let ValidBatch { replica, bytes, header, acks, .. } = &mut batch;
+            let ValidBatch { partition, bytes, header, acks, .. } = &mut batch;
             let append =
                 |leader: &mut Replica| leader.append_transactional(bytes, *header, *acks, version, guard.as_ref());
-            let mut appended = replica.append_when_ready(append).await;
+            let mut appended = partition.append_when_ready(append).await;
             let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
-            let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch(header)).await;
+            let leads_now = is_not_leader && Box::pin(partition.wait_for_next_epoch(header)).await;
             if mutated!("new-epoch-rejects-produce", leads_now, false) {
                 // A guard holds for one leader epoch, so the batch may need another verification.
                 guard = None;
                 let append = |leader: &mut Replica| leader.append_transactional(bytes, *header, *acks, version, None);
-                appended = replica.append_when_ready(append).await;
+                appended = partition.append_when_ready(append).await;
             }
             (batch, appended, guard.is_some())
         };
@@ -166,13 +166,13 @@ impl TransactionalAppends {
 
 impl ValidBatch {
     fn on_rejected(&self, error: ErrorCode) {
-        self.replica.traffic().failed_produces.add(1);
+        self.partition.traffic().failed_produces.add(1);
         if !error.is_retriable() {
             return;
         }
-        match self.replica.lock_unless_stalled() {
+        match self.partition.lock_unless_stalled() {
             Ok(mut replica) => replica.expect_retry(&self.header),
-            Err(_) => self.replica.expect_retry_after_stall(&self.header),
+            Err(_) => self.partition.expect_retry_after_stall(&self.header),
         }
     }
 }
