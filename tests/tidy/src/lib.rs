@@ -24,3 +24,4 @@ mod modules;
 mod quoted_paths;
 mod skipped_tests;
 mod style;
+mod verdicts;

@@ -58,6 +58,17 @@ impl Default for Fixture {
     }
 }
 
+/// Asserts that a check has found the violation that the test is about, and has not failed for another reason.
+///
+/// `expected` is a phrase of its message that the other violations of the invariant do not have.
+#[track_caller]
+pub fn assert_violation(verdict: Result<(), String>, expected: &str) {
+    match verdict {
+        Ok(()) => panic!("expected the violation '{expected}', but the check passed"),
+        Err(found) => assert!(found.contains(expected), "expected the violation '{expected}', but found: {found}"),
+    }
+}
+
 /// Returns `orders-0`, the partition that most tests use.
 pub fn orders() -> TopicPartition {
     named_partition().by_id()

@@ -169,7 +169,7 @@ impl Compactions {
 
 #[cfg(test)]
 mod tests {
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
     use storage::event::{AppendOrigin, BatchKind, CleanedBatch, LogEvent};
 
@@ -183,8 +183,11 @@ mod tests {
         fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches })
     }
 
-    fn matches_committed(mut fixture: Fixture, broker: i32) -> bool {
-        fixture.ledger.matches_committed(BrokerId(broker), orders(), Offset(4)).is_ok()
+    fn matches_committed(mut fixture: Fixture, broker: i32) -> Result<(), String> {
+        fixture
+            .ledger
+            .matches_committed(BrokerId(broker), orders(), Offset(4))
+            .map_err(|divergence| divergence.to_string())
     }
 
     #[test]
@@ -194,11 +197,11 @@ mod tests {
                 |fixture: Fixture, (at, crc): &(i64, u32)| fixture.append(2, *at, 1, *crc, AppendOrigin::Follower);
             matches_committed(batches.iter().fold(compacted_leader(), append), 2)
         };
-        assert!(matches_committed(compacted_leader(), 1));
-        assert!(copy(&[(0, 0), (1, 1), (2, 2), (3, 3)]));
-        assert!(copy(&[(0, 0), (2, 77), (3, 3)]));
-        assert!(!copy(&[(0, 0), (2, 78), (3, 3)]));
-        assert!(!copy(&[(0, 0), (3, 3)]));
+        assert_eq!(matches_committed(compacted_leader(), 1), Ok(()));
+        assert_eq!(copy(&[(0, 0), (1, 1), (2, 2), (3, 3)]), Ok(()));
+        assert_eq!(copy(&[(0, 0), (2, 77), (3, 3)]), Ok(()));
+        assert_violation(copy(&[(0, 0), (2, 78), (3, 3)]), "at offset 2 instead of 00000002");
+        assert_violation(copy(&[(0, 0), (3, 3)]), "no batch at offset 2");
     }
 
     #[test]

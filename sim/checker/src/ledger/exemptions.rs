@@ -110,6 +110,7 @@ impl ExemptionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::invariants::fixture::assert_violation;
     use crate::ledger::Ledger;
     use history::outcomes::{Measurements, Outcomes};
 
@@ -120,12 +121,13 @@ mod tests {
             let outcomes = Outcomes { lost: Some(0), torn: Some(torn), ..Outcomes::default() };
             Measurements { outcomes, ..Measurements::default() }
         };
-        assert!(ledger.excuses().check_accounting(&outcomes(0)).is_ok());
+        assert_eq!(ledger.excuses().check_accounting(&outcomes(0)), Ok(()));
         ledger.exemptions.excuse_harm(&[OutcomeName::Lost, OutcomeName::Torn]);
-        assert!(
-            ledger.excuses().check_accounting(&outcomes(0)).is_err()
-                && ledger.excuses().check_accounting(&outcomes(1)).is_ok()
+        assert_violation(
+            ledger.excuses().check_accounting(&outcomes(0)),
+            "none of these outcomes shows it: lost, torn",
         );
+        assert_eq!(ledger.excuses().check_accounting(&outcomes(1)), Ok(()));
     }
 
     #[test]

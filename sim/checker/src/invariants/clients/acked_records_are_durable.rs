@@ -58,15 +58,18 @@ mod tests {
     use super::*;
     use crate::{
         event::ClientEvent,
-        invariants::fixture::{Fixture, named_partition, tag},
+        invariants::fixture::{Fixture, assert_violation, named_partition, tag},
     };
 
     #[test]
     fn check_fails_when_drain_misses_acknowledged_record() {
         let end = RunEnd { drained: true, ..RunEnd::default() };
         let fixture = || Fixture::new(INVARIANT).acknowledged(1, 5).acknowledged(2, 6);
-        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).end(&end).is_ok());
-        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, 0).end(&end).is_err());
+        assert_eq!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).end(&end), Ok(()));
+        assert_violation(
+            fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, 0).end(&end),
+            "acknowledged at orders-0 offset 6 but is lost",
+        );
     }
 
     #[test]
@@ -76,9 +79,9 @@ mod tests {
             let event = ClientEvent::SendAcknowledged { to: named_partition(), tag: tag(1), offset: None, safe };
             Fixture::new(INVARIANT).invoked(1).client(event)
         };
-        assert!(acknowledged(true).end(&end).is_err());
-        assert!(acknowledged(true).polled(1, 5, ClientEvent::DRAIN).end(&end).is_ok());
-        assert!(acknowledged(false).end(&end).is_ok());
+        assert_violation(acknowledged(true).end(&end), "acknowledged at orders-0 but is lost");
+        assert_eq!(acknowledged(true).polled(1, 5, ClientEvent::DRAIN).end(&end), Ok(()));
+        assert_eq!(acknowledged(false).end(&end), Ok(()));
     }
 
     #[test]
@@ -86,7 +89,7 @@ mod tests {
         let end = RunEnd { drained: true, ..RunEnd::default() };
         let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(1), safe: false, keyed: None };
         let fixture = || Fixture::new(INVARIANT).client(sent.clone()).acknowledged(1, 5);
-        assert!(fixture().end(&end).is_err());
-        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).end(&end).is_ok());
+        assert_violation(fixture().end(&end), "acknowledged at orders-0 offset 5 but is lost");
+        assert_eq!(fixture().polled(1, 5, ClientEvent::DRAIN).end(&end), Ok(()));
     }
 }

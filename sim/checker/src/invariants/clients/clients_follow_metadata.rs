@@ -116,7 +116,7 @@ impl Check for ClientsFollowMetadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, fetch, list_offsets, orders, topic_metadata};
+    use crate::invariants::fixture::{Fixture, assert_violation, fetch, list_offsets, orders, topic_metadata};
     use metadata::record::Record;
     use uuid::Uuid;
 
@@ -132,7 +132,7 @@ mod tests {
             let fixture = (0..stale_responses).fold(fixture, |fixture, _| fixture.exchange(2, topic_metadata(old, 1)));
             fixture.exchange(1, fetch(old)).verdict
         };
-        assert!(verdict(1).is_err());
+        assert_violation(verdict(1), "has the id of a deleted orders again");
         assert_eq!(verdict(3), Ok(()));
     }
 
@@ -144,6 +144,6 @@ mod tests {
             (0..seconds).fold(Fixture::new(INVARIANT).cluster().lead(1, 0, 0), ask).verdict
         };
         assert_eq!(verdict(9), Ok(()));
-        assert!(verdict(13).is_err());
+        assert_violation(verdict(13), "has got NOT_LEADER_OR_FOLLOWER for orders-0 for 10 s");
     }
 }

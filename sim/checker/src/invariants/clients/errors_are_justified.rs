@@ -80,8 +80,9 @@ mod tests {
     use crate::{
         event::ClusterEvent,
         invariants::fixture::{
-            Fixture, assignment, classic_heartbeat, classic_join, classic_sync, consumer_join, elected, in_sync,
-            init_producer_id, list_groups, list_offsets, orders, producer, transaction, unknown_member,
+            Fixture, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync, consumer_join,
+            elected, in_sync, init_producer_id, list_groups, list_offsets, orders, producer, transaction,
+            unknown_member,
         },
         time::SECOND,
     };
@@ -98,17 +99,20 @@ mod tests {
     #[test]
     fn check_fails_when_code_is_never_justified() {
         assert_eq!(leading().exchange(1, list_offsets(ErrorCode::None, 0)).verdict, Ok(()));
-        assert!(leading().exchange(2, list_offsets(ErrorCode::UnknownServerError, 0)).verdict.is_err());
+        assert_violation(
+            leading().exchange(2, list_offsets(ErrorCode::UnknownServerError, 0)).verdict,
+            "got UNKNOWN_SERVER_ERROR",
+        );
     }
 
     #[test]
     fn check_allows_not_leader_only_from_follower_or_disturbed_leader() {
         let not_leader = || list_offsets(ErrorCode::NotLeaderOrFollower, -1);
-        assert!(leading().exchange(1, not_leader()).verdict.is_err());
+        assert_violation(leading().exchange(1, not_leader()).verdict, "got NOT_LEADER_OR_FOLLOWER");
         assert_eq!(leading().exchange(2, not_leader()).verdict, Ok(()));
         let crashed = |broker| leading().inject(ClusterEvent::Crashed { broker, power: false });
         assert_eq!(crashed(1).exchange(1, not_leader()).verdict, Ok(()));
-        assert!(crashed(3).exchange(1, not_leader()).verdict.is_err());
+        assert_violation(crashed(3).exchange(1, not_leader()).verdict, "got NOT_LEADER_OR_FOLLOWER");
     }
 
     #[test]
@@ -125,7 +129,8 @@ mod tests {
                 .exchange(1, list_offsets(ErrorCode::NotLeaderOrFollower, -1))
                 .verdict
         };
-        assert!(verdict(0).is_ok() && verdict(5).is_err());
+        assert_eq!(verdict(0), Ok(()));
+        assert_violation(verdict(5), "got NOT_LEADER_OR_FOLLOWER");
     }
 
     #[test]
@@ -138,14 +143,14 @@ mod tests {
             fixture.lead(2, 1, 0).high_watermark(2, 1, 0, &[1, 2, 3], &[1, 2, 3]).replica(3, published()).wait(5)
         };
         assert_eq!(replaced().exchange(1, too_few()).verdict, Ok(()));
-        assert!(replaced().exchange(3, too_few()).verdict.is_err());
+        assert_violation(replaced().exchange(3, too_few()).verdict, "got NOT_ENOUGH_REPLICAS_AFTER_APPEND");
     }
 
     #[test]
     fn check_allows_loading_from_election_until_coordinator_has_loaded() {
         let fixture = || Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).wait(5);
         let loading = || list_groups(ErrorCode::CoordinatorLoadInProgress);
-        assert!(fixture().exchange(2, loading()).verdict.is_err());
+        assert_violation(fixture().exchange(2, loading()).verdict, "got COORDINATOR_LOAD_IN_PROGRESS");
         let mut election = elected(2, None);
         if let metadata::record::Record::PartitionChange { topic_id, .. } = &mut election {
             *topic_id = fixture().ledger.metadata.image.topic_by_name(OFFSETS_TOPIC).unwrap().id;
@@ -162,7 +167,7 @@ mod tests {
             fixture.wait(5).exchange(1, init_producer_id(ErrorCode::ConcurrentTransactions)).verdict
         };
         assert_eq!(verdict(TransactionState::PrepareAbort), Ok(()));
-        assert!(verdict(TransactionState::CompleteAbort).is_err());
+        assert_violation(verdict(TransactionState::CompleteAbort), "got CONCURRENT_TRANSACTIONS");
     }
 
     #[test]
@@ -175,8 +180,10 @@ mod tests {
             confirmed.exchange(1, classic_heartbeat(ErrorCode::UnknownMemberId)).verdict
         };
         assert_eq!(verdict(joined(2), 2), Ok(()));
-        assert!(verdict(joined(2).exchange(2, classic_sync("a")), 2).is_err(), "the member is in the log");
-        assert!(verdict(joined(1), 1).is_err(), "the coordinator has not changed");
+        // The member is in the log.
+        assert_violation(verdict(joined(2).exchange(2, classic_sync("a")), 2), "got UNKNOWN_MEMBER_ID");
+        // The coordinator has not changed.
+        assert_violation(verdict(joined(1), 1), "got UNKNOWN_MEMBER_ID");
     }
 
     #[test]
@@ -196,8 +203,13 @@ mod tests {
         let removal = || Record::CurrentAssignment { group: "readers".into(), member: "a".into(), value: None };
         let rejoining = || joining().groups(1, 0, vec![removal(), stable(3)]);
         assert_eq!(rejoining().exchange(1, unknown_member(1)).verdict, Ok(()));
-        assert!(rejoining().exchange(1, unknown_member(0)).verdict.is_err(), "a join is never unknown");
-        assert!(rejoining().exchange(1, consumer_join(3)).exchange(1, unknown_member(3)).verdict.is_err());
-        assert!(joining().exchange(1, unknown_member(1)).verdict.is_err(), "the member was not removed");
+        // A join is never unknown.
+        assert_violation(rejoining().exchange(1, unknown_member(0)).verdict, "got UNKNOWN_MEMBER_ID");
+        assert_violation(
+            rejoining().exchange(1, consumer_join(3)).exchange(1, unknown_member(3)).verdict,
+            "got UNKNOWN_MEMBER_ID",
+        );
+        // The member was not removed.
+        assert_violation(joining().exchange(1, unknown_member(1)).verdict, "got UNKNOWN_MEMBER_ID");
     }
 }

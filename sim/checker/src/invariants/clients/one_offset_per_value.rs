@@ -36,12 +36,12 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_record_appears_at_two_offsets() {
         let fixture = || Fixture::new(INVARIANT).invoked(1).acknowledged(1, 5);
-        assert!(fixture().polled(1, 5, 0).verdict.is_ok());
-        assert!(fixture().polled(1, 6, 0).verdict.is_err());
+        assert_eq!(fixture().polled(1, 5, 0).verdict, Ok(()));
+        assert_violation(fixture().polled(1, 6, 0).verdict, "at orders-0 offset 5 and at orders-0 offset 6");
     }
 }

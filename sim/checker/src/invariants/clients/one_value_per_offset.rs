@@ -60,12 +60,15 @@ impl Check for OneValuePerOffset {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, named_partition};
+    use crate::invariants::fixture::{Fixture, assert_violation, named_partition};
 
     #[test]
     fn check_fails_when_offset_has_two_records() {
-        assert!(Fixture::new(INVARIANT).acknowledged(1, 5).polled(1, 5, 0).verdict.is_ok());
-        assert!(Fixture::new(INVARIANT).acknowledged(1, 5).polled(2, 5, 0).verdict.is_err());
+        assert_eq!(Fixture::new(INVARIANT).acknowledged(1, 5).polled(1, 5, 0).verdict, Ok(()));
+        assert_violation(
+            Fixture::new(INVARIANT).acknowledged(1, 5).polled(2, 5, 0).verdict,
+            "offset 5 was 1:1, now it is 1:2",
+        );
     }
 
     #[test]
@@ -74,7 +77,7 @@ mod tests {
             let foreign = ClientEvent::PolledForeign { from: named_partition(), offset: Offset(offset), reader: 0 };
             Fixture::new(INVARIANT).acknowledged(1, 5).client(foreign).verdict
         };
-        assert!(polled(6).is_ok());
-        assert!(polled(5).is_err());
+        assert_eq!(polled(6), Ok(()));
+        assert_violation(polled(5), "offset 5 was 1:1, now it is a record without a tag");
     }
 }

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::{
         event::{TransactionAction, TransactionEvent},
-        invariants::fixture::{Fixture, orders, producer},
+        invariants::fixture::{Fixture, assert_violation, orders, producer},
     };
     use protocol::transaction::TransactionResult;
     use storage::event::LogEvent;
@@ -87,9 +87,9 @@ mod tests {
     #[test]
     fn check_fails_when_poll_skips_or_repeats_record() {
         let fixture = || Fixture::new(INVARIANT).cluster().polled(1, 0, 7);
-        assert!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
-        assert!(fixture().polled(3, 2, 7).verdict.is_err());
-        assert!(fixture().polled(1, 0, 7).verdict.is_err());
+        assert_eq!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict, Ok(()));
+        assert_violation(fixture().polled(3, 2, 7).verdict, "expected offset 1 but received 2");
+        assert_violation(fixture().polled(1, 0, 7).verdict, "expected offset 1 but received 0");
     }
 
     #[test]
@@ -101,7 +101,7 @@ mod tests {
             fixture.marker(producer(1, 0), result).truncate(1, 3, 2).elect_uncleanly(1, 1, 2).polled(1, 1, 8).verdict
         };
         assert_eq!(verdict(TransactionResult::Abort), Ok(()));
-        assert!(verdict(TransactionResult::Commit).is_err());
+        assert_violation(verdict(TransactionResult::Commit), "expected offset 0 but received 1");
     }
 
     #[test]
@@ -114,10 +114,10 @@ mod tests {
             let fixture = if offset > 0 { fixture } else { fixture.polled(1, 0, reader) };
             fixture.polled(2, 2, reader).verdict
         };
-        assert!(first_read(TransactionResult::Abort, 7, 0).is_ok());
-        assert!(first_read(TransactionResult::Abort, 7, 2).is_err());
-        assert!(first_read(TransactionResult::Abort, 8, 2).is_ok());
-        assert!(first_read(TransactionResult::Commit, 8, 2).is_err());
+        assert_eq!(first_read(TransactionResult::Abort, 7, 0), Ok(()));
+        assert_violation(first_read(TransactionResult::Abort, 7, 2), "expected offset 0 but received 2");
+        assert_eq!(first_read(TransactionResult::Abort, 8, 2), Ok(()));
+        assert_violation(first_read(TransactionResult::Commit, 8, 2), "expected offset 0 but received 2");
     }
 
     #[test]
@@ -130,16 +130,16 @@ mod tests {
             };
             (1..).zip(kept).fold(polled, lose).polled(1, 2, 7).polled(1, 1, 7)
         };
-        assert!(after(&[1]).verdict.is_err());
+        assert_violation(after(&[1]).verdict, "expected offset 3 but received 1");
         assert_eq!(after(&[2, 1]).verdict, Ok(()));
-        assert!(after(&[2, 1]).polled(1, 0, 7).verdict.is_err());
+        assert_violation(after(&[2, 1]).polled(1, 0, 7).verdict, "expected offset 2 but received 0");
     }
 
     #[test]
     fn check_allows_skipping_only_deleted_records() {
         let deleted = || LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 };
         let fixture = || Fixture::new(INVARIANT).cluster().polled(1, 0, 7).log(1, deleted());
-        assert!(fixture().polled(4, 3, 7).verdict.is_ok());
-        assert!(fixture().polled(5, 4, 7).verdict.is_err());
+        assert_eq!(fixture().polled(4, 3, 7).verdict, Ok(()));
+        assert_violation(fixture().polled(5, 4, 7).verdict, "expected offset 1 but received 4");
     }
 }

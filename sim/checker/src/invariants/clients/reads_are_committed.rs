@@ -38,7 +38,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected};
+    use crate::invariants::fixture::{Fixture, assert_violation, elected};
     use metadata::record::LeaderRecoveryState;
     use storage::event::AppendOrigin;
 
@@ -48,8 +48,8 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
             fixture.append(1, 1, 0, 8, AppendOrigin::Leader).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
         };
-        assert!(fixture().polled(1, 0, 0).verdict.is_ok());
-        assert!(fixture().polled(2, 1, 0).verdict.is_err());
+        assert_eq!(fixture().polled(1, 0, 0).verdict, Ok(()));
+        assert_violation(fixture().polled(2, 1, 0).verdict, "only offsets below 1 are committed");
     }
 
     #[test]
@@ -61,14 +61,14 @@ mod tests {
                 .record(elected(2, Some(LeaderRecoveryState::Recovering)));
             fixture.lead(2, 1, 0).wait(seconds).polled(1, 0, reader).verdict
         };
-        assert!(reads_after(50, 0).is_ok());
-        assert!(reads_after(70, 0).is_err());
-        assert!(reads_after(1, ClientEvent::DRAIN).is_err());
+        assert_eq!(reads_after(50, 0), Ok(()));
+        assert_violation(reads_after(70, 0), "only offsets below 0 are committed");
+        assert_violation(reads_after(1, ClientEvent::DRAIN), "only offsets below 0 are committed");
     }
 
     #[test]
     fn check_fails_when_partition_without_committed_records_is_read() {
         let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
-        assert!(fixture.polled(1, 0, 0).verdict.is_err());
+        assert_violation(fixture.polled(1, 0, 0).verdict, "only offsets below 0 are committed");
     }
 }

@@ -32,21 +32,21 @@ mod tests {
     use super::*;
     use crate::{
         event::NamedPartition,
-        invariants::fixture::{Fixture, named_partition, tag},
+        invariants::fixture::{Fixture, assert_violation, named_partition, tag},
     };
 
     #[test]
     fn check_fails_when_read_record_was_never_sent() {
         let fixture = || Fixture::new(INVARIANT).invoked(1);
-        assert!(fixture().polled(1, 5, 0).verdict.is_ok());
-        assert!(fixture().polled(2, 5, 0).verdict.is_err());
+        assert_eq!(fixture().polled(1, 5, 0).verdict, Ok(()));
+        assert_violation(fixture().polled(2, 5, 0).verdict, "at 5, but was never sent");
     }
 
     #[test]
     fn check_fails_when_record_was_sent_to_another_partition() {
         let elsewhere = NamedPartition { topic: "elsewhere".into(), ..named_partition() };
         let sent = ClientEvent::SendInvoked { to: elsewhere, tag: tag(1), safe: true, keyed: None };
-        assert!(Fixture::new(INVARIANT).client(sent).polled(1, 5, 0).verdict.is_err());
+        assert_violation(Fixture::new(INVARIANT).client(sent).polled(1, 5, 0).verdict, "was sent to elsewhere-0");
     }
 
     #[test]
@@ -59,7 +59,8 @@ mod tests {
             let reader = 0;
             fixture.client(ClientEvent::PolledForeign { from, offset, reader }).verdict
         };
-        assert!(reads(Some(["orders".to_owned()].into())).is_ok() && reads(None).is_ok());
-        assert!(reads(Some(["fleeting".to_owned()].into())).is_err());
+        assert_eq!(reads(Some(["orders".to_owned()].into())), Ok(()));
+        assert_eq!(reads(None), Ok(()));
+        assert_violation(reads(Some(["fleeting".to_owned()].into())), "an untagged record was read");
     }
 }

@@ -64,13 +64,13 @@ impl Check for RealTimeOrder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, named_partition, tag};
+    use crate::invariants::fixture::{Fixture, assert_violation, named_partition, tag};
 
     #[test]
     fn check_fails_when_later_record_gets_lower_offset() {
         let fixture = || Fixture::new(INVARIANT).invoked(1).acknowledged(1, 5).invoked(2);
-        assert!(fixture().acknowledged(2, 6).verdict.is_ok());
-        assert!(fixture().acknowledged(2, 4).verdict.is_err());
+        assert_eq!(fixture().acknowledged(2, 6).verdict, Ok(()));
+        assert_violation(fixture().acknowledged(2, 4).verdict, "before 1:2 was sent, but 1:2 is at offset 4");
     }
 
     #[test]
@@ -78,6 +78,6 @@ mod tests {
         let to = NamedPartition { topic_id: TopicId::ZERO, ..named_partition() };
         let invoked = ClientEvent::SendInvoked { to, tag: tag(2), safe: true, keyed: None };
         let fixture = Fixture::new(INVARIANT).cluster().invoked(1).acknowledged(1, 5).client(invoked);
-        assert!(fixture.acknowledged(2, 4).verdict.is_err());
+        assert_violation(fixture.acknowledged(2, 4).verdict, "before 1:2 was sent, but 1:2 is at offset 4");
     }
 }

@@ -28,13 +28,19 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, named_partition, tag};
+    use crate::invariants::fixture::{Fixture, assert_violation, named_partition, tag};
 
     #[test]
     fn check_fails_when_rejected_record_is_read() {
         let rejected = || ClientEvent::SendRejected { to: named_partition(), tag: tag(1), error: "too large".into() };
-        assert!(Fixture::new(INVARIANT).client(rejected()).polled(2, 5, 0).verdict.is_ok());
-        assert!(Fixture::new(INVARIANT).client(rejected()).polled(1, 5, 0).verdict.is_err());
-        assert!(Fixture::new(INVARIANT).invoked(1).polled(1, 5, 0).client(rejected()).verdict.is_err());
+        assert_eq!(Fixture::new(INVARIANT).client(rejected()).polled(2, 5, 0).verdict, Ok(()));
+        assert_violation(
+            Fixture::new(INVARIANT).client(rejected()).polled(1, 5, 0).verdict,
+            "was rejected, but was read",
+        );
+        assert_violation(
+            Fixture::new(INVARIANT).invoked(1).polled(1, 5, 0).client(rejected()).verdict,
+            "was rejected, but was read",
+        );
     }
 }

@@ -94,8 +94,8 @@ mod tests {
     use crate::{
         event::ClusterEvent,
         invariants::fixture::{
-            Fixture, classic_join, classic_sync, consumer_join, generation_with_member, in_sync, list_offsets, orders,
-            partition_of, topic_metadata,
+            Fixture, assert_violation, classic_join, classic_sync, consumer_join, generation_with_member, in_sync,
+            list_offsets, orders, partition_of, topic_metadata,
         },
     };
     use metadata::record::Record;
@@ -117,7 +117,8 @@ mod tests {
             fixture.exchange(1, list_offsets(ErrorCode::None, offset)).verdict
         };
         assert_eq!(verdict(5), Ok(()));
-        assert!(verdict(4).is_err() && verdict(6).is_err());
+        assert_violation(verdict(4), "offset 4, not 5 to 5");
+        assert_violation(verdict(6), "offset 6, not 5 to 5");
     }
 
     #[test]
@@ -126,15 +127,15 @@ mod tests {
         let restored = || leading().inject(ClusterEvent::QuorumRestored { offset }).wait(2);
         let wrong = || topic_metadata(orders().topic_id, 3);
         assert_eq!(restored().exchange(2, wrong()).verdict, Ok(()));
-        assert!(restored().exchange(1, list_offsets(ErrorCode::None, 6)).verdict.is_err());
+        assert_violation(restored().exchange(1, list_offsets(ErrorCode::None, 6)).verdict, "offset 6, not 0 to 0");
         let image = || broker_events::ReplicaEvent::MetadataImage { next: offset.next(), digest: 0 };
         let informed = (1..=4).fold(restored().record(in_sync(&[1, 2])), |fixture, id| fixture.replica(id, image()));
-        assert!(informed.wait(2).exchange(2, wrong()).verdict.is_err());
+        assert_violation(informed.wait(2).exchange(2, wrong()).verdict, "returned for orders-0: leader 3");
     }
 
     #[test]
     fn check_fails_when_full_heartbeat_gets_no_assignment() {
-        assert!(leading().exchange(1, consumer_join(1)).verdict.is_err_and(|what| what.contains("no assignment")));
+        assert_violation(leading().exchange(1, consumer_join(1)).verdict, "no assignment");
     }
 
     #[test]
@@ -147,13 +148,16 @@ mod tests {
             joined.exchange(1, classic_sync(assignee)).verdict
         };
         assert_eq!(verdict("a"), Ok(()));
-        assert!(verdict("b").is_err_and(|what| what.contains("the assignee b")));
+        assert_violation(verdict("b"), "the assignee b");
     }
 
     #[test]
     fn check_fails_when_metadata_names_leader_that_never_was() {
         assert_eq!(leading().exchange(2, topic_metadata(orders().topic_id, 1)).verdict, Ok(()));
-        assert!(leading().exchange(2, topic_metadata(orders().topic_id, 3)).verdict.is_err());
+        assert_violation(
+            leading().exchange(2, topic_metadata(orders().topic_id, 3)).verdict,
+            "returned for orders-0: leader 3",
+        );
     }
 
     #[test]
@@ -171,6 +175,7 @@ mod tests {
                 .exchange(2, messages(13, &FetchRequest::default(), Some(response)))
                 .verdict
         };
-        assert!(sent_to(1).is_ok() && sent_to(3).is_err());
+        assert_eq!(sent_to(1), Ok(()));
+        assert_violation(sent_to(3), "that replica 3 serves the client");
     }
 }

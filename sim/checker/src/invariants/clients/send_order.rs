@@ -41,12 +41,15 @@ impl Check for SendOrder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_records_are_out_of_send_order() {
         let fixture = || Fixture::new(INVARIANT).invoked(1).invoked(2);
-        assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).verdict.is_ok());
-        assert!(fixture().polled(2, 5, ClientEvent::DRAIN).polled(1, 6, ClientEvent::DRAIN).verdict.is_err());
+        assert_eq!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).verdict, Ok(()));
+        assert_violation(
+            fixture().polled(2, 5, ClientEvent::DRAIN).polled(1, 6, ClientEvent::DRAIN).verdict,
+            "1:2 at offset 5 precedes 1:1",
+        );
     }
 }

@@ -84,7 +84,7 @@ fn stale_producer(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, consumer_join, messages, producer};
+    use crate::invariants::fixture::{Fixture, assert_violation, consumer_join, messages, producer};
     use protocol::{messages::*, topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
         let joined = || Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).exchange(1, consumer_join(1));
         let advanced = || heartbeat(heartbeat(joined(), 1, 2), 2, 3);
         assert_eq!(heartbeat(advanced(), 2, 3).verdict, Ok(()));
-        assert!(heartbeat(advanced(), 1, 3).verdict.is_err());
+        assert_violation(heartbeat(advanced(), 1, 3).verdict, "succeeded with epoch 1 of a");
     }
 
     #[test]
@@ -110,6 +110,7 @@ mod tests {
             let fixture = fixture.stored(TransactionState::Ongoing, producer(1, 1)).wait(1);
             fixture.exchange(1, messages(3, &request, Some(AddOffsetsToTxnResponse::default()))).verdict
         };
-        assert!(verdict(1).is_ok() && verdict(0).is_err());
+        assert_eq!(verdict(1), Ok(()));
+        assert_violation(verdict(0), "succeeded with producer 1 in epoch 0");
     }
 }

@@ -144,7 +144,7 @@ fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit, epoch, orders, orders_name};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit, epoch, orders, orders_name};
     use groups::{
         ids::Generation,
         record::{ClassicGroupValue, ClassicMemberValue, MemberValue, RegularExpressionValue},
@@ -224,15 +224,15 @@ mod tests {
     #[test]
     fn check_fails_when_offset_of_subscribed_topic_is_removed() {
         let topic = &*orders_name().topic;
-        assert!(expires(vec![]).is_ok());
-        assert!(expires(vec![classic(&["bills"])]).is_ok());
-        assert!(expires(vec![classic(&["bills", topic])]).is_err());
-        assert!(expires(vec![classic(&[topic]), classic(&[])]).is_ok());
-        assert!(expires(vec![consumer(&["bills"], None), matches(&[topic])]).is_ok());
-        assert!(expires(vec![consumer(&[topic], None)]).is_err());
-        assert!(expires(vec![consumer(&[], Some("o.*")), matches(&[topic])]).is_err());
+        assert_eq!(expires(vec![]), Ok(()));
+        assert_eq!(expires(vec![classic(&["bills"])]), Ok(()));
+        assert_violation(expires(vec![classic(&["bills", topic])]), "lost its committed offsets");
+        assert_eq!(expires(vec![classic(&[topic]), classic(&[])]), Ok(()));
+        assert_eq!(expires(vec![consumer(&["bills"], None), matches(&[topic])]), Ok(()));
+        assert_violation(expires(vec![consumer(&[topic], None)]), "lost its committed offsets");
+        assert_violation(expires(vec![consumer(&[], Some("o.*")), matches(&[topic])]), "lost its committed offsets");
         let left = GroupRecord::Member { group: "readers".into(), member: "m".into(), value: None };
-        assert!(expires(vec![consumer(&[topic], None), left]).is_ok());
+        assert_eq!(expires(vec![consumer(&[topic], None), left]), Ok(()));
     }
 
     #[test]
@@ -240,11 +240,14 @@ mod tests {
         let pending = || Fixture::new(INVARIANT).cluster().offsets_log(0, Some(7), commit(5, ""));
         let deleted = || GroupRecord::ClassicGroup { group: "readers".into(), value: None };
         for record in [tombstone(), deleted()] {
-            assert!(pending().groups(1, 1, vec![record.clone()]).verdict.is_err());
+            assert_violation(
+                pending().groups(1, 1, vec![record.clone()]).verdict,
+                "expired while producer 7 has one pending",
+            );
             let aborted = pending().offsets_marker(1, 7, TransactionResult::Abort, vec![]);
-            assert!(aborted.groups(2, 1, vec![record]).verdict.is_ok());
+            assert_eq!(aborted.groups(2, 1, vec![record]).verdict, Ok(()));
         }
-        assert!(pending().groups(1, 1, vec![deleted(), epoch(1)]).verdict.is_ok());
+        assert_eq!(pending().groups(1, 1, vec![deleted(), epoch(1)]).verdict, Ok(()));
     }
 
     #[test]
@@ -254,8 +257,8 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().logs(0, 2, committed);
             fixture.groups(2, leader_epoch, vec![tombstone()]).verdict
         };
-        assert!(expires_in(1).is_ok());
-        assert!(expires_in(2).is_err());
+        assert_eq!(expires_in(1), Ok(()));
+        assert_violation(expires_in(2), "lost its committed offsets");
     }
 
     #[test]
@@ -264,11 +267,14 @@ mod tests {
         let committed =
             |fixture: Fixture, at| fixture.logs(at, 1, vec![consumer(&[&orders_name().topic], None), commit(5, "")]);
         let deleted = || committed(Fixture::new(INVARIANT).cluster(), 0).record(Record::RemoveTopic { topic_id });
-        assert!(deleted().groups(2, 1, vec![tombstone()]).verdict.is_ok());
+        assert_eq!(deleted().groups(2, 1, vec![tombstone()]).verdict, Ok(()));
         let next = TopicId(uuid::Uuid::from_u128(8));
         let recreated = || deleted().record(Record::Topic { name: "orders".into(), topic_id: next });
-        assert!(recreated().groups(2, 1, vec![tombstone()]).verdict.is_ok());
-        assert!(committed(recreated(), 2).groups(4, 1, vec![tombstone()]).verdict.is_err());
+        assert_eq!(recreated().groups(2, 1, vec![tombstone()]).verdict, Ok(()));
+        assert_violation(
+            committed(recreated(), 2).groups(4, 1, vec![tombstone()]).verdict,
+            "lost its committed offsets",
+        );
     }
 
     #[test]
@@ -286,6 +292,9 @@ mod tests {
             .record(Record::Topic { name: "orders".into(), topic_id: TopicId(uuid::Uuid::from_u128(8)) });
         assert_eq!(expires_after_truncation(recreated.logs(2, 1, vec![tombstone(), commit(6, "")])), Ok(()));
         let left = GroupRecord::Member { group: "readers".into(), member: "m".into(), value: None };
-        assert!(expires_after_truncation(committed().logs(2, 1, vec![left, tombstone()])).is_err());
+        assert_violation(
+            expires_after_truncation(committed().logs(2, 1, vec![left, tombstone()])),
+            "lost its committed offsets",
+        );
     }
 }

@@ -177,7 +177,7 @@ fn epoch_in(record: &Record, id: &str) -> Option<Option<i32>> {
 mod tests {
     use super::*;
     use crate::invariants::fixture::{
-        Fixture, assignment, commit, consumer_join, generation, member, offset_commit, orders,
+        Fixture, assert_violation, assignment, commit, consumer_join, generation, member, offset_commit, orders,
     };
 
     fn commits(in_generation: i32, generation: i32) -> [MemberEvent; 2] {
@@ -195,14 +195,17 @@ mod tests {
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
             commits(before, after).into_iter().fold(fixture, Fixture::member).verdict
         };
-        assert!(verdict(4, 4).is_ok() && verdict(3, 5).is_ok() && verdict(4, -1).is_ok());
-        assert!(verdict(3, 3).is_err() && verdict(3, -1).is_err());
+        assert_eq!(verdict(4, 4), Ok(()));
+        assert_eq!(verdict(3, 5), Ok(()));
+        assert_eq!(verdict(4, -1), Ok(()));
+        assert_violation(verdict(3, 3), "in generation 3, but the group was in 4");
+        assert_violation(verdict(3, -1), "in generation 3, but the group was in 4");
     }
 
     #[test]
     fn check_fails_when_transactional_commit_is_stale() {
         for record in [generation(4), assignment("a", 4, &[], &[])] {
-            for (generation, is_valid) in [(4, true), (-1, true), (3, false)] {
+            let verdict = |generation| {
                 let fixture = Fixture::new(INVARIANT).cluster().offsets_log(0, None, record.clone());
                 let action = OffsetsAction::CommitAccepted {
                     group: "readers".into(),
@@ -210,8 +213,11 @@ mod tests {
                     generation,
                     records: [].into(),
                 };
-                assert_eq!(fixture.offsets_action(action).verdict.is_ok(), is_valid, "{generation}");
-            }
+                fixture.offsets_action(action).verdict
+            };
+            assert_eq!(verdict(4), Ok(()));
+            assert_eq!(verdict(-1), Ok(()));
+            assert_violation(verdict(3), "in a transaction in generation 3, but was in 4");
         }
     }
 
@@ -222,8 +228,9 @@ mod tests {
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
             commits(epoch, epoch).into_iter().fold(fixture, Fixture::member).verdict
         };
-        assert!(verdict(4, "a").is_ok() && verdict(3, "b").is_ok());
-        assert!(verdict(3, "a").is_err());
+        assert_eq!(verdict(4, "a"), Ok(()));
+        assert_eq!(verdict(3, "b"), Ok(()));
+        assert_violation(verdict(3, "a"), "in generation 3, but the group was in 4");
     }
 
     #[test]
@@ -239,15 +246,15 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, records);
             commits(3, 3).into_iter().fold(fixture, Fixture::member).verdict
         };
-        assert!(verdict(&[0]).is_ok());
-        assert!(verdict(&[1]).is_err());
+        assert_eq!(verdict(&[0]), Ok(()));
+        assert_violation(verdict(&[1]), "in generation 3, but the group was in 5");
     }
 
     #[test]
     fn check_fails_when_commit_has_epoch_from_before_rejoin() {
         let rejoined = || Fixture::new(INVARIANT).cluster().exchange(1, consumer_join(4)).wait(1);
         assert_eq!(rejoined().exchange(1, offset_commit(4)).verdict, Ok(()));
-        assert!(rejoined().exchange(1, offset_commit(3)).verdict.is_err());
+        assert_violation(rejoined().exchange(1, offset_commit(3)).verdict, "after it had rejoined in epoch 4");
     }
 
     #[test]
@@ -260,8 +267,8 @@ mod tests {
                 MemberAction::CommitInvoked { attempt: 1, id: "a".into(), generation, offsets: SortedMap::new() };
             fixture.member(invoked).member(MemberEvent { member: member(1), action }).member(acknowledged).verdict
         };
-        assert!(verdict(4).is_ok());
-        assert!(verdict(3).is_err());
+        assert_eq!(verdict(4), Ok(()));
+        assert_violation(verdict(3), "in generation 3, but the group was in 4");
     }
 
     #[test]
@@ -270,7 +277,7 @@ mod tests {
         let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(3)]);
         let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
         let fixture = fixture.groups(1, 1, vec![generation(4)]).high_watermark(1, 1, 2, &[1, 2, 3], &[1, 2, 3]);
-        assert!(fixture.member(acknowledged).verdict.is_ok());
+        assert_eq!(fixture.member(acknowledged).verdict, Ok(()));
     }
 
     #[test]
@@ -284,8 +291,8 @@ mod tests {
             let records = if is_late { vec![next, commit] } else { vec![commit, next] };
             fixture.groups(1, 1, records).member(acknowledged).verdict
         };
-        assert!(written(false).is_ok());
-        assert!(written(true).is_err());
+        assert_eq!(written(false), Ok(()));
+        assert_violation(written(true), "in generation 4, but the group was in 5");
     }
 
     #[test]
@@ -299,7 +306,26 @@ mod tests {
             let records = if is_late { vec![tombstone, commit] } else { vec![commit, tombstone] };
             fixture.groups(1, 1, records).member(acknowledged).verdict
         };
-        assert!(written(false).is_ok());
-        assert!(written(true).is_err());
+        assert_eq!(written(false), Ok(()));
+        assert_violation(written(true), "after it had left or was removed");
+    }
+
+    #[test]
+    fn check_fails_when_removed_member_commits_in_transaction() {
+        let removal = Record::CurrentAssignment { group: "readers".into(), member: "a".into(), value: None };
+        let fixture = Fixture::new(INVARIANT)
+            .cluster()
+            .offsets_log(0, None, assignment("a", 4, &[], &[]))
+            .offsets_log(1, None, removal);
+        let action = OffsetsAction::CommitAccepted {
+            group: "readers".into(),
+            member: "a".into(),
+            generation: 4,
+            records: [].into(),
+        };
+        assert_violation(
+            fixture.offsets_action(action).verdict,
+            "in a transaction in generation 4, but had been removed",
+        );
     }
 }

@@ -77,7 +77,7 @@ impl CoordinatorStateMatchesLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit, epoch, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit, epoch, orders};
     use groups::record::Record;
     use protocol::ids::LeaderEpoch;
     use std::sync::Arc;
@@ -103,28 +103,35 @@ mod tests {
 
     #[test]
     fn check_fails_when_loaded_state_is_incomplete_or_different() {
-        assert!(loads(replicated(2), 2, vec![epoch(3), commit(5, "a")]).is_ok());
-        assert!(loads(replicated(1), 1, vec![commit(5, "a")]).is_ok());
-        assert!(loads(replicated(2), 2, vec![commit(5, "a")]).is_err());
-        assert!(loads(replicated(2), 2, vec![commit(5, "a"), epoch(4)]).is_err());
-        assert!(loads(replicated(1), 1, vec![commit(5, "a"), epoch(3)]).is_err());
-        assert!(loads(replicated(2), 2, vec![]).is_err());
+        assert_eq!(loads(replicated(2), 2, vec![epoch(3), commit(5, "a")]), Ok(()));
+        assert_eq!(loads(replicated(1), 1, vec![commit(5, "a")]), Ok(()));
+        assert_violation(loads(replicated(2), 2, vec![commit(5, "a")]), "differs from the written records");
+        assert_violation(loads(replicated(2), 2, vec![commit(5, "a"), epoch(4)]), "differs from the written records");
+        assert_violation(loads(replicated(1), 1, vec![commit(5, "a"), epoch(3)]), "differs from the written records");
+        assert_violation(loads(replicated(2), 2, vec![]), "differs from the written records");
     }
 
     #[test]
     fn check_compares_loaded_state_with_coordinators_own_log() {
         // The next leader wrote a different batch at offset 1, and the replica may hold either version.
         let fixture = || replicated(1).groups(1, 2, vec![epoch(9)]);
-        assert!(loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(9)]).is_ok());
-        assert!(loads(fixture().append(2, 1, 1, 1, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_ok());
-        assert!(
-            loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_err()
+        assert_eq!(
+            loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(9)]),
+            Ok(())
+        );
+        assert_eq!(
+            loads(fixture().append(2, 1, 1, 1, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]),
+            Ok(())
+        );
+        assert_violation(
+            loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]),
+            "differs from the written records",
         );
         // A batch that no coordinator wrote has no effect, but after a failed write its contents are unknown.
         let unknown = || fixture().append(2, 1, 3, 7, AppendOrigin::Follower);
-        assert!(loads(unknown(), 2, vec![commit(5, "a")]).is_ok());
-        assert!(loads(unknown(), 2, vec![commit(5, "a"), epoch(3)]).is_err());
+        assert_eq!(loads(unknown(), 2, vec![commit(5, "a")]), Ok(()));
+        assert_violation(loads(unknown(), 2, vec![commit(5, "a"), epoch(3)]), "differs from the written records");
         let failed = unknown().log(1, LogEvent::Failed { partition: orders(), writing: Offset(2) });
-        assert!(loads(failed, 2, vec![commit(5, "a"), epoch(3)]).is_ok());
+        assert_eq!(loads(failed, 2, vec![commit(5, "a"), epoch(3)]), Ok(()));
     }
 }

@@ -74,7 +74,7 @@ fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, epoch, generation, member};
+    use crate::invariants::fixture::{Fixture, assert_violation, assignment, epoch, generation, member};
 
     fn assigned(generation: i32) -> MemberEvent {
         MemberEvent {
@@ -86,13 +86,17 @@ mod tests {
     #[test]
     fn check_fails_when_generation_decreases() {
         let fixture = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(4)]);
-        assert!(fixture().groups(1, 1, vec![generation(4)]).groups(2, 1, vec![generation(5)]).verdict.is_ok());
-        assert!(fixture().groups(1, 1, vec![generation(3)]).verdict.is_err());
+        assert_eq!(fixture().groups(1, 1, vec![generation(4)]).groups(2, 1, vec![generation(5)]).verdict, Ok(()));
+        assert_violation(
+            fixture().groups(1, 1, vec![generation(3)]).verdict,
+            "generation of readers decreased from 4 to 3",
+        );
         // The new coordinator never had generation 4, and no member received it.
-        assert!(fixture().groups(0, 2, vec![generation(3)]).verdict.is_ok());
+        assert_eq!(fixture().groups(0, 2, vec![generation(3)]).verdict, Ok(()));
         let replaced = fixture().groups(0, 2, vec![generation(5)]).groups(1, 2, vec![generation(6)]);
-        assert!(
-            replaced.groups(2, 1, vec![generation(5)]).verdict.is_ok(),
+        assert_eq!(
+            replaced.groups(2, 1, vec![generation(5)]).verdict,
+            Ok(()),
             "a stale coordinator's write is never committed"
         );
     }
@@ -101,26 +105,38 @@ mod tests {
     fn check_fails_when_group_or_member_epoch_decreases() {
         let member_a = |epoch| assignment("a", epoch, &[], &[]);
         let fixture = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![epoch(4), member_a(4)]);
-        assert!(fixture().groups(2, 1, vec![epoch(5), member_a(5)]).groups(4, 1, vec![member_a(-2)]).verdict.is_ok());
-        assert!(fixture().groups(2, 1, vec![epoch(3)]).verdict.is_err());
-        assert!(fixture().groups(2, 1, vec![member_a(3)]).verdict.is_err());
-        assert!(fixture().groups(2, 1, vec![assignment("b", 3, &[], &[])]).verdict.is_ok());
+        assert_eq!(
+            fixture().groups(2, 1, vec![epoch(5), member_a(5)]).groups(4, 1, vec![member_a(-2)]).verdict,
+            Ok(())
+        );
+        assert_violation(fixture().groups(2, 1, vec![epoch(3)]).verdict, "epoch of readers decreased from 4 to 3");
+        assert_violation(
+            fixture().groups(2, 1, vec![member_a(3)]).verdict,
+            "epoch of a in readers decreased from 4 to 3",
+        );
+        assert_eq!(fixture().groups(2, 1, vec![assignment("b", 3, &[], &[])]).verdict, Ok(()));
     }
 
     #[test]
     fn check_fails_when_member_is_assigned_in_uncommitted_epoch() {
         let written = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict.is_ok());
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict.is_err());
-        assert!(written().member(assigned(4)).verdict.is_err());
+        assert_eq!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict, Ok(()));
+        assert_violation(
+            written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict,
+            "generation 5, which is not committed",
+        );
+        assert_violation(written().member(assigned(4)).verdict, "generation 4, which is not committed");
     }
 
     #[test]
     fn check_fails_when_member_is_assigned_in_uncommitted_generation() {
         let written = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(4)]);
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict.is_ok());
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict.is_err());
-        assert!(written().member(assigned(4)).verdict.is_err());
+        assert_eq!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict, Ok(()));
+        assert_violation(
+            written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict,
+            "generation 5, which is not committed",
+        );
+        assert_violation(written().member(assigned(4)).verdict, "generation 4, which is not committed");
     }
 
     #[test]
@@ -129,7 +145,7 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment(id, 4, &[], &[])]);
             fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict
         };
-        assert!(verdict("a").is_ok());
-        assert!(verdict("b").is_err());
+        assert_eq!(verdict("a"), Ok(()));
+        assert_violation(verdict("b"), "generation 4, which is not committed");
     }
 }

@@ -268,13 +268,82 @@ impl Check for GroupStateIsValid {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, epoch, generation};
+    use crate::invariants::fixture::{
+        Fixture, assert_violation, assignment, epoch, generation, generation_with_member, orders,
+    };
+    use groups::ids::GroupEpoch;
+
+    fn verdict(records: Vec<Record>) -> Result<(), String> {
+        Fixture::new(INVARIANT).cluster().groups(0, 1, records).verdict
+    }
+
+    fn target_epoch(epoch: i32) -> Record {
+        Record::TargetEpoch { group: "readers".into(), value: Some(GroupEpoch(epoch)) }
+    }
+
+    /// Returns a record that makes `orders-0` the target assignment of a member.
+    fn target(member: &str) -> Record {
+        let partitions = [(orders().topic_id, [orders().partition].into())].into();
+        Record::TargetAssignment { group: "readers".into(), member: member.into(), value: Some(partitions) }
+    }
+
+    fn subscription(member: &str, instance: &str, topic: &str) -> Record {
+        let value = MemberValue {
+            instance: Some(instance.into()),
+            rack: None,
+            client_id: String::new(),
+            client_host: String::new(),
+            topics: [topic.into()].into(),
+            regex: None,
+            rebalance_timeout_ms: 1,
+            assignor: None,
+            classic: None,
+        };
+        Record::Member { group: "readers".into(), member: member.into(), value: Some(value) }
+    }
+
+    /// Writes a valid group in epoch 4, whose stable members `a` and `b` have no partitions, and then `changes`.
+    fn changed(changes: Vec<Record>) -> Result<(), String> {
+        let mut records = vec![epoch(4), target_epoch(4)];
+        for member in ["a", "b"] {
+            let mut stable = assignment(member, 4, &[], &[]);
+            if let Record::CurrentAssignment { value: Some(value), .. } = &mut stable {
+                value.pending_revocation.clear();
+            }
+            records.extend([subscription(member, member, "orders"), stable]);
+        }
+        let end = records.len() as i64;
+        Fixture::new(INVARIANT).cluster().groups(0, 1, records).groups(end, 1, changes).verdict
+    }
 
     #[test]
     fn check_fails_when_records_do_not_form_a_group() {
-        let verdict = |records| Fixture::new(INVARIANT).cluster().groups(0, 1, records).verdict;
         assert_eq!(verdict(vec![epoch(4)]), Ok(()));
-        assert!(verdict(vec![epoch(4), generation(4)]).unwrap_err().contains("both a classic and a consumer group"));
-        assert!(verdict(vec![epoch(4), assignment("a", 4, &[], &[])]).unwrap_err().contains("its members are not"));
+        assert_violation(verdict(vec![epoch(4), generation(4)]), "both a classic and a consumer group");
+        assert_violation(
+            verdict(vec![epoch(4), assignment("a", 4, &[], &[])]),
+            "its members are not those that have an assignment",
+        );
+        assert_violation(verdict(vec![generation_with_member(4, "a", None)]), "its leader is no member");
+    }
+
+    #[test]
+    fn check_fails_when_epochs_of_consumer_group_do_not_fit() {
+        assert_eq!(changed(vec![epoch(5), subscription("a", "a", "bills")]), Ok(()));
+        assert_violation(
+            changed(vec![subscription("a", "a", "bills")]),
+            "subscriptions have changed within a group epoch",
+        );
+        assert_violation(changed(vec![target_epoch(5)]), "its assignment epoch is above its group epoch");
+        assert_violation(changed(vec![target_epoch(3)]), "a member epoch is above its assignment epoch");
+    }
+
+    #[test]
+    fn check_fails_when_members_and_assignments_do_not_fit() {
+        assert_violation(changed(vec![subscription("b", "a", "orders")]), "two members have one instance id");
+        assert_violation(changed(vec![target("c")]), "a target assignment has no member");
+        assert_violation(changed(vec![target("a"), target("b")]), "a partition is in two target assignments");
+        assert_violation(changed(vec![target("a")]), "a stable member does not have its target assignment");
+        assert_violation(changed(vec![assignment("a", 4, &[], &[0])]), "has partitions to revoke, but is not revoking");
     }
 }

@@ -56,7 +56,7 @@ impl Check for GroupsKeepTheirPartition {
 mod tests {
     use super::*;
     use crate::event::ClusterEvent;
-    use crate::invariants::fixture::{Fixture, commit, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit, orders};
     use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
     #[test]
@@ -71,8 +71,8 @@ mod tests {
             let event = ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records };
             fixture.replica(2, event).verdict
         };
-        assert!(written(0).is_ok());
-        assert!(written(1).is_err());
+        assert_eq!(written(0), Ok(()));
+        assert_violation(written(1), "but broker 2 writes its records to");
     }
 
     #[test]
@@ -93,6 +93,9 @@ mod tests {
         assert_eq!(verdict, Ok(()));
         assert!(ledger.excuses().has_group_lost_state("readers") && !ledger.excuses().has_group_lost_state("others"));
         let removal = metadata::record::Record::RemoveTopic { topic_id: TopicId(uuid::Uuid::from_u128(71)) };
-        assert!(write_to_new_topic(write_to_new_topic(backup(), 71).record(removal), 72).verdict.is_err());
+        assert_violation(
+            write_to_new_topic(write_to_new_topic(backup(), 71).record(removal), 72).verdict,
+            "but broker 1 writes its records to",
+        );
     }
 }

@@ -189,7 +189,8 @@ mod tests {
     use super::*;
     use crate::{
         invariants::fixture::{
-            Fixture, commit, member, named_partition, orders, orders_name, partition_of, producer, tag,
+            Fixture, assert_violation, commit, member, named_partition, orders, orders_name, partition_of, producer,
+            tag,
         },
         time::SECOND,
     };
@@ -213,9 +214,9 @@ mod tests {
     #[test]
     fn check_fails_when_group_commits_past_unread_record() {
         let both = || reads(reads(started(), 0), 1);
-        assert!(both().groups(0, 1, vec![commit(2, "")]).verdict.is_ok());
-        assert!(both().groups(0, 1, vec![commit(3, "")]).verdict.is_err());
-        assert!(reads(started(), 1).groups(0, 1, vec![commit(2, "")]).verdict.is_err());
+        assert_eq!(both().groups(0, 1, vec![commit(2, "")]).verdict, Ok(()));
+        assert_violation(both().groups(0, 1, vec![commit(3, "")]).verdict, "without reading offset 2");
+        assert_violation(reads(started(), 1).groups(0, 1, vec![commit(2, "")]).verdict, "without reading offset 0");
     }
 
     #[test]
@@ -226,29 +227,37 @@ mod tests {
                 ClientEvent::SendAcknowledged { to: named_partition(), tag, offset: Some(Offset(2)), safe: true };
             fixture.client(last).end(&RunEnd { unsettled: None, drained: true })
         };
-        assert!(ends(reads(reads(started(), 1), 0)).is_ok());
-        assert!(ends(reads(started(), 0)).is_err());
+        assert_eq!(ends(reads(reads(started(), 1), 0)), Ok(()));
+        assert_violation(ends(reads(started(), 0)), "never read offset 1");
         let slow_and_idle_for = |seconds| {
             let mut fixture = started();
             fixture.ledger.setup.slow_groups.insert(member(1).group, SECOND);
             let stopped = MemberEvent { member: member(1), action: MemberAction::StoppedPolling };
             ends(reads(fixture.acknowledged(1, 1).wait(100), 0).wait(seconds).member(stopped))
         };
-        assert!(slow_and_idle_for(20).is_ok() && slow_and_idle_for(40).is_err());
-        assert!(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader)).is_err());
+        assert_eq!(slow_and_idle_for(20), Ok(()));
+        assert_violation(slow_and_idle_for(40), "never read offset 1");
+        assert_violation(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader)), "never read offset 1");
         let left = || MemberEvent {
             member: member(1),
             action: MemberAction::Revoked { partitions: vec![orders_name()], lost: false },
         };
         let late = || reads(started(), 0).member(left()).append(1, 1, 0, 7, AppendOrigin::Leader);
-        assert!(ends(late()).is_ok(), "the record arrived after the members had left");
-        assert!(ends(late().acknowledged(1, 1)).is_err());
+        assert_eq!(ends(late()), Ok(()), "the record arrived after the members had left");
+        assert_violation(ends(late().acknowledged(1, 1)), "never read offset 1");
         let stopped = || MemberEvent { member: member(1), action: MemberAction::StoppedPolling };
         let closing = || reads(started(), 0).member(stopped()).append(1, 1, 0, 7, AppendOrigin::Leader);
-        assert!(ends(closing()).is_ok() && ends(closing().acknowledged(1, 1)).is_err());
-        assert!(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader).member(stopped())).is_err());
+        assert_eq!(ends(closing()), Ok(()));
+        assert_violation(ends(closing().acknowledged(1, 1)), "never read offset 1");
+        assert_violation(
+            ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader).member(stopped())),
+            "never read offset 1",
+        );
         let assigned = MemberAction::Assigned { id: "a".into(), generation: 2, partitions: vec![orders_name()] };
-        assert!(ends(late().member(MemberEvent { member: member(1), action: assigned })).is_err());
+        assert_violation(
+            ends(late().member(MemberEvent { member: member(1), action: assigned })),
+            "never read offset 1",
+        );
     }
 
     #[test]
@@ -275,8 +284,8 @@ mod tests {
     #[test]
     fn check_allows_at_most_once_group_to_skip_records() {
         let first = MemberEvent { member: member(1), action: MemberAction::CommitsFirst };
-        assert!(started().member(first).groups(0, 1, vec![commit(2, "")]).verdict.is_ok());
-        assert!(started().groups(0, 1, vec![commit(2, "")]).verdict.is_err());
+        assert_eq!(started().member(first).groups(0, 1, vec![commit(2, "")]).verdict, Ok(()));
+        assert_violation(started().groups(0, 1, vec![commit(2, "")]).verdict, "without reading offset 0");
     }
 
     #[test]
@@ -290,7 +299,7 @@ mod tests {
             let last = ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(2)), safe: true };
             fixture.client(last).end(&RunEnd { unsettled: None, drained: true })
         };
-        assert!(ends(true).is_err());
-        assert!(ends(false).is_ok(), "the partition does not exist");
+        assert_violation(ends(true), "never read offset 0 of orders-1");
+        assert_eq!(ends(false), Ok(()), "the partition does not exist");
     }
 }

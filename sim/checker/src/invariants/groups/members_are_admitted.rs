@@ -27,12 +27,15 @@ fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, member};
+    use crate::invariants::fixture::{Fixture, assert_violation, member};
 
     #[test]
     fn check_fails_when_member_is_rejected() {
         let run = |action| Fixture::new(INVARIANT).member(MemberEvent { member: member(1), action });
-        assert!(run(MemberAction::Rejected { error: "the group is full".into() }).verdict.is_err());
-        assert!(run(MemberAction::Ended).verdict.is_ok());
+        assert_violation(
+            run(MemberAction::Rejected { error: "the group is full".into() }).verdict,
+            "was rejected by the coordinator",
+        );
+        assert_eq!(run(MemberAction::Ended).verdict, Ok(()));
     }
 }

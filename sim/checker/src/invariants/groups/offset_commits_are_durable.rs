@@ -116,7 +116,7 @@ fn is_fresh(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit, member, orders_name};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit, member, orders_name};
     use storage::event::AppendOrigin;
 
     fn offsets(offset: i64, metadata: &str) -> SortedMap<PartitionName, CommitValue> {
@@ -153,10 +153,13 @@ mod tests {
     #[test]
     fn check_requires_acknowledged_commit_below_high_watermark() {
         let written = || fixture().member(invoked(0, 5, "a")).groups(0, 1, vec![commit(5, "a")]);
-        assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(0)).verdict.is_ok());
-        assert!(written().member(acknowledged(0)).verdict.is_err());
+        assert_eq!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(0)).verdict, Ok(()));
+        assert_violation(written().member(acknowledged(0)).verdict, "is not in the log below 0");
         let other = fixture().member(invoked(0, 5, "a")).groups(0, 1, vec![commit(5, "b")]);
-        assert!(other.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(0)).verdict.is_err());
+        assert_violation(
+            other.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(0)).verdict,
+            "is not in the log below 1",
+        );
     }
 
     #[test]
@@ -165,9 +168,9 @@ mod tests {
             let fixture = fixture().member(invoked(3, 5, "a")).groups(0, 1, vec![commit(5, metadata)]);
             fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(acknowledged(3)).verdict
         };
-        assert!(overtaken(&member(1).commit_metadata(4)).is_ok());
-        assert!(overtaken(&member(1).commit_metadata(2)).is_err());
-        assert!(overtaken(&member(2).commit_metadata(4)).is_err());
+        assert_eq!(overtaken(&member(1).commit_metadata(4)), Ok(()));
+        assert_violation(overtaken(&member(1).commit_metadata(2)), "is not in the log below 1");
+        assert_violation(overtaken(&member(2).commit_metadata(4)), "is not in the log below 1");
     }
 
     #[test]
@@ -176,22 +179,27 @@ mod tests {
             let two = fixture().groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![commit(7, "b")]);
             two.high_watermark(1, 1, 2, &[1, 2, 3], &[1, 2, 3]).member(fetch_request())
         };
-        assert!(fetching().member(fetch_response(offsets(7, "b"))).verdict.is_ok());
+        assert_eq!(fetching().member(fetch_response(offsets(7, "b"))).verdict, Ok(()));
         let newer = || fetching().groups(2, 1, vec![commit(9, "c")]);
         let committed = newer().high_watermark(1, 1, 3, &[1, 2, 3], &[1, 2, 3]);
-        assert!(committed.member(fetch_response(offsets(9, "c"))).verdict.is_ok());
-        assert!(newer().member(fetch_response(offsets(9, "c"))).verdict.is_err(), "the offset is not committed");
-        assert!(fetching().member(fetch_response(offsets(5, "a"))).verdict.is_err());
-        assert!(fetching().member(fetch_response(offsets(7, ""))).verdict.is_err());
-        assert!(fetching().member(fetch_response(SortedMap::new())).verdict.is_err());
-        assert!(fixture().member(fetch_request()).member(fetch_response(SortedMap::new())).verdict.is_ok());
+        assert_eq!(committed.member(fetch_response(offsets(9, "c"))).verdict, Ok(()));
+        // The offset is not committed.
+        assert_violation(newer().member(fetch_response(offsets(9, "c"))).verdict, "fetched 9 (c)");
+        assert_violation(fetching().member(fetch_response(offsets(5, "a"))).verdict, "fetched 5 (a)");
+        assert_violation(fetching().member(fetch_response(offsets(7, ""))).verdict, "fetched 7 ()");
+        assert_violation(fetching().member(fetch_response(SortedMap::new())).verdict, "fetched nothing");
+        assert_eq!(fixture().member(fetch_request()).member(fetch_response(SortedMap::new())).verdict, Ok(()));
     }
 
     #[test]
     fn check_fails_when_offset_fetch_returns_overwritten_commit() {
-        let replaced =
-            fixture().groups(0, 1, vec![commit(5, "a")]).groups(0, 2, vec![commit(7, "b")]).member(fetch_request());
-        assert!(replaced.member(fetch_response(offsets(5, "a"))).verdict.is_err());
+        let fetches = |offset, metadata| {
+            let replaced = fixture().groups(0, 1, vec![commit(5, "a")]).groups(0, 2, vec![commit(7, "b")]);
+            let committed = replaced.high_watermark(1, 2, 1, &[1, 2, 3], &[1, 2, 3]);
+            committed.member(fetch_request()).member(fetch_response(offsets(offset, metadata))).verdict
+        };
+        assert_eq!(fetches(7, "b"), Ok(()));
+        assert_violation(fetches(5, "a"), "fetched 5 (a)");
     }
 
     #[test]
@@ -202,9 +210,10 @@ mod tests {
             let fetches = |offset, metadata: &str| {
                 let written = if is_overwritten { newer(stale(fixture())) } else { stale(newer(fixture())) };
                 let committed = written.lead(1, 3, 1).high_watermark(1, 3, 1, &[1, 2, 3], &[1, 2, 3]);
-                committed.member(fetch_request()).member(fetch_response(offsets(offset, metadata))).verdict.is_ok()
+                committed.member(fetch_request()).member(fetch_response(offsets(offset, metadata))).verdict
             };
-            assert!(fetches(5, "a") && !fetches(7, "b"), "{is_overwritten}");
+            assert_eq!(fetches(5, "a"), Ok(()), "{is_overwritten}");
+            assert_violation(fetches(7, "b"), "fetched 7 (b)");
         }
     }
 }

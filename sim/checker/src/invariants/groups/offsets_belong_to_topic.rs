@@ -112,7 +112,8 @@ mod tests {
     use crate::{
         event::ClientEvent,
         invariants::fixture::{
-            Fixture, commit, member, named_partition, offset_fetch, orders, orders_name, partition_of, tag,
+            Fixture, assert_violation, commit, member, named_partition, offset_fetch, orders, orders_name,
+            partition_of, tag,
         },
     };
     use broker_events::ReplicaEvent;
@@ -169,8 +170,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_fetched_offset_exceeds_what_group_read() {
-        assert!(fetch_returns(committed(orders().topic_id), 2).is_ok());
-        assert!(fetch_returns(committed(orders().topic_id), 3).is_err());
+        assert_eq!(fetch_returns(committed(orders().topic_id), 2), Ok(()));
+        assert_violation(fetch_returns(committed(orders().topic_id), 3), "has read this topic only up to 2");
     }
 
     fn recreate(fixture: Fixture) -> Fixture {
@@ -182,19 +183,21 @@ mod tests {
     #[test]
     fn check_allows_old_offset_only_from_broker_that_does_not_know_new_topic() {
         // Broker 1 is the coordinator, and only broker 2 has stale metadata.
-        let is_allowed = |broker| {
+        let verdict = |broker| {
             let fixture = committed(orders().topic_id);
             let stale = ReplicaEvent::MetadataImage { next: fixture.ledger.metadata.image.offset(), digest: 0 };
-            broker_returns(recreate(fixture.replica(2, stale)), broker, 2).is_ok()
+            broker_returns(recreate(fixture.replica(2, stale)), broker, 2)
         };
-        assert_eq!([1, 2, 3].map(is_allowed), [false, true, false]);
+        assert_violation(verdict(1), "has read this topic only up to 0");
+        assert_eq!(verdict(2), Ok(()));
+        assert_violation(verdict(3), "has read this topic only up to 0");
     }
 
     #[test]
     fn check_fails_when_fetched_offset_belongs_to_deleted_topic() {
         let recreated = |topic_id| recreate(committed(topic_id));
-        assert!(fetch_returns(recreated(orders().topic_id), 2).is_err());
-        assert!(fetch_returns(recreated(orders().topic_id), 0).is_ok());
-        assert!(fetch_returns(recreated(RECREATED), 2).is_ok(), "the member committed it to the new topic");
+        assert_violation(fetch_returns(recreated(orders().topic_id), 2), "has read this topic only up to 0");
+        assert_eq!(fetch_returns(recreated(orders().topic_id), 0), Ok(()));
+        assert_eq!(fetch_returns(recreated(RECREATED), 2), Ok(()), "the member committed it to the new topic");
     }
 }

@@ -80,7 +80,7 @@ impl Check for OneCoordinator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit, elected, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit, elected, orders};
     use groups::shard::{GroupCoordinatorConfig, GroupShard};
     use protocol::ids::Offset;
     use std::sync::Arc;
@@ -98,12 +98,13 @@ mod tests {
     fn check_fails_when_coordinator_writes_without_loading() {
         let fixture = || Fixture::new(INVARIANT).cluster();
         let read = || fixture().replica(1, loaded(1, 0));
-        assert!(read().groups(0, 1, vec![commit(5, "")]).verdict.is_ok());
-        assert!(fixture().groups(0, 1, vec![commit(5, "")]).verdict.is_err());
-        assert!(read().groups(0, 2, vec![commit(5, "")]).verdict.is_err());
-        assert!(read().stored_as("payments", None).verdict.is_err(), "another partition was loaded");
+        assert_eq!(read().groups(0, 1, vec![commit(5, "")]).verdict, Ok(()));
+        assert_violation(fixture().groups(0, 1, vec![commit(5, "")]).verdict, "without loading it");
+        assert_violation(read().groups(0, 2, vec![commit(5, "")]).verdict, "in epoch 2, but loaded in 1");
+        // Another partition was loaded.
+        assert_violation(read().stored_as("payments", None).verdict, "without loading it");
         let restarted = read().inject(ClusterEvent::Started { broker: 1 });
-        assert!(restarted.groups(0, 1, vec![commit(5, "")]).verdict.is_err());
+        assert_violation(restarted.groups(0, 1, vec![commit(5, "")]).verdict, "without loading it");
     }
 
     #[test]
@@ -112,16 +113,16 @@ mod tests {
             let one = Fixture::new(INVARIANT).cluster().replica(1, loaded(1, 0));
             one.append(1, 0, 1, 1, storage::event::AppendOrigin::Leader).high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3])
         };
-        assert!(written().replica(2, loaded(2, 1)).verdict.is_ok());
-        assert!(written().replica(2, loaded(2, 0)).verdict.is_err());
+        assert_eq!(written().replica(2, loaded(2, 1)).verdict, Ok(()));
+        assert_violation(written().replica(2, loaded(2, 0)).verdict, "up to 0, but 1 is committed");
         let succeeded = (0..3).fold(written(), |fixture, _| fixture.record(elected(3, None)));
-        assert!(succeeded.replica(2, loaded(2, 0)).verdict.is_ok());
+        assert_eq!(succeeded.replica(2, loaded(2, 0)).verdict, Ok(()));
     }
 
     #[test]
     fn check_fails_when_load_stops_below_log_end_offset() {
         let leads = || Fixture::new(INVARIANT).cluster().lead(2, 2, 5);
-        assert!(leads().replica(2, loaded(2, 5)).verdict.is_ok());
-        assert!(leads().replica(2, loaded(2, 4)).verdict.is_err());
+        assert_eq!(leads().replica(2, loaded(2, 5)).verdict, Ok(()));
+        assert_violation(leads().replica(2, loaded(2, 4)).verdict, "up to 4, but its log ended at 5");
     }
 }

@@ -222,7 +222,9 @@ fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, generation_with_member, member, orders, orders_name};
+    use crate::invariants::fixture::{
+        Fixture, assert_violation, assignment, generation_with_member, member, orders, orders_name,
+    };
 
     fn assigned(reader: u32, generation: i32, partitions: Vec<PartitionName>) -> MemberEvent {
         MemberEvent {
@@ -234,14 +236,17 @@ mod tests {
     #[test]
     fn check_fails_when_partition_has_two_owners_in_one_generation() {
         let fixture = || Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()]));
-        assert!(fixture().member(assigned(2, 4, vec![orders_name()])).verdict.is_ok());
-        assert!(fixture().member(assigned(2, 3, vec![])).verdict.is_ok());
-        assert!(fixture().member(assigned(2, 3, vec![orders_name()])).verdict.is_err());
+        assert_eq!(fixture().member(assigned(2, 4, vec![orders_name()])).verdict, Ok(()));
+        assert_eq!(fixture().member(assigned(2, 3, vec![])).verdict, Ok(()));
+        assert_violation(
+            fixture().member(assigned(2, 3, vec![orders_name()])).verdict,
+            "both own orders-0 in generation 3",
+        );
     }
 
     #[test]
     fn late_assignment_conflicts_only_with_generation_of_same_group() {
-        let is_allowed = |is_deleted: bool| {
+        let verdict = |is_deleted: bool| {
             let first = generation_with_member(1, "", None);
             let tombstone = is_deleted.then(|| Record::ClassicGroup { group: first.group().clone(), value: None });
             let records = [first].into_iter().chain(tombstone).chain([generation_with_member(1, "b", None)]).collect();
@@ -250,9 +255,10 @@ mod tests {
                 .cluster()
                 .groups(0, 1, records)
                 .member(MemberEvent { member: member(2), action });
-            fixture.member(assigned(1, 1, vec![orders_name()])).verdict.is_ok()
+            fixture.member(assigned(1, 1, vec![orders_name()])).verdict
         };
-        assert_eq!([false, true].map(is_allowed), [false, true]);
+        assert_violation(verdict(false), "both own orders-0 in generation 1");
+        assert_eq!(verdict(true), Ok(()));
     }
 
     #[test]
@@ -263,27 +269,30 @@ mod tests {
         let fixture =
             Fixture::new(INVARIANT).cluster().groups(0, 1, records).member(assigned(1, 1, vec![orders_name()]));
         assert_eq!(fixture.verdict, Ok(()));
-        assert!(fixture.member(assigned(2, 1, vec![orders_name()])).verdict.is_err());
+        assert_violation(
+            fixture.member(assigned(2, 1, vec![orders_name()])).verdict,
+            "both own orders-0 in generation 1",
+        );
     }
 
     #[test]
     fn check_fails_when_partition_is_assigned_before_revocation() {
         let fixture = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment("a", 3, &[0, 1], &[])]);
         let revoking = || fixture().groups(1, 1, vec![assignment("a", 3, &[0], &[1])]);
-        assert!(revoking().groups(2, 1, vec![assignment("b", 4, &[1], &[])]).verdict.is_err());
+        assert_violation(revoking().groups(2, 1, vec![assignment("b", 4, &[1], &[])]).verdict, "to both b and a");
         let revoked = || revoking().groups(2, 1, vec![assignment("a", 4, &[0], &[])]);
-        assert!(revoked().groups(3, 1, vec![assignment("b", 4, &[1], &[])]).verdict.is_ok());
-        assert!(revoked().groups(3, 1, vec![assignment("b", 4, &[0], &[])]).verdict.is_err());
+        assert_eq!(revoked().groups(3, 1, vec![assignment("b", 4, &[1], &[])]).verdict, Ok(()));
+        assert_violation(revoked().groups(3, 1, vec![assignment("b", 4, &[0], &[])]).verdict, "to both b and a");
         // The new coordinator never had the first assignment.
-        assert!(fixture().groups(0, 2, vec![assignment("b", 4, &[1], &[])]).verdict.is_ok());
+        assert_eq!(fixture().groups(0, 2, vec![assignment("b", 4, &[1], &[])]).verdict, Ok(()));
     }
 
     #[test]
     fn check_ignores_assignment_from_stale_coordinator() {
         let next = Fixture::new(INVARIANT).cluster().groups(0, 2, vec![assignment("a", 3, &[0, 1], &[])]);
         let next = next.groups(1, 1, vec![assignment("b", 4, &[1], &[])]);
-        assert!(next.verdict.is_ok());
-        assert!(next.groups(1, 2, vec![assignment("b", 4, &[1], &[])]).verdict.is_err());
+        assert_eq!(next.verdict, Ok(()));
+        assert_violation(next.groups(1, 2, vec![assignment("b", 4, &[1], &[])]).verdict, "to both b and a");
     }
 
     #[test]
@@ -295,7 +304,7 @@ mod tests {
             vec![orders_name()],
         ));
         let revoked = taken.member(MemberEvent { member: member(1), action: revocation });
-        assert!(revoked.member(assigned(1, 4, vec![])).verdict.is_err());
+        assert_violation(revoked.member(assigned(1, 4, vec![])).verdict, "got orders-0 before it was revoked");
         let lost = MemberAction::Revoked { partitions: vec![orders_name()], lost: true };
         let taken = Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()])).member(assigned(
             2,
@@ -303,7 +312,7 @@ mod tests {
             vec![orders_name()],
         ));
         let lost = taken.member(MemberEvent { member: member(1), action: lost });
-        assert!(lost.member(assigned(1, 4, vec![])).verdict.is_ok());
+        assert_eq!(lost.member(assigned(1, 4, vec![])).verdict, Ok(()));
     }
 
     #[test]
@@ -315,9 +324,9 @@ mod tests {
             let action = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
             taken.member(MemberEvent { member: member(1), action }).member(assigned(1, 4, vec![])).verdict
         };
-        assert!(verdict(Some("a"), 6).is_ok());
-        assert!(verdict(Some("a"), 4).is_err());
-        assert!(verdict(None, 6).is_err());
+        assert_eq!(verdict(Some("a"), 6), Ok(()));
+        assert_violation(verdict(Some("a"), 4), "got orders-0 before it was revoked");
+        assert_violation(verdict(None, 6), "got orders-0 before it was revoked");
     }
 
     #[test]
@@ -325,18 +334,18 @@ mod tests {
         let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
         let fixture = || Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()]));
         let keeps = fixture().member(assigned(1, 4, vec![])).member(assigned(2, 4, vec![orders_name()]));
-        assert!(keeps.verdict.is_err());
+        assert_violation(keeps.verdict, "both own orders-0 in generation 4");
         let revokes = fixture().member(MemberEvent { member: member(1), action: revocation });
-        assert!(revokes.member(assigned(1, 4, vec![])).member(assigned(2, 4, vec![orders_name()])).verdict.is_ok());
+        assert_eq!(revokes.member(assigned(1, 4, vec![])).member(assigned(2, 4, vec![orders_name()])).verdict, Ok(()));
     }
 
     #[test]
     fn check_fails_when_member_consumes_revoked_partition() {
         let fixture = || Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()]));
-        assert!(fixture().polled(1, 0, member(1).reader).verdict.is_ok());
+        assert_eq!(fixture().polled(1, 0, member(1).reader).verdict, Ok(()));
         let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
         let fixture = fixture().member(MemberEvent { member: member(1), action: revocation });
-        assert!(fixture.polled(1, 0, member(1).reader).verdict.is_err());
+        assert_violation(fixture.polled(1, 0, member(1).reader).verdict, "consumes orders-0, which it does not own");
     }
 
     #[test]
@@ -361,7 +370,7 @@ mod tests {
                 .verdict
         };
         assert_eq!(verdict(Some(recreated)), Ok(()));
-        assert!(verdict(Some(deleted)).is_err());
-        assert!(verdict(None).is_err());
+        assert_violation(verdict(Some(deleted)), "got orders-0 before it was revoked");
+        assert_violation(verdict(None), "got orders-0 before it was revoked");
     }
 }

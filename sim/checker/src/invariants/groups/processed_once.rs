@@ -94,7 +94,7 @@ impl Check for ProcessedOnce {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit, member, named_partition, tag};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit, member, named_partition, tag};
 
     fn fixture(readers: &[u32]) -> Fixture {
         let first = |fixture: Fixture, number: &u32| {
@@ -112,11 +112,17 @@ mod tests {
 
     #[test]
     fn check_fails_when_record_is_processed_twice() {
-        assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 5).verdict.is_ok());
-        assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 4).verdict.is_err());
-        assert!(processes(processes(fixture(&[1]), 1, 4), 1, 4).verdict.is_err());
+        assert_eq!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 5).verdict, Ok(()));
+        assert_violation(
+            processes(processes(fixture(&[1, 2]), 1, 4), 2, 4).verdict,
+            "processes offset 4 of orders-0 twice",
+        );
+        assert_violation(
+            processes(processes(fixture(&[1]), 1, 4), 1, 4).verdict,
+            "processes offset 4 of orders-0 twice",
+        );
         // At-least-once members may reprocess records.
-        assert!(processes(processes(fixture(&[]), 1, 4), 2, 4).verdict.is_ok());
+        assert_eq!(processes(processes(fixture(&[]), 1, 4), 2, 4).verdict, Ok(()));
     }
 
     #[test]
@@ -125,9 +131,9 @@ mod tests {
             let fixture = processes(fixture(&[1, 2]), 1, offset).groups(0, 0, vec![commit(9, "7.2")]);
             processes(fixture.groups(1, 0, vec![commit(5, attempt)]), 2, offset).verdict
         };
-        assert!(reprocess(5, "7.1").is_ok());
-        assert!(reprocess(4, "7.1").is_err());
-        assert!(reprocess(5, "7.3").is_err());
+        assert_eq!(reprocess(5, "7.1"), Ok(()));
+        assert_violation(reprocess(4, "7.1"), "processes offset 4 of orders-0 twice");
+        assert_violation(reprocess(5, "7.3"), "processes offset 5 of orders-0 twice");
     }
 
     #[test]
@@ -140,7 +146,8 @@ mod tests {
             let fixture = processes(fixture(&[1, 2]), 1, 4).groups(0, 2, vec![commit(5, "")]);
             processes(fixture.groups(1, tombstone_epoch, vec![tombstone.clone()]), 2, 4).verdict
         };
-        assert!(reprocess(2).is_ok());
-        assert!(reprocess(1).is_err(), "the tombstone is from a stale coordinator");
+        assert_eq!(reprocess(2), Ok(()));
+        // The tombstone is from a stale coordinator.
+        assert_violation(reprocess(1), "processes offset 4 of orders-0 twice");
     }
 }

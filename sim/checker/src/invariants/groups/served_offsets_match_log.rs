@@ -52,7 +52,7 @@ fn describe(committed: Option<&CommittedOffset>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit};
     use protocol::transaction::TransactionResult::{Abort, Commit};
 
     fn pending() -> Fixture {
@@ -60,25 +60,27 @@ mod tests {
         fixture.offsets_log(0, None, commit(5, "")).offsets_log(1, Some(7), commit(6, ""))
     }
 
-    fn serves(fixture: Fixture, offset: i64) -> bool {
+    fn serves(fixture: Fixture, offset: i64) -> Result<(), String> {
         let action = OffsetsAction::Fetched { require_stable: false, offsets: [commit(offset, "")].into() };
-        fixture.offsets_action(action).verdict.is_ok()
+        fixture.offsets_action(action).verdict
     }
 
     #[test]
     fn check_fails_when_transactional_offset_is_served_without_commit_marker() {
-        assert!(serves(pending(), 5) && !serves(pending(), 6));
+        assert_eq!(serves(pending(), 5), Ok(()));
+        assert_violation(serves(pending(), 6), "but its log has offset 5");
         for (producer, result, expected) in [(7, Commit, 6), (7, Abort, 5), (8, Commit, 5)] {
             let ended = || pending().offsets_marker(2, producer, result, vec![]);
-            assert!(serves(ended(), expected) && !serves(ended(), 11 - expected));
+            assert_eq!(serves(ended(), expected), Ok(()));
+            assert_violation(serves(ended(), 11 - expected), &format!("but its log has offset {expected}"));
         }
     }
 
     #[test]
     fn check_fails_when_commit_marker_revives_replaced_offset() {
         let ended = |offset| pending().offsets_log(2, None, commit(9, "")).offsets_marker(3, 7, Commit, vec![offset]);
-        assert!(ended(commit(9, "")).verdict.is_ok());
-        assert!(ended(commit(6, "")).verdict.is_err());
+        assert_eq!(ended(commit(9, "")).verdict, Ok(()));
+        assert_violation(ended(commit(6, "")).verdict, "but its log has offset 9");
     }
 
     #[test]

@@ -44,19 +44,23 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit};
     use protocol::transaction::TransactionResult::{Abort, Commit};
 
     #[test]
     fn check_fails_when_stable_fetch_ignores_pending_offset() {
         let pending = || Fixture::new(INVARIANT).cluster().offsets_log(0, Some(7), commit(6, ""));
-        let passes = |fixture: Fixture, require_stable| {
+        let fetches = |fixture: Fixture, require_stable| {
             let action = OffsetsAction::Fetched { require_stable, offsets: [commit(5, "")].into() };
-            fixture.offsets_action(action).verdict.is_ok()
+            fixture.offsets_action(action).verdict
         };
-        assert!(passes(pending(), false) && !passes(pending(), true));
-        assert!(!passes(pending().offsets_marker(1, 8, Commit, vec![]), true));
-        assert!(passes(pending().offsets_marker(1, 7, Abort, vec![]), true));
-        assert!(passes(pending().offsets_log(1, None, commit(5, "")), true));
+        assert_eq!(fetches(pending(), false), Ok(()));
+        assert_violation(fetches(pending(), true), "producer 7 has a pending offset");
+        assert_violation(
+            fetches(pending().offsets_marker(1, 8, Commit, vec![]), true),
+            "producer 7 has a pending offset",
+        );
+        assert_eq!(fetches(pending().offsets_marker(1, 7, Abort, vec![]), true), Ok(()));
+        assert_eq!(fetches(pending().offsets_log(1, None, commit(5, "")), true), Ok(()));
     }
 }

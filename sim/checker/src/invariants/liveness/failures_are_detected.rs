@@ -85,7 +85,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, fetch, in_sync, orders},
+        invariants::fixture::{Fixture, assert_violation, fetch, in_sync, orders},
     };
     use metadata::event::ControllerEvent;
     use protocol::ids::{BrokerEpoch, LeaderEpoch};
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn check_fails_when_stalled_follower_stays_in_isr() {
         assert_eq!(after(stalled(), 5).verdict, Ok(()));
-        assert!(after(stalled(), 60).verdict.is_err());
+        assert_violation(after(stalled(), 60).verdict, "follower 3 is still in the ISR");
         assert_eq!(after(stalled().record(in_sync(&[1, 2])), 60).verdict, Ok(()));
     }
 
@@ -124,7 +124,7 @@ mod tests {
     fn check_fails_when_dead_broker_stays_unfenced_while_quorum_decides() {
         let crash = |fixture: Fixture, broker| fixture.inject(ClusterEvent::Crashed { broker, power: true });
         let dead = || crash(stalled().record(in_sync(&[1, 2])), 3);
-        assert!(after(dead(), 60).verdict.is_err());
+        assert_violation(after(dead(), 60).verdict, "broker 3 is not fenced");
         assert_eq!(after(crash(dead(), 2), 60).verdict, Ok(()));
     }
 
@@ -132,6 +132,6 @@ mod tests {
     fn check_counts_only_fetches_from_current_leader() {
         let verdict = |fixture| after(after(fixture, 1), 60).verdict;
         assert_eq!(verdict(stalled().replica(1, fetched(1)).replica(2, fetched(0))), Ok(()));
-        assert!(verdict(stalled().replica(2, fetched(1))).is_err());
+        assert_violation(verdict(stalled().replica(2, fetched(1))), "follower 3 is still in the ISR");
     }
 }

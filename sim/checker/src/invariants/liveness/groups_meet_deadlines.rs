@@ -151,7 +151,7 @@ impl Check for GroupsMeetDeadlines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, consumer_join, fetch, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, assignment, consumer_join, fetch, orders};
     use protocol::topic_name::OFFSETS_TOPIC;
 
     fn verdict(revoking: &[i32], seconds: u64) -> Result<(), String> {
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn check_fails_when_member_outlasts_session_or_rebalance_timeout() {
         assert_eq!(verdict(&[], 40), Ok(()));
-        assert!(verdict(&[], 60).is_err());
-        assert!(verdict(&[0], 40).is_err());
+        assert_violation(verdict(&[], 60), "has been silent");
+        assert_violation(verdict(&[0], 40), "has not revoked its partitions");
     }
 }

@@ -81,7 +81,7 @@ impl Check for HungDirectoriesFail {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, fetch, orders, register};
+    use crate::invariants::fixture::{Fixture, assert_violation, fetch, orders, register};
     use metadata::event::ControllerEvent;
     use metadata::record::Record;
     use protocol::ids::DirectoryId;
@@ -102,7 +102,7 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs });
             fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict
         };
-        assert!(verdict(2, 300).is_err());
+        assert_violation(verdict(2, 300), "still has a log directory that has hung");
         assert_eq!([verdict(2, 1), verdict(1, 300)], [Ok(()), Ok(())]);
     }
 }

@@ -113,34 +113,43 @@ impl Check for LeadershipFollowsMajority {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{event::Impairment, invariants::fixture::Fixture};
+    use crate::{
+        event::Impairment,
+        invariants::fixture::{Fixture, assert_violation},
+    };
     use ControllerEvent::{Activated, LeaderTimedOut, Resigned, Voting};
     use scenario::fault::FaultKind;
 
     /// Controller 1 leads term 1 of three voters. Each event follows a minute after the one before.
-    fn holds(impairs: Impairment, events: &[(i32, ControllerEvent)]) -> bool {
+    fn verdict(impairs: Impairment, events: &[(i32, ControllerEvent)]) -> Result<(), String> {
         let fault = ClusterEvent::FaultBegan { id: 1, kind: FaultKind::Partition, what: String::new(), impairs };
         let mut fixture = Fixture::new(INVARIANT).cluster().inject(fault);
         for (node, event) in [(1, Voting), (2, Voting), (3, Voting), (1, Activated { term: 1 })].iter().chain(events) {
             fixture = fixture.observe(*node, AnyEvent::Controller(event)).wait(60);
         }
-        fixture.inject(ClusterEvent::Healed).verdict.is_ok()
+        fixture.inject(ClusterEvent::Healed).verdict
     }
 
     #[test]
     fn check_fails_when_leader_loses_voter_or_resigns_without_cause() {
         let timed_out = [(2, LeaderTimedOut { term: 1 })];
         let resigned = [(1, Resigned { term: 1, is_stopping: false })];
-        assert!(holds(Impairment::Link(1, 2), &timed_out) && !holds(Impairment::Nodes(vec![3]), &timed_out));
-        assert!(holds(Impairment::Link(1, 2), &resigned) && !holds(Impairment::Nodes(vec![4]), &resigned));
+        assert_eq!(verdict(Impairment::Link(1, 2), &timed_out), Ok(()));
+        assert_violation(verdict(Impairment::Nodes(vec![3]), &timed_out), "voter 2 does not hear from leader 1");
+        assert_eq!(verdict(Impairment::Link(1, 2), &resigned), Ok(()));
+        assert_violation(verdict(Impairment::Nodes(vec![4]), &resigned), "controller 1 resigns in term 1");
     }
 
     #[test]
     fn check_fails_when_two_controllers_lead() {
         let cut = || Impairment::Cut(vec![1], vec![(1, 2), (1, 3)]);
         let paused = || Impairment::Nodes(vec![1]);
-        assert!(holds(cut(), &[(1, Resigned { term: 1, is_stopping: false }), (2, Activated { term: 2 })]));
-        assert!(holds(paused(), &[(2, Activated { term: 2 })]) && !holds(cut(), &[(2, Activated { term: 2 })]));
-        assert!(!holds(paused(), &[(2, Activated { term: 1 })]));
+        assert_eq!(
+            verdict(cut(), &[(1, Resigned { term: 1, is_stopping: false }), (2, Activated { term: 2 })]),
+            Ok(())
+        );
+        assert_eq!(verdict(paused(), &[(2, Activated { term: 2 })]), Ok(()));
+        assert_violation(verdict(cut(), &[(2, Activated { term: 2 })]), "has led term 1 beside 2");
+        assert_violation(verdict(paused(), &[(2, Activated { term: 1 })]), "both lead term 1");
     }
 }

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
     use crate::{
         event::{Budget, Impairment, NamedPartition},
-        invariants::fixture::{Fixture, in_sync, named_partition, orders, tag},
+        invariants::fixture::{Fixture, assert_violation, in_sync, named_partition, orders, tag},
     };
     use protocol::ids::{Offset, TopicId};
     use scenario::fault::FaultKind;
@@ -193,8 +193,11 @@ mod tests {
 
     #[test]
     fn check_fails_when_produce_stalls_with_one_broker_down() {
-        assert!(fixture().inject(fault(1, nodes(&[1]))).wait(9).acknowledged(1, 0).verdict.is_ok());
-        assert!(fixture().inject(fault(1, nodes(&[1]))).wait(11).acknowledged(1, 0).verdict.is_err());
+        assert_eq!(fixture().inject(fault(1, nodes(&[1]))).wait(9).acknowledged(1, 0).verdict, Ok(()));
+        assert_violation(
+            fixture().inject(fault(1, nodes(&[1]))).wait(11).acknowledged(1, 0).verdict,
+            "no acknowledgement for 11.0 s",
+        );
     }
 
     #[test]
@@ -203,15 +206,19 @@ mod tests {
             let built = ClusterEvent::Built { controllers: 3, budget: Budget::Within, replica_lag_ms };
             fixture().inject(built).inject(fault(1, nodes(&[1]))).wait(14).acknowledged(1, 0).verdict
         };
-        assert!(lags(10_000).is_ok());
-        assert!(lags(8_000).is_err() && lags(2_000).is_err());
+        assert_eq!(lags(10_000), Ok(()));
+        assert_violation(lags(8_000), "no acknowledgement for 14.0 s");
+        assert_violation(lags(2_000), "no acknowledgement for 14.0 s");
     }
 
     #[test]
     fn check_allows_stall_with_two_brokers_down() {
-        assert!(fixture().inject(fault(1, nodes(&[1, 2]))).wait(11).acknowledged(1, 0).verdict.is_ok());
+        assert_eq!(fixture().inject(fault(1, nodes(&[1, 2]))).wait(11).acknowledged(1, 0).verdict, Ok(()));
         // Neither node is a replica or a controller.
-        assert!(fixture().inject(fault(1, nodes(&[4, 5]))).wait(11).acknowledged(1, 0).verdict.is_err());
+        assert_violation(
+            fixture().inject(fault(1, nodes(&[4, 5]))).wait(11).acknowledged(1, 0).verdict,
+            "no acknowledgement for 11.0 s",
+        );
     }
 
     /// Sends further records, each acknowledged after a few seconds, while the first record is pending.
@@ -230,21 +237,23 @@ mod tests {
     #[test]
     fn check_ignores_acks_for_other_partitions_and_producers() {
         let other = TopicPartition { partition: protocol::ids::PartitionIndex(1), ..orders() };
-        assert!(meanwhile(other, tag(0).writer).is_err(), "another partition");
-        assert!(meanwhile(orders(), 9).is_err(), "another producer");
-        assert!(meanwhile(orders(), tag(0).writer).is_ok());
+        // Another partition.
+        assert_violation(meanwhile(other, tag(0).writer), "no acknowledgement for 12.0 s");
+        // Another producer.
+        assert_violation(meanwhile(orders(), 9), "no acknowledgement for 12.0 s");
+        assert_eq!(meanwhile(orders(), tag(0).writer), Ok(()));
     }
 
     #[test]
     fn check_gives_out_of_sync_replica_limited_time_to_catch_up() {
         let stalled = || fixture().record(in_sync(&[1, 2])).inject(fault(1, nodes(&[2])));
-        assert!(stalled().wait(24).acknowledged(1, 0).verdict.is_ok());
-        assert!(stalled().wait(26).acknowledged(1, 0).verdict.is_err());
+        assert_eq!(stalled().wait(24).acknowledged(1, 0).verdict, Ok(()));
+        assert_violation(stalled().wait(26).acknowledged(1, 0).verdict, "no acknowledgement for 26.0 s");
     }
 
     #[test]
     fn check_fails_when_client_stalls_under_lasting_faults() {
-        assert!(fixture().inject(ClusterEvent::Stalled { what: "consumer 2".into() }).verdict.is_err());
+        assert_violation(fixture().inject(ClusterEvent::Stalled { what: "consumer 2".into() }).verdict, "consumer 2");
     }
 
     /// Sends `count` records in a row, each of which fails after one second.
@@ -260,9 +269,9 @@ mod tests {
 
     #[test]
     fn check_does_not_count_failed_sends_as_progress() {
-        assert!(failed_sends(9, 0).is_ok());
-        assert!(failed_sends(13, 0).is_err());
-        assert!(failed_sends(13, 3).is_ok(), "the producer is idle for longer than the retry backoff");
+        assert_eq!(failed_sends(9, 0), Ok(()));
+        assert_violation(failed_sends(13, 0), "no acknowledgement for 10.0 s");
+        assert_eq!(failed_sends(13, 3), Ok(()), "the producer is idle for longer than the retry backoff");
     }
 
     #[test]
@@ -271,6 +280,9 @@ mod tests {
         let invoked = ClientEvent::SendInvoked { to, tag: tag(1), safe: true, keyed: None };
         let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).client(invoked);
-        assert!(fixture.inject(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict.is_err());
+        assert_violation(
+            fixture.inject(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict,
+            "no acknowledgement for 11.0 s",
+        );
     }
 }

@@ -19,12 +19,12 @@ fn at_end(_ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_cluster_does_not_recover() {
         let end = RunEnd { unsettled: Some("orders-0 has no leader".into()), ..RunEnd::default() };
-        assert!(Fixture::new(INVARIANT).end(&RunEnd::default()).is_ok());
-        assert!(Fixture::new(INVARIANT).end(&end).is_err());
+        assert_eq!(Fixture::new(INVARIANT).end(&RunEnd::default()), Ok(()));
+        assert_violation(Fixture::new(INVARIANT).end(&end), "orders-0 has no leader");
     }
 }

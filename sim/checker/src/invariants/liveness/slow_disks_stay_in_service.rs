@@ -113,7 +113,7 @@ impl Check for SlowDisksStayInService {
 mod tests {
     use super::*;
     use crate::event::Impairment;
-    use crate::invariants::fixture::{Fixture, list_offsets, orders, register, set};
+    use crate::invariants::fixture::{Fixture, assert_violation, list_offsets, orders, register, set};
     use metadata::record::Record;
     use protocol::ids::{DirectoryId, LeaderEpoch};
     use scenario::fault::FaultKind;
@@ -125,15 +125,19 @@ mod tests {
 
     #[test]
     fn check_fails_when_throttled_disk_fails_request_or_shrinks_isr() {
-        for (kind, is_allowed) in [(FaultKind::DiskThrottled, false), (FaultKind::DiskHang, true)] {
-            let failed = under(kind).exchange(1, list_offsets(ErrorCode::KafkaStorageError, -1));
+        let fails = |kind| under(kind).exchange(1, list_offsets(ErrorCode::KafkaStorageError, -1)).verdict;
+        assert_violation(fails(FaultKind::DiskThrottled), "got a storage error");
+        assert_eq!(fails(FaultKind::DiskHang), Ok(()));
+
+        let shrinks = |kind| {
             let partition = orders();
             let leader_epoch = LeaderEpoch(0);
             let isr = set(&[1, 2, 3]);
             let proposed = set(&[1, 2]);
-            let shrunk = under(kind).replica(1, ReplicaEvent::IsrProposed { partition, leader_epoch, isr, proposed });
-            assert_eq!([failed.verdict.is_ok(), shrunk.verdict.is_ok()], [is_allowed; 2], "{kind}");
-        }
+            under(kind).replica(1, ReplicaEvent::IsrProposed { partition, leader_epoch, isr, proposed }).verdict
+        };
+        assert_violation(shrinks(FaultKind::DiskThrottled), "push follower 3 out of the ISR");
+        assert_eq!(shrinks(FaultKind::DiskHang), Ok(()));
     }
 
     #[test]
@@ -147,7 +151,7 @@ mod tests {
         };
         let fails_after =
             |seconds| under(FaultKind::DirectoryHang).record(with(2)).wait(seconds).record(with(1)).verdict;
-        assert!(fails_after(5).is_err());
+        assert_violation(fails_after(5), "fails a log directory that has hung for only");
         assert_eq!(fails_after(30), Ok(()));
     }
 }

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, STATE_PARTITION, fetch, orders, producer, transaction},
+        invariants::fixture::{Fixture, STATE_PARTITION, assert_violation, fetch, orders, producer, transaction},
     };
     use protocol::transaction::TRANSACTION_STATE_TOPIC;
 
@@ -150,7 +150,7 @@ mod tests {
             fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict
         };
         assert_eq!(verdict(4, 5), Ok(()));
-        assert!(verdict(4, 30).is_err());
+        assert_violation(verdict(4, 30), "has stayed Ongoing");
         assert_eq!(verdict(2, 30), Ok(()));
     }
 

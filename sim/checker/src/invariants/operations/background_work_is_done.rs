@@ -178,7 +178,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, orders},
+        invariants::fixture::{Fixture, assert_violation, orders},
     };
     use metadata::config::Properties;
     use protocol::ids::Offset;
@@ -194,7 +194,7 @@ mod tests {
             after(fixture.append(1, 0, 0, 0, AppendOrigin::Leader), 1)
         };
         assert_eq!(after(written(), 5).verdict, Ok(()));
-        assert!(after(written(), 20).verdict.is_err());
+        assert_violation(after(written(), 20).verdict, "has not flushed its log for 20.0 s");
         assert_eq!(
             after(written().log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) }), 20).verdict,
             Ok(())

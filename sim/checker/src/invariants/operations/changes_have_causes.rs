@@ -197,7 +197,9 @@ impl Check for ChangesHaveCauses {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, epoch, in_sync, named_partition, orders, producer, tag};
+    use crate::invariants::fixture::{
+        Fixture, assert_violation, epoch, in_sync, named_partition, orders, producer, tag,
+    };
     use transactions::metadata::TransactionState;
 
     fn cluster() -> Fixture {
@@ -208,8 +210,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_metadata_changes_without_request_or_fault() {
-        assert!(cluster().record(Record::RemoveTopic { topic_id: orders().topic_id }).verdict.is_err());
-        assert!(cluster().record(in_sync(&[1, 2])).verdict.is_err());
+        assert_violation(cluster().record(Record::RemoveTopic { topic_id: orders().topic_id }).verdict, "is deleted");
+        assert_violation(cluster().record(in_sync(&[1, 2])).verdict, "the controller removes broker 3 from the ISR");
         let crashed = cluster().inject(ClusterEvent::Crashed { broker: 3, power: false });
         assert_eq!(crashed.record(in_sync(&[1, 2])).verdict, Ok(()));
     }
@@ -217,14 +219,48 @@ mod tests {
     #[test]
     fn check_fails_when_record_is_duplicated_without_failure() {
         let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(0), safe: false, keyed: None };
-        assert!(cluster().client(sent).polled(0, 0, 1).polled(0, 1, 1).verdict.is_err());
+        assert_violation(
+            cluster().client(sent).polled(0, 0, 1).polled(0, 1, 1).verdict,
+            "is written to orders-0 twice",
+        );
     }
 
     #[test]
     fn check_fails_when_coordinator_aborts_or_rebalances_early() {
         let open = || cluster().stored(TransactionState::Ongoing, producer(1, 0));
-        assert!(open().stored(TransactionState::PrepareAbort, producer(1, 1)).verdict.is_err());
+        assert_violation(
+            open().stored(TransactionState::PrepareAbort, producer(1, 1)).verdict,
+            "the transaction of payments is aborted",
+        );
         assert_eq!(open().wait(6).stored(TransactionState::PrepareAbort, producer(1, 1)).verdict, Ok(()));
-        assert!(cluster().groups(0, 0, vec![epoch(1)]).groups(1, 0, vec![epoch(2)]).verdict.is_err());
+        assert_violation(
+            cluster().groups(0, 0, vec![epoch(1)]).groups(1, 0, vec![epoch(2)]).verdict,
+            "readers rebalances",
+        );
+    }
+
+    #[test]
+    fn check_fails_when_topic_config_changes_without_request() {
+        let resource = ConfigResource::Topic("orders".into());
+        let config = Record::Config { resource, name: "retention.ms".into(), value: Some("1".into()) };
+        assert_violation(cluster().record(config).verdict, "retention.ms of orders changes");
+    }
+
+    #[test]
+    fn check_fails_when_replicas_change_without_request() {
+        let mut change = in_sync(&[1, 2, 3]);
+        if let Record::PartitionChange { replicas, .. } = &mut change {
+            *replicas = Some([1, 2, 3, 4].map(BrokerId).into());
+        }
+        assert_violation(cluster().record(change).verdict, "gets other replicas");
+    }
+
+    #[test]
+    fn check_fails_when_leader_changes_without_request() {
+        let mut change = in_sync(&[1, 2, 3]);
+        if let Record::PartitionChange { leader, .. } = &mut change {
+            *leader = Some(Some(BrokerId(2)));
+        }
+        assert_violation(cluster().record(change).verdict, "broker 1 loses its leadership");
     }
 }

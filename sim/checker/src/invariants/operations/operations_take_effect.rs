@@ -241,7 +241,7 @@ fn registration(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, messages};
+    use crate::invariants::fixture::{Fixture, assert_violation, messages};
     use protocol::messages::*;
 
     #[test]
@@ -254,7 +254,12 @@ mod tests {
             let response = CreatePartitionsResponse::default().with_results(vec![result]);
             Fixture::new(INVARIANT).cluster().exchange(1, messages(3, &request, Some(response))).verdict
         };
-        assert!(grow(1, E::None).is_ok() && grow(1, E::InvalidPartitions).is_ok());
-        assert!(grow(2, E::None).is_err() && grow(2, E::InvalidPartitions).is_err());
+        assert_eq!(grow(1, E::None), Ok(()));
+        assert_eq!(grow(1, E::InvalidPartitions), Ok(()));
+        assert_violation(grow(2, E::None), "got NONE for orders, which the metadata contradicts");
+        assert_violation(
+            grow(2, E::InvalidPartitions),
+            "got INVALID_PARTITIONS for orders, which the metadata contradicts",
+        );
     }
 }

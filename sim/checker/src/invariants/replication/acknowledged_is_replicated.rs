@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, in_sync, orders},
+        invariants::fixture::{Fixture, assert_violation, in_sync, orders},
     };
     use metadata::record::Record;
     use protocol::ids::{LeaderEpoch, Offset};
@@ -107,13 +107,13 @@ mod tests {
 
     #[test]
     fn check_fails_when_ack_precedes_high_watermark() {
-        assert!(fixture().replica(1, acknowledge(0, 1)).verdict.is_ok());
-        assert!(fixture().replica(1, acknowledge(0, 0)).verdict.is_err());
+        assert_eq!(fixture().replica(1, acknowledge(0, 1)).verdict, Ok(()));
+        assert_violation(fixture().replica(1, acknowledge(0, 0)).verdict, "its high watermark is 0");
     }
 
     #[test]
     fn check_fails_when_ack_is_from_earlier_leader_epoch() {
-        assert!(fixture().lead(1, 2, 1).replica(1, acknowledge(0, 1)).verdict.is_err());
+        assert_violation(fixture().lead(1, 2, 1).replica(1, acknowledge(0, 1)).verdict, "appended in leader epoch 0");
     }
 
     #[test]
@@ -132,7 +132,7 @@ mod tests {
         });
         // The leader has not seen the reassignment yet.
         let reassigned = reassigned.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
-        assert!(reassigned.replica(1, acknowledge(0, 1)).verdict.is_ok());
+        assert_eq!(reassigned.replica(1, acknowledge(0, 1)).verdict, Ok(()));
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
             fixture.replica(1, acknowledge(0, 1)).verdict
         };
         assert_eq!(verdict([1, 3]), Ok(()));
-        assert!(verdict([1, 2]).is_err());
+        assert_violation(verdict([1, 2]), "is on 1 replicas, but 2 are required");
     }
 
     #[test]
@@ -165,13 +165,16 @@ mod tests {
             fixture().truncate(1, 1, 0).log(deleted_by, deletion).replica(1, acknowledged).verdict
         };
         assert_eq!(verdict(1, true), Ok(()));
-        assert!(verdict(1, false).is_err());
-        assert!(verdict(2, true).is_err());
+        assert_violation(verdict(1, false), "is not in its log");
+        assert_violation(verdict(2, true), "is not in its log");
     }
 
     #[test]
     fn check_fails_when_acked_batch_has_too_few_copies() {
-        assert!(fixture().truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict.is_err());
+        assert_violation(
+            fixture().truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict,
+            "is on 1 replicas, but 2 are required",
+        );
     }
 
     #[test]
@@ -192,14 +195,14 @@ mod tests {
             };
             fixture.replica(1, acknowledged).verdict
         };
-        assert!(acknowledged(2).is_ok());
-        assert!(acknowledged(1).is_err());
+        assert_eq!(acknowledged(2), Ok(()));
+        assert_violation(acknowledged(1), "is on 1 replicas, but 2 are required");
     }
 
     #[test]
     fn check_counts_replica_truncated_at_corrupt_batch() {
         let corrupted = ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) };
-        assert!(fixture().inject(corrupted).truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict.is_ok());
+        assert_eq!(fixture().inject(corrupted).truncate(2, 1, 0).replica(1, acknowledge(0, 1)).verdict, Ok(()));
     }
 
     #[test]
@@ -216,6 +219,11 @@ mod tests {
             duplicate: false,
         };
         let fixture = fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2]);
-        assert!(fixture.replica(1, acknowledged).verdict.is_err());
+        assert_violation(fixture.replica(1, acknowledged).verdict, "is on 1 replicas, but 2 are required");
+    }
+
+    #[test]
+    fn check_fails_when_broker_without_log_acknowledges() {
+        assert_violation(fixture().replica(4, acknowledge(0, 1)).verdict, "has no log");
     }
 }

@@ -337,7 +337,7 @@ impl Check for CommittedCopiesSurvive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected, in_sync, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, elected, in_sync, orders};
     use protocol::ids::LeaderEpoch;
     use storage::event::AppendOrigin;
 
@@ -364,10 +364,10 @@ mod tests {
     fn check_fails_when_follower_truncates_record_missing_on_leader() {
         let truncates = |fixture| follows(fixture, 3, 2).truncate(3, 2, 1).verdict;
         let incomplete = || fixture().append(2, 0, 0, 7, AppendOrigin::Follower);
-        assert!(truncates(incomplete().record(elected(2, None))).is_err());
-        assert!(truncates(incomplete()).is_ok(), "broker 1 is the current leader and has the record");
+        assert_violation(truncates(incomplete().record(elected(2, None))), "deletes its copy of committed offset 1");
+        assert_eq!(truncates(incomplete()), Ok(()), "broker 1 is the current leader and has the record");
         let complete = incomplete().append(2, 1, 0, 8, AppendOrigin::Follower).record(elected(2, None));
-        assert!(truncates(complete).is_ok());
+        assert_eq!(truncates(complete), Ok(()));
         let corrupt = |leader_epoch| {
             let corrupted = ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(1) };
             incomplete()
@@ -375,8 +375,8 @@ mod tests {
                 .inject(corrupted)
                 .record(elected(2, None))
         };
-        assert!(truncates(corrupt(1)).is_ok(), "only the batch's leader epoch is corrupt");
-        assert!(truncates(corrupt(0)).is_err());
+        assert_eq!(truncates(corrupt(1)), Ok(()), "only the batch's leader epoch is corrupt");
+        assert_violation(truncates(corrupt(0)), "deletes its copy of committed offset 1");
     }
 
     #[test]
@@ -390,8 +390,8 @@ mod tests {
             let lost = ClusterEvent::DiskReplaced { broker: 3 };
             fixture().log(1, synced).inject(lost).log(1, opened).verdict
         };
-        assert!(opens(2).is_ok());
-        assert!(opens(1).is_err());
+        assert_eq!(opens(2), Ok(()));
+        assert_violation(opens(1), "discards committed offset 1");
     }
 
     #[test]
@@ -408,15 +408,19 @@ mod tests {
                 .log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
                 .verdict
         };
-        assert!(opens(1, 1).is_ok());
-        assert!(opens(0, 0).is_err());
+        assert_eq!(opens(1, 1), Ok(()));
+        assert_violation(opens(0, 0), "discards committed offset 1");
     }
 
     #[test]
     fn check_allows_truncation_after_manual_unclean_election() {
         let elected = || fixture().append(2, 0, 0, 7, AppendOrigin::Follower).elect_uncleanly(2, 1, 1);
-        assert!(follows(elected(), 3, 2).truncate(3, 2, 1).verdict.is_ok());
-        assert!(follows(elected(), 3, 2).truncate(2, 1, 0).truncate(3, 2, 0).verdict.is_err(), "offset 0 was kept");
+        assert_eq!(follows(elected(), 3, 2).truncate(3, 2, 1).verdict, Ok(()));
+        // Offset 0 was kept.
+        assert_violation(
+            follows(elected(), 3, 2).truncate(2, 1, 0).truncate(3, 2, 0).verdict,
+            "deletes its copy of committed offset 0",
+        );
     }
 
     #[test]
@@ -427,22 +431,25 @@ mod tests {
             *replicas = Some([BrokerId(2)].into_iter().collect());
         }
         let moved = fixture().record(reassigned).log(3, deleted.clone());
-        assert!(moved.verdict.is_ok());
-        assert!(moved.log(1, deleted).verdict.is_err());
+        assert_eq!(moved.verdict, Ok(()));
+        assert_violation(moved.log(1, deleted).verdict, "deletes its log with committed offset 0");
     }
 
     #[test]
     fn check_fails_when_follower_truncates_after_any_kind_of_leader_data_loss() {
         let causes = [
-            ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) },
-            ClusterEvent::Crashed { broker: 2, power: true },
-            ClusterEvent::DiskReplaced { broker: 2 },
+            (ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) }, "whose log was corrupted"),
+            (ClusterEvent::Crashed { broker: 2, power: true }, "which lost power"),
+            (ClusterEvent::DiskReplaced { broker: 2 }, "whose disk was replaced"),
         ];
-        for event in causes {
+        for (event, cause) in causes {
             let fixture =
                 fixture().append(2, 0, 0, 7, AppendOrigin::Follower).append(2, 1, 0, 8, AppendOrigin::Follower);
             let fixture = fixture.inject(event).truncate(2, 2, 0).record(elected(2, None));
-            assert!(follows(fixture, 3, 2).truncate(3, 2, 0).verdict.is_err());
+            assert_violation(
+                follows(fixture, 3, 2).truncate(3, 2, 0).verdict,
+                &format!("deletes its copy of committed offset 0, which leader 2, {cause}, does not have"),
+            );
         }
     }
 
@@ -458,9 +465,9 @@ mod tests {
             }
             fixture.log(1, LogEvent::Deleted { partition: orders() }).verdict
         };
-        assert!(deleted(true, true).is_ok());
-        assert!(deleted(true, false).is_err());
-        assert!(deleted(false, true).is_err());
+        assert_eq!(deleted(true, true), Ok(()));
+        assert_violation(deleted(true, false), "deletes its log with committed offset 1");
+        assert_violation(deleted(false, true), "deletes its log with committed offset 0");
     }
 
     #[test]
@@ -484,10 +491,11 @@ mod tests {
             }
             fixture.truncate(3, 2, 1).verdict
         };
-        assert!(truncates(true, true, &[2]).is_ok());
-        assert!(truncates(true, false, &[2]).is_err());
-        assert!(truncates(false, true, &[2]).is_err());
-        assert!(truncates(true, true, &[2, 3]).is_err(), "broker 3 has rejoined the ISR");
+        assert_eq!(truncates(true, true, &[2]), Ok(()));
+        assert_violation(truncates(true, false, &[2]), "deletes its copy of committed offset 1");
+        assert_violation(truncates(false, true, &[2]), "deletes its copy of committed offset 1");
+        // Broker 3 has rejoined the ISR.
+        assert_violation(truncates(true, true, &[2, 3]), "deletes its copy of committed offset 1");
     }
 
     #[test]
@@ -499,8 +507,8 @@ mod tests {
             follows(fixture.record(elected(2, Some(LeaderRecoveryState::Recovering))).lead(2, 1, 1), 3, 2)
         };
         let quarantined = ReplicaEvent::Quarantined { partition: orders(), from: Offset(1) };
-        assert!(returns().replica(3, quarantined).truncate(3, 2, 1).verdict.is_ok());
-        assert!(returns().truncate(3, 2, 1).verdict.is_err());
+        assert_eq!(returns().replica(3, quarantined).truncate(3, 2, 1).verdict, Ok(()));
+        assert_violation(returns().truncate(3, 2, 1).verdict, "deletes its copy of committed offset 1");
     }
 
     #[test]
@@ -519,9 +527,9 @@ mod tests {
             let quarantined = ReplicaEvent::Quarantined { partition: orders(), from: Offset(1) };
             follows(fixture, 3, 2).replica(3, quarantined).truncate(3, 2, 1).verdict
         };
-        assert!(truncates(&[2], false).is_ok());
+        assert_eq!(truncates(&[2], false), Ok(()));
         for verdict in [truncates(&[2, 3], false), truncates(&[], false), truncates(&[2], true)] {
-            assert!(verdict.unwrap_err().contains("broker 3 deletes its copy of committed offset 1"));
+            assert_violation(verdict, "broker 3 deletes its copy of committed offset 1");
         }
     }
 
@@ -529,7 +537,7 @@ mod tests {
     fn check_fails_when_only_copy_is_deleted() {
         let deleted = LogEvent::Deleted { partition: orders() };
         let one_is_left = fixture().log(3, deleted.clone());
-        assert!(one_is_left.verdict.is_ok());
-        assert!(one_is_left.log(1, deleted).verdict.is_err());
+        assert_eq!(one_is_left.verdict, Ok(()));
+        assert_violation(one_is_left.log(1, deleted).verdict, "deletes its log with committed offset 0");
     }
 }

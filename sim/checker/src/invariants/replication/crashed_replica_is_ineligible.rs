@@ -165,7 +165,7 @@ impl Check for CrashedReplicaIsIneligible {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, in_sync, orders, register};
+    use crate::invariants::fixture::{Fixture, assert_violation, in_sync, orders, register};
     use protocol::ids::{IncarnationId, LeaderEpoch, TopicId};
 
     fn fetched(broker_epoch: i64) -> ReplicaEvent {
@@ -196,8 +196,8 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
             fixture.record(Record::NoOp).verdict
         };
-        assert!(crashed(false).is_ok());
-        assert!(crashed(true).is_err());
+        assert_eq!(crashed(false), Ok(()));
+        assert_violation(crashed(true), "broker 3 has not caught up since its crash");
     }
 
     #[test]
@@ -212,8 +212,8 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
             fixture.record(Record::NoOp).verdict
         };
-        assert!(crashed(false).is_ok());
-        assert!(crashed(true).is_err());
+        assert_eq!(crashed(false), Ok(()));
+        assert_violation(crashed(true), "broker 3 has not caught up since its crash");
     }
 
     /// Broker 3 crashes, restarts, shuts down cleanly, restarts again, and fetches under the given broker epoch.
@@ -236,8 +236,8 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
             fixture.record(Record::NoOp).verdict
         };
-        assert!(fixture(true).is_ok());
-        assert!(fixture(false).is_err());
+        assert_eq!(fixture(true), Ok(()));
+        assert_violation(fixture(false), "broker 3 has not caught up since its crash");
     }
 
     #[test]
@@ -245,7 +245,7 @@ mod tests {
         let fixture = cluster().replica(3, ReplicaEvent::Stopped { partition: orders() });
         let fixture = fixture.log(3, LogEvent::Deleted { partition: orders() });
         let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
-        assert!(fixture.record(Record::NoOp).verdict.is_err());
+        assert_violation(fixture.record(Record::NoOp).verdict, "broker 3 has not caught up since its crash");
     }
 
     #[test]
@@ -254,13 +254,13 @@ mod tests {
         let other_tp = TopicPartition { topic_id, partition: orders().partition };
         let fixture = cluster().replica(3, ReplicaEvent::Stopped { partition: other_tp });
         let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
-        assert!(fixture.record(Record::NoOp).verdict.is_err());
+        assert_violation(fixture.record(Record::NoOp).verdict, "broker 3 has not caught up since its crash");
     }
 
     #[test]
     fn exclusion_ends_only_when_latest_incarnation_catches_up() {
-        assert!(restart_twice(7).is_ok());
-        assert!(restart_twice(6).is_err());
+        assert_eq!(restart_twice(7), Ok(()));
+        assert_violation(restart_twice(6), "broker 3 has not caught up since its crash");
     }
 
     fn reregister(id: i32, incarnation: u128) -> Record {
@@ -322,15 +322,15 @@ mod tests {
 
     #[test]
     fn check_fails_when_crashed_broker_stays_in_isr_after_registration() {
-        assert!(fixture(false, false, None).is_ok());
-        assert!(fixture(true, false, Some(5)).is_err());
+        assert_eq!(fixture(false, false, None), Ok(()));
+        assert_violation(fixture(true, false, Some(5)), "broker 3 has not caught up since its crash");
     }
 
     #[test]
     fn check_fails_when_crashed_broker_joins_isr_before_catching_up() {
-        assert!(fixture(true, true, Some(5)).is_ok());
-        assert!(fixture(true, true, Some(4)).is_err());
-        assert!(fixture(true, true, None).is_err());
-        assert!(fixture(false, true, None).is_ok());
+        assert_eq!(fixture(true, true, Some(5)), Ok(()));
+        assert_violation(fixture(true, true, Some(4)), "broker 3 has not caught up since its crash");
+        assert_violation(fixture(true, true, None), "broker 3 has not caught up since its crash");
+        assert_eq!(fixture(false, true, None), Ok(()));
     }
 }

@@ -103,7 +103,7 @@ impl Check for DelayedProducesComplete {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use scenario::fault::FaultKind;
 
     #[test]
@@ -111,15 +111,11 @@ mod tests {
         let waits = || ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
         let waited = || ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) };
         let fixture = || Fixture::new(INVARIANT).replica(1, waits());
-        assert!(fixture().wait(3).replica(1, waited()).wait(9).inject(ClusterEvent::Healed).verdict.is_ok());
-        assert!(fixture().wait(9).replica(1, waited()).verdict.is_err());
-        assert!(
-            fixture()
-                .inject(ClusterEvent::Crashed { broker: 1, power: false })
-                .wait(9)
-                .replica(2, waited())
-                .verdict
-                .is_ok()
+        assert_eq!(fixture().wait(3).replica(1, waited()).wait(9).inject(ClusterEvent::Healed).verdict, Ok(()));
+        assert_violation(fixture().wait(9).replica(1, waited()).verdict, "still waits for offset 4");
+        assert_eq!(
+            fixture().inject(ClusterEvent::Crashed { broker: 1, power: false }).wait(9).replica(2, waited()).verdict,
+            Ok(())
         );
     }
     #[test]
@@ -132,8 +128,8 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).wait(seconds);
             fixture.replica(1, ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) }).verdict
         };
-        assert!(with_fault(FaultKind::Pause, 0).is_ok());
-        assert!(with_fault(FaultKind::Pause, 1).is_err());
-        assert!(with_fault(FaultKind::DiskSlow, 0).is_err());
+        assert_eq!(with_fault(FaultKind::Pause, 0), Ok(()));
+        assert_violation(with_fault(FaultKind::Pause, 1), "still waits for offset 4");
+        assert_violation(with_fault(FaultKind::DiskSlow, 0), "still waits for offset 4");
     }
 }

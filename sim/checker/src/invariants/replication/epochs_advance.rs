@@ -93,17 +93,17 @@ impl Check for EpochsAdvance {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_leader_epoch_decreases() {
         let fixture = || Fixture::new(INVARIANT).cluster().lead(1, 3, 0);
-        assert!(fixture().lead(1, 4, 0).verdict.is_ok());
-        assert!(fixture().lead(1, 2, 0).verdict.is_err());
+        assert_eq!(fixture().lead(1, 4, 0).verdict, Ok(()));
+        assert_violation(fixture().lead(1, 2, 0).verdict, "leader epoch decreased from 3 to 2");
     }
 
     #[test]
     fn check_fails_when_leader_epoch_has_two_leaders() {
-        assert!(Fixture::new(INVARIANT).lead(1, 3, 0).lead(2, 3, 0).verdict.is_err());
+        assert_violation(Fixture::new(INVARIANT).lead(1, 3, 0).lead(2, 3, 0).verdict, "both lead in leader epoch 3");
     }
 }

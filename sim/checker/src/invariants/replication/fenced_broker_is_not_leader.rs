@@ -74,14 +74,14 @@ impl Check for FencedBrokerIsNotLeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
     use protocol::ids::BrokerEpoch;
 
     #[test]
     fn check_fails_when_fenced_broker_is_in_isr() {
         let fixture = || Fixture::new(INVARIANT).cluster();
         let fence = Record::FenceBroker { broker_id: BrokerId(3), broker_epoch: BrokerEpoch(2) };
-        assert!(fixture().record(Record::NoOp).record(Record::NoOp).verdict.is_ok());
-        assert!(fixture().record(fence).record(Record::NoOp).verdict.is_err());
+        assert_eq!(fixture().record(Record::NoOp).record(Record::NoOp).verdict, Ok(()));
+        assert_violation(fixture().record(fence).record(Record::NoOp).verdict, "broker 3 is fenced or shutting down");
     }
 }

@@ -37,7 +37,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
     use storage::event::AppendOrigin;
 
     fn fixture(crc: u32) -> Fixture {
@@ -49,14 +49,15 @@ mod tests {
 
     #[test]
     fn check_fails_when_follower_high_watermark_exceeds_committed_offset() {
-        assert!(fixture(9).follower_high_watermark(2, 0, 1).verdict.is_ok());
-        assert!(
-            fixture(9).append(2, 1, 0, 9, AppendOrigin::Follower).follower_high_watermark(2, 0, 2).verdict.is_err()
+        assert_eq!(fixture(9).follower_high_watermark(2, 0, 1).verdict, Ok(()));
+        assert_violation(
+            fixture(9).append(2, 1, 0, 9, AppendOrigin::Follower).follower_high_watermark(2, 0, 2).verdict,
+            "high watermark 2, above committed offset 1",
         );
     }
 
     #[test]
     fn check_fails_when_follower_diverges_below_high_watermark() {
-        assert!(fixture(8).follower_high_watermark(2, 0, 1).verdict.is_err());
+        assert_violation(fixture(8).follower_high_watermark(2, 0, 1).verdict, "holds batch 00000008");
     }
 }

@@ -93,7 +93,7 @@ impl Check for FollowerLogIsLeaderPrefix {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
 
     /// Follower 2 has a divergent batch at offset 1, optionally truncates its log, and appends offset 2 from leader 1.
     fn run(truncate_to: Option<i64>) -> Result<(), String> {
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_follower_appends_after_divergent_batch() {
-        assert!(run(Some(1)).is_ok());
-        assert!(run(None).is_err());
+        assert_eq!(run(Some(1)), Ok(()));
+        assert_violation(run(None), "at offset 1, which its leader 1 does not have");
     }
 }

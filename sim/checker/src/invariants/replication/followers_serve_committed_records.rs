@@ -46,7 +46,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::{LeaderEpoch, Offset};
     use storage::event::AppendOrigin;
 
@@ -69,14 +69,14 @@ mod tests {
     #[test]
     fn check_fails_when_follower_serves_uncommitted_or_divergent_batch() {
         assert_eq!(fixture(9).replica(3, served(0, 1)).verdict, Ok(()));
-        assert!(fixture(9).replica(3, served(0, 2)).verdict.is_err_and(|what| what.contains("below 1")));
-        assert!(fixture(8).replica(3, served(0, 1)).verdict.is_err_and(|what| what.contains("holds batch")));
+        assert_violation(fixture(9).replica(3, served(0, 2)).verdict, "only offsets below 1 are committed");
+        assert_violation(fixture(8).replica(3, served(0, 1)).verdict, "holds batch");
     }
 
     #[test]
     fn check_allows_lost_batch_only_until_follower_learns_of_unclean_election() {
         let verdict = |epoch| fixture(9).elect_uncleanly(2, 1, 0).replica(3, served(epoch, 1)).verdict;
         assert_eq!(verdict(0), Ok(()));
-        assert!(verdict(1).is_err());
+        assert_violation(verdict(1), "only offsets below 0 are committed");
     }
 }

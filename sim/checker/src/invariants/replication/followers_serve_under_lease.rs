@@ -88,7 +88,7 @@ impl Check for FollowersServeUnderLease {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::BrokerEpoch;
     use storage::event::AppendOrigin;
 
@@ -106,20 +106,23 @@ mod tests {
         fixture.append(1, 0, 0, 9, AppendOrigin::Leader).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
     }
 
-    fn may_serve(fixture: Fixture, leader_epoch: i32) -> bool {
+    fn serves(fixture: Fixture, leader_epoch: i32) -> Result<(), String> {
         let partition = orders();
         let leader_epoch = LeaderEpoch(leader_epoch);
         let from = Offset(0);
-        fixture.replica(3, ReplicaEvent::FollowerServed { partition, leader_epoch, from, to: from }).verdict.is_ok()
+        fixture.replica(3, ReplicaEvent::FollowerServed { partition, leader_epoch, from, to: from }).verdict
     }
 
     #[test]
     fn check_fails_when_follower_serves_without_lease_or_after_it() {
         let cluster = || Fixture::new(INVARIANT).cluster();
-        assert!(may_serve(fetched(cluster()).wait(100), 0), "the partition is idle");
-        assert!(may_serve(committed(fetched(cluster())), 0));
-        assert!(!may_serve(committed(fetched(cluster())).wait(100), 0), "the lease has expired");
-        assert!(!may_serve(fetched(committed(cluster())), 0), "the follower was behind at its fetch");
-        assert!(!may_serve(fetched(cluster()), 1), "another leader epoch");
+        assert_eq!(serves(fetched(cluster()).wait(100), 0), Ok(()), "the partition is idle");
+        assert_eq!(serves(committed(fetched(cluster())), 0), Ok(()));
+        // The lease has expired.
+        assert_violation(serves(committed(fetched(cluster())).wait(100), 0), "lacks offset 0");
+        // The follower was behind at its fetch.
+        assert_violation(serves(fetched(committed(cluster())), 0), "has not caught up in leader epoch 0");
+        // Another leader epoch.
+        assert_violation(serves(fetched(cluster()), 1), "has not caught up in leader epoch 1");
     }
 }

@@ -117,7 +117,7 @@ fn within_log(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, partition_of};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, partition_of, set};
     use collections::SortedSet;
     use metadata::record::{ConfigResource, Record};
     use protocol::ids::{BrokerEpoch, PartitionEpoch, TopicId};
@@ -131,8 +131,11 @@ mod tests {
 
     #[test]
     fn check_fails_when_high_watermark_exceeds_follower_log_end() {
-        assert!(fixture().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
-        assert!(fixture().truncate(3, 1, 0).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+        assert_eq!(fixture().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict, Ok(()));
+        assert_violation(
+            fixture().truncate(3, 1, 0).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict,
+            "has high watermark 1, but 3 ends at 0",
+        );
     }
 
     fn fetched(broker_epoch: i64, fetch_offset: i64) -> ReplicaEvent {
@@ -148,8 +151,11 @@ mod tests {
     #[test]
     fn check_ignores_follower_that_last_fetched_under_old_broker_epoch() {
         let fixture = |epoch| fixture().replica(1, fetched(epoch, 1)).truncate(3, 1, 0);
-        assert!(fixture(2).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
-        assert!(fixture(1).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
+        assert_violation(
+            fixture(2).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict,
+            "has high watermark 1, but 3 ends at 0",
+        );
+        assert_eq!(fixture(1).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict, Ok(()));
     }
 
     #[test]
@@ -176,34 +182,37 @@ mod tests {
             removing_replicas: None,
         };
         // Broker 3 deletes its log and starts an empty one. The leader then handles these fetches.
-        let passes = |replicas: &[i32], fetch_offsets: &[i64]| {
+        let verdict = |replicas: &[i32], fetch_offsets: &[i64]| {
             let fixture = fixture().replica(1, lead.clone()).record(reassigned(replicas));
             let fixture = fixture.log(3, LogEvent::Deleted { partition: orders() }).record(reassigned(&[1, 2, 3]));
             let fixture = fixture.append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0);
             let fixture = fetch_offsets.iter().fold(fixture, |fixture, offset| fixture.replica(1, fetched(2, *offset)));
-            fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok()
+            fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict
         };
-        assert!(passes(&[1, 2], &[]));
-        assert!(passes(&[1, 2], &[1]), "the fetch came from the deleted log");
-        assert!(!passes(&[1, 2], &[0, 1]), "the leader has heard from the new log");
-        assert!(!passes(&[1, 2, 3], &[]) && !passes(&[1, 2, 3], &[1]), "the replica was never removed");
+        assert_eq!(verdict(&[1, 2], &[]), Ok(()));
+        assert_eq!(verdict(&[1, 2], &[1]), Ok(()), "the fetch came from the deleted log");
+        // The leader has heard from the new log.
+        assert_violation(verdict(&[1, 2], &[0, 1]), "has high watermark 1, but 3 ends at 0");
+        // The replica was never removed.
+        assert_violation(verdict(&[1, 2, 3], &[]), "has high watermark 1, but 3 ends at 0");
+        assert_violation(verdict(&[1, 2, 3], &[1]), "has high watermark 1, but 3 ends at 0");
     }
 
     #[test]
     fn check_fails_when_high_watermark_advances_under_min_isr() {
-        assert!(fixture().high_watermark(1, 0, 1, &[1], &[1]).verdict.is_err());
+        assert_violation(fixture().high_watermark(1, 0, 1, &[1], &[1]).verdict, "below min ISR 2");
     }
 
     #[test]
     fn check_fails_when_high_watermark_decreases() {
         let fixture = fixture().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
-        assert!(fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+        assert_violation(fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).verdict, "decreased from 1 to 0");
     }
 
     #[test]
     fn check_fails_when_follower_high_watermark_exceeds_its_log_end() {
-        assert!(fixture().follower_high_watermark(2, 0, 1).verdict.is_ok());
-        assert!(fixture().follower_high_watermark(2, 0, 2).verdict.is_err());
+        assert_eq!(fixture().follower_high_watermark(2, 0, 1).verdict, Ok(()));
+        assert_violation(fixture().follower_high_watermark(2, 0, 2).verdict, "on broker 2, whose log ends at 1");
     }
 
     #[test]
@@ -228,9 +237,28 @@ mod tests {
             };
             fixture.record(partition_of(other, replicas)).replica(1, advanced).verdict
         };
-        assert!(verdict("2", &[1, 2, 3], false).is_ok());
-        assert!(verdict("3", &[1, 2, 3], false).is_err());
-        assert!(verdict("2", &[1, 2, 3], true).is_err(), "only the leader is in the ISR");
-        assert!(verdict("2", &[1], true).is_ok(), "the partition has one replica");
+        assert_eq!(verdict("2", &[1, 2, 3], false), Ok(()));
+        assert_violation(verdict("3", &[1, 2, 3], false), "uses min ISR 2, but the topic needs 3");
+        // Only the leader is in the ISR.
+        assert_violation(verdict("2", &[1, 2, 3], true), "uses min ISR 1, but the topic needs 2");
+        assert_eq!(verdict("2", &[1], true), Ok(()), "the partition has one replica");
+    }
+
+    #[test]
+    fn check_fails_when_high_watermark_exceeds_leader_log_end() {
+        let advanced = ReplicaEvent::HighWatermark {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            leading: true,
+            high_watermark: Offset(2),
+            log_end_offset: Offset(1),
+            isr: set(&[1, 2, 3]),
+            maximal_isr: set(&[1, 2, 3]),
+            effective_min_isr: 2,
+        };
+        assert_violation(
+            fixture().replica(1, advanced).verdict,
+            "high watermark 2 of leader 1 is beyond its log end 1",
+        );
     }
 }

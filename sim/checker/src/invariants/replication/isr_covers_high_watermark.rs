@@ -59,8 +59,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
-    use storage::event::AppendOrigin;
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
+    use storage::event::{AppendOrigin, LogEvent};
 
     #[test]
     fn check_fails_when_isr_member_is_missing_committed_record() {
@@ -75,18 +75,19 @@ mod tests {
         };
         let complete =
             fixture().append(3, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
-        assert!(complete.verdict.is_ok());
+        assert_eq!(complete.verdict, Ok(()));
         let behind = fixture().append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0);
-        assert!(behind.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+        assert_violation(behind.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict, "holds no batch at offset 0");
     }
 
     #[test]
     fn check_fails_when_isr_member_has_no_log() {
         let commits = |to| {
             let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.log(3, LogEvent::Deleted { partition: orders() });
             fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, to, &[1, 2], &[1, 2]).verdict
         };
-        assert!(commits(0).is_ok());
-        assert!(commits(1).is_err());
+        assert_eq!(commits(0), Ok(()));
+        assert_violation(commits(1), "broker 3 is electable at committed offset 1, but has no log");
     }
 }

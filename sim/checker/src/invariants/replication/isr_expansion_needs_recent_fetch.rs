@@ -60,7 +60,7 @@ impl Check for IsrExpansionNeedsRecentFetch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, set};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, set};
     use protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
 
     fn joins(after: u64) -> Result<(), String> {
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_follower_joins_isr_without_recent_fetch() {
-        assert!(joins(1).is_ok());
-        assert!(joins(6).is_err());
+        assert_eq!(joins(1), Ok(()));
+        assert_violation(joins(6), "has not fetched for 6.0 s");
     }
 }

@@ -68,7 +68,7 @@ impl Check for LeaderHasDirectory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use metadata::record::Record;
 
     fn placed(broker_id: i32) -> Record {
@@ -94,7 +94,7 @@ mod tests {
             let other = if leader.0 == 1 { 2 } else { 1 };
             fixture.record(placed(if broker_id == 0 { leader.0 } else { other })).record(Record::NoOp).verdict
         };
-        assert!(verdict(0).is_err());
-        assert!(verdict(1).is_ok(), "only a follower's directory failed");
+        assert_violation(verdict(0), "is the leader, but its log directory has failed");
+        assert_eq!(verdict(1), Ok(()), "only a follower's directory failed");
     }
 }

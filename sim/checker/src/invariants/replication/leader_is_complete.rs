@@ -35,7 +35,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, partition_record};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, partition_record};
     use metadata::record::Record;
     use protocol::ids::LeaderEpoch;
     use storage::event::AppendOrigin;
@@ -48,8 +48,8 @@ mod tests {
                 .append(2, 0, 0, 9, AppendOrigin::Follower)
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
         };
-        assert!(fixture().lead(2, 1, 1).verdict.is_ok());
-        assert!(fixture().truncate(2, 1, 0).lead(2, 1, 0).verdict.is_err());
+        assert_eq!(fixture().lead(2, 1, 1).verdict, Ok(()));
+        assert_violation(fixture().truncate(2, 1, 0).lead(2, 1, 0).verdict, "has no batch at offset 0");
     }
 
     #[test]
@@ -65,9 +65,9 @@ mod tests {
             let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
             fixture.record(topic).record(record)
         };
-        assert!(fixture(1).lead(2, 1, 0).verdict.is_err());
-        assert!(fixture(2).lead(2, 1, 0).verdict.is_ok());
+        assert_violation(fixture(1).lead(2, 1, 0).verdict, "has no batch at offset 0");
+        assert_eq!(fixture(2).lead(2, 1, 0).verdict, Ok(()));
         let deleted = fixture(1).record(Record::RemoveTopic { topic_id: orders().topic_id });
-        assert!(deleted.lead(2, 1, 0).verdict.is_ok());
+        assert_eq!(deleted.lead(2, 1, 0).verdict, Ok(()));
     }
 }

@@ -50,19 +50,19 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_maximal_isr_omits_electable_replica() {
         let fixture = || Fixture::new(INVARIANT).cluster();
-        assert!(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2, 3]).verdict.is_ok());
-        assert!(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2]).verdict.is_err());
+        assert_eq!(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2, 3]).verdict, Ok(()));
+        assert_violation(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2]).verdict, "broker 3 is electable");
     }
 
     #[test]
     fn check_fails_when_high_watermark_advances_under_min_isr() {
-        let advances = |isr: &[i32]| Fixture::new(INVARIANT).cluster().high_watermark(1, 0, 0, isr, &[1, 2, 3]).verdict;
-        assert!(advances(&[1, 2]).is_ok());
-        assert!(advances(&[1]).is_err());
+        let advances = |isr: &[i32]| Fixture::new(INVARIANT).cluster().high_watermark(1, 0, 1, isr, &[1, 2, 3]).verdict;
+        assert_eq!(advances(&[1, 2]), Ok(()));
+        assert_violation(advances(&[1]), "below min ISR 2");
     }
 }

@@ -67,7 +67,7 @@ impl Check for MetadataPrefixesAgree {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_nodes_apply_different_records_at_same_offset() {
@@ -76,28 +76,29 @@ mod tests {
             record: Arc::new(Record::FeatureLevel { name: "metadata.version".into(), level }),
         };
         let fixture = || Fixture::new(INVARIANT).replica(1, applied(1));
-        assert!(fixture().replica(2, applied(1)).verdict.is_ok());
-        assert!(fixture().replica(2, applied(2)).verdict.is_err());
+        assert_eq!(fixture().replica(2, applied(1)).verdict, Ok(()));
+        assert_violation(fixture().replica(2, applied(2)).verdict, "metadata offset 0 is FeatureLevel");
     }
 
     #[test]
     fn check_fails_when_image_mixes_lost_and_restored_history() {
         let term = |id| Record::LeaderChange { term_id: protocol::ids::TermId(id) };
         let backup = || Fixture::new(INVARIANT).cluster();
-        let holds = |image: metadata::image::Image| {
+        let publishes = |image: metadata::image::Image| {
             let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.metadata.image.offset() };
             let restored = backup().record(term(1)).inject(restore).record(term(2)).record(term(3));
-            restored
-                .replica(2, ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() })
-                .verdict
-                .is_ok()
+            restored.replica(2, ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() }).verdict
         };
-        assert!(holds(backup().record(term(1)).ledger.metadata.image));
-        assert!(holds(backup().record(term(2)).record(term(3)).ledger.metadata.image));
-        assert!(!holds(backup().record(term(1)).record(term(3)).ledger.metadata.image));
-        assert!(
-            !holds(backup().record(term(2)).record(term(3)).record(term(4)).ledger.metadata.image),
-            "the offset is uncommitted"
+        assert_eq!(publishes(backup().record(term(1)).ledger.metadata.image), Ok(()));
+        assert_eq!(publishes(backup().record(term(2)).record(term(3)).ledger.metadata.image), Ok(()));
+        assert_violation(
+            publishes(backup().record(term(1)).record(term(3)).ledger.metadata.image),
+            "differs from a replay",
+        );
+        // The offset is uncommitted.
+        assert_violation(
+            publishes(backup().record(term(2)).record(term(3)).record(term(4)).ledger.metadata.image),
+            "differs from a replay",
         );
     }
 
@@ -106,7 +107,10 @@ mod tests {
         let fixture = || Fixture::new(INVARIANT).cluster();
         let next = fixture().ledger.metadata.image.offset();
         let digest = fixture().ledger.metadata.image.digest();
-        assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict.is_ok());
-        assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict.is_err());
+        assert_eq!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict, Ok(()));
+        assert_violation(
+            fixture().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict,
+            "differs from a replay",
+        );
     }
 }

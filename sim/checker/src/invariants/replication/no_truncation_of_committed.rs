@@ -107,7 +107,7 @@ impl Check for NoTruncationOfCommitted {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, in_sync, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, in_sync, orders};
     use storage::event::AppendOrigin;
 
     #[test]
@@ -119,8 +119,8 @@ mod tests {
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
                 .truncate(2, 1, 0)
         };
-        assert!(fixture(8).verdict.is_ok());
-        assert!(fixture(9).verdict.is_err());
+        assert_eq!(fixture(8).verdict, Ok(()));
+        assert_violation(fixture(9).verdict, "truncates its log to 0, but offset 0 is committed");
     }
 
     #[test]
@@ -134,8 +134,8 @@ mod tests {
             }
             fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(1) }).verdict
         };
-        assert!(empties(true).is_ok());
-        assert!(empties(false).is_err());
+        assert_eq!(empties(true), Ok(()));
+        assert_violation(empties(false), "truncates its log to 0, but offset 0 is committed");
     }
 
     /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
@@ -156,9 +156,9 @@ mod tests {
 
     #[test]
     fn check_allows_truncation_by_follower_of_older_epoch_only_outside_isr() {
-        assert!(stale_truncation(&[2], 2, 3).is_ok());
-        assert!(stale_truncation(&[1, 2], 2, 3).is_err());
-        assert!(stale_truncation(&[2], 3, 3).is_err());
-        assert!(stale_truncation(&[2], 3, 2).is_err());
+        assert_eq!(stale_truncation(&[2], 2, 3), Ok(()));
+        assert_violation(stale_truncation(&[1, 2], 2, 3), "truncates its log to 0, but offset 0 is committed");
+        assert_violation(stale_truncation(&[2], 3, 3), "truncates its log to 0, but offset 0 is committed");
+        assert_violation(stale_truncation(&[2], 3, 2), "truncates its log to 0, but offset 0 is committed");
     }
 }

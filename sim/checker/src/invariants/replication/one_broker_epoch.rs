@@ -56,7 +56,7 @@ impl Check for OneBrokerEpoch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     fn registered(epoch: i64) -> ReplicaEvent {
         ReplicaEvent::Registered { broker_epoch: BrokerEpoch(epoch) }
@@ -68,16 +68,22 @@ mod tests {
 
     #[test]
     fn check_fails_when_two_brokers_share_broker_epoch() {
-        assert!(fixture().replica(2, registered(6)).verdict.is_ok());
-        assert!(fixture().replica(2, registered(5)).verdict.is_err());
+        assert_eq!(fixture().replica(2, registered(6)).verdict, Ok(()));
+        assert_violation(
+            fixture().replica(2, registered(5)).verdict,
+            "is used by incarnation 1 of 1 and incarnation 0 of 2",
+        );
     }
 
     #[test]
     fn check_fails_when_broker_epoch_does_not_increase_after_restart() {
-        assert!(fixture().replica(1, registered(5)).verdict.is_ok());
+        assert_eq!(fixture().replica(1, registered(5)).verdict, Ok(()));
         let restarted = || fixture().inject(ClusterEvent::Started { broker: 1 });
-        assert!(restarted().replica(1, registered(7)).verdict.is_ok());
-        assert!(restarted().replica(1, registered(5)).verdict.is_err());
-        assert!(restarted().replica(1, registered(4)).verdict.is_err());
+        assert_eq!(restarted().replica(1, registered(7)).verdict, Ok(()));
+        assert_violation(
+            restarted().replica(1, registered(5)).verdict,
+            "is used by incarnation 1 of 1 and incarnation 2 of 1",
+        );
+        assert_violation(restarted().replica(1, registered(4)).verdict, "decreased from 5 to 4");
     }
 }

@@ -53,19 +53,22 @@ impl Check for OneLeaderPerEpoch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_two_leaders_append_in_same_epoch() {
         let fixture = || Fixture::new(INVARIANT).append(1, 0, 4, 9, AppendOrigin::Leader);
-        assert!(fixture().append(2, 1, 5, 9, AppendOrigin::Leader).verdict.is_ok());
-        assert!(fixture().append(2, 1, 4, 9, AppendOrigin::Leader).verdict.is_err());
+        assert_eq!(fixture().append(2, 1, 5, 9, AppendOrigin::Leader).verdict, Ok(()));
+        assert_violation(fixture().append(2, 1, 4, 9, AppendOrigin::Leader).verdict, "both append in leader epoch 4");
     }
 
     #[test]
     fn check_fails_when_batches_differ_at_same_offset_and_epoch() {
         let fixture = || Fixture::new(INVARIANT).append(1, 0, 4, 9, AppendOrigin::Leader);
-        assert!(fixture().append(2, 0, 4, 9, AppendOrigin::Follower).verdict.is_ok());
-        assert!(fixture().append(2, 0, 4, 8, AppendOrigin::Follower).verdict.is_err());
+        assert_eq!(fixture().append(2, 0, 4, 9, AppendOrigin::Follower).verdict, Ok(()));
+        assert_violation(
+            fixture().append(2, 0, 4, 8, AppendOrigin::Follower).verdict,
+            "has CRC 00000009, but on broker 2 has 00000008",
+        );
     }
 }

@@ -25,7 +25,7 @@ fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
     use protocol::ids::{BrokerEpoch, BrokerId};
 
     #[test]
@@ -34,7 +34,10 @@ mod tests {
         let broker_epoch = BrokerEpoch(2);
         let fixture = || Fixture::new(INVARIANT).cluster();
         let unregister = || Record::UnregisterBroker { broker_id, broker_epoch };
-        assert!(fixture().record(unregister()).verdict.is_err());
-        assert!(fixture().record(Record::FenceBroker { broker_id, broker_epoch }).record(unregister()).verdict.is_ok());
+        assert_violation(fixture().record(unregister()).verdict, "unregistered while it was not fenced");
+        assert_eq!(
+            fixture().record(Record::FenceBroker { broker_id, broker_epoch }).record(unregister()).verdict,
+            Ok(())
+        );
     }
 }

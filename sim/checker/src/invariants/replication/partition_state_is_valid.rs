@@ -47,12 +47,47 @@ fn defect(state: &PartitionImage) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, in_sync};
+    use crate::invariants::fixture::{Fixture, assert_violation, in_sync};
 
     #[test]
     fn check_fails_when_isr_lacks_the_leader_or_has_a_stranger() {
-        let is_valid = |isr: &[i32]| Fixture::new(INVARIANT).cluster().record(in_sync(isr)).verdict.is_ok();
-        assert!(is_valid(&[1, 2]));
-        assert!(!is_valid(&[2, 3]) && !is_valid(&[1, 4]) && !is_valid(&[1, 2, 2]));
+        let verdict = |isr: &[i32]| Fixture::new(INVARIANT).cluster().record(in_sync(isr)).verdict;
+        assert_eq!(verdict(&[1, 2]), Ok(()));
+        assert_violation(verdict(&[2, 3]), "the leader is not in the ISR");
+        assert_violation(verdict(&[1, 4]), "the ISR and the ELR are not distinct replicas");
+        assert_violation(verdict(&[1, 2, 2]), "the ISR and the ELR are not distinct replicas");
+    }
+
+    #[test]
+    fn check_fails_when_broker_has_two_replicas() {
+        let mut change = in_sync(&[1, 2]);
+        if let Record::PartitionChange { replicas, .. } = &mut change {
+            *replicas = Some([1, 2, 2].map(BrokerId).into());
+        }
+        assert_violation(Fixture::new(INVARIANT).cluster().record(change).verdict, "a broker has two replicas");
+    }
+
+    #[test]
+    fn check_fails_when_added_replica_is_no_replica() {
+        let mut change = in_sync(&[1, 2]);
+        if let Record::PartitionChange { adding_replicas, .. } = &mut change {
+            *adding_replicas = Some(vec![BrokerId(4)]);
+        }
+        assert_violation(
+            Fixture::new(INVARIANT).cluster().record(change).verdict,
+            "the adding and the removing replicas are not distinct replicas",
+        );
+    }
+
+    #[test]
+    fn check_fails_when_isr_member_is_in_last_known_elr() {
+        let mut change = in_sync(&[1, 2]);
+        if let Record::PartitionChange { last_known_elr, .. } = &mut change {
+            *last_known_elr = Some(vec![BrokerId(2)]);
+        }
+        assert_violation(
+            Fixture::new(INVARIANT).cluster().record(change).verdict,
+            "the ISR and the LastKnownELR overlap",
+        );
     }
 }

@@ -24,7 +24,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
     use storage::event::AppendOrigin;
 
     #[test]
@@ -36,7 +36,7 @@ mod tests {
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
                 .follower_high_watermark(2, 0, 1)
         };
-        assert!(fixture(9).verdict.is_ok());
-        assert!(fixture(8).verdict.is_err());
+        assert_eq!(fixture(9).verdict, Ok(()));
+        assert_violation(fixture(8).verdict, "with high watermark 1 holds batch 00000008");
     }
 }

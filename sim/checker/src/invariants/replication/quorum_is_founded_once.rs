@@ -31,14 +31,17 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_cluster_is_founded_again_or_broker_joins_second_quorum() {
         let found = |fixture: Fixture| fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Founded));
         let cluster = || found(Fixture::new(INVARIANT)).cluster();
         assert_eq!(cluster().verdict, Ok(()));
-        assert!(found(cluster()).verdict.is_err());
-        assert!(cluster().inject(ClusterEvent::JoinedSecondQuorum { broker: 2 }).verdict.is_err());
+        assert_violation(found(cluster()).verdict, "controller 1 founds a quorum");
+        assert_violation(
+            cluster().inject(ClusterEvent::JoinedSecondQuorum { broker: 2 }).verdict,
+            "is registered in the second quorum",
+        );
     }
 }

@@ -52,7 +52,7 @@ fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
 
     fn change(replicas: &[i32], adding: &[i32], removing: &[i32], isr: &[i32]) -> Record {
         let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
@@ -77,15 +77,21 @@ mod tests {
 
     #[test]
     fn check_fails_when_reassignment_completes_before_targets_are_in_isr() {
-        assert!(run(change(&[4, 2], &[], &[], &[4, 2])).is_ok());
-        assert!(run(change(&[4, 2], &[], &[], &[4])).is_err());
+        assert_eq!(run(change(&[4, 2], &[], &[], &[4, 2])), Ok(()));
+        assert_violation(run(change(&[4, 2], &[], &[], &[4])), "and ISR {BrokerId(4)}");
     }
 
     #[test]
-    fn check_fails_when_reassignment_ends_at_neither_target_nor_origin() {
-        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 3])).is_ok());
-        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "broker 4 is no longer a replica");
-        assert!(run(change(&[4, 1], &[], &[], &[1])).is_err());
+    fn check_allows_replicas_out_of_sync_only_when_reassignment_is_cancelled() {
+        assert_eq!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 3])), Ok(()));
+        // Broker 4 is no longer a replica.
+        assert_violation(
+            run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])),
+            "and ISR {BrokerId(1), BrokerId(2), BrokerId(4)}",
+        );
+        // A new reassignment that completes at once may replace this one.
+        assert_eq!(run(change(&[4, 1], &[], &[], &[4, 1])), Ok(()));
+        assert_violation(run(change(&[4, 1], &[], &[], &[1])), "and ISR {BrokerId(1)}");
     }
 
     #[test]
@@ -96,7 +102,7 @@ mod tests {
         }
         let fixture = Fixture::new(INVARIANT).cluster();
         let stalled = fixture.record(change(&[1, 4, 2, 3], &[1, 4], &[2, 3], &[1]));
-        assert!(stalled.record(cancellation).verdict.is_err_and(|what| what.contains("removed the leader")));
+        assert_violation(stalled.record(cancellation).verdict, "removed the leader");
     }
 
     #[test]
@@ -105,7 +111,7 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().record(change(&[1, 2, 3], &[], &[], &[1]));
             fixture.record(change(&[1, 2], &[], &[], isr)).verdict
         };
-        assert!(ends(&[1, 2]).is_ok());
-        assert!(ends(&[1]).is_err());
+        assert_eq!(ends(&[1, 2]), Ok(()));
+        assert_violation(ends(&[1]), "and ISR {BrokerId(1)}");
     }
 }

@@ -66,7 +66,7 @@ impl Check for ServedMetadataIsCommitted {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, set};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, set};
     use metadata::record::Record;
     use protocol::ids::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
     use std::sync::Arc;
@@ -76,8 +76,8 @@ mod tests {
         let applied =
             |offset| ReplicaEvent::MetadataApplied { offset: MetadataOffset(offset), record: Arc::new(Record::NoOp) };
         let fixture = || Fixture::new(INVARIANT).record(Record::NoOp);
-        assert!(fixture().replica(2, applied(0)).verdict.is_ok());
-        assert!(fixture().replica(2, applied(1)).verdict.is_err());
+        assert_eq!(fixture().replica(2, applied(0)).verdict, Ok(()));
+        assert_violation(fixture().replica(2, applied(1)).verdict, "applied metadata offset 1");
     }
 
     #[test]
@@ -89,16 +89,22 @@ mod tests {
             isr: set(&[1, 2]),
         };
         let fixture = || Fixture::new(INVARIANT).cluster();
-        assert!(fixture().replica(1, committed(0)).verdict.is_ok());
-        assert!(fixture().replica(1, committed(1)).verdict.is_err());
-        assert!(fixture().replica(3, ReplicaEvent::Registered { broker_epoch: BrokerEpoch(5) }).verdict.is_err());
+        assert_eq!(fixture().replica(1, committed(0)).verdict, Ok(()));
+        assert_violation(
+            fixture().replica(1, committed(1)).verdict,
+            "at partition epoch 1, but the last committed epoch is 0",
+        );
+        assert_violation(
+            fixture().replica(3, ReplicaEvent::Registered { broker_epoch: BrokerEpoch(5) }).verdict,
+            "registered with epoch 5",
+        );
     }
 
     #[test]
     fn check_fails_when_image_is_ahead_of_all_controllers() {
         let image = |next| ReplicaEvent::MetadataImage { next: MetadataOffset(next), digest: 0 };
         let fixture = || Fixture::new(INVARIANT).record(Record::NoOp);
-        assert!(fixture().replica(2, image(1)).verdict.is_ok());
-        assert!(fixture().replica(2, image(2)).verdict.is_err());
+        assert_eq!(fixture().replica(2, image(1)).verdict, Ok(()));
+        assert_violation(fixture().replica(2, image(2)).verdict, "has an image up to metadata offset 2");
     }
 }

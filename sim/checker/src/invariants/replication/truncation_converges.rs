@@ -68,7 +68,7 @@ impl Check for TruncationConverges {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::Offset;
 
     #[test]
@@ -82,10 +82,10 @@ mod tests {
             let fixture = Fixture::new(INVARIANT);
             (0..4).fold(fixture, |fixture, round| fixture.replica(2, diverged(3, 9 - round)))
         };
-        assert!(fixture().replica(2, diverged(4, 5)).replica(3, diverged(3, 5)).verdict.is_ok());
+        assert_eq!(fixture().replica(2, diverged(4, 5)).replica(3, diverged(3, 5)).verdict, Ok(()));
         let reset = LogEvent::Restarted { partition: orders(), at: Offset(5) };
-        assert!(fixture().log(2, reset.clone()).replica(2, diverged(3, 5)).verdict.is_ok());
-        assert!(fixture().log(3, reset).replica(2, diverged(3, 5)).verdict.is_err());
-        assert!(fixture().replica(2, diverged(3, 5)).verdict.is_err());
+        assert_eq!(fixture().log(2, reset.clone()).replica(2, diverged(3, 5)).verdict, Ok(()));
+        assert_violation(fixture().log(3, reset).replica(2, diverged(3, 5)).verdict, "truncated its log 5 times");
+        assert_violation(fixture().replica(2, diverged(3, 5)).verdict, "truncated its log 5 times");
     }
 }

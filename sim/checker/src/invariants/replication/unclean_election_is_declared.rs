@@ -44,7 +44,7 @@ fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, in_sync, orders, register};
+    use crate::invariants::fixture::{Fixture, assert_violation, in_sync, orders, register};
     use protocol::ids::{BrokerEpoch, BrokerId};
 
     fn change(leader: Option<i32>, isr: &[i32], recovering: bool) -> Record {
@@ -65,9 +65,12 @@ mod tests {
     #[test]
     fn check_fails_on_undeclared_election_from_outside_isr() {
         let fixture = || Fixture::new(INVARIANT).cluster().record(change(Some(2), &[2], false));
-        assert!(fixture().verdict.is_ok());
-        assert!(fixture().record(change(Some(3), &[3], true)).verdict.is_ok());
-        assert!(fixture().record(change(Some(3), &[3], false)).verdict.is_err());
+        assert_eq!(fixture().verdict, Ok(()));
+        assert_eq!(fixture().record(change(Some(3), &[3], true)).verdict, Ok(()));
+        assert_violation(
+            fixture().record(change(Some(3), &[3], false)).verdict,
+            "broker 3 was elected from outside ISR",
+        );
     }
 
     #[test]
@@ -94,10 +97,11 @@ mod tests {
             let fixture = Fixture::new(INVARIANT).cluster().record(register(4));
             fixture.record(reassign(&[4, 2, 1, 3], &[4], &[1, 3], None, &[1, 2, 3]))
         };
-        assert!(reassigning().record(reassign(&[4, 2], &[], &[], Some(4), &[4, 2])).verdict.is_ok());
-        assert!(
-            reassigning().record(reassign(&[2, 1, 3], &[], &[], Some(4), &[4, 2])).verdict.is_err(),
-            "the reassignment was cancelled"
+        assert_eq!(reassigning().record(reassign(&[4, 2], &[], &[], Some(4), &[4, 2])).verdict, Ok(()));
+        // The reassignment was cancelled.
+        assert_violation(
+            reassigning().record(reassign(&[2, 1, 3], &[], &[], Some(4), &[4, 2])).verdict,
+            "broker 4 was elected from outside ISR",
         );
     }
 
@@ -105,6 +109,6 @@ mod tests {
     fn check_fails_when_fenced_broker_is_elected() {
         let fence = Record::FenceBroker { broker_id: BrokerId(2), broker_epoch: BrokerEpoch(1) };
         let fixture = Fixture::new(INVARIANT).cluster().record(fence);
-        assert!(fixture.record(change(Some(2), &[2], false)).verdict.is_err());
+        assert_violation(fixture.record(change(Some(2), &[2], false)).verdict, "elected although it is fenced");
     }
 }

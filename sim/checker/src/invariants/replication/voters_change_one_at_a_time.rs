@@ -50,11 +50,11 @@ impl Check for VotersChangeOneAtATime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_voters_differ_or_two_change_at_once() {
-        let holds = |index, after: &[(i32, u128)]| {
+        let verdict = |index, after: &[(i32, u128)]| {
             let committed = |index, voters: &[(i32, u128)]| {
                 let key =
                     |(id, directory): &(i32, u128)| (BrokerId(*id), DirectoryId(uuid::Uuid::from_u128(*directory)));
@@ -62,10 +62,14 @@ mod tests {
             };
             let fixture = Fixture::new(INVARIANT);
             let fixture = fixture.observe(1, AnyEvent::Controller(&committed(0, &[(1, 10), (2, 20)])));
-            fixture.observe(2, AnyEvent::Controller(&committed(index, after))).verdict.is_ok()
+            fixture.observe(2, AnyEvent::Controller(&committed(index, after))).verdict
         };
-        assert!(holds(0, &[(1, 10), (2, 20)]) && holds(5, &[(1, 10)]) && holds(5, &[(1, 10), (2, 20), (3, 30)]));
-        assert!(!holds(0, &[(1, 10)]), "the same entry differs");
-        assert!(!holds(5, &[(1, 10), (2, 21)]), "a directory is replaced in one step");
+        assert_eq!(verdict(0, &[(1, 10), (2, 20)]), Ok(()));
+        assert_eq!(verdict(5, &[(1, 10)]), Ok(()));
+        assert_eq!(verdict(5, &[(1, 10), (2, 20), (3, 30)]), Ok(()));
+        // The same entry differs.
+        assert_violation(verdict(0, &[(1, 10)]), "entry 0 has the voters");
+        // A directory is replaced in one step.
+        assert_violation(verdict(5, &[(1, 10), (2, 21)]), "entry 5 changes the voters");
     }
 }

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
     use crate::{
         access::allow,
-        invariants::fixture::{Fixture, orders, read_acl},
+        invariants::fixture::{Fixture, assert_violation, orders, read_acl},
     };
     use protocol::{
         acl::{AclOperation, ResourceType},
@@ -103,9 +103,12 @@ mod tests {
     #[test]
     fn check_fails_when_request_is_allowed_after_its_broker_applied_revocation() {
         let fetch = |fixture: Fixture| fixture.tenant("Fetch", None).tenant("Fetch", Some(TenantReply::Allowed));
-        assert!(fetch(granted()).verdict.is_ok());
-        assert!(fetch(granted().record(revocation())).verdict.is_ok(), "only the controller has applied it");
-        assert!(fetch(granted().broker_applies(revocation())).verdict.is_err());
+        assert_eq!(fetch(granted()).verdict, Ok(()));
+        assert_eq!(fetch(granted().record(revocation())).verdict, Ok(()), "only the controller has applied it");
+        assert_violation(
+            fetch(granted().broker_applies(revocation())).verdict,
+            "was allowed, but the user had no permission",
+        );
     }
 
     #[test]
@@ -115,8 +118,8 @@ mod tests {
             let reply = TenantReply::Records(orders(), Offset(last));
             waiting.append(1, 1, 0, 0, AppendOrigin::Leader).tenant("Fetch", Some(reply)).verdict
         };
-        assert!(verdict(0).is_ok());
-        assert!(verdict(1).is_err());
+        assert_eq!(verdict(0), Ok(()));
+        assert_violation(verdict(1), "returned records, but the user had no permission");
     }
 
     #[test]
@@ -125,8 +128,8 @@ mod tests {
             let reply = TenantReply::Listed(vec![name.into()]);
             granted().tenant("Metadata of all topics", None).tenant("Metadata of all topics", Some(reply)).verdict
         };
-        assert!(verdict("orders").is_ok());
-        assert!(verdict("payments").is_err());
+        assert_eq!(verdict("orders"), Ok(()));
+        assert_violation(verdict("payments"), "listed 'payments'");
     }
 
     #[test]
@@ -137,19 +140,25 @@ mod tests {
             let sent = fixture.broker_applies(Record::AccessControlEntry { acl }).tenant("OffsetCommit", None);
             sent.tenant("OffsetCommit", Some(reply)).verdict
         };
-        assert!(verdict(TenantReply::Admitted).is_ok());
-        assert!(verdict(TenantReply::Allowed).is_err());
+        assert_eq!(verdict(TenantReply::Admitted), Ok(()));
+        assert_violation(verdict(TenantReply::Allowed), "was allowed, but the user had no permission");
     }
 
     #[test]
     fn check_fails_when_unauthorized_or_denied_request_changes_metadata() {
         let create = |acl| Record::AccessControlEntry { acl };
         let change = || create(allow("none", AclOperation::Read, ResourceType::Group, "1"));
-        assert!(granted().tenant("CreateAcls", None).record(change()).verdict.is_err());
+        assert_violation(
+            granted().tenant("CreateAcls", None).record(change()).verdict,
+            "made its change, but the user had no permission",
+        );
 
         let alter = allow("alice", AclOperation::Alter, ResourceType::Cluster, "kafka-cluster");
         let performed = granted().record(create(alter)).tenant("CreateAcls", None).record(change());
-        assert!(performed.verdict.is_ok());
-        assert!(performed.tenant("CreateAcls", Some(TenantReply::Denied)).verdict.is_err());
+        assert_eq!(performed.verdict, Ok(()));
+        assert_violation(
+            performed.tenant("CreateAcls", Some(TenantReply::Denied)).verdict,
+            "was denied, but made its change",
+        );
     }
 }

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
     use crate::{
         event::{BadBatch, ClusterEvent, Impairment},
-        invariants::fixture::{Fixture, named_partition},
+        invariants::fixture::{Fixture, assert_violation, named_partition},
     };
     use protocol::ids::Offset;
     use scenario::fault::FaultKind;
@@ -48,26 +48,32 @@ mod tests {
     #[test]
     fn check_fails_when_malformed_batch_is_accepted() {
         let request = RawRequest::Batch(BadBatch::KeyLength);
-        assert!(verdict(request, RawReply::Accepted(Offset(3))).is_err());
-        assert!(verdict(request, RawReply::Rejected(ErrorCode::UnknownServerError)).is_err());
-        assert!(verdict(request, RawReply::Rejected(ErrorCode::InvalidRecord)).is_ok());
-        assert!(verdict(request, RawReply::Unknown).is_ok());
+        assert_violation(verdict(request, RawReply::Accepted(Offset(3))), "accepted at 3");
+        assert_violation(
+            verdict(request, RawReply::Rejected(ErrorCode::UnknownServerError)),
+            "rejected with UnknownServerError",
+        );
+        assert_eq!(verdict(request, RawReply::Rejected(ErrorCode::InvalidRecord)), Ok(()));
+        assert_eq!(verdict(request, RawReply::Unknown), Ok(()));
     }
 
     #[test]
     fn check_fails_when_write_to_internal_topic_is_accepted() {
         let request = RawRequest::ToInternalTopic { as_admin: true };
-        assert!(verdict(request, RawReply::Accepted(Offset(3))).is_err());
-        assert!(verdict(request, RawReply::Rejected(ErrorCode::InvalidTopicException)).is_ok());
-        assert!(verdict(RawRequest::FirstSequence, RawReply::Accepted(Offset(3))).is_ok());
+        assert_violation(verdict(request, RawReply::Accepted(Offset(3))), "accepted at 3");
+        assert_eq!(verdict(request, RawReply::Rejected(ErrorCode::InvalidTopicException)), Ok(()));
+        assert_eq!(verdict(RawRequest::FirstSequence, RawReply::Accepted(Offset(3))), Ok(()));
     }
 
     #[test]
     fn check_fails_when_large_or_produce_request_closes_connection() {
-        assert!(verdict(RawRequest::ManyGroups(10_500), RawReply::Closed).is_err());
-        assert!(verdict(RawRequest::OversizedCount, RawReply::Closed).is_ok());
-        assert!(verdict(RawRequest::Batch(BadBatch::KeyLength), RawReply::Closed).is_err());
-        assert!(verdict(RawRequest::ToInternalTopic { as_admin: false }, RawReply::Closed).is_err());
+        assert_violation(verdict(RawRequest::ManyGroups(10_500), RawReply::Closed), "closed the connection");
+        assert_eq!(verdict(RawRequest::OversizedCount, RawReply::Closed), Ok(()));
+        assert_violation(verdict(RawRequest::Batch(BadBatch::KeyLength), RawReply::Closed), "closed the connection");
+        assert_violation(
+            verdict(RawRequest::ToInternalTopic { as_admin: false }, RawReply::Closed),
+            "closed the connection",
+        );
     }
 
     #[test]
@@ -83,7 +89,7 @@ mod tests {
             what: String::new(),
             impairs: Impairment::Nodes(vec![1]),
         };
-        assert!(Fixture::new(INVARIANT).client(timed_out()).verdict.is_err());
-        assert!(Fixture::new(INVARIANT).inject(fault).client(timed_out()).verdict.is_ok());
+        assert_violation(Fixture::new(INVARIANT).client(timed_out()).verdict, "no reply in time");
+        assert_eq!(Fixture::new(INVARIANT).inject(fault).client(timed_out()).verdict, Ok(()));
     }
 }

@@ -36,7 +36,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, read_acl};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, read_acl};
     use metadata::record::Record;
 
     #[test]
@@ -44,10 +44,10 @@ mod tests {
         let grant = || Record::AccessControlEntry { acl: read_acl() };
         let denied = |fixture: Fixture, api| fixture.tenant(api, None).tenant(api, Some(TenantReply::Denied)).verdict;
         let new = || Fixture::new(INVARIANT);
-        assert!(denied(new().record(grant()), "Fetch").is_ok(), "only the controller has applied it");
-        assert!(denied(new().broker_applies(grant()), "Produce").is_ok());
-        assert!(denied(new().broker_applies(grant()), "Fetch").is_err());
-        assert!(denied(new().broker_applies(grant()), "Metadata").is_err());
+        assert_eq!(denied(new().record(grant()), "Fetch"), Ok(()), "only the controller has applied it");
+        assert_eq!(denied(new().broker_applies(grant()), "Produce"), Ok(()));
+        assert_violation(denied(new().broker_applies(grant()), "Fetch"), "was denied");
+        assert_violation(denied(new().broker_applies(grant()), "Metadata"), "was denied");
     }
 
     #[test]
@@ -59,7 +59,7 @@ mod tests {
             let sent = granted.tenant("Metadata of all topics", None);
             sent.tenant("Metadata of all topics", Some(TenantReply::Listed(names))).verdict
         };
-        assert!(verdict(vec!["orders".into()]).is_ok());
-        assert!(verdict(Vec::new()).is_err());
+        assert_eq!(verdict(vec!["orders".into()]), Ok(()));
+        assert_violation(verdict(Vec::new()), "omitted 'orders'");
     }
 }

@@ -100,14 +100,17 @@ impl LeaderCheck for AcknowledgementsAreDurable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, shares::*};
 
     #[test]
     fn check_fails_when_later_leader_delivers_stored_record_without_reset() {
         let accepted = || held(INVARIANT).accepted("a", 0);
-        assert!(accepted().share_loaded(1, 0).acquired("b", 0, 1).verdict.is_ok());
-        assert!(accepted().share_stored(1).share_loaded(2, 0).acquired("b", 0, 1).verdict.is_ok());
-        assert!(accepted().share_stored(1).share_loaded(1, 0).acquired("b", 0, 1).verdict.is_err());
+        assert_eq!(accepted().share_loaded(1, 0).acquired("b", 0, 1).verdict, Ok(()));
+        assert_eq!(accepted().share_stored(1).share_loaded(2, 0).acquired("b", 0, 1).verdict, Ok(()));
+        assert_violation(
+            accepted().share_stored(1).share_loaded(1, 0).acquired("b", 0, 1).verdict,
+            "is stored as finished, and is delivered again",
+        );
     }
 
     #[test]
@@ -115,7 +118,20 @@ mod tests {
         let from = named_partition();
         let offsets = [(Offset(0), AcknowledgeType::Accept)].into();
         let confirmed = ShareAction::AcknowledgeCompleted { from, offsets, reply: AcknowledgeReply::Confirmed };
-        assert!(held(INVARIANT).accepted("a", 0).share_stored(1).share_client(confirmed.clone()).verdict.is_ok());
-        assert!(held(INVARIANT).accepted("a", 0).share_client(confirmed).verdict.is_err());
+        assert_eq!(held(INVARIANT).accepted("a", 0).share_stored(1).share_client(confirmed.clone()).verdict, Ok(()));
+        assert_violation(
+            held(INVARIANT).accepted("a", 0).share_client(confirmed).verdict,
+            "is confirmed, but not stored",
+        );
+    }
+
+    #[test]
+    fn check_fails_when_stored_delivery_count_is_forgotten() {
+        let released =
+            StateBatch { first_offset: Offset(0), last_offset: Offset(0), state: Available, delivery_count: 2 };
+        let stored = StateWrite { start_offset: Offset(0), batches: vec![released] };
+        let loaded = || held(INVARIANT).share_leader(DeliveryAction::Loaded(StateEpoch(1), stored.clone()));
+        assert_eq!(loaded().acquired("b", 0, 3).verdict, Ok(()));
+        assert_violation(loaded().acquired("b", 0, 2).verdict, "has delivery count 2, after 2 was stored");
     }
 }

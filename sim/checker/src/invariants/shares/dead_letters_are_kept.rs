@@ -95,7 +95,10 @@ impl Check for DeadLettersAreKept {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{invariants::fixture::shares::*, time::SimTime};
+    use crate::{
+        invariants::fixture::{assert_violation, shares::*},
+        time::SimTime,
+    };
 
     #[test]
     fn check_fails_when_final_read_misses_letter() {
@@ -103,7 +106,7 @@ mod tests {
         let mut ledger = held(INVARIANT).ledger;
         let end = RunEnd { unsettled: None, drained: true };
         check.unread.insert((key(), Offset(0)), key().tp.topic_id);
-        assert!(check.at_end(&mut ledger, &end).is_err());
+        assert_violation(check.at_end(&mut ledger, &end), "workers has given up");
         let action = ShareAction::DeadLetterRead(named_partition().name(), Offset(0), None);
         let read = ShareClientEvent { group: "workers".into(), member_id: "".into(), action };
         let observed = ObservedEvent {
@@ -112,6 +115,7 @@ mod tests {
             broker: BrokerId(1001),
             event: AnyEvent::ShareClient(&read),
         };
-        assert!(check.check(&mut ledger, &observed).is_ok() && check.at_end(&mut ledger, &end).is_ok());
+        assert_eq!(check.check(&mut ledger, &observed), Ok(()));
+        assert_eq!(check.at_end(&mut ledger, &end), Ok(()));
     }
 }

@@ -33,18 +33,30 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, producer, shares::*};
+    use protocol::ids::{BrokerId, Offset};
+
+    fn delivered(fixture: Fixture, offset: i64) -> Result<(), String> {
+        let delivery = ShareDelivery {
+            from: named_partition(),
+            offset: Offset(offset),
+            tag: None,
+            delivery_count: 1,
+            broker: BrokerId(1),
+            is_read_committed: true,
+        };
+        fixture.share_client(ShareAction::Delivered(delivery)).verdict
+    }
 
     #[test]
     fn check_fails_when_delivered_record_is_not_committed() {
-        let delivered = |offset| {
-            let from = named_partition();
-            let offset = protocol::ids::Offset(offset);
-            let broker = protocol::ids::BrokerId(1);
-            let delivery =
-                ShareDelivery { from, offset, tag: None, delivery_count: 1, broker, is_read_committed: true };
-            held(INVARIANT).share_client(ShareAction::Delivered(delivery)).verdict
-        };
-        assert!(delivered(1).is_ok() && delivered(2).is_err());
+        assert_eq!(delivered(held(INVARIANT), 1), Ok(()));
+        assert_violation(delivered(held(INVARIANT), 2), "offset 2, which is not committed");
+    }
+
+    #[test]
+    fn check_fails_when_record_of_open_transaction_is_delivered() {
+        let open = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
+        assert_violation(delivered(open, 0), "offset 0, which is Undecided");
     }
 }

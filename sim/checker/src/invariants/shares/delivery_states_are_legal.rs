@@ -69,13 +69,15 @@ impl LeaderCheck for DeliveryStatesAreLegal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, shares::*};
 
     #[test]
     fn check_fails_when_release_changes_count_or_gives_up_early() {
         let expired = |state, count| held(INVARIANT).changed(ChangeCause::Expiry, 0, state, count);
-        assert!(expired(Available, 1).verdict.is_ok());
-        assert!(expired(Available, 0).verdict.is_err() && expired(Archived, 1).verdict.is_err());
-        assert!(expired(Available, 1).acquired("b", 0, 2).verdict.is_err(), "the release is not stored");
+        assert_eq!(expired(Available, 1).verdict, Ok(()));
+        assert_violation(expired(Available, 0).verdict, "is Available with 0 after Expiry");
+        assert_violation(expired(Archived, 1).verdict, "is Archived with 1 after Expiry");
+        // The release is not stored.
+        assert_violation(expired(Available, 1).acquired("b", 0, 2).verdict, "is Acquired with 2 after Fetch");
     }
 }

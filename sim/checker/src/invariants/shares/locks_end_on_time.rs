@@ -60,20 +60,23 @@ impl LeaderCheck for LocksEndOnTime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, shares::*};
 
     #[test]
     fn check_fails_when_lock_ends_early_or_late() {
         let expires = |seconds| held(INVARIANT).wait(seconds).changed(ChangeCause::Expiry, 0, Available, 1).verdict;
-        assert!(expires(30).is_ok() && expires(29).is_err() && expires(90).is_err());
+        assert_eq!(expires(30), Ok(()));
+        assert_violation(expires(29), "ends the lock of a on offset 0");
+        assert_violation(expires(90), "ends the lock of a on offset 0");
         let ends =
             |member: &str| held(INVARIANT).changed(ChangeCause::SessionEnd(member.into()), 0, Available, 1).verdict;
-        assert!(ends("a").is_ok() && ends("b").is_err());
+        assert_eq!(ends("a"), Ok(()));
+        assert_violation(ends("b"), "ends the lock of a on offset 0");
     }
 
     #[test]
     fn check_fails_when_acquisition_begins_beyond_limit() {
-        assert!(held(INVARIANT).acquired("b", 99, 1).verdict.is_ok());
-        assert!(held(INVARIANT).acquired("b", 100, 1).verdict.is_err());
+        assert_eq!(held(INVARIANT).acquired("b", 99, 1).verdict, Ok(()));
+        assert_violation(held(INVARIANT).acquired("b", 100, 1).verdict, "the locks end at offset 100");
     }
 }

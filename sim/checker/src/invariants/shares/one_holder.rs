@@ -48,13 +48,16 @@ impl LeaderCheck for OneHolder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, shares::*};
 
     #[test]
     fn check_fails_when_other_member_acquires_or_accepts_held_record() {
-        assert!(held(INVARIANT).acquired("b", 1, 1).accepted("a", 0).verdict.is_ok());
-        assert!(held(INVARIANT).acquired("b", 0, 2).verdict.is_err());
-        assert!(held(INVARIANT).accepted("b", 0).verdict.is_err());
-        assert!(held(INVARIANT).accepted("a", 0).share_stored(1).acquired("b", 0, 1).verdict.is_err());
+        assert_eq!(held(INVARIANT).acquired("b", 1, 1).accepted("a", 0).verdict, Ok(()));
+        assert_violation(held(INVARIANT).acquired("b", 0, 2).verdict, "b acquired offset 0, which is Acquired");
+        assert_violation(held(INVARIANT).accepted("b", 0).verdict, "b acknowledged offset 0, which it does not hold");
+        assert_violation(
+            held(INVARIANT).accepted("a", 0).share_stored(1).acquired("b", 0, 1).verdict,
+            "b acquired offset 0, below the start offset 1",
+        );
     }
 }

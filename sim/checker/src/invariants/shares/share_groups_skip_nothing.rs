@@ -121,19 +121,23 @@ impl LeaderCheck for ShareGroupsSkipNothing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, shares::*};
 
     #[test]
     fn check_fails_when_start_offset_passes_unfinished_or_unwritten_record() {
         let accepted = || held(INVARIANT).accepted("a", 0);
-        assert!(accepted().share_stored(1).share_loaded(1, 1).share_loaded(2, 9).verdict.is_ok());
-        assert!(accepted().share_stored(2).verdict.is_err() && accepted().share_loaded(1, 2).verdict.is_err());
-        assert!(accepted().share_leader(DeliveryAction::Stored(Offset(1))).verdict.is_err());
+        assert_eq!(accepted().share_stored(1).share_loaded(1, 1).share_loaded(2, 9).verdict, Ok(()));
+        assert_violation(accepted().share_stored(2).verdict, "counts offset 1 as finished");
+        assert_violation(accepted().share_loaded(1, 2).verdict, "counts offset 1 as finished");
+        assert_violation(
+            accepted().share_leader(DeliveryAction::Stored(Offset(1))).verdict,
+            "the start offset is 1, but only 0 is stored",
+        );
     }
 
     #[test]
     fn check_fails_when_leader_archives_record_of_log() {
         let cause = ChangeCause::NoRecord { is_read_committed: false };
-        assert!(held(INVARIANT).changed(cause, 1, Archived, 0).verdict.is_err());
+        assert_violation(held(INVARIANT).changed(cause, 1, Archived, 0).verdict, "offset 1 is archived");
     }
 }

@@ -82,7 +82,7 @@ impl Check for ShareStateMatchesLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, shares::*};
 
     #[test]
     fn check_fails_when_coordinator_loads_earlier_snapshot() {
@@ -92,6 +92,7 @@ mod tests {
                 ShareEvent::Loaded { partition: key().tp, leader_epoch: LeaderEpoch(2), end: Offset(2), stored };
             held(INVARIANT).share_snapshot(0, 3).share_snapshot(1, 4).observe(1, AnyEvent::Share(&event)).verdict
         };
-        assert!(loaded(4).is_ok() && loaded(3).is_err());
+        assert_eq!(loaded(4), Ok(()));
+        assert_violation(loaded(3), "loaded up to offset 2");
     }
 }

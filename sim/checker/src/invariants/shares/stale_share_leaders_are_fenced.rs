@@ -63,7 +63,7 @@ impl LeaderCheck for StaleLeadersAreFenced {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::shares::*;
+    use crate::invariants::fixture::{assert_violation, shares::*};
 
     #[test]
     fn check_fails_when_read_does_not_fence_earlier_leader() {
@@ -71,8 +71,11 @@ mod tests {
             let loaded = DeliveryAction::Loaded(protocol::share::StateEpoch(1), starting_at(0));
             fixture.observe(2, AnyEvent::Share(&ShareEvent::Leader(key(), LeaderEpoch(3), loaded)))
         };
-        assert!(read(held(INVARIANT).share_stored(0).share_snapshot(0, 3)).verdict.is_ok());
-        assert!(read(held(INVARIANT)).verdict.is_err());
-        assert!(read(held(INVARIANT).share_snapshot(0, 3)).share_stored(0).verdict.is_err());
+        assert_eq!(read(held(INVARIANT).share_stored(0).share_snapshot(0, 3)).verdict, Ok(()));
+        assert_violation(read(held(INVARIANT)).verdict, "has not stored this leader epoch");
+        assert_violation(
+            read(held(INVARIANT).share_snapshot(0, 3)).share_stored(0).verdict,
+            "confirmed a write after a leader had loaded a later epoch",
+        );
     }
 }

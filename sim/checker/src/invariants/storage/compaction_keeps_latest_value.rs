@@ -337,7 +337,9 @@ pub(crate) fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected, in_sync, named_partition, orders, producer, tag};
+    use crate::invariants::fixture::{
+        Fixture, assert_violation, elected, in_sync, named_partition, orders, producer, tag,
+    };
     use protocol::transaction::TransactionResult;
 
     /// Sends records of one key, given as operation number and tombstone flag. Each is acknowledged at the offset of
@@ -375,13 +377,13 @@ mod tests {
     #[test]
     fn check_fails_when_compaction_removes_latest_value() {
         let values = || fixture(&[(1, false), (2, false)]);
-        assert!(compact(values(), 5, &[0]).is_ok());
-        assert!(compact(values(), 5, &[1]).is_err());
+        assert_eq!(compact(values(), 5, &[0]), Ok(()));
+        assert_violation(compact(values(), 5, &[1]), "removed 1, the latest value");
         // A record with an indeterminate result may be later, if there is an unseen offset for it.
-        assert!(compact(indeterminate(values(), false), 5, &[1]).is_ok());
+        assert_eq!(compact(indeterminate(values(), false), 5, &[1]), Ok(()));
         let full = || fixture(&[(1, false), (2, false), (4, false), (5, false), (6, false)]);
-        assert!(compact(indeterminate(full(), false), 5, &[3]).is_ok());
-        assert!(compact(indeterminate(full(), false), 5, &[4]).is_err());
+        assert_eq!(compact(indeterminate(full(), false), 5, &[3]), Ok(()));
+        assert_violation(compact(indeterminate(full(), false), 5, &[4]), "removed 4, the latest value");
     }
 
     #[test]
@@ -396,16 +398,21 @@ mod tests {
             let sent = |at| ClientEvent::SendInvoked { to: named_partition(), tag: tag(at), safe: true, keyed };
             compact(fixture.client(sent(0)).acknowledged(0, 0).client(sent(1)).acknowledged(1, 1), 4, &[offset])
         };
-        assert!(removes(TransactionResult::Commit, 0).is_ok() && removes(TransactionResult::Commit, 1).is_err());
-        assert!(removes(TransactionResult::Abort, 0).is_err() && removes(TransactionResult::Abort, 1).is_ok());
+        assert_eq!(removes(TransactionResult::Commit, 0), Ok(()));
+        assert_violation(removes(TransactionResult::Commit, 1), "removed 1, the latest value");
+        assert_violation(removes(TransactionResult::Abort, 0), "removed 0, the latest value");
+        assert_eq!(removes(TransactionResult::Abort, 1), Ok(()));
     }
 
     #[test]
     fn check_fails_when_topic_with_delete_policy_is_compacted() {
         let operations = [(1, false), (2, false)];
-        assert!(compact(written("compact,delete", &operations), 5, &[0]).is_ok());
-        assert!(compact(written("delete", &operations), 5, &[0]).is_err());
-        assert!(compact(written("delete", &operations), 5, &[]).is_ok());
+        assert_eq!(compact(written("compact,delete", &operations), 5, &[0]), Ok(()));
+        assert_violation(
+            compact(written("delete", &operations), 5, &[0]),
+            "compacts a topic whose cleanup.policy is delete",
+        );
+        assert_eq!(compact(written("delete", &operations), 5, &[]), Ok(()));
     }
 
     /// Sends a record of the same key whose result stays indeterminate.
@@ -421,16 +428,16 @@ mod tests {
             let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(2), safe, keyed };
             compact(fixture(&[(1, false)]).client(sent).polled(2, 1, 0), 5, &[1])
         };
-        assert!(compact_copy(false).is_ok());
-        assert!(compact_copy(true).is_err());
+        assert_eq!(compact_copy(false), Ok(()));
+        assert_violation(compact_copy(true), "removed 1, the latest value");
     }
 
     #[test]
     fn check_allows_missing_key_at_end_only_with_indeterminate_tombstone() {
         let drained = RunEnd { drained: true, ..RunEnd::default() };
         let values = || fixture(&[(1, false), (2, false)]);
-        assert!(indeterminate(values(), true).end(&drained).is_ok());
-        assert!(indeterminate(values(), false).end(&drained).is_err());
+        assert_eq!(indeterminate(values(), true).end(&drained), Ok(()));
+        assert_violation(indeterminate(values(), false).end(&drained), "the latest value of key 7, is missing");
     }
 
     #[test]
@@ -439,20 +446,23 @@ mod tests {
         let read_to = |end| {
             (2..end).fold(fixture(&[(1, false), (2, false)]), |fixture, at| fixture.polled(10 + at as u64, at, 7))
         };
-        assert!(indeterminate(read_to(4), true).end(&drained).is_ok());
-        assert!(indeterminate(read_to(5), true).end(&drained).is_err());
+        assert_eq!(indeterminate(read_to(4), true).end(&drained), Ok(()));
+        assert_violation(indeterminate(read_to(5), true).end(&drained), "the latest value of key 7, is missing");
     }
 
     #[test]
     fn check_fails_when_compaction_passes_committed_offset() {
-        assert!(compact(fixture(&[(1, false), (2, false)]), 6, &[0]).is_err());
+        assert_violation(
+            compact(fixture(&[(1, false), (2, false)]), 6, &[0]),
+            "compacts up to 6, past committed offset 5",
+        );
     }
 
     #[test]
     fn check_fails_when_tombstone_is_removed_before_delete_retention_ms() {
         let deleted = || fixture(&[(1, false), (2, true)]);
-        assert!(compact(deleted().wait(21), 5, &[0, 1]).is_ok());
-        assert!(compact(deleted().wait(19), 5, &[0, 1]).is_err());
+        assert_eq!(compact(deleted().wait(21), 5, &[0, 1]), Ok(()));
+        assert_violation(compact(deleted().wait(19), 5, &[0, 1]), "removed 1, a tombstone");
     }
 
     #[test]
@@ -468,8 +478,9 @@ mod tests {
             fixture.polled(9, 2, ClientEvent::DRAIN).end(&RunEnd { drained: true, ..RunEnd::default() })
         };
         assert_eq!(drain(2, &[0, 1]), Ok(()));
-        assert!(drain(1, &[0, 1]).is_err());
-        assert!(drain(2, &[0]).is_err() && drain(2, &[1]).is_err());
+        assert_violation(drain(1, &[0, 1]), "its value at 0 reappeared");
+        assert_violation(drain(2, &[0]), "its value at 0 reappeared");
+        assert_violation(drain(2, &[1]), "its value at 0 reappeared");
     }
 
     #[test]
@@ -489,10 +500,12 @@ mod tests {
             read.iter().fold(fixture(operations), read_at).end(&drained)
         };
         let values = [(1, false), (2, false)];
-        assert!(read(&values, &[1]).is_ok() && read(&values, &[0, 1]).is_ok());
-        assert!(read(&values, &[0]).is_err());
+        assert_eq!(read(&values, &[1]), Ok(()));
+        assert_eq!(read(&values, &[0, 1]), Ok(()));
+        assert_violation(read(&values, &[0]), "the latest value of key 7, is missing");
         let deleted = [(1, false), (2, true)];
-        assert!(read(&deleted, &[0, 1]).is_ok() && read(&deleted, &[]).is_ok());
-        assert!(read(&deleted, &[0]).is_err());
+        assert_eq!(read(&deleted, &[0, 1]), Ok(()));
+        assert_eq!(read(&deleted, &[]), Ok(()));
+        assert_violation(read(&deleted, &[0]), "its value at 0 reappeared");
     }
 }

@@ -188,7 +188,7 @@ impl Check for CopiesMissNoDeletion {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, named_partition, orders, tag};
+    use crate::invariants::fixture::{Fixture, assert_violation, named_partition, orders, tag};
     use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
     use storage::event::{AppendOrigin, BatchKind};
 
@@ -214,8 +214,9 @@ mod tests {
 
     #[test]
     fn check_fails_when_follower_with_value_skips_its_tombstone() {
-        assert!(copies(true, &[0, 2]).is_err());
-        assert!(copies(true, &[2]).is_ok() && copies(true, &[0, 1, 2]).is_ok());
+        assert_violation(copies(true, &[0, 2]), "skips its tombstone at 1");
+        assert_eq!(copies(true, &[2]), Ok(()));
+        assert_eq!(copies(true, &[0, 1, 2]), Ok(()));
     }
 
     #[test]
@@ -240,13 +241,15 @@ mod tests {
                 };
                 fixture.observe(2, AnyEvent::Simulator(&ClusterEvent::FutureLog { broker: 2, event }))
             };
-            [0, 2].into_iter().fold(fixture, copy).verdict.is_ok()
+            [0, 2].into_iter().fold(fixture, copy).verdict
         };
-        assert!(!copies(&[0], 2) && !copies(&[0], 0) && !copies(&[2], 2));
+        assert_violation(copies(&[0], 2), "future replica on broker 2 has the record at offset 0, but skips");
+        assert_violation(copies(&[0], 0), "future replica on broker 2 has the record at offset 0, but skips");
+        assert_violation(copies(&[2], 2), "future replica on broker 2 has the record at offset 0, but skips");
     }
 
     #[test]
     fn check_allows_skipping_tombstone_that_a_duplicate_may_have_superseded() {
-        assert!(copies(false, &[0, 2]).is_ok());
+        assert_eq!(copies(false, &[0, 2]), Ok(()));
     }
 }

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, named_partition, orders},
+        invariants::fixture::{Fixture, assert_violation, named_partition, orders},
     };
     use protocol::ids::Offset;
 
@@ -47,16 +47,23 @@ mod tests {
     #[test]
     fn check_fails_when_follower_receives_corrupt_batch() {
         let event = || ReplicaEvent::CorruptBatch { partition: orders() };
-        assert!(corrupted().replica(2, event()).verdict.is_err());
+        assert_violation(corrupted().replica(2, event()).verdict, "broker 2 received a corrupt batch");
         let intact = || Fixture::new(INVARIANT).cluster();
-        assert!(intact().replica(2, event()).verdict.is_err(), "no disk is corrupt, and no log was truncated");
-        assert!(intact().lead(1, 1, 0).truncate(1, 1, 0).replica(2, event()).verdict.is_err());
+        // No disk is corrupt, and no log was truncated.
+        assert_violation(intact().replica(2, event()).verdict, "broker 2 received a corrupt batch");
+        assert_violation(
+            intact().lead(1, 1, 0).truncate(1, 1, 0).replica(2, event()).verdict,
+            "broker 2 received a corrupt batch",
+        );
     }
 
     #[test]
     fn check_fails_when_consumer_receives_corrupt_batch() {
         let event = || ClientEvent::PolledCorrupt { from: named_partition(), offset: Offset(4) };
-        assert!(corrupted().client(event()).verdict.is_err());
-        assert!(Fixture::new(INVARIANT).cluster().client(event()).verdict.is_err());
+        assert_violation(corrupted().client(event()).verdict, "a consumer at offset 4 received a corrupt batch");
+        assert_violation(
+            Fixture::new(INVARIANT).cluster().client(event()).verdict,
+            "a consumer at offset 4 received a corrupt batch",
+        );
     }
 }

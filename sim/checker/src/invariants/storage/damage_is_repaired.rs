@@ -175,7 +175,7 @@ impl Check for DamageIsRepaired {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
     use storage::event::BatchKind;
 
@@ -220,12 +220,16 @@ mod tests {
 
     #[test]
     fn rebuilt_log_must_have_same_batches() {
-        assert_eq!([Some(9), Some(8), None].map(|crc| rebuilt_with(crc).verdict.is_ok()), [true, false, false]);
+        assert_eq!(rebuilt_with(Some(9)).verdict, Ok(()));
+        assert_violation(rebuilt_with(Some(8)).verdict, "rebuilds its log without its batch at offset 0");
+        assert_violation(rebuilt_with(None).verdict, "rebuilds its log without its batch at offset 0");
     }
 
     #[test]
     fn damage_may_stay_only_without_intact_copy() {
-        let later = |fixture: Fixture| fixture.wait(21).inject(ClusterEvent::Healed).verdict.is_ok();
-        assert_eq!([damaged(&[1]), damaged(&[1, 2]), rebuilt_with(Some(9))].map(later), [false, true, true]);
+        let later = |fixture: Fixture| fixture.wait(21).inject(ClusterEvent::Healed).verdict;
+        assert_violation(later(damaged(&[1])), "does not repair its log");
+        assert_eq!(later(damaged(&[1, 2])), Ok(()));
+        assert_eq!(later(rebuilt_with(Some(9))), Ok(()));
     }
 }

@@ -394,7 +394,7 @@ impl Check for DeletionIsAllowed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected, in_sync, orders, orders_name};
+    use crate::invariants::fixture::{Fixture, assert_violation, elected, in_sync, orders, orders_name};
     use storage::event::AppendOrigin;
 
     fn to(offset: i64) -> LogEvent {
@@ -424,21 +424,21 @@ mod tests {
 
     #[test]
     fn check_fails_when_deletion_has_no_request_or_retention() {
-        assert!(requested(Some(2)).log(1, to(2)).verdict.is_ok());
-        assert!(requested(Some(1)).log(1, to(2)).verdict.is_err());
-        assert!(three_records().log(1, to(1)).verdict.is_err());
-        assert!(three_records().record(retention("retention.ms", "100")).log(1, to(1)).verdict.is_ok());
+        assert_eq!(requested(Some(2)).log(1, to(2)).verdict, Ok(()));
+        assert_violation(requested(Some(1)).log(1, to(2)).verdict, "no client requested it");
+        assert_violation(three_records().log(1, to(1)).verdict, "no client requested it");
+        assert_eq!(three_records().record(retention("retention.ms", "100")).log(1, to(1)).verdict, Ok(()));
     }
 
     #[test]
     fn check_fails_when_deletion_leaves_less_than_retention_bytes() {
         let deletes =
             |kept_bytes| three_records().record(retention("retention.bytes", "1000")).log(1, leaves(1, kept_bytes));
-        assert!(deletes(1000).verdict.is_ok());
-        assert!(deletes(999).verdict.is_err());
+        assert_eq!(deletes(1000).verdict, Ok(()));
+        assert_violation(deletes(999).verdict, "only 999 bytes remain");
         // A follower has different segment boundaries.
-        assert!(deletes(1000).log(2, leaves(1, 0)).verdict.is_ok());
-        assert!(deletes(1000).log(2, leaves(2, 0)).verdict.is_err());
+        assert_eq!(deletes(1000).log(2, leaves(1, 0)).verdict, Ok(()));
+        assert_violation(deletes(1000).log(2, leaves(2, 0)).verdict, "only 0 bytes remain");
     }
 
     /// Deletion is requested while all brokers have current metadata, and broker 1 applies it.
@@ -455,18 +455,21 @@ mod tests {
         let acknowledge = |fixture: Fixture| {
             fixture.client(ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) }).verdict
         };
-        assert!(acknowledge(awaited().log(2, to(2)).log(3, to(2))).is_ok());
-        assert!(acknowledge(awaited().log(2, to(2))).is_err());
+        assert_eq!(acknowledge(awaited().log(2, to(2)).log(3, to(2))), Ok(()));
+        assert_violation(acknowledge(awaited().log(2, to(2))), "broker 3, which stayed in the ISR, starts at 0");
         let out_of_range = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(9)) };
         let retry = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) };
         let again = awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]));
         let next = again.ledger.metadata.image.offset();
         let catch_up = |fixture: Fixture, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
         let again = (1..=3).fold(again, catch_up).client(out_of_range).client(retry);
-        assert!(acknowledge(again).is_err());
+        assert_violation(acknowledge(again), "broker 3, which stayed in the ISR, starts at 0");
         // A replica that left the ISR in between may rejoin with its old log start offset.
-        assert!(acknowledge(awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]))).is_ok());
-        assert!(acknowledge(awaited().log(2, to(2)).inject(ClusterEvent::Crashed { broker: 3, power: false })).is_ok());
+        assert_eq!(acknowledge(awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]))), Ok(()));
+        assert_eq!(
+            acknowledge(awaited().log(2, to(2)).inject(ClusterEvent::Crashed { broker: 3, power: false })),
+            Ok(())
+        );
     }
 
     #[test]
@@ -481,15 +484,15 @@ mod tests {
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             restarted.log(2, opened).lead(2, 1, 3).verdict
         };
-        assert!(begins_at(2).is_ok());
-        assert!(begins_at(0).is_err());
+        assert_eq!(begins_at(2), Ok(()));
+        assert_violation(begins_at(0), "became leader with log start offset 0");
     }
 
     #[test]
     fn delete_records_does_not_justify_deleting_later_records() {
         let deletes = |broker, offset| requested(None).log(1, to(1)).wait(60).log(broker, to(offset)).verdict;
-        assert!(deletes(2, 1).is_ok());
-        assert!(deletes(1, 2).is_err());
+        assert_eq!(deletes(2, 1), Ok(()));
+        assert_violation(deletes(1, 2), "no client requested it");
     }
 
     #[test]
@@ -503,8 +506,8 @@ mod tests {
                 .log(1, to(1))
                 .verdict
         };
-        assert!(deletes(6).is_ok());
-        assert!(deletes(4).is_err());
+        assert_eq!(deletes(6), Ok(()));
+        assert_violation(deletes(4), "old and retention.ms is 5000");
     }
 
     #[test]
@@ -514,41 +517,42 @@ mod tests {
             fixture.ledger.setup.default_retention = (ms, None);
             fixture.log(1, to(1)).verdict
         };
-        assert!(deletes(Some(500)).is_ok());
-        assert!(deletes(Some(5_000)).is_err() && deletes(None).is_err());
+        assert_eq!(deletes(Some(500)), Ok(()));
+        assert_violation(deletes(Some(5_000)), "old and retention.ms is 5000");
+        assert_violation(deletes(None), "no client requested it");
     }
 
     #[test]
     fn check_fails_when_uncommitted_records_are_deleted() {
-        assert!(requested(None).log(1, to(2)).verdict.is_ok());
-        assert!(requested(None).log(1, to(3)).verdict.is_err());
+        assert_eq!(requested(None).log(1, to(2)).verdict, Ok(()));
+        assert_violation(requested(None).log(1, to(3)).verdict, "offsets from 2 on are not committed");
     }
 
     #[test]
     fn check_fails_when_log_is_reset_past_undeleted_records() {
         let begins = |fixture: Fixture| fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(2) });
-        assert!(begins(requested(Some(2)).log(1, to(2))).verdict.is_ok());
-        assert!(begins(requested(Some(2)).log(1, to(1))).verdict.is_err());
+        assert_eq!(begins(requested(Some(2)).log(1, to(2))).verdict, Ok(()));
+        assert_violation(begins(requested(Some(2)).log(1, to(1))).verdict, "no replica deleted that far");
     }
 
     #[test]
     fn check_fails_when_log_start_offset_decreases() {
-        assert!(requested(None).log(1, to(2)).log(1, to(1)).verdict.is_err());
+        assert_violation(requested(None).log(1, to(2)).log(1, to(1)).verdict, "log start offset of broker 1 decreased");
     }
 
     #[test]
     fn check_fails_when_new_leader_still_has_deleted_records() {
         let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
         let fixture = requested(Some(2)).log(1, to(2)).client(acknowledged);
-        assert!(fixture.lead(2, 1, 3).verdict.is_err());
+        assert_violation(fixture.lead(2, 1, 3).verdict, "became leader with log start offset 0");
         let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
-        assert!(requested(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged).lead(2, 1, 3).verdict.is_ok());
+        assert_eq!(requested(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged).lead(2, 1, 3).verdict, Ok(()));
         let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
         let by_a_former_leader = requested(Some(2)).record(elected(2, None)).log(1, to(2)).client(acknowledged);
-        assert!(by_a_former_leader.lead(2, 1, 3).verdict.is_ok());
+        assert_eq!(by_a_former_leader.lead(2, 1, 3).verdict, Ok(()));
         let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
         let by_no_broker = requested(Some(2)).record(elected(2, None)).client(acknowledged);
-        assert!(by_no_broker.lead(2, 1, 3).verdict.is_err());
+        assert_violation(by_no_broker.lead(2, 1, 3).verdict, "became leader with log start offset 0");
     }
 
     #[test]
@@ -560,10 +564,12 @@ mod tests {
             let fixture = if restarts { fixture.inject(ClusterEvent::Started { broker: 1 }) } else { fixture };
             fixture.wait(1).log(1, to(1)).verdict
         };
-        assert!(deletes(false, 1, 10_000).is_err());
-        assert!(deletes(true, 1, 10_000).is_ok(), "the broker cannot detect that its clock is wrong");
-        assert!(deletes(true, 1, 1_000).is_err(), "the jump is too small");
-        assert!(deletes(true, 2, 10_000).is_err(), "another broker's clock has jumped");
+        assert_violation(deletes(false, 1, 10_000), "old and retention.ms is 5000");
+        assert_eq!(deletes(true, 1, 10_000), Ok(()), "the broker cannot detect that its clock is wrong");
+        // The jump is too small.
+        assert_violation(deletes(true, 1, 1_000), "old and retention.ms is 5000");
+        // Another broker's clock has jumped.
+        assert_violation(deletes(true, 2, 10_000), "old and retention.ms is 5000");
     }
 
     #[test]
@@ -574,8 +580,9 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::Started { broker: 1 }).log(1, to(1)).lead(3, 1, new_leader_end);
             fixture.acknowledged(1, 0).acknowledged(2, 1).log(2, to(up_to)).verdict
         };
-        assert!(follower_deletes(1, 2).is_ok());
-        assert!(follower_deletes(2, 2).is_err());
-        assert!(follower_deletes(1, 0).is_err(), "after an unclean election, offset 0 holds another record");
+        assert_eq!(follower_deletes(1, 2), Ok(()));
+        assert_violation(follower_deletes(2, 2), "old and retention.ms is 5000");
+        // After an unclean election, offset 0 holds another record.
+        assert_violation(follower_deletes(1, 0), "old and retention.ms is 5000");
     }
 }

@@ -117,7 +117,7 @@ impl Check for EpochCacheMatchesLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use storage::{EpochEntry, event::AppendOrigin};
 
     fn verdict(cached: &[(i32, i64)]) -> Result<(), String> {
@@ -154,11 +154,11 @@ mod tests {
             let batches = removed.iter().map(batch).collect();
             fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches })
         };
-        assert!(check_epochs(cleaned(&[0]), &[(2, 0), (5, 2)]).is_ok());
-        assert!(check_epochs(cleaned(&[0]), &[(2, 1), (5, 2)]).is_ok());
-        assert!(check_epochs(cleaned(&[0]), &[(5, 2)]).is_err());
-        assert!(check_epochs(cleaned(&[0, 1]), &[(5, 2)]).is_ok());
-        assert!(check_epochs(cleaned(&[1]), &[(2, 1), (5, 2)]).is_err());
+        assert_eq!(check_epochs(cleaned(&[0]), &[(2, 0), (5, 2)]), Ok(()));
+        assert_eq!(check_epochs(cleaned(&[0]), &[(2, 1), (5, 2)]), Ok(()));
+        assert_violation(check_epochs(cleaned(&[0]), &[(5, 2)]), "has epoch cache [(LeaderEpoch(5), Offset(2))]");
+        assert_eq!(check_epochs(cleaned(&[0, 1]), &[(5, 2)]), Ok(()));
+        assert_violation(check_epochs(cleaned(&[1]), &[(2, 1), (5, 2)]), "(LeaderEpoch(2), Offset(1))");
     }
 
     #[test]
@@ -168,8 +168,8 @@ mod tests {
             let fixture = fixture.append(1, 1, 5, 9, AppendOrigin::Leader);
             fixture.log(1, LogEvent::Truncated { partition: orders(), to: Offset(1), from: Offset(2) })
         };
-        assert!(check_epochs(truncated(), &[(2, 0)]).is_ok());
-        assert!(check_epochs(truncated(), &[(2, 0), (5, 1)]).is_err());
+        assert_eq!(check_epochs(truncated(), &[(2, 0)]), Ok(()));
+        assert_violation(check_epochs(truncated(), &[(2, 0), (5, 1)]), "(LeaderEpoch(5), Offset(1))], but its log has");
     }
 
     #[test]
@@ -186,8 +186,8 @@ mod tests {
                 fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(to), kept_bytes: 0 });
             check_epochs(fixture.log(1, opened.clone()), &[])
         };
-        assert!(fixture(1).is_ok());
-        assert!(fixture(0).is_err());
+        assert_eq!(fixture(1), Ok(()));
+        assert_violation(fixture(0), "has epoch cache []");
     }
 
     #[test]
@@ -199,17 +199,17 @@ mod tests {
             let fixture = fixture.log(1, LogEvent::Truncated { partition: orders(), to: Offset(0), from: Offset(2) });
             report_epochs(fixture, &[]).append(1, 0, 6, 9, AppendOrigin::Follower)
         };
-        assert!(check_epochs(truncated(), &[(6, 0)]).is_ok());
-        assert!(check_epochs(truncated(), &[(5, 0)]).is_err());
+        assert_eq!(check_epochs(truncated(), &[(6, 0)]), Ok(()));
+        assert_violation(check_epochs(truncated(), &[(5, 0)]), "has epoch cache [(LeaderEpoch(5), Offset(0))]");
     }
 
     #[test]
     fn check_fails_when_cache_does_not_match_batches() {
-        assert!(verdict(&[(2, 0), (5, 2)]).is_ok());
-        assert!(verdict(&[(2, 0), (5, 2), (7, 3)]).is_ok(), "a new leader has not appended yet");
-        assert!(verdict(&[(2, 0), (5, 2), (7, 4)]).is_err());
-        assert!(verdict(&[(2, 0), (5, 2), (7, 3), (8, 3)]).is_err());
-        assert!(verdict(&[(2, 0), (5, 1)]).is_err());
-        assert!(verdict(&[(2, 0)]).is_err());
+        assert_eq!(verdict(&[(2, 0), (5, 2)]), Ok(()));
+        assert_eq!(verdict(&[(2, 0), (5, 2), (7, 3)]), Ok(()), "a new leader has not appended yet");
+        assert_violation(verdict(&[(2, 0), (5, 2), (7, 4)]), "(LeaderEpoch(7), Offset(4))], but its log has");
+        assert_violation(verdict(&[(2, 0), (5, 2), (7, 3), (8, 3)]), "(LeaderEpoch(8), Offset(3))], but its log has");
+        assert_violation(verdict(&[(2, 0), (5, 1)]), "(LeaderEpoch(5), Offset(1))], but its log has");
+        assert_violation(verdict(&[(2, 0)]), "(LeaderEpoch(2), Offset(0))], but its log has");
     }
 }

@@ -48,7 +48,7 @@ impl Check for FailureIsFinal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::Offset;
     use storage::event::AppendOrigin;
 
@@ -59,15 +59,18 @@ mod tests {
 
     #[test]
     fn check_fails_when_append_follows_io_error() {
-        assert!(failed().verdict.is_ok());
-        assert!(failed().append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_err());
-        assert!(failed().append(2, 0, 0, 9, AppendOrigin::Follower).verdict.is_ok(), "other brokers are unaffected");
+        assert_eq!(failed().verdict, Ok(()));
+        assert_violation(
+            failed().append(1, 1, 0, 9, AppendOrigin::Leader).verdict,
+            "log-appended at 1 on broker 1 after an I/O error",
+        );
+        assert_eq!(failed().append(2, 0, 0, 9, AppendOrigin::Follower).verdict, Ok(()), "other brokers are unaffected");
     }
 
     #[test]
     fn check_fails_when_sync_succeeds_after_io_error() {
         let synced = LogEvent::Synced { partition: orders(), up_to: Offset(1) };
-        assert!(failed().log(1, synced).verdict.is_err());
+        assert_violation(failed().log(1, synced).verdict, "log-synced at 1 on broker 1 after an I/O error");
     }
 
     #[test]
@@ -76,6 +79,6 @@ mod tests {
         let end = Offset(1);
         let opened =
             LogEvent::Opened { partition: orders(), log_start_offset: start, log_end_offset: end, truncated_bytes: 0 };
-        assert!(failed().log(1, opened).append(1, 1, 0, 9, AppendOrigin::Leader).verdict.is_ok());
+        assert_eq!(failed().log(1, opened).append(1, 1, 0, 9, AppendOrigin::Leader).verdict, Ok(()));
     }
 }

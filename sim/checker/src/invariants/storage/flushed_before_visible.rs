@@ -86,7 +86,7 @@ impl Check for FlushedBeforeVisible {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use storage::event::{AppendOrigin, LogEvent};
 
     #[test]
@@ -99,9 +99,9 @@ mod tests {
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(flushed) });
             fixture.polled(1, 0, 7).verdict
         };
-        assert!(reads("1", 1).is_ok());
-        assert!(reads("1", 0).is_err());
-        assert!(reads("5", 0).is_ok());
+        assert_eq!(reads("1", 1), Ok(()));
+        assert_violation(reads("1", 0), "is synced only up to 0");
+        assert_eq!(reads("5", 0), Ok(()));
     }
 
     #[test]
@@ -118,6 +118,7 @@ mod tests {
             }
             fixture.polled(1, 0, 7).verdict
         };
-        assert!(reads(1).is_ok() && reads(0).is_err());
+        assert_eq!(reads(1), Ok(()));
+        assert_violation(reads(0), "is synced only up to 0");
     }
 }

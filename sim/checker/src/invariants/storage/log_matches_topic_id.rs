@@ -64,7 +64,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, orders},
+        invariants::fixture::{Fixture, assert_violation, orders},
     };
     use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
     use storage::event::AppendOrigin;
@@ -81,8 +81,8 @@ mod tests {
     #[test]
     fn check_fails_when_new_replica_opens_non_empty_log() {
         let fixture = || Fixture::new(INVARIANT).append(2, 0, 0, 9, AppendOrigin::Leader);
-        assert!(fixture().log(1, opened(0)).verdict.is_ok());
-        assert!(fixture().log(1, opened(1)).verdict.is_err());
+        assert_eq!(fixture().log(1, opened(0)).verdict, Ok(()));
+        assert_violation(fixture().log(1, opened(1)).verdict, "never hosted this topic");
     }
 
     #[test]
@@ -99,14 +99,14 @@ mod tests {
             kind: storage::event::BatchKind::Plain,
         };
         let fixture = || Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
-        assert!(fixture().log(1, recovered(9)).verdict.is_ok());
-        assert!(fixture().log(1, recovered(8)).verdict.is_err());
+        assert_eq!(fixture().log(1, recovered(9)).verdict, Ok(()));
+        assert_violation(fixture().log(1, recovered(8)).verdict, "was never written to this topic");
         // The batch's base offset is corrupt.
         let corrupted = || {
             let other = fixture().append(1, 1, 0, 8, AppendOrigin::Leader);
             other.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(1) })
         };
-        assert!(corrupted().log(1, recovered(8)).verdict.is_ok());
-        assert!(corrupted().log(1, recovered(7)).verdict.is_err());
+        assert_eq!(corrupted().log(1, recovered(8)).verdict, Ok(()));
+        assert_violation(corrupted().log(1, recovered(7)).verdict, "was never written to this topic");
     }
 }

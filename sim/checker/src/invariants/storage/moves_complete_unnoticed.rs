@@ -124,7 +124,7 @@ mod tests {
     use super::*;
     use crate::{
         event::Impairment,
-        invariants::fixture::{Fixture, orders},
+        invariants::fixture::{Fixture, assert_violation, orders},
     };
     use scenario::fault::FaultKind;
 
@@ -140,10 +140,10 @@ mod tests {
     fn check_fails_when_move_is_given_up_or_late_without_disk_errors() {
         let impairs = Impairment::Nodes(vec![1]);
         let disk_full = ClusterEvent::FaultBegan { id: 1, kind: FaultKind::DiskFull, what: String::new(), impairs };
-        assert!(act(moving(), DirectoryAction::MoveAborted).verdict.is_err());
-        assert!(act(moving().inject(disk_full), DirectoryAction::MoveAborted).verdict.is_ok());
-        assert!(moving().wait(20).inject(ClusterEvent::Settled).verdict.is_err());
-        assert!(act(moving(), DirectoryAction::Moved).wait(20).inject(ClusterEvent::Settled).verdict.is_ok());
+        assert_violation(act(moving(), DirectoryAction::MoveAborted).verdict, "gives up its move");
+        assert_eq!(act(moving().inject(disk_full), DirectoryAction::MoveAborted).verdict, Ok(()));
+        assert_violation(moving().wait(20).inject(ClusterEvent::Settled).verdict, "has not completed its move");
+        assert_eq!(act(moving(), DirectoryAction::Moved).wait(20).inject(ClusterEvent::Settled).verdict, Ok(()));
     }
 
     #[test]
@@ -151,6 +151,7 @@ mod tests {
         let rejected_after = |seconds| {
             act(act(moving(), DirectoryAction::Frozen).wait(seconds), DirectoryAction::ProduceRejected).verdict
         };
-        assert!(rejected_after(0).is_err() && rejected_after(10).is_ok());
+        assert_violation(rejected_after(0), "rejects a Produce request");
+        assert_eq!(rejected_after(10), Ok(()));
     }
 }

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, orders},
+        invariants::fixture::{Fixture, assert_violation, orders},
     };
     use protocol::ids::Offset;
     use storage::event::AppendOrigin;
@@ -43,7 +43,7 @@ mod tests {
             let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
             fixture.replica(broker, ReplicaEvent::CorruptionFound { partition: orders() }).verdict
         };
-        assert!(reports(1).is_ok());
-        assert!(reports(2).is_err());
+        assert_eq!(reports(1), Ok(()));
+        assert_violation(reports(2), "reports its replica as corrupt, but it is intact");
     }
 }

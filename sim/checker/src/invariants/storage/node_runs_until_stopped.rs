@@ -28,12 +28,12 @@ fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::Fixture;
+    use crate::invariants::fixture::{Fixture, assert_violation};
 
     #[test]
     fn check_fails_when_process_exits_with_healthy_disks() {
         let exited = |justified| Fixture::new(INVARIANT).inject(ClusterEvent::Exited { broker: 1, justified });
-        assert!(exited(false).verdict.is_err());
-        assert!(exited(true).verdict.is_ok());
+        assert_violation(exited(false).verdict, "exited unexpectedly");
+        assert_eq!(exited(true).verdict, Ok(()));
     }
 }

@@ -29,7 +29,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::Offset;
     use storage::event::AppendOrigin;
 
@@ -39,8 +39,9 @@ mod tests {
             let error = ReplicaEvent::OutOfRange { partition: orders(), offset: Offset(offset), leading };
             Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader).replica(1, error).verdict
         };
-        assert!(verdict(2, true).is_ok());
-        assert!(verdict(1, true).is_err());
-        assert!(verdict(2, false).is_err(), "a follower may be behind its leader");
+        assert_eq!(verdict(2, true), Ok(()));
+        assert_violation(verdict(1, true), "reports offset 1 out of range");
+        // A follower may be behind its leader.
+        assert_violation(verdict(2, false), "reports offset 2 out of range");
     }
 }

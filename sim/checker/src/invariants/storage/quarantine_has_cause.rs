@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use crate::{
         event::DiskChange,
-        invariants::fixture::{Fixture, elected, orders},
+        invariants::fixture::{Fixture, assert_violation, elected, orders},
     };
     use storage::event::{AppendOrigin, LogEvent};
 
@@ -131,8 +131,11 @@ mod tests {
 
     #[test]
     fn check_fails_when_records_are_quarantined_after_clean_election() {
-        assert!(quarantine(with_record().record(elected(2, None))).verdict.is_err());
-        assert!(quarantine(with_record().record(elected(2, Some(LeaderRecoveryState::Recovering)))).verdict.is_ok());
+        assert_violation(
+            quarantine(with_record().record(elected(2, None))).verdict,
+            "without an unclean election or corruption",
+        );
+        assert_eq!(quarantine(with_record().record(elected(2, Some(LeaderRecoveryState::Recovering)))).verdict, Ok(()));
     }
 
     #[test]
@@ -144,6 +147,7 @@ mod tests {
             let fixture = changes.into_iter().fold(synced, Fixture::inject).append(1, 0, 0, crc, AppendOrigin::Leader);
             act(fixture, DirectoryAction::DuplicateQuarantined { log_directory: String::new() }).verdict
         };
-        assert!(verdict(7).is_ok() && verdict(8).is_err());
+        assert_eq!(verdict(7), Ok(()));
+        assert_violation(verdict(8), "quarantines the only one with its batch");
     }
 }

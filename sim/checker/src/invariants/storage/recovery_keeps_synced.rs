@@ -125,7 +125,7 @@ impl Check for RecoveryKeepsSynced {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
     use storage::event::AppendOrigin;
 
@@ -163,9 +163,9 @@ mod tests {
             };
             fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered).verdict
         };
-        assert!(recovers(9, 2).is_ok());
-        assert!(recovers(8, 2).is_err());
-        assert!(recovers(8, 1).is_err());
+        assert_eq!(recovers(9, 2), Ok(()));
+        assert_violation(recovers(8, 2), "but recovered 00000008");
+        assert_violation(recovers(8, 1), "but recovered 00000008");
     }
 
     #[test]
@@ -179,8 +179,8 @@ mod tests {
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
         };
-        assert!(opens(1).is_ok());
-        assert!(opens(0).is_err());
+        assert_eq!(opens(1), Ok(()));
+        assert_violation(opens(0), "had records up to 1, but recovered up to 0");
     }
 
     #[test]
@@ -196,11 +196,14 @@ mod tests {
             let log_end_offset = Offset(end);
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
-        assert!(opens(2, 2).is_ok());
-        assert!(opens(1, 1).is_ok());
-        assert!(opens(0, 2).is_err(), "the tail is intact");
-        assert!(opens(0, 0).is_err(), "damage is cut");
-        assert!(opens(1, 0).is_err(), "a batch below the recovery point is missing");
+        assert_eq!(opens(2, 2), Ok(()));
+        assert_eq!(opens(1, 1), Ok(()));
+        // The tail is intact.
+        assert_violation(opens(0, 2), "had records up to 3, but recovered up to 2");
+        // Damage is cut.
+        assert_violation(opens(0, 0), "had records up to 3, but recovered up to 0");
+        // A batch below the recovery point is missing.
+        assert_violation(opens(1, 0), "had records up to 1, but recovered up to 0");
     }
 
     #[test]
@@ -216,14 +219,14 @@ mod tests {
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, opened).verdict
         };
-        assert!(opens(true).is_ok());
-        assert!(opens(false).is_err());
+        assert_eq!(opens(true), Ok(()));
+        assert_violation(opens(false), "recovered log start offset 1, but it was 0");
     }
 
     #[test]
     fn check_fails_when_power_loss_drops_synced_records() {
-        assert!(verdict(&[true], 1).is_ok());
-        assert!(verdict(&[true], 0).is_err());
+        assert_eq!(verdict(&[true], 1), Ok(()));
+        assert_violation(verdict(&[true], 0), "had records up to 1, but recovered up to 0");
     }
 
     #[test]
@@ -241,14 +244,14 @@ mod tests {
             let log_start_offset = Offset(0);
             let log_end_offset = Offset(end);
             let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
-            fixture.log(1, opened).verdict.is_ok()
+            fixture.log(1, opened).verdict
         };
-        assert!(recovers(&[], 3));
-        assert!(!recovers(&[], 4));
+        assert_eq!(recovers(&[], 3), Ok(()));
+        assert_violation(recovers(&[], 4), "wrote up to 3, but recovered 4");
         let reset = [LogEvent::Restarted { partition, at: Offset(2) }, LogEvent::TruncationSynced { partition }];
-        assert!(recovers(&reset[..1], 3));
-        assert!(!recovers(&reset[1..], 3));
-        assert!(!recovers(&reset, 3));
+        assert_eq!(recovers(&reset[..1], 3), Ok(()));
+        assert_violation(recovers(&reset[1..], 3), "wrote up to 1, but recovered 3");
+        assert_violation(recovers(&reset, 3), "wrote up to 2, but recovered 3");
     }
 
     #[test]
@@ -262,7 +265,7 @@ mod tests {
             log_end_offset: Offset(0),
             truncated_bytes: 0,
         };
-        assert!(fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, opened).verdict.is_ok());
+        assert_eq!(fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, opened).verdict, Ok(()));
     }
 
     #[test]
@@ -276,10 +279,10 @@ mod tests {
         };
         let emptying = LogEvent::Emptying { partition: orders(), at: Offset(7) };
         let emptied = || fixture().log(1, emptying.clone()).log(1, opened());
-        assert!(emptied().verdict.is_ok());
-        assert!(fixture().log(1, opened()).verdict.is_err());
+        assert_eq!(emptied().verdict, Ok(()));
+        assert_violation(fixture().log(1, opened()).verdict, "had records up to 1, but recovered up to 0");
         let again = emptied().append(1, 0, 1, 9, AppendOrigin::Follower);
-        assert!(again.log(1, opened()).verdict.is_err());
+        assert_violation(again.log(1, opened()).verdict, "had records up to 1, but recovered up to 0");
     }
 
     #[test]
@@ -298,21 +301,21 @@ mod tests {
             };
             fixture.log(1, opened).verdict
         };
-        assert!(recovered(3).is_ok());
-        assert!(recovered(4).is_err());
+        assert_eq!(recovered(3), Ok(()));
+        assert_violation(recovered(4), "wrote up to 3, but recovered 4");
     }
 
     #[test]
     fn check_remembers_power_loss_when_process_crashes_during_recovery() {
-        assert!(verdict(&[true, false], 1).is_ok());
-        assert!(verdict(&[true, false], 0).is_err());
+        assert_eq!(verdict(&[true, false], 1), Ok(()));
+        assert_violation(verdict(&[true, false], 0), "had records up to 1, but recovered up to 0");
     }
 
     #[test]
     fn check_requires_unchanged_log_end_after_process_crash() {
-        assert!(verdict(&[false], 2).is_ok());
-        assert!(verdict(&[false], 1).is_err());
-        assert!(verdict(&[false], 3).is_err());
+        assert_eq!(verdict(&[false], 2), Ok(()));
+        assert_violation(verdict(&[false], 1), "had records up to 2, but recovered up to 1");
+        assert_violation(verdict(&[false], 3), "wrote up to 2, but recovered 3");
     }
 
     #[test]
@@ -329,8 +332,8 @@ mod tests {
             let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.log(1, opened).verdict
         };
-        assert!(recovers(2).is_ok());
-        assert!(recovers(1).is_err());
+        assert_eq!(recovers(2), Ok(()));
+        assert_violation(recovers(1), "had records up to 2, but recovered up to 1");
     }
 
     fn found(offset: i64) -> LogEvent {

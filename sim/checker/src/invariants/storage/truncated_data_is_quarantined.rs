@@ -119,7 +119,7 @@ impl Check for TruncatedDataIsQuarantined {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected, in_sync, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, elected, in_sync, orders};
     use storage::event::{AppendOrigin, CleanedBatch};
 
     /// Brokers 1 and 3 have two committed records, and broker 2, which has one of them, is elected uncleanly.
@@ -134,9 +134,13 @@ mod tests {
     #[test]
     fn check_fails_when_committed_records_are_truncated_without_quarantine() {
         let quarantined = |from| ReplicaEvent::Quarantined { partition: orders(), from: Offset(from) };
-        assert!(unclean_election().truncate(3, 2, 1).verdict.is_err());
-        assert!(unclean_election().replica(3, quarantined(1)).truncate(3, 2, 1).verdict.is_ok());
-        assert!(unclean_election().replica(1, quarantined(1)).truncate(3, 2, 1).verdict.is_err(), "wrong broker");
+        assert_violation(unclean_election().truncate(3, 2, 1).verdict, "removes committed offset 1");
+        assert_eq!(unclean_election().replica(3, quarantined(1)).truncate(3, 2, 1).verdict, Ok(()));
+        // Wrong broker.
+        assert_violation(
+            unclean_election().replica(1, quarantined(1)).truncate(3, 2, 1).verdict,
+            "removes committed offset 1",
+        );
     }
 
     #[test]
@@ -148,27 +152,30 @@ mod tests {
             fixture.append(3, 1, 0, 8, AppendOrigin::Follower)
         };
         assert_eq!(fetched_again(Offset(1)).truncate(3, 2, 1).verdict, Ok(()));
-        assert!(fetched_again(Offset(2)).truncate(3, 2, 1).verdict.is_err());
+        assert_violation(fetched_again(Offset(2)).truncate(3, 2, 1).verdict, "removes committed offset 1");
     }
 
     #[test]
     fn check_fails_when_deleted_log_has_committed_records_missing_from_isr() {
         let deleted = LogEvent::Deleted { partition: orders() };
         let quarantined = ReplicaEvent::Quarantined { partition: orders(), from: Offset::ZERO };
-        assert!(unclean_election().log(3, deleted.clone()).verdict.is_err());
-        assert!(unclean_election().replica(3, quarantined).log(3, deleted.clone()).verdict.is_ok());
+        assert_violation(unclean_election().log(3, deleted.clone()).verdict, "removes committed offset 1");
+        assert_eq!(unclean_election().replica(3, quarantined).log(3, deleted.clone()).verdict, Ok(()));
         // Broker 1 also has the records, and is in the ISR.
-        assert!(unclean_election().record(in_sync(&[1, 2])).log(3, deleted.clone()).verdict.is_ok());
+        assert_eq!(unclean_election().record(in_sync(&[1, 2])).log(3, deleted.clone()).verdict, Ok(()));
         let corrupted = crate::event::ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(1) };
-        assert!(unclean_election().record(in_sync(&[1, 2])).inject(corrupted).log(3, deleted).verdict.is_err());
+        assert_violation(
+            unclean_election().record(in_sync(&[1, 2])).inject(corrupted).log(3, deleted).verdict,
+            "removes committed offset 1",
+        );
     }
 
     #[test]
     fn check_allows_truncation_when_records_are_on_leader_or_uncommitted() {
         let fixture = unclean_election().append(2, 1, 0, 8, AppendOrigin::Leader);
-        assert!(fixture.truncate(3, 2, 1).verdict.is_ok());
+        assert_eq!(fixture.truncate(3, 2, 1).verdict, Ok(()));
         let fixture = unclean_election().append(3, 2, 0, 9, AppendOrigin::Follower);
-        assert!(fixture.truncate(3, 3, 2).verdict.is_ok());
+        assert_eq!(fixture.truncate(3, 3, 2).verdict, Ok(()));
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl Check for TruncationIsDurable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::BrokerEpoch;
     use storage::event::AppendOrigin;
 
@@ -78,9 +78,15 @@ mod tests {
             broker_epoch: BrokerEpoch(2),
             fetch_offset: Offset(0),
         };
-        assert!(truncated().append(2, 0, 1, 8, AppendOrigin::Follower).verdict.is_err());
-        assert!(truncated().replica(1, fetch(leader_epoch)).verdict.is_err());
-        assert!(truncated().replica(1, fetch(LeaderEpoch(0))).verdict.is_ok(), "the fetch is an old one");
-        assert!(synced().replica(1, fetch(leader_epoch)).append(2, 0, 1, 8, AppendOrigin::Follower).verdict.is_ok());
+        assert_violation(
+            truncated().append(2, 0, 1, 8, AppendOrigin::Follower).verdict,
+            "appends while a power loss could restore its log",
+        );
+        assert_violation(
+            truncated().replica(1, fetch(leader_epoch)).verdict,
+            "fetches while a power loss could restore its log",
+        );
+        assert_eq!(truncated().replica(1, fetch(LeaderEpoch(0))).verdict, Ok(()), "the fetch is an old one");
+        assert_eq!(synced().replica(1, fetch(leader_epoch)).append(2, 0, 1, 8, AppendOrigin::Follower).verdict, Ok(()));
     }
 }

@@ -94,7 +94,7 @@ impl Check for UnflushedDataIsRecovered {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders};
     use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
     use storage::event::{AppendOrigin, CleanedBatch};
 
@@ -126,8 +126,11 @@ mod tests {
             let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
-        assert!(recovers(&[0, 1, 5, 6]).is_ok());
-        assert!(recovers(&[0, 1, 6]).is_err());
+        assert_eq!(recovers(&[0, 1, 5, 6]), Ok(()));
+        assert_violation(
+            recovers(&[0, 1, 6]),
+            "after recovering only [(Offset(0), Offset(2)), (Offset(6), Offset(7))]",
+        );
     }
 
     #[test]
@@ -150,23 +153,33 @@ mod tests {
                 .verdict
         };
         assert_eq!(recovers(&[0, 3, 4]), Ok(()));
-        assert!(recovers(&[0, 4]).is_err());
+        assert_violation(recovers(&[0, 4]), "after recovering only [(Offset(0), Offset(1)), (Offset(4), Offset(5))]");
     }
 
     #[test]
     fn recovery_must_scan_batch_when_compacted_one_is_of_another_epoch() {
-        let fixture = Fixture::new(INVARIANT);
-        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
-        let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
-        let partition = orders();
-        let from = Offset(0);
-        let to = Offset(3);
-        let fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
-        let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Follower);
-        let fixture = (1..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 1, 9, AppendOrigin::Leader));
-        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).log(1, recovered(0));
-        let opened = LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 };
-        assert!(fixture.log(1, opened).verdict.is_err());
+        // Broker 2 removes offset 1. Broker 1 has that offset in epoch 0, followed by a gap, and does not scan it.
+        let recovers = |compacted_epoch| {
+            let partition = orders();
+            let from = Offset(0);
+            let to = Offset(4);
+            let gone =
+                CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
+            let mut fixture = Fixture::new(INVARIANT);
+            for offset in 0..4 {
+                fixture = fixture.append(2, offset, compacted_epoch, 9, AppendOrigin::Leader);
+            }
+            fixture = fixture.log(2, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+            for offset in [0, 1, 3] {
+                fixture = fixture.append(1, offset, 0, 9, AppendOrigin::Follower);
+            }
+
+            let crashed = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+            let opened = LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 };
+            crashed.log(1, recovered(0)).log(1, recovered(3)).log(1, opened).verdict
+        };
+        assert_eq!(recovers(0), Ok(()));
+        assert_violation(recovers(1), "after recovering only [(Offset(0), Offset(1)), (Offset(3), Offset(4))]");
     }
 
     /// Appends three records, syncs the first, crashes, recovers `offsets`, and opens the log.
@@ -207,19 +220,22 @@ mod tests {
             let log_end_offset = Offset(5);
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };
-        assert!(recovers(&[1, 2]).is_ok());
-        assert!(recovers(&[1]).is_err());
+        assert_eq!(recovers(&[1, 2]), Ok(()));
+        assert_violation(recovers(&[1]), "after recovering only [(Offset(0), Offset(1)), (Offset(3), Offset(5))]");
     }
 
     #[test]
     fn check_fails_when_recovery_skips_unsynced_batches_after_crash() {
-        assert!(verdict(&[1, 2]).is_ok());
-        assert!(verdict(&[0, 1, 2]).is_ok());
-        assert!(verdict(&[]).is_err());
-        assert!(verdict(&[2]).is_err());
-        assert!(verdict(&[0, 2]).is_err());
-        assert!(verdict_with_gap(Some(1), &[0, 2]).is_ok());
-        assert!(verdict_with_gap(Some(0), &[0, 2]).is_err());
+        assert_eq!(verdict(&[1, 2]), Ok(()));
+        assert_eq!(verdict(&[0, 1, 2]), Ok(()));
+        assert_violation(verdict(&[]), "after recovering only []");
+        assert_violation(verdict(&[2]), "after recovering only [(Offset(2), Offset(3))]");
+        assert_violation(verdict(&[0, 2]), "after recovering only [(Offset(0), Offset(1)), (Offset(2), Offset(3))]");
+        assert_eq!(verdict_with_gap(Some(1), &[0, 2]), Ok(()));
+        assert_violation(
+            verdict_with_gap(Some(0), &[0, 2]),
+            "after recovering only [(Offset(0), Offset(1)), (Offset(2), Offset(3))]",
+        );
     }
 
     #[test]
@@ -240,7 +256,7 @@ mod tests {
         ];
         for removal in removals {
             let fixture = opens(removal);
-            assert!(fixture.verdict.is_ok());
+            assert_eq!(fixture.verdict, Ok(()));
             let replica = fixture.ledger.nodes.replica(BrokerId(1), orders()).expect("the replica exists again");
             assert_eq!(replica.log.all().len(), 3);
         }

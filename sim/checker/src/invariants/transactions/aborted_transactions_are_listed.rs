@@ -67,7 +67,7 @@ fn is_aborted(committed: &CommittedLog, id: ProducerId, first: Offset, fetch_off
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, producer};
     use storage::event::{CleanedBatch, LogEvent};
 
     /// Producer 1 aborts offset 0 at 1, and commits offset 2 at 3.
@@ -81,14 +81,21 @@ mod tests {
     fn check_fails_when_aborted_transaction_is_not_listed() {
         assert_eq!(fixture().read_committed((0, 4), (4, 4), &[(1, 0)]).verdict, Ok(()));
         assert_eq!(fixture().read_committed((1, 4), (4, 4), &[]).verdict, Ok(()));
-        assert!(fixture().read_committed((0, 4), (4, 4), &[]).verdict.is_err());
-        assert!(fixture().read_committed((0, 4), (4, 4), &[(2, 0)]).verdict.is_err());
+        assert_violation(
+            fixture().read_committed((0, 4), (4, 4), &[]).verdict,
+            "does not list the aborted transaction",
+        );
+        assert_violation(
+            fixture().read_committed((0, 4), (4, 4), &[(2, 0)]).verdict,
+            "does not list the aborted transaction",
+        );
     }
 
     #[test]
     fn check_fails_when_entry_hides_committed_records() {
-        assert!(fixture().read_committed((2, 4), (4, 4), &[(1, 2)]).verdict.is_err());
-        assert!(fixture().read_committed((2, 4), (4, 4), &[(1, 0)]).verdict.is_err(), "the marker is not served");
+        assert_violation(fixture().read_committed((2, 4), (4, 4), &[(1, 2)]).verdict, "lists producer 1 from 2");
+        // The marker is not served.
+        assert_violation(fixture().read_committed((2, 4), (4, 4), &[(1, 0)]).verdict, "lists producer 1 from 0");
     }
 
     #[test]

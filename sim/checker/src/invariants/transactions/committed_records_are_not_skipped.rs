@@ -16,14 +16,14 @@ pub const INVARIANT: Invariant = Invariant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{PlayScript, Script};
+    use crate::invariants::fixture::{PlayScript, Script, assert_violation};
 
     #[test]
     fn check_fails_when_consumers_disagree_in_either_order() {
         let written = || Script::new().init(1).begin(1).send(1, 0).commit(1).begin(1).send(1, 2).commit(1);
-        assert!(written().read(8, 0).read(8, 2).read(9, 0).read(9, 2).check(INVARIANT).is_ok());
-        assert!(written().read(8, 0).read(9, 2).check(INVARIANT).is_err());
-        assert!(written().read(9, 2).read(8, 0).check(INVARIANT).is_err());
-        assert!(written().read(8, 0).join(9).read(9, 2).check(INVARIANT).is_ok(), "a member resumes at an offset");
+        assert_eq!(written().read(8, 0).read(8, 2).read(9, 0).read(9, 2).check(INVARIANT), Ok(()));
+        assert_violation(written().read(8, 0).read(9, 2).check(INVARIANT), "consumer 9 skipped the record of T1.0");
+        assert_violation(written().read(9, 2).read(8, 0).check(INVARIANT), "consumer 9 skipped the record of T1.0");
+        assert_eq!(written().read(8, 0).join(9).read(9, 2).check(INVARIANT), Ok(()), "a member resumes at an offset");
     }
 }

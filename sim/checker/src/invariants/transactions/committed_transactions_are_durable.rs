@@ -17,7 +17,7 @@ mod tests {
     use super::*;
     use crate::invariants::{
         RunEnd,
-        fixture::{Fixture, PlayScript, Script, orders},
+        fixture::{Fixture, PlayScript, Script, assert_violation, orders},
     };
     use protocol::ids::Offset;
     use storage::event::LogEvent;
@@ -28,9 +28,9 @@ mod tests {
 
     #[test]
     fn check_fails_when_committed_record_is_never_read() {
-        assert!(committed().read(9, 0).read(9, 1).final_read().check(INVARIANT).is_ok());
-        assert!(committed().read(9, 1).final_read().check(INVARIANT).is_err());
-        assert!(committed().final_read().check(INVARIANT).is_err());
+        assert_eq!(committed().read(9, 0).read(9, 1).final_read().check(INVARIANT), Ok(()));
+        assert_violation(committed().read(9, 1).final_read().check(INVARIANT), "must be visible, but its record 1:0");
+        assert_violation(committed().final_read().check(INVARIANT), "must be visible, but its record 1:0");
     }
 
     #[test]
@@ -39,6 +39,7 @@ mod tests {
             let deleted = LogEvent::StartAdvanced { partition: orders(), to: Offset(to), kept_bytes: 0 };
             committed().final_read().play(Fixture::new(INVARIANT).cluster()).log(1, deleted).end(&RunEnd::default())
         };
-        assert!(deleted_below(2).is_ok() && deleted_below(1).is_err());
+        assert_eq!(deleted_below(2), Ok(()));
+        assert_violation(deleted_below(1), "must be visible, but its record 1:1");
     }
 }

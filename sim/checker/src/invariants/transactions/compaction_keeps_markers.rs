@@ -70,7 +70,7 @@ impl Check for CompactionKeepsMarkers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, producer};
     use protocol::transaction::TransactionResult;
     use storage::event::CleanedBatch;
 
@@ -87,13 +87,14 @@ mod tests {
     #[test]
     fn check_fails_when_marker_is_removed_before_its_records_or_too_early() {
         const DAY: u64 = 86_400;
-        assert!(compacts(0, &[0]).is_ok() && compacts(DAY, &[0, 1]).is_ok());
-        assert!(compacts(DAY, &[1]).is_err());
-        assert!(compacts(0, &[0, 1]).is_err());
+        assert_eq!(compacts(0, &[0]), Ok(()));
+        assert_eq!(compacts(DAY, &[0, 1]), Ok(()));
+        assert_violation(compacts(DAY, &[1]), "the marker of the records at 0");
+        assert_violation(compacts(0, &[0, 1]), "before delete.retention.ms had passed");
     }
 
     #[test]
     fn check_fails_when_open_transaction_is_compacted() {
-        assert!(compacts(0, &[2]).is_err());
+        assert_violation(compacts(0, &[2]), "the last stable offset is 2");
     }
 }

@@ -57,7 +57,7 @@ fn decision(metadata: &TransactionMetadata) -> Option<(ProducerIdAndEpoch, Trans
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, producer};
+    use crate::invariants::fixture::{Fixture, assert_violation, producer};
     use TransactionResult::{Abort, Commit};
     use transactions::metadata::TransactionState::{CompleteCommit, Ongoing, PrepareCommit};
 
@@ -69,8 +69,8 @@ mod tests {
     fn check_fails_when_marker_precedes_or_contradicts_decision() {
         let decided = || ongoing().stored(PrepareCommit, producer(1, 0));
         assert_eq!(decided().marker(producer(1, 0), Commit).verdict, Ok(()));
-        assert!(decided().marker(producer(1, 0), Abort).verdict.is_err());
-        assert!(ongoing().marker(producer(1, 0), Commit).verdict.is_err());
+        assert_violation(decided().marker(producer(1, 0), Abort).verdict, "was never decided");
+        assert_violation(ongoing().marker(producer(1, 0), Commit).verdict, "was never decided");
     }
 
     #[test]
@@ -80,6 +80,9 @@ mod tests {
             ended.stored(CompleteCommit, producer(1, 0)).stored(Ongoing, producer(1, 0))
         };
         assert_eq!(next().marker(producer(1, 0), Commit).verdict, Ok(()));
-        assert!(next().data(producer(1, 0)).marker(producer(1, 0), Commit).verdict.is_err());
+        assert_violation(
+            next().data(producer(1, 0)).marker(producer(1, 0), Commit).verdict,
+            "ends the transaction from 2, which is Ongoing",
+        );
     }
 }

@@ -57,7 +57,7 @@ impl Check for FencedEpochsDoNotAppend {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, producer};
+    use crate::invariants::fixture::{Fixture, assert_violation, producer};
     use protocol::transaction::TransactionResult::Abort;
 
     #[test]
@@ -67,8 +67,11 @@ mod tests {
             fixture.data(producer(1, 0)).marker(producer(1, 1), Abort)
         };
         assert_eq!(fenced().marker(producer(1, 0), Abort).data(producer(1, 1)).data(producer(2, 0)).verdict, Ok(()));
-        assert!(fenced().data(producer(1, 0)).verdict.is_err());
-        assert!(fenced().data(producer(1, 2)).marker(producer(1, 1), Abort).verdict.is_err());
+        assert_violation(fenced().data(producer(1, 0)).verdict, "in epoch 0, after epoch 1");
+        assert_violation(
+            fenced().data(producer(1, 2)).marker(producer(1, 1), Abort).verdict,
+            "in epoch 1, after epoch 2",
+        );
     }
 
     #[test]
@@ -80,6 +83,7 @@ mod tests {
             fixture.elect_uncleanly(1, 0, kept).data(producer(1, 0)).verdict
         };
         assert_eq!(verdict(true, 1), Ok(()));
-        assert!(verdict(false, 1).is_err() && verdict(true, 2).is_err());
+        assert_violation(verdict(false, 1), "in epoch 0, after epoch 1");
+        assert_violation(verdict(true, 2), "in epoch 0, after epoch 1");
     }
 }

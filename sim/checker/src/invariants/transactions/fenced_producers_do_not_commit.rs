@@ -17,7 +17,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{PlayScript, Script};
+    use crate::invariants::fixture::{PlayScript, Script, assert_violation};
 
     fn first() -> Script {
         Script::new().init_as(1, "a", (7, 0)).begin(1)
@@ -26,15 +26,18 @@ mod tests {
     #[test]
     fn check_fails_when_zombie_commits() {
         let zombie = |successor| first().send(1, 0).init_as(2, "a", successor);
-        assert!(zombie((7, 1)).commit(1).check(INVARIANT).is_err());
-        assert!(zombie((8, 0)).commit(1).check(INVARIANT).is_err());
-        assert!(zombie((7, 1)).invoke_commit(1).check(INVARIANT).is_ok());
-        assert!(zombie((7, 1)).invoke_commit(1).read(9, 0).check(INVARIANT).is_err());
+        assert_violation(zombie((7, 1)).commit(1).check(INVARIANT), "committed after client 2 had taken over");
+        assert_violation(zombie((8, 0)).commit(1).check(INVARIANT), "committed after client 2 had taken over");
+        assert_eq!(zombie((7, 1)).invoke_commit(1).check(INVARIANT), Ok(()));
+        assert_violation(
+            zombie((7, 1)).invoke_commit(1).read(9, 0).check(INVARIANT),
+            "committed after client 2 had taken over",
+        );
     }
 
     #[test]
     fn check_allows_concurrent_commit_and_empty_commit() {
-        assert!(first().send(1, 0).invoke_commit(1).init_as(2, "a", (7, 1)).read(9, 0).check(INVARIANT).is_ok());
-        assert!(first().init_as(2, "a", (7, 1)).commit(1).check(INVARIANT).is_ok());
+        assert_eq!(first().send(1, 0).invoke_commit(1).init_as(2, "a", (7, 1)).read(9, 0).check(INVARIANT), Ok(()));
+        assert_eq!(first().init_as(2, "a", (7, 1)).commit(1).check(INVARIANT), Ok(()));
     }
 }

@@ -21,7 +21,7 @@ mod tests {
     use super::*;
     use crate::{
         event::TransactionAction,
-        invariants::fixture::{PlayScript, Script, orders_name},
+        invariants::fixture::{PlayScript, Script, assert_violation, orders_name},
     };
     use protocol::ids::Offset;
 
@@ -36,18 +36,18 @@ mod tests {
 
     #[test]
     fn check_fails_when_fetch_misses_offset_of_visible_transaction() {
-        assert!(fetch(pending().commit(1), Some((6, 1))).is_ok());
-        assert!(fetch(pending().commit(1), Some((5, 0))).is_err());
-        assert!(fetch(pending().abort(1), None).is_err());
-        assert!(fetch(pending().invoke_commit(1), Some((5, 0))).is_ok());
-        assert!(fetch(pending().invoke_commit(1).read(9, 0), Some((5, 0))).is_err());
-        assert!(pending().invoke_fetch().commit(1).fetched(Some((5, 0))).check(INVARIANT).is_ok());
+        assert_eq!(fetch(pending().commit(1), Some((6, 1))), Ok(()));
+        assert_violation(fetch(pending().commit(1), Some((5, 0))), "after offset 6 was committed");
+        assert_violation(fetch(pending().abort(1), None), "after offset 5 was committed");
+        assert_eq!(fetch(pending().invoke_commit(1), Some((5, 0))), Ok(()));
+        assert_violation(fetch(pending().invoke_commit(1).read(9, 0), Some((5, 0))), "after offset 6 was committed");
+        assert_eq!(pending().invoke_fetch().commit(1).fetched(Some((5, 0))).check(INVARIANT), Ok(()));
     }
 
     #[test]
     fn check_fails_when_transaction_replaces_later_ordinary_commit() {
         let offsets = [(orders_name(), Offset(7))].into();
         let overwritten = pending().act(1, TransactionAction::OffsetsOverwritten { group: "readers".into(), offsets });
-        assert!(fetch(overwritten.commit(1), Some((6, 1))).is_err());
+        assert_violation(fetch(overwritten.commit(1), Some((6, 1))), "after offset 7 was committed");
     }
 }

@@ -18,7 +18,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{PlayScript, Script};
+    use crate::invariants::fixture::{PlayScript, Script, assert_violation};
     use client::UnansweredRequests;
     use protocol::{error_code::ErrorCode, transaction::TransactionVersion};
 
@@ -29,16 +29,19 @@ mod tests {
     #[test]
     fn check_fails_when_producer_without_successor_is_fenced() {
         let both = || Script::new().init_as(1, "a", (7, 0)).init_as(2, "a", (7, 1));
-        assert!(fenced(both(), 1).is_ok());
-        assert!(fenced(both(), 2).is_err());
+        assert_eq!(fenced(both(), 1), Ok(()));
+        assert_violation(fenced(both(), 2), "client 2 is the only producer");
     }
 
     #[test]
     fn check_allows_one_fencing_for_each_unanswered_init() {
         let none = UnansweredRequests::default();
         let retried = || Script::new().unanswered(UnansweredRequests { inits: 1, ..none }).init(1).unanswered(none);
-        assert!(fenced(retried(), 1).is_ok());
-        assert!(fenced(retried().fail(1, ErrorCode::ProducerFenced).init_as(1, "id-1", (1, 2)), 1).is_err());
+        assert_eq!(fenced(retried(), 1), Ok(()));
+        assert_violation(
+            fenced(retried().fail(1, ErrorCode::ProducerFenced).init_as(1, "id-1", (1, 2)), 1),
+            "client 1 is the only producer",
+        );
     }
 
     #[test]
@@ -47,6 +50,7 @@ mod tests {
             let unanswered = UnansweredRequests { commits: 1, ..UnansweredRequests::default() };
             fenced(Script::new().version(version).init(1).begin(1).invoke_commit(1).unanswered(unanswered), 1)
         };
-        assert!(repeated(TransactionVersion::V1).is_ok() && repeated(TransactionVersion::V2).is_err());
+        assert_eq!(repeated(TransactionVersion::V1), Ok(()));
+        assert_violation(repeated(TransactionVersion::V2), "client 1 is the only producer");
     }
 }

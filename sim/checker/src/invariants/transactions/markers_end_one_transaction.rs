@@ -74,7 +74,7 @@ mod tests {
     use super::*;
     use crate::{
         event::{TransactionAction, TransactionEvent},
-        invariants::fixture::{Fixture, producer},
+        invariants::fixture::{Fixture, assert_violation, producer},
     };
     use client::UnansweredRequests;
     use protocol::transaction::{TransactionResult::Commit, TransactionVersion};
@@ -101,13 +101,24 @@ mod tests {
         let first =
             || writes(act(fixture(), TransactionAction::InitInvoked { transactional_id: "payments".into() }), 0, 0);
         assert_eq!(writes(first().marker(producer(1, 0), Commit), 1, 2).verdict, Ok(()));
-        assert!(writes(first(), 1, 1).verdict.is_err());
+        assert_violation(writes(first(), 1, 1).verdict, "has records of T1.0 and, at 1, of T1.1");
     }
 
     #[test]
     fn check_fails_when_transaction_spans_two_epochs() {
         let first = || fixture().data(producer(1, 0));
         assert_eq!(first().marker(producer(1, 1), Commit).data(producer(1, 1)).verdict, Ok(()));
-        assert!(first().data(producer(1, 1)).verdict.is_err());
+        assert_violation(first().data(producer(1, 1)).verdict, "joins the transaction");
+    }
+
+    #[test]
+    fn check_fails_when_record_of_transaction_is_in_plain_batch() {
+        let version = TransactionVersion::V1;
+        let unanswered = UnansweredRequests::default();
+        let began = TransactionAction::Began { number: 0, producer: producer(1, 0), version, unanswered };
+        let initialized = act(fixture(), TransactionAction::InitInvoked { transactional_id: "payments".into() });
+        let appended = act(initialized, began).invoked(0).append(1, 0, 0, 9, storage::event::AppendOrigin::Leader);
+        let committed = appended.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+        assert_violation(committed.acknowledged(0, 0).verdict, "but is in no transaction");
     }
 }

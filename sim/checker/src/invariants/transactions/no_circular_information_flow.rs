@@ -16,16 +16,17 @@ pub const INVARIANT: Invariant = Invariant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{PlayScript, Script};
+    use crate::invariants::fixture::{PlayScript, Script, assert_violation};
 
     #[test]
     fn check_fails_with_shortest_cycle() {
         let open = |script: Script, client| script.init(client).begin(client).send(client, i64::from(client));
         let chain = || (1..=3).fold(Script::new(), open).read(1, 2).read(2, 3);
-        assert!(chain().read(1, 3).check(INVARIANT).is_ok());
-        let cycle = chain().read(3, 1).check(INVARIANT).expect_err("the reads form a cycle");
-        assert!(cycle.starts_with("T1.0 read from T2.0, which read from T3.0, which read from T1.0;"), "{cycle}");
-        let cycle = chain().read(1, 3).read(3, 1).check(INVARIANT).expect_err("the reads form a cycle");
-        assert!(cycle.starts_with("T1.0 read from T3.0, which read from T1.0;"), "{cycle}");
+        assert_eq!(chain().read(1, 3).check(INVARIANT), Ok(()));
+        assert_violation(
+            chain().read(3, 1).check(INVARIANT),
+            "T1.0 read from T2.0, which read from T3.0, which read from T1.0;",
+        );
+        assert_violation(chain().read(1, 3).read(3, 1).check(INVARIANT), "T1.0 read from T3.0, which read from T1.0;");
     }
 }

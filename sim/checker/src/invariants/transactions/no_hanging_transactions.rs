@@ -54,7 +54,7 @@ fn check_registered(ledger: &Ledger, tp: TopicPartition, producer: ProducerIdAnd
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, producer, transaction};
+    use crate::invariants::fixture::{Fixture, assert_violation, producer, transaction};
     use TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
     use protocol::transaction::TransactionResult::Abort;
 
@@ -65,12 +65,17 @@ mod tests {
     #[test]
     fn check_fails_when_records_are_outside_registered_transaction() {
         let writes = |state, epoch| fixture().stored(state, producer(1, epoch)).data(producer(1, 0)).verdict;
-        assert!(writes(Ongoing, 0).is_ok() && writes(PrepareAbort, 1).is_ok());
-        assert!(writes(Ongoing, 1).is_err() && writes(CompleteAbort, 0).is_err());
-        assert!(fixture().data(producer(1, 0)).verdict.is_err());
+        assert_eq!(writes(Ongoing, 0), Ok(()));
+        assert_eq!(writes(PrepareAbort, 1), Ok(()));
+        assert_violation(writes(Ongoing, 1), "its coordinator has the state Ongoing in epoch 1");
+        assert_violation(writes(CompleteAbort, 0), "its coordinator has the state CompleteAbort in epoch 0");
+        assert_violation(fixture().data(producer(1, 0)).verdict, "no transactional id has that producer id");
         let mut elsewhere = transaction(Ongoing, producer(1, 0));
         elsewhere.partitions.clear();
-        assert!(fixture().stored_as("payments", Some(elsewhere)).data(producer(1, 0)).verdict.is_err());
+        assert_violation(
+            fixture().stored_as("payments", Some(elsewhere)).data(producer(1, 0)).verdict,
+            "has the partitions {}",
+        );
     }
 
     #[test]
@@ -78,6 +83,6 @@ mod tests {
         let decided =
             || fixture().stored(Ongoing, producer(1, 0)).data(producer(1, 0)).stored(PrepareAbort, producer(1, 1));
         assert_eq!(decided().marker(producer(1, 1), Abort).stored(CompleteAbort, producer(1, 1)).verdict, Ok(()));
-        assert!(decided().stored(CompleteAbort, producer(1, 1)).verdict.is_err());
+        assert_violation(decided().stored(CompleteAbort, producer(1, 1)).verdict, "has no marker for offset 0");
     }
 }

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
     use crate::{
         event::TransactionAction,
-        invariants::fixture::{PlayScript, Script},
+        invariants::fixture::{PlayScript, Script, assert_violation},
     };
 
     fn open() -> Script {
@@ -27,21 +27,25 @@ mod tests {
 
     #[test]
     fn check_fails_when_record_is_read_before_commit_or_after_abort() {
-        assert!(open().invoke_commit(1).read(9, 0).check(INVARIANT).is_ok());
-        assert!(open().read(1, 0).commit(1).check(INVARIANT).is_err());
-        assert!(open().abort(1).read(9, 0).check(INVARIANT).is_err());
+        assert_eq!(open().invoke_commit(1).read(9, 0).check(INVARIANT), Ok(()));
+        assert_violation(open().read(1, 0).commit(1).check(INVARIANT), "which its producer has not committed");
+        assert_violation(open().abort(1).read(9, 0).check(INVARIANT), "which its producer aborted");
     }
 
     #[test]
     fn check_fails_when_commit_is_rejected_after_record_was_read() {
         let rejected = TransactionAction::CommitRejected { error: "timed out".into() };
-        assert!(open().invoke_commit(1).read(9, 0).act(1, rejected).check(INVARIANT).is_err());
+        assert_violation(
+            open().invoke_commit(1).read(9, 0).act(1, rejected).check(INVARIANT),
+            "was read, but its commit was rejected",
+        );
     }
 
     #[test]
     fn check_fails_when_pending_or_aborted_offset_is_fetched() {
         let fetch = |script: Script| script.invoke_fetch().fetched(Some((5, 0))).check(INVARIANT);
-        assert!(fetch(open().commit(1)).is_ok());
-        assert!(fetch(open()).is_err() && fetch(open().abort(1)).is_err());
+        assert_eq!(fetch(open().commit(1)), Ok(()));
+        assert_violation(fetch(open()), "which its producer has not committed");
+        assert_violation(fetch(open().abort(1)), "which its producer aborted");
     }
 }

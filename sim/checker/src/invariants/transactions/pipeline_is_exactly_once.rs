@@ -26,7 +26,7 @@ mod tests {
         event::TransactionAction,
         invariants::{
             RunEnd,
-            fixture::{Fixture, PlayScript, Script, commit, orders_name},
+            fixture::{Fixture, PlayScript, Script, assert_violation, commit, orders_name},
         },
     };
     use groups::record::Record;
@@ -43,8 +43,11 @@ mod tests {
 
     #[test]
     fn check_fails_when_two_committed_transactions_have_same_input() {
-        assert!(process(process(pipeline(), 1, 0).abort(1), 2, 0).commit(2).check(INVARIANT).is_ok());
-        assert!(process(process(pipeline(), 1, 0).commit(1), 2, 0).commit(2).check(INVARIANT).is_err());
+        assert_eq!(process(process(pipeline(), 1, 0).abort(1), 2, 0).commit(2).check(INVARIANT), Ok(()));
+        assert_violation(
+            process(process(pipeline(), 1, 0).commit(1), 2, 0).commit(2).check(INVARIANT),
+            "T1.0 and T2.0 of readers both processed",
+        );
     }
 
     #[test]
@@ -58,16 +61,22 @@ mod tests {
             let again = (0..times).fold(Script::new().init(3).join(3), |script, _| process(script, 3, 0).commit(3));
             again.play(first.groups(0, 1, vec![expired])).end(&RunEnd::default())
         };
-        assert!(repeats(1).is_ok());
-        assert!(repeats(2).is_err());
+        assert_eq!(repeats(1), Ok(()));
+        assert_violation(repeats(2), "T3.0 and T3.1 of readers both processed");
     }
 
     #[test]
     fn check_fails_when_group_offset_passes_unprocessed_record() {
         let then_second = |script| process(script, 2, 1).commit(2).final_read().check(INVARIANT);
-        assert!(then_second(process(pipeline(), 1, 0).commit(1)).is_ok());
-        assert!(then_second(process(pipeline(), 1, 0).abort(1)).is_err());
-        assert!(then_second(process(pipeline(), 1, 0).send(1, 50).invoke_commit(1)).is_err());
+        assert_eq!(then_second(process(pipeline(), 1, 0).commit(1)), Ok(()));
+        assert_violation(
+            then_second(process(pipeline(), 1, 0).abort(1)),
+            "offset 0 is committed, but readers never processed it",
+        );
+        assert_violation(
+            then_second(process(pipeline(), 1, 0).send(1, 50).invoke_commit(1)),
+            "offset 0 is committed, but readers never processed it",
+        );
     }
 
     #[test]
@@ -76,8 +85,11 @@ mod tests {
             let ends = [(orders_name(), Offset(end))].into();
             script.act(1, TransactionAction::InputEnded { group: "readers".into(), ends }).final_read().check(INVARIANT)
         };
-        assert!(ends_at(process(pipeline(), 1, 0).commit(1), 1).is_ok());
-        assert!(ends_at(process(pipeline(), 1, 0).commit(1), 2).is_err());
-        assert!(ends_at(pipeline(), 1).is_err());
+        assert_eq!(ends_at(process(pipeline(), 1, 0).commit(1), 1), Ok(()));
+        assert_violation(
+            ends_at(process(pipeline(), 1, 0).commit(1), 2),
+            "offset 1 is committed, but readers never processed it",
+        );
+        assert_violation(ends_at(pipeline(), 1), "offset 0 is committed, but readers never processed it");
     }
 }

@@ -57,7 +57,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, producer};
+    use crate::invariants::fixture::{Fixture, assert_violation, producer};
     use metadata::config::Properties;
     use protocol::ids::BrokerId;
 
@@ -74,6 +74,6 @@ mod tests {
             ids.into_iter().fold(fixture, |fixture, id| fixture.data(producer(id, 0))).verdict
         };
         assert_eq!(verdict([1, 2, 1]), Ok(()));
-        assert!(verdict([1, 2, 3]).is_err());
+        assert_violation(verdict([1, 2, 3]), "admits producer 3 after 2 others");
     }
 }

@@ -69,7 +69,7 @@ impl ProducerIdsAreUnique {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer, transaction};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, producer, transaction};
     use TransactionState::{Empty, Ongoing};
     use protocol::ids::Sequence;
 
@@ -80,18 +80,32 @@ mod tests {
     #[test]
     fn check_fails_when_producer_id_is_given_out_twice() {
         let other = |id| fixture().stored_as("refunds", Some(transaction(Empty, producer(id, 0)))).verdict;
-        assert!(other(2).is_ok() && other(1).is_err());
-        assert!(fixture().stored(Empty, producer(2, 0)).stored(Empty, producer(1, 6)).verdict.is_err());
+        assert_eq!(other(2), Ok(()));
+        assert_violation(other(1), "gets producer id 1, which payments has had");
+        assert_violation(
+            fixture().stored(Empty, producer(2, 0)).stored(Empty, producer(1, 6)).verdict,
+            "gets producer id 1, which payments has had",
+        );
         let idempotent = |id| fixture().commit_batch(orders(), producer(id, 0), Sequence(0), BatchKind::Plain);
-        assert!(idempotent(2).verdict.is_ok() && idempotent(1).verdict.is_err());
-        assert!(idempotent(2).stored(Empty, producer(2, 0)).verdict.is_err());
+        assert_eq!(idempotent(2).verdict, Ok(()));
+        assert_violation(idempotent(1).verdict, "an idempotent producer has id 1");
+        assert_violation(
+            idempotent(2).stored(Empty, producer(2, 0)).verdict,
+            "gets producer id 2, which an idempotent producer has",
+        );
     }
 
     #[test]
     fn check_fails_when_epoch_falls_or_is_exhausted() {
         assert_eq!(fixture().stored(Empty, producer(1, 6)).verdict, Ok(()));
-        assert!(fixture().stored(Empty, producer(1, 4)).verdict.is_err());
-        assert!(fixture().stored(Empty, producer(2, i16::MIN)).verdict.is_err());
-        assert!(fixture().stored(Ongoing, producer(1, i16::MAX)).verdict.is_err());
+        assert_violation(fixture().stored(Empty, producer(1, 4)).verdict, "in epoch 4 after epoch 5");
+        assert_violation(
+            fixture().stored(Empty, producer(2, i16::MIN)).verdict,
+            "is Empty with producer 2 in epoch -32768",
+        );
+        assert_violation(
+            fixture().stored(Ongoing, producer(1, i16::MAX)).verdict,
+            "is Ongoing with producer 1 in epoch 32767",
+        );
     }
 }

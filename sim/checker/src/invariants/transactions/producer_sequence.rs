@@ -153,7 +153,7 @@ impl ProducerSequence {
 mod tests {
     use super::*;
     use crate::{
-        invariants::fixture::{Fixture, orders, producer, transaction},
+        invariants::fixture::{Fixture, assert_violation, orders, producer, transaction},
         time::SECOND,
     };
     use protocol::{
@@ -185,11 +185,11 @@ mod tests {
 
     #[test]
     fn check_fails_when_sequence_is_duplicated_or_skipped() {
-        assert!(verdict(batch(1, 0, 1)).is_ok());
-        assert!(verdict(batch(1, 0, 0)).is_err());
-        assert!(verdict(batch(1, 0, 2)).is_err());
-        assert!(verdict(batch(1, 1, 0)).is_ok());
-        assert!(verdict(batch(1, 1, 1)).is_err());
+        assert_eq!(verdict(batch(1, 0, 1)), Ok(()));
+        assert_violation(verdict(batch(1, 0, 0)), "sequence 0 at offset 1, but 1 was expected");
+        assert_violation(verdict(batch(1, 0, 2)), "sequence 2 at offset 1, but 1 was expected");
+        assert_eq!(verdict(batch(1, 1, 0)), Ok(()));
+        assert_violation(verdict(batch(1, 1, 1)), "sequence 1 at offset 1, but 0 was expected");
     }
 
     #[test]
@@ -201,8 +201,10 @@ mod tests {
             let fixture = (0..offset).fold(Fixture::new(INVARIANT), |fixture, at| write(fixture, 3, at));
             write(fixture, 4, sequence).verdict
         };
-        assert!(first(0, 0).is_ok() && first(2, 0).is_ok());
-        assert!(first(0, 5).is_err() && first(2, 5).is_ok());
+        assert_eq!(first(0, 0), Ok(()));
+        assert_eq!(first(2, 0), Ok(()));
+        assert_violation(first(0, 5), "sequence 5 at offset 0, but 0 was expected");
+        assert_eq!(first(2, 5), Ok(()));
     }
 
     #[test]
@@ -212,8 +214,10 @@ mod tests {
             let fixture = fixture.marker(producer(1, epoch), TransactionResult::Commit);
             fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional).verdict
         };
-        assert!(next(0, 1).is_ok() && next(1, 0).is_ok());
-        assert!(next(0, 0).is_err() && next(1, 1).is_err());
+        assert_eq!(next(0, 1), Ok(()));
+        assert_eq!(next(1, 0), Ok(()));
+        assert_violation(next(0, 0), "sequence 0 at offset 2, but 1 was expected");
+        assert_violation(next(1, 1), "sequence 1 at offset 2, but 0 was expected");
     }
 
     #[test]
@@ -224,7 +228,8 @@ mod tests {
             let fixture = fixture.stored_as("payments", Some(ongoing));
             fixture.commit_batch(orders(), producer(2, 0), Sequence(5), BatchKind::Transactional).verdict
         };
-        assert!(first(TransactionVersion::V0).is_ok() && first(TransactionVersion::V2).is_err());
+        assert_eq!(first(TransactionVersion::V0), Ok(()));
+        assert_violation(first(TransactionVersion::V2), "sequence 5 at offset 1, but 0 was expected");
     }
 
     #[test]
@@ -238,9 +243,12 @@ mod tests {
             write(fixture.truncate(1, 4, kept).log(1, deleted).elect_uncleanly(1, 0, kept), sequence).verdict
         };
         assert_eq!(verdict(2, 2, 4), Ok(()));
-        assert!(verdict(2, 1, 4).is_err(), "the leader has a batch of the producer");
-        assert!(verdict(4, 4, 6).is_err(), "nothing was lost");
-        assert!(verdict(2, 2, 1).is_err(), "a duplicate is not a gap");
+        // The leader has a batch of the producer.
+        assert_violation(verdict(2, 1, 4), "sequence 4 at offset 2, but 2 was expected");
+        // Nothing was lost.
+        assert_violation(verdict(4, 4, 6), "sequence 6 at offset 4, but 4 was expected");
+        // A duplicate is not a gap.
+        assert_violation(verdict(2, 2, 1), "sequence 1 at offset 2, but 2 was expected");
     }
 
     fn write_plain(fixture: Fixture, sequence: i32) -> Fixture {
@@ -257,9 +265,11 @@ mod tests {
     #[test]
     fn check_allows_duplicate_but_no_gap_while_producer_may_have_expired() {
         assert_eq!(after_idling(20, &[0, 1, 0, 2]).verdict, Ok(()));
-        assert!(after_idling(19, &[1]).verdict.is_err());
-        assert!(after_idling(20, &[3]).verdict.is_err(), "a gap is no retry");
-        assert!(after_idling(20, &[2, 1]).verdict.is_err(), "the leader knows the producer again");
+        assert_violation(after_idling(19, &[1]).verdict, "sequence 1 at offset 2, but 2 was expected");
+        // A gap is no retry.
+        assert_violation(after_idling(20, &[3]).verdict, "sequence 3 at offset 2, but 2 was expected");
+        // The leader knows the producer again.
+        assert_violation(after_idling(20, &[2, 1]).verdict, "sequence 1 at offset 3, but 3 was expected");
     }
 
     #[test]
@@ -280,11 +290,12 @@ mod tests {
                 fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional);
             again.verdict
         };
-        for start in [(0, 0), (1, 0)] {
+        for (start, violation) in [((0, 0), "in epoch 0, after epoch 1"), ((1, 0), "wrote sequence 0")] {
             assert_eq!(verdict(true, 2, start), Ok(()), "{start:?}");
-            assert!(verdict(false, 2, start).is_err(), "{start:?}");
-            assert!(verdict(true, 3, start).is_err(), "{start:?}");
+            assert_violation(verdict(false, 2, start), violation);
+            assert_violation(verdict(true, 3, start), violation);
         }
-        assert!(verdict(true, 2, (0, 3)).is_err() && verdict(true, 2, (1, 3)).is_err());
+        assert_violation(verdict(true, 2, (0, 3)), "in epoch 0, after epoch 1");
+        assert_violation(verdict(true, 2, (1, 3)), "sequence 3 at offset 2, but 1 was expected");
     }
 }

@@ -81,7 +81,7 @@ fn difference(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer, set};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, producer, set};
     use protocol::{
         compression::Compression,
         ids::{LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence, WallMillis},
@@ -95,11 +95,16 @@ mod tests {
 
     /// Returns the entry of a producer after a transactional record at offset 0.
     fn entry(epoch: i16) -> ProducerEntry {
+        entry_at(0, epoch)
+    }
+
+    fn entry_at(offset: i64, epoch: i16) -> ProducerEntry {
         let mut builder = BatchBuilder::new(Compression::None).transactional();
         builder.push(WallMillis(0), None, None, &[]);
         let batch = builder.finish(ProducerId(1), ProducerEpoch(epoch), Sequence(0));
-        let mut state = ProducerState::new(Offset::ZERO);
-        state.apply(&BatchHeader::parse(&batch).unwrap(), None);
+        let header = BatchHeader { base_offset: Offset(offset), ..BatchHeader::parse(&batch).unwrap() };
+        let mut state = ProducerState::new(header.base_offset);
+        state.apply(&header, None);
         *state.get(ProducerId(1)).unwrap()
     }
 
@@ -123,23 +128,25 @@ mod tests {
     #[test]
     fn check_fails_when_open_transaction_or_epoch_is_forgotten() {
         assert_eq!(leads(open(), Some(entry(3))), Ok(()));
-        assert!(leads(open(), None).is_err());
-        assert!(leads(open(), Some(entry(2))).is_err());
-        assert!(leads(open(), Some(ProducerEntry { transaction_first_offset: None, ..entry(3) })).is_err());
+        assert_violation(leads(open(), None), "has no open transaction");
+        assert_violation(leads(open(), Some(entry(2))), "has epoch 2, but wrote offset 0 in 3");
+        assert_violation(
+            leads(open(), Some(ProducerEntry { transaction_first_offset: None, ..entry(3) })),
+            "has no open transaction",
+        );
     }
 
     #[test]
     fn check_fails_when_marker_is_forgotten() {
         let ended = || open().marker(producer(1, 3), TransactionResult::Commit);
         assert_eq!(leads(ended(), Some(ProducerEntry { transaction_first_offset: None, ..entry(3) })), Ok(()));
-        assert!(leads(ended(), Some(entry(3))).is_err());
-        assert!(leads(ended(), None).is_err());
+        assert_violation(leads(ended(), Some(entry(3))), "its last batch is the marker");
+        assert_violation(leads(ended(), None), "is unknown, but wrote offset 1");
     }
 
     #[test]
     fn check_allows_transaction_to_start_later_only_if_it_was_compacted_before_its_marker_was_lost() {
-        let late = || Some(ProducerEntry { transaction_first_offset: Some(Offset(1)), ..entry(3) });
-        let is_start_wrong = |fixture| leads(fixture, late()).is_err_and(|what| what.contains("it is open from"));
+        let late = || Some(ProducerEntry { transaction_first_offset: Some(Offset(1)), ..entry_at(1, 3) });
         let from = Offset(0);
         let to = Offset(1);
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
@@ -152,8 +159,13 @@ mod tests {
             elected
         };
         let ended = || two().marker(producer(1, 3), TransactionResult::Commit);
-        assert!(is_start_wrong(two().log(1, cleaned.clone())));
-        assert!(is_start_wrong(lose_marker(ended())));
-        assert!(!is_start_wrong(lose_marker(ended().log(1, cleaned))));
+        assert_violation(leads(two().log(1, cleaned.clone()), late()), "open from 1, but it is open from 0");
+        assert_violation(leads(lose_marker(ended()), late()), "open from 1, but it is open from 0");
+        assert_eq!(leads(lose_marker(ended().log(1, cleaned)), late()), Ok(()));
+    }
+
+    #[test]
+    fn check_fails_when_last_batch_is_forgotten() {
+        assert_violation(leads(open().data(producer(1, 3)), Some(entry(3))), "but wrote sequence 0 at offset 1");
     }
 }

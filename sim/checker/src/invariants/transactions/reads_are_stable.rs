@@ -45,7 +45,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, orders, producer};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, producer};
     use protocol::{ids::Offset, transaction::TransactionResult};
     use storage::event::LogEvent;
 
@@ -59,13 +59,13 @@ mod tests {
     fn check_fails_when_fetch_passes_last_stable_offset() {
         assert_eq!(fixture().read_committed((0, 2), (2, 3), &[]).verdict, Ok(()));
         assert_eq!(fixture().read_committed((3, 3), (2, 3), &[]).verdict, Ok(()));
-        assert!(fixture().read_committed((0, 3), (2, 3), &[]).verdict.is_err());
+        assert_violation(fixture().read_committed((0, 3), (2, 3), &[]).verdict, "past its last stable offset 2");
     }
 
     #[test]
     fn check_fails_when_last_stable_offset_is_too_high_or_too_low() {
-        assert!(fixture().read_committed((0, 0), (3, 3), &[]).verdict.is_err());
-        assert!(fixture().read_committed((0, 0), (0, 3), &[]).verdict.is_err());
+        assert_violation(fixture().read_committed((0, 0), (3, 3), &[]).verdict, "has last stable offset 3");
+        assert_violation(fixture().read_committed((0, 0), (0, 3), &[]).verdict, "has last stable offset 0");
         assert_eq!(fixture().read_committed((0, 0), (0, 1), &[]).verdict, Ok(()), "the high watermark is stale");
     }
 

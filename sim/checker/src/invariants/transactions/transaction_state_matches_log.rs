@@ -56,7 +56,7 @@ fn check_preserved(record: &TransactionRecord) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, STATE_PARTITION, producer, transaction};
+    use crate::invariants::fixture::{Fixture, STATE_PARTITION, assert_violation, producer, transaction};
     use protocol::ids::LeaderEpoch;
     use std::sync::Arc;
     use transactions::metadata::{
@@ -76,8 +76,11 @@ mod tests {
             let loaded = TransactionEvent::Loaded { partition, leader_epoch, end: Offset(end), stored };
             fixture.observe(1, AnyEvent::Coordinator(&loaded)).verdict
         };
-        assert!(loads(2, Some(Ongoing)).is_ok() && loads(3, None).is_ok());
-        assert!(loads(2, Some(Empty)).is_err() && loads(2, None).is_err() && loads(3, Some(Ongoing)).is_err());
+        assert_eq!(loads(2, Some(Ongoing)), Ok(()));
+        assert_eq!(loads(3, None), Ok(()));
+        assert_violation(loads(2, Some(Empty)), "up to 2 and has Some");
+        assert_violation(loads(2, None), "up to 2 and has None");
+        assert_violation(loads(3, Some(Ongoing)), "up to 3 and has Some");
     }
 
     #[test]
@@ -85,6 +88,6 @@ mod tests {
         // The record of the state `Empty` has no partitions.
         let metadata = TransactionMetadata { state: Empty, ..transaction(Ongoing, producer(1, 0)) };
         let fixture = Fixture::new(INVARIANT).cluster().stored_as("payments", Some(metadata));
-        assert!(fixture.verdict.is_err());
+        assert_violation(fixture.verdict, "was written, but a coordinator would load");
     }
 }

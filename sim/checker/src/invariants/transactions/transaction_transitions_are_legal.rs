@@ -85,7 +85,7 @@ fn describe(metadata: Option<&TransactionMetadata>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, producer, transaction};
+    use crate::invariants::fixture::{Fixture, assert_violation, producer, transaction};
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 
     fn after(states: &[TransactionState]) -> Fixture {
@@ -96,18 +96,21 @@ mod tests {
     #[test]
     fn check_fails_when_state_is_skipped_or_decision_is_revised() {
         assert_eq!(after(&[Empty, Ongoing, PrepareCommit, PrepareCommit, CompleteCommit, Ongoing]).verdict, Ok(()));
-        assert!(after(&[Ongoing]).verdict.is_err());
-        assert!(after(&[Empty, Ongoing, CompleteCommit]).verdict.is_err());
-        assert!(after(&[Empty, Ongoing, PrepareCommit, PrepareAbort]).verdict.is_err());
-        assert!(after(&[Empty, Ongoing, PrepareCommit, CompleteAbort]).verdict.is_err());
+        assert_violation(after(&[Ongoing]).verdict, "from absent to Ongoing");
+        assert_violation(after(&[Empty, Ongoing, CompleteCommit]).verdict, "to CompleteCommit");
+        assert_violation(after(&[Empty, Ongoing, PrepareCommit, PrepareAbort]).verdict, "to PrepareAbort");
+        assert_violation(after(&[Empty, Ongoing, PrepareCommit, CompleteAbort]).verdict, "to CompleteAbort");
     }
 
     #[test]
     fn check_fails_when_transaction_in_progress_expires_or_loses_partition() {
         assert_eq!(after(&[Empty]).stored_as("payments", None).verdict, Ok(()));
-        assert!(after(&[Empty, Ongoing]).stored_as("payments", None).verdict.is_err());
+        assert_violation(after(&[Empty, Ongoing]).stored_as("payments", None).verdict, "to absent");
         let without =
             TransactionMetadata { partitions: SortedMap::new(), ..transaction(PrepareCommit, producer(1, 0)) };
-        assert!(after(&[Empty, Ongoing]).stored_as("payments", Some(without)).verdict.is_err());
+        assert_violation(
+            after(&[Empty, Ongoing]).stored_as("payments", Some(without)).verdict,
+            "to PrepareCommit with producer 1 in epoch 0 and partitions {}",
+        );
     }
 }

@@ -16,7 +16,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{PlayScript, Script};
+    use crate::invariants::fixture::{PlayScript, Script, assert_violation};
 
     fn unknown() -> Script {
         Script::new().init(1).begin(1).send(1, 0).send(1, 1).send_offset(1, 5).invoke_commit(1)
@@ -24,14 +24,17 @@ mod tests {
 
     #[test]
     fn check_fails_when_only_some_records_are_visible() {
-        assert!(unknown().final_read().check(INVARIANT).is_ok());
-        assert!(unknown().read(9, 0).read(9, 1).final_read().check(INVARIANT).is_ok());
-        assert!(unknown().read(9, 0).final_read().check(INVARIANT).is_err());
-        assert!(unknown().read(9, 0).check(INVARIANT).is_ok(), "the run ended before the final read");
+        assert_eq!(unknown().final_read().check(INVARIANT), Ok(()));
+        assert_eq!(unknown().read(9, 0).read(9, 1).final_read().check(INVARIANT), Ok(()));
+        assert_violation(unknown().read(9, 0).final_read().check(INVARIANT), "is partly visible, but its record 1:1");
+        assert_eq!(unknown().read(9, 0).check(INVARIANT), Ok(()), "the run ended before the final read");
     }
 
     #[test]
     fn check_fails_when_only_offsets_are_visible() {
-        assert!(unknown().invoke_fetch().fetched(Some((5, 0))).final_read().check(INVARIANT).is_err());
+        assert_violation(
+            unknown().invoke_fetch().fetched(Some((5, 0))).final_read().check(INVARIANT),
+            "is partly visible, but its record 1:0",
+        );
     }
 }

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::{
         event::Budget,
-        invariants::fixture::{Fixture, STATE_PARTITION, in_sync, orders, partition_of, producer},
+        invariants::fixture::{Fixture, STATE_PARTITION, assert_violation, in_sync, orders, partition_of, producer},
     };
     use metadata::record::{ConfigResource, Record};
     use protocol::{
@@ -130,8 +130,11 @@ mod tests {
     fn check_fails_when_transaction_outlasts_timeout_after_healing() {
         let healed = || ongoing().wait(100).inject(ClusterEvent::Healed);
         assert_eq!(healed().wait(34).data(producer(1, 0)).verdict, Ok(()));
-        assert!(healed().wait(36).data(producer(1, 0)).verdict.is_err());
-        assert!(healed().stored(PrepareAbort, producer(1, 1)).wait(36).data(producer(2, 0)).verdict.is_err());
+        assert_violation(healed().wait(36).data(producer(1, 0)).verdict, "has been in progress for 136 s");
+        assert_violation(
+            healed().stored(PrepareAbort, producer(1, 1)).wait(36).data(producer(2, 0)).verdict,
+            "has been in progress for 136 s",
+        );
         assert_eq!(healed().stored(CompleteAbort, producer(1, 1)).wait(36).data(producer(2, 0)).verdict, Ok(()));
     }
 
@@ -139,12 +142,12 @@ mod tests {
     fn check_fails_at_end_when_partition_has_open_transaction() {
         let drained = RunEnd { drained: true, ..RunEnd::default() };
         assert_eq!(ongoing().marker(producer(1, 1), TransactionResult::Abort).end(&drained), Ok(()));
-        assert!(ongoing().end(&drained).is_err());
+        assert_violation(ongoing().end(&drained), "from offset 0 never ended");
     }
 
     #[test]
     fn check_excuses_only_decided_transaction_whose_partition_is_held_under_min_isr_by_corruption() {
-        let passes = |state, is_corrupt, min_isr: &str| {
+        let verdict = |state, is_corrupt, min_isr: &str| {
             let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
             let resource = ConfigResource::Topic("orders".into());
             let name = "min.insync.replicas".into();
@@ -154,17 +157,17 @@ mod tests {
             if is_corrupt {
                 fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
             }
-            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
+            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict
         };
-        assert!(passes(PrepareAbort, true, "2"));
-        assert!(!passes(PrepareAbort, true, "1"));
-        assert!(!passes(PrepareAbort, false, "2"));
-        assert!(!passes(Ongoing, true, "2"));
+        assert_eq!(verdict(PrepareAbort, true, "2"), Ok(()));
+        assert_violation(verdict(PrepareAbort, true, "1"), "has been in progress for 36 s");
+        assert_violation(verdict(PrepareAbort, false, "2"), "has been in progress for 36 s");
+        assert_violation(verdict(Ongoing, true, "2"), "has been in progress for 36 s");
     }
 
     #[test]
     fn check_does_not_count_read_only_follower_towards_min_isr() {
-        let passes = |corrupt: &[i32], min_isr: &str| {
+        let verdict = |corrupt: &[i32], min_isr: &str| {
             let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
             let resource = ConfigResource::Topic("orders".into());
             let name = "min.insync.replicas".into();
@@ -179,11 +182,11 @@ mod tests {
             }
             let opened = LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 };
             fixture = fixture.log(2, LogEvent::Damaged { partition, from, to }).log(2, opened);
-            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
+            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict
         };
-        assert!(passes(&[1, 2, 3], "2"));
-        assert!(!passes(&[1, 2, 3], "1"));
-        assert!(!passes(&[2], "2"));
+        assert_eq!(verdict(&[1, 2, 3], "2"), Ok(()));
+        assert_violation(verdict(&[1, 2, 3], "1"), "has been in progress for 36 s");
+        assert_violation(verdict(&[2], "2"), "has been in progress for 36 s");
     }
 
     #[test]
@@ -193,16 +196,19 @@ mod tests {
             let created = Record::Topic { name: TRANSACTION_STATE_TOPIC.into(), topic_id: partition.topic_id };
             Fixture::new(INVARIANT).cluster().record(created).record(partition_of(partition, &[1, 2, 3]))
         };
-        let passes = |fixture: Fixture, is_corrupt: bool| {
+        let verdict = |fixture: Fixture, is_corrupt: bool| {
             let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
             let mut fixture = fixture.inject(built).stored(Ongoing, producer(1, 0));
             for broker in (1..=3).filter(|_| is_corrupt) {
                 fixture = fixture.inject(ClusterEvent::Corrupted { broker, partition, offset: Offset(0) });
             }
-            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
+            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict
         };
-        assert!(passes(loading(), true));
-        assert!(!passes(loading(), false));
-        assert!(!passes(Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC), true));
+        assert_eq!(verdict(loading(), true), Ok(()));
+        assert_violation(verdict(loading(), false), "has been in progress for 36 s");
+        assert_violation(
+            verdict(Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC), true),
+            "has been in progress for 36 s",
+        );
     }
 }

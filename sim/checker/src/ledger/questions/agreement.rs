@@ -72,7 +72,7 @@ impl Ledger {
 mod tests {
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, orders},
+        invariants::fixture::{Fixture, assert_violation, orders},
     };
     use protocol::ids::{BrokerId, Offset};
     use storage::event::AppendOrigin;
@@ -86,9 +86,10 @@ mod tests {
             let fixture =
                 fixture.append(2, 0, 1, first_crc, AppendOrigin::Follower).append(2, 1, 1, 8, AppendOrigin::Follower);
             let corrupted = ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) };
-            fixture.inject(corrupted).ledger.matches_committed(BrokerId(2), orders(), Offset(2)).is_ok()
+            let mut ledger = fixture.inject(corrupted).ledger;
+            ledger.matches_committed(BrokerId(2), orders(), Offset(2)).map_err(|divergence| divergence.to_string())
         };
-        assert!(!matches_committed(7));
-        assert!(matches_committed(6), "the corrupt batch was read back");
+        assert_violation(matches_committed(7), "at offset 1 instead of 00000007");
+        assert_eq!(matches_committed(6), Ok(()), "the corrupt batch was read back");
     }
 }

@@ -112,7 +112,7 @@ impl<'a> LogBounds<'a> {
 mod tests {
     use crate::invariants::{
         clients::responses_match_cluster::INVARIANT,
-        fixture::{Fixture, epoch_end},
+        fixture::{Fixture, assert_violation, epoch_end},
     };
     use broker_events::ReplicaEvent;
     use storage::event::AppendOrigin;
@@ -126,6 +126,6 @@ mod tests {
             fixture.high_watermark(2, 1, 1, &[2, 3], &[2, 3]).wait(2).exchange(broker, epoch_end(0, 1)).verdict
         };
         assert_eq!(verdict(1), Ok(()));
-        assert!(verdict(2).is_err_and(|what| what.contains("has epoch 1")));
+        assert_violation(verdict(2), "has epoch 1");
     }
 }
