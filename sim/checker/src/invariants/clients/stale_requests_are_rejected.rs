@@ -9,7 +9,7 @@ use crate::event::Exchange;
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::AnswerSource;
 use crate::time::SimTime;
-use protocol::{api, ids::TopicPartition};
+use protocol::{api, ids::TopicPartition, transaction::ProducerIdAndEpoch};
 use transactions::metadata::{TransactionMetadata, TransactionState};
 
 /// Detects requests that succeed with an outdated identity.
@@ -22,14 +22,17 @@ pub const INVARIANT: Invariant = Invariant {
 
 fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
     let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
-    let find = match exchange.api.key {
+    let stale_identity = match exchange.api.key {
         api::HEARTBEAT | api::SYNC_GROUP | api::CONSUMER_GROUP_HEARTBEAT | api::OFFSET_COMMIT => stale_member,
         api::INIT_PRODUCER_ID | api::ADD_PARTITIONS_TO_TXN | api::ADD_OFFSETS_TO_TXN | api::END_TXN => stale_producer,
         _ => return Ok(()),
     };
+
     let is_accepted = exchange.response().is_some() && exchange.answers().iter().all(|entry| entry.error().is_none());
-    let stale = is_accepted.then(|| find(ledger, exchange)).flatten();
-    stale.map_or(Ok(()), |what| Err(format!("{exchange} succeeded with {what}")))
+    if is_accepted && let Some(identity) = stale_identity(ledger, exchange) {
+        return Err(format!("{exchange} succeeded with {identity}"));
+    }
+    Ok(())
 }
 
 fn coordinating_since(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> SimTime {
@@ -55,30 +58,48 @@ fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
     }
 }
 
+/// Describes the producer of a successful request, if no state of its transactional id permits the success.
 fn stale_producer(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
     let id = exchange.subject().transactional_id?;
     let sent = exchange.producer().filter(|sent| sent.id.0 >= 0)?;
-    let explains = |stored: Option<&TransactionMetadata>| {
-        let Some(stored) = stored else { return false };
-        let result = stored.state.prepared().or(stored.state.completed());
-        match exchange.api.key {
-            api::INIT_PRODUCER_ID => stored.last_producer == Some(sent),
-            api::END_TXN => {
-                (stored.producer == sent || stored.last_producer == Some(sent))
-                    && result.is_some_and(|it| it.is_commit() == (exchange.request().number("committed") == 1))
-            }
-            _ => stored.producer == sent && stored.state == TransactionState::Ongoing,
-        }
-    };
-    let states = || ledger.transactions.states_since(id, exchange.sent_at);
-    let knows = |stored: &TransactionMetadata| [stored.current_producer(), stored.last_producer].contains(&Some(sent));
+    if coordinating_since(ledger, exchange, ledger.metadata.transaction_partition(id)) >= exchange.sent_at {
+        return None;
+    }
+
+    let mut states = ledger.transactions.states_since(id, exchange.sent_at).flatten();
+    let is_permitted =
+        was_valid(ledger, exchange, id, sent) && states.any(|stored| shows_effect(stored, exchange, sent));
+    if is_permitted || ledger.excuses().covers_answer(exchange, AnswerSource::Transaction(id)) {
+        return None;
+    }
+    Some(format!("producer {} in epoch {}, which no state of {id} permits", sent.id, sent.epoch))
+}
+
+/// Returns whether `sent` was the current or the previous producer of the transactional id during the request.
+/// InitProducerId accepts any producer for an id without a state.
+fn was_valid(ledger: &Ledger, exchange: &Exchange, id: &str, sent: ProducerIdAndEpoch) -> bool {
     // The state that the request itself has written does not show that its identity was valid.
-    let mut before = states().take(states().count().max(2) - 1);
-    let was_valid = before.any(|stored| stored.map_or(exchange.is(&[api::INIT_PRODUCER_ID]), knows));
-    let is_wrong = coordinating_since(ledger, exchange, ledger.metadata.transaction_partition(id)) < exchange.sent_at
-        && !(was_valid && states().any(explains))
-        && !ledger.excuses().covers_answer(exchange, AnswerSource::Transaction(id));
-    is_wrong.then(|| format!("producer {} in epoch {}, which no state of {id} permits", sent.id, sent.epoch))
+    let count = ledger.transactions.states_since(id, exchange.sent_at).count();
+    let earlier_count = if count > 1 { count - 1 } else { count };
+
+    let mut earlier = ledger.transactions.states_since(id, exchange.sent_at).take(earlier_count);
+    earlier.any(|stored| match stored {
+        Some(stored) => stored.current_producer() == Some(sent) || stored.last_producer == Some(sent),
+        None => exchange.is(&[api::INIT_PRODUCER_ID]),
+    })
+}
+
+/// Returns whether `stored` is a state that the request of the producer `sent` leaves behind if it succeeds.
+fn shows_effect(stored: &TransactionMetadata, exchange: &Exchange, sent: ProducerIdAndEpoch) -> bool {
+    match exchange.api.key {
+        api::INIT_PRODUCER_ID => stored.last_producer == Some(sent),
+        api::END_TXN => {
+            let Some(result) = stored.state.prepared().or(stored.state.completed()) else { return false };
+            let is_same_producer = stored.producer == sent || stored.last_producer == Some(sent);
+            is_same_producer && result.is_commit() == (exchange.request().number("committed") == 1)
+        }
+        _ => stored.producer == sent && stored.state == TransactionState::Ongoing,
+    }
 }
 
 #[cfg(test)]

@@ -118,27 +118,38 @@ fn keeps_pending_offsets(
 
 /// Returns a member that subscribes to the topic, according to the group's records below the offset `below`.
 fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
+    // The last record of each key counts. `None` is a tombstone.
     let mut classic = None;
     let mut members = SortedMap::new();
     let mut regexes = SortedMap::new();
     for (_, record) in ledger.groups.records_of(group).filter(|(end, _)| *end <= below) {
         match record {
             GroupRecord::ClassicGroup { value, .. } => classic = value.as_ref(),
-            GroupRecord::Member { member, value, .. } => drop(members.insert(member, value.as_ref())),
-            GroupRecord::RegularExpression { regex, value, .. } => drop(regexes.insert(regex, value.as_ref())),
+            GroupRecord::Member { member, value, .. } => {
+                members.insert(member, value.as_ref());
+            }
+            GroupRecord::RegularExpression { regex, value, .. } => {
+                regexes.insert(regex, value.as_ref());
+            }
             _ => {}
         }
     }
-    let by_regex =
-        |regex: &String| regexes.get(regex).is_some_and(|found| found.is_some_and(|it| it.topics.contains(topic)));
-    let consumers = members.iter().filter_map(|(member, value)| Some((*member, (*value)?)));
-    let mut consumers =
-        consumers.filter(|(_, value)| value.topics.contains(topic) || value.regex.as_ref().is_some_and(by_regex));
-    if let Some((member, _)) = consumers.next() {
-        return Some(member.to_string());
+
+    for (member, subscription) in &members {
+        let Some(subscription) = subscription else { continue };
+        if subscription.topics.contains(topic) {
+            return Some(member.to_string());
+        }
+        if let Some(regex) = &subscription.regex
+            && let Some(Some(resolved)) = regexes.get(regex)
+            && resolved.topics.contains(topic)
+        {
+            return Some(member.to_string());
+        }
     }
-    let members = classic.into_iter().flat_map(|group| &group.members);
-    members.filter(|member| member.is_subscribed_to(topic)).map(|member| member.member.to_string()).next()
+
+    let subscriber = classic?.members.iter().find(|member| member.is_subscribed_to(topic))?;
+    Some(subscriber.member.to_string())
 }
 
 #[cfg(test)]

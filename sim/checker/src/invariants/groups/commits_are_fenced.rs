@@ -93,13 +93,20 @@ fn check_rejoined(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
     if !exchange.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]) || exchange.response().is_none() {
         return Ok(());
     }
-    let Some((id, sent_in)) = exchange.member().zip(exchange.generation()) else { return Ok(()) };
-    let joined = ledger.sessions.member(exchange.request().text("group_id"), id).and_then(|member| member.joined);
-    let is_accepted = || exchange.answers().iter().any(|entry| entry.partition.is_some() && entry.error().is_none());
-    match joined.filter(|(at, epoch)| *at <= exchange.sent_at && (0..*epoch).contains(&sent_in) && is_accepted()) {
-        Some((_, epoch)) => Err(format!("{id} committed in epoch {sent_in}, after it had rejoined in epoch {epoch}")),
-        None => Ok(()),
+    let (Some(id), Some(sent_in)) = (exchange.member(), exchange.generation()) else { return Ok(()) };
+    let Some(session) = ledger.sessions.member(exchange.request().text("group_id"), id) else { return Ok(()) };
+    let Some((joined_at, joined_in)) = session.joined else { return Ok(()) };
+
+    let is_stale = joined_at <= exchange.sent_at && (0..joined_in).contains(&sent_in);
+    if !is_stale {
+        return Ok(());
     }
+
+    let is_accepted = exchange.answers().iter().any(|entry| entry.partition.is_some() && entry.error().is_none());
+    if is_accepted {
+        return Err(format!("{id} committed in epoch {sent_in}, after it had rejoined in epoch {joined_in}"));
+    }
+    Ok(())
 }
 
 /// Returns the group's generation or the member's epoch at the end of a coordinator's log.
@@ -134,14 +141,23 @@ fn wrote_kept_partitions(ledger: &Ledger, committer: &GroupMember, id: &str, att
 /// Returns whether each assignment of the member, back to one of epoch `since` or earlier, has the partitions of
 /// `offsets`. It does not rely on the assignment epochs that the coordinator has recorded.
 fn has_kept<'a>(latest_first: impl Iterator<Item = &'a Record>, id: &str, since: i32, offsets: &[Record]) -> bool {
-    let assignments = latest_first.filter_map(|record| match record {
-        Record::CurrentAssignment { member, value, .. } if **member == *id => Some(value.as_ref()),
-        _ => None,
-    });
-    let mut owning = assignments.map_while(|current| {
-        current.filter(|current| current.member_epoch.0 > 0 && offsets.iter().all(|offset| owns(current, offset)))
-    });
-    owning.any(|current| current.member_epoch.0 <= since)
+    for record in latest_first {
+        let Record::CurrentAssignment { member, value, .. } = record else { continue };
+        if **member != *id {
+            continue;
+        }
+
+        let Some(assignment) = value else { return false };
+        let epoch = assignment.member_epoch.0;
+        let owns_all = epoch > 0 && offsets.iter().all(|offset| owns(assignment, offset));
+        if !owns_all {
+            return false;
+        }
+        if epoch <= since {
+            return true;
+        }
+    }
+    false
 }
 
 fn owns(current: &CurrentAssignmentValue, offset: &Record) -> bool {

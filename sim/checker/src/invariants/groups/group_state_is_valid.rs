@@ -64,8 +64,8 @@ fn are_distinct<T: Ord>(mut all: impl Iterator<Item = T>) -> bool {
     all.all(|one| seen.insert(one))
 }
 
-fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Option<&'static str> {
-    rules.into_iter().find_map(|(holds, what)| (!holds).then_some(what))
+fn is_led_by_member(group: &ClassicGroupValue) -> bool {
+    group.members.iter().any(|member| group.leader.as_ref() == Some(&member.member))
 }
 
 impl<'a> LoggedGroup<'a> {
@@ -91,44 +91,69 @@ impl<'a> LoggedGroup<'a> {
 
     /// Says what is wrong with this state, or with the change from `old`.
     fn defect(&self, old: &Self) -> Option<&'static str> {
-        let Self { classic, epoch, target_epoch, members, targets, assignments, .. } = self;
-        let has_leader = |it: &ClassicGroupValue| it.members.iter().any(|one| it.leader.as_ref() == Some(&one.member));
-        // Its record has no leader, which tells the next coordinator that the group must rebalance.
-        let is_downgrade = !old.members.is_empty();
+        if let Some(classic) = self.classic {
+            if self.epoch.is_some() {
+                return Some("it is both a classic and a consumer group");
+            }
+            // The record of a downgrade has no leader, which tells the next coordinator that the group must rebalance.
+            let is_downgrade = !old.members.is_empty();
+            if !classic.members.is_empty() && !is_led_by_member(classic) && !is_downgrade {
+                return Some("its leader is no member");
+            }
+        }
+
+        if !self.members.keys().eq(self.assignments.keys()) {
+            return Some("its members are not those that have an assignment");
+        }
+        if !self.targets.keys().all(|id| self.members.contains_key(id)) {
+            return Some("a target assignment has no member");
+        }
+        if !are_distinct(self.members.values().filter_map(|member| member.instance.as_ref())) {
+            return Some("two members have one instance id");
+        }
+
+        if let Some(defect) = self.assignment_defect() {
+            return Some(defect);
+        }
+        if self.epoch == old.epoch && !self.has_subscriptions_of(old) {
+            return Some("its subscriptions have changed within a group epoch");
+        }
+        None
+    }
+
+    /// Says what is wrong with the target assignment, or with the members' progress towards it.
+    fn assignment_defect(&self) -> Option<&'static str> {
+        if !are_distinct(self.targets.values().flat_map(|target| partitions(target))) {
+            return Some("a partition is in two target assignments");
+        }
+        if self.target_epoch > self.epoch {
+            return Some("its assignment epoch is above its group epoch");
+        }
+        if self.assignments.values().any(|current| Some(current.member_epoch.0) > self.target_epoch) {
+            return Some("a member epoch is above its assignment epoch");
+        }
+
+        for (id, current) in &self.assignments {
+            let is_reconciled = current.state == MemberState::Stable && Some(current.member_epoch.0) == self.epoch;
+            if is_reconciled && !partitions(&current.assigned).eq(self.target(id)) {
+                return Some("a stable member does not have its target assignment");
+            }
+        }
+        for current in self.assignments.values() {
+            if !current.pending_revocation.is_empty() && current.state != MemberState::UnrevokedPartitions {
+                return Some("a member has partitions to revoke, but is not revoking");
+            }
+        }
+        None
+    }
+
+    /// Compares the subscribed topic names. A static member counts by its instance id, which outlasts its member id.
+    fn has_subscriptions_of(&self, other: &Self) -> bool {
         let subscriptions = |group: &Self| -> SortedMap<&'a str, _> {
-            let named = group.members.iter().filter(|(_, it)| !it.topics.is_empty());
-            named.map(|(id, &it)| (it.instance.as_deref().unwrap_or(id), &it.topics)).collect()
+            let subscribers = group.members.iter().filter(|(_, member)| !member.topics.is_empty());
+            subscribers.map(|(id, &member)| (member.instance.as_deref().unwrap_or(id), &member.topics)).collect()
         };
-        let has_reached_target = |(id, it): (&&str, &&CurrentAssignmentValue)| {
-            let is_done = it.state == MemberState::Stable && Some(it.member_epoch.0) == *epoch;
-            !is_done || partitions(&it.assigned).eq(self.target(id))
-        };
-        let is_revoking = |it: &CurrentAssignmentValue| it.state == MemberState::UnrevokedPartitions;
-        first_broken([
-            (classic.is_none() || epoch.is_none(), "it is both a classic and a consumer group"),
-            (
-                classic.is_none_or(|it| it.members.is_empty() || has_leader(it) || is_downgrade),
-                "its leader is no member",
-            ),
-            (members.keys().eq(assignments.keys()), "its members are not those that have an assignment"),
-            (targets.keys().all(|id| members.contains_key(id)), "a target assignment has no member"),
-            (are_distinct(members.values().filter_map(|it| it.instance.as_ref())), "two members have one instance id"),
-            (are_distinct(targets.values().flat_map(|it| partitions(it))), "a partition is in two target assignments"),
-            (target_epoch <= epoch, "its assignment epoch is above its group epoch"),
-            (
-                assignments.values().all(|it| Some(it.member_epoch.0) <= *target_epoch),
-                "a member epoch is above its assignment epoch",
-            ),
-            (assignments.iter().all(has_reached_target), "a stable member does not have its target assignment"),
-            (
-                assignments.values().all(|it| it.pending_revocation.is_empty() || is_revoking(it)),
-                "a member has partitions to revoke, but is not revoking",
-            ),
-            (
-                *epoch != old.epoch || subscriptions(self) == subscriptions(old),
-                "its subscriptions have changed within a group epoch",
-            ),
-        ])
+        subscriptions(self) == subscriptions(other)
     }
 
     /// Returns whether its members could form a classic group.
@@ -148,6 +173,19 @@ impl<'a> LoggedGroup<'a> {
         let mut taken = others.flat_map(|(_, it)| partitions(&it.assigned).chain(partitions(&it.pending_revocation)));
         Some(own.member_epoch.0) < self.epoch
             || own.state == MemberState::UnreleasedPartitions && !taken.any(|tp| self.target(id).any(|it| it == tp))
+    }
+
+    /// Returns whether a dynamic member cannot have been removed by a coordinator that took over at `leads_since`.
+    /// A classic group writes no record when it removes a member. But each has new timeouts after a failover.
+    fn must_keep_classic_member(&self, ledger: &Ledger, name: &str, id: &str, leads_since: SimTime) -> bool {
+        let Some(classic) = self.classic else { return false };
+        let mut dynamic_members = classic.members.iter().filter(|member| member.instance.is_none());
+        let Some(member) = dynamic_members.find(|member| *member.member == *id) else { return false };
+        let Some(session) = ledger.sessions.member(name, id) else { return false };
+
+        let timeout_ms = member.session_timeout_ms.min(member.rebalance_timeout_ms);
+        let timeout = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()));
+        ledger.now < leads_since + timeout / 2 && !session.has_left
     }
 
     /// Says what is wrong with a response to a member of a consumer group, for which nothing was written.
@@ -189,33 +227,44 @@ impl GroupStateIsValid {
             .or((may_downgrade && new.is_all_classic()).then_some("it was not downgraded to a classic group"))
     }
 
+    /// Says what is wrong with a response to a member, if the group's records determine that response.
     fn wrong_response(&self, ledger: &Ledger, name: &str, exchange: &Exchange) -> Option<String> {
         let id = exchange.member()?;
         let tp = ledger.metadata.offsets_partition(name)?;
+        let leader_epoch = ledger.nodes.replica(exchange.broker, tp)?.leading?;
+        if !ledger.groups.is_latest(tp, leader_epoch) {
+            return None;
+        }
+
+        // The state behind the response is known only if it is committed, and has not changed during the request.
         let leads_since = ledger.health.role_changed_at(exchange.broker, tp);
-        ledger.nodes.replica(exchange.broker, tp)?.leading.filter(|epoch| ledger.groups.is_latest(tp, *epoch))?;
-        self.changed_at.get(name).filter(|at| leads_since.max(**at) < exchange.sent_at)?;
+        let changed_at = *self.changed_at.get(name)?;
+        if leads_since.max(changed_at) >= exchange.sent_at {
+            return None;
+        }
         let group = LoggedGroup::before(ledger, name, Offset(i64::MAX));
         if group.end > ledger.committed.true_high_watermark(tp) {
             return None;
         }
+
         let mut errors = exchange.answers().into_iter().map(|entry| entry.error());
         let error = errors.find(|error| !error.is_none()).unwrap_or(ErrorCode::None);
+
         // A loading coordinator accepts every heartbeat (`GroupCoordinatorService.heartbeat`).
         let loaded_at = self.loaded_at.get(&(exchange.broker, tp));
         let is_loaded = loaded_at.is_some_and(|at| (leads_since..exchange.sent_at).contains(at));
-        let has_written = self.changed_at.get(name).is_some_and(|at| *at >= leads_since);
+        let has_written = changed_at >= leads_since;
         if !is_loaded && !has_written && error.is_none() && exchange.is(&[api::HEARTBEAT]) {
             return None;
         }
-        let what = group.wrong_response(exchange, id, error).or_else(|| {
-            // A classic group writes no record when it removes a member. But each has new timeouts after a failover.
-            let member = group.classic?.members.iter().find(|it| *it.member == *id && it.instance.is_none())?;
-            let timeout = u64::from(member.session_timeout_ms.min(member.rebalance_timeout_ms).unsigned_abs());
-            let is_kept = ledger.now < leads_since + Duration::from_millis(timeout) / 2
-                && !ledger.sessions.member(name, id)?.has_left;
-            (is_kept && error == ErrorCode::UnknownMemberId).then_some("its new coordinator has just loaded it")
-        })?;
+
+        let what = if let Some(what) = group.wrong_response(exchange, id, error) {
+            what
+        } else if error == ErrorCode::UnknownMemberId && group.must_keep_classic_member(ledger, name, id, leads_since) {
+            "its new coordinator has just loaded it"
+        } else {
+            return None;
+        };
         Some(format!("{exchange} returned {error} to {id}, but {what}"))
     }
 

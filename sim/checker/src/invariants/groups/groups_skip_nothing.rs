@@ -16,7 +16,7 @@
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd};
-use crate::ledger::{Exemption, PartitionTransaction};
+use crate::ledger::Exemption;
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -169,14 +169,20 @@ impl Check for GroupsSkipNothing {
 /// It may start earlier if records in between were lost, because the group counts as having read their offsets, or
 /// if the group read into it before its marker was lost, which moved the last stable offset back.
 fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
-    let holds_back = |open: &PartitionTransaction| {
+    for (partition, open) in ledger.contents().open_transactions() {
+        if partition != tp {
+            continue;
+        }
+
         let first = open.first_offset();
-        first == offset
-            || (first.0..offset.0).any(|at| ledger.losses.is_lost(tp, Offset(at)))
-            || (first < offset && ledger.losses.has_lost_marker_above(tp, open, offset))
-    };
-    let mut open = ledger.contents().open_transactions().filter(|(of, open)| *of == tp && holds_back(open));
-    open.any(|(_, open)| ledger.excuses().has_producer_lost_state(open.producer().id))
+        let holds_back = first == offset
+            || (first.0..offset.0).any(|between| ledger.losses.is_lost(tp, Offset(between)))
+            || (first < offset && ledger.losses.has_lost_marker_above(tp, open, offset));
+        if holds_back && ledger.excuses().has_producer_lost_state(open.producer().id) {
+            return true;
+        }
+    }
+    false
 }
 
 fn partitions_of(ledger: &Ledger, topic: &str) -> Vec<NamedPartition> {

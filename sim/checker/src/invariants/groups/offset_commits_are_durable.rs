@@ -88,6 +88,7 @@ fn is_committed(
     ))
 }
 
+/// Checks that a fetched offset is committed, and no older than the acknowledged commit whose batch ends at `floor`.
 fn is_fresh(
     ledger: &Ledger,
     member: &GroupMember,
@@ -95,17 +96,25 @@ fn is_fresh(
     floor: Option<Offset>,
     fetched: Option<&CommitValue>,
 ) -> Result<(), String> {
-    let committed = ledger.contents().group_high_watermark(&member.group);
-    let is_newer = |end: Offset| end <= committed && floor.is_none_or(|floor| end >= floor);
-    let mut newer = ledger.groups.commits(&member.group, tp).rev().filter(|(end, _)| is_newer(*end));
-    let is_deleted = |written: &CommittedOffset| ledger.metadata.is_of_deleted_topic(written);
-    let is_valid = match fetched {
-        None => floor.is_none() || newer.any(|(_, written)| written.is_none_or(is_deleted)),
-        Some(fetched) => newer.any(|(_, written)| written.is_some_and(|written| is_same(written, fetched))),
-    };
-    if is_valid {
+    if fetched.is_none() && floor.is_none() {
         return Ok(());
     }
+
+    let committed = ledger.contents().group_high_watermark(&member.group);
+    for (end, written) in ledger.groups.commits(&member.group, tp).rev() {
+        if end > committed || floor.is_some_and(|floor| end < floor) {
+            continue;
+        }
+        let explains_fetch = match fetched {
+            Some(fetched) => written.is_some_and(|written| is_same(written, fetched)),
+            // An offset disappears with a tombstone, or with its topic.
+            None => written.is_none_or(|written| ledger.metadata.is_of_deleted_topic(written)),
+        };
+        if explains_fetch {
+            return Ok(());
+        }
+    }
+
     let fetched = fetched.map_or("nothing".to_owned(), |(offset, metadata)| format!("{offset} ({metadata})"));
     let floor = floor.map_or("nothing".to_owned(), |floor| format!("the batch ending at {floor}"));
     Err(format!(

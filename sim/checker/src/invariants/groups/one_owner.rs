@@ -11,7 +11,7 @@ use crate::ledger::Exemption;
 use crate::time::{SimTime, whole_millis};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
-use groups::record::{ClassicGroupValue, Record};
+use groups::record::Record;
 use protocol::ids::TopicId;
 
 /// Detects partitions that two members of a group own at the same time.
@@ -146,14 +146,15 @@ impl OneOwner {
     /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its
     /// partitions (KIP-345, `GroupMetadataManager.completeClassicGroupJoin`).
     fn may_have_missed_rebalance(&self, ledger: &Ledger, member: &GroupMember, now: SimTime) -> bool {
-        let Some((id, at)) = self.joined.get(member) else { return false };
-        let group = ledger.groups.classic(&member.group).next_back().and_then(|(_, group)| group);
-        let stored = group.and_then(|group| group.members.iter().find(|stored| *stored.member == **id));
-        stored.is_some_and(|stored| {
-            stored.instance.is_some()
-                && whole_millis(now - *at) >= stored.rebalance_timeout_ms as u64
-                && ledger.exemptions.grant(Exemption::MissedRebalance)
-        })
+        let Some((id, joined_at)) = self.joined.get(member) else { return false };
+        let Some((_, Some(group))) = ledger.groups.classic(&member.group).next_back() else { return false };
+        let Some(stored) = group.members.iter().find(|stored| *stored.member == **id) else { return false };
+        if stored.instance.is_none() {
+            return false;
+        }
+
+        let has_timed_out = whole_millis(now - *joined_at) >= stored.rebalance_timeout_ms as u64;
+        has_timed_out && ledger.exemptions.grant(Exemption::MissedRebalance)
     }
 
     /// Checks that a group member consumes only partitions that it owns.
@@ -169,16 +170,23 @@ impl OneOwner {
 /// Returns whether a late response has made a member part of a classic group that is deleted by now. Its generation
 /// only has the same number as one of the new group. A migration also writes a tombstone, but keeps the member.
 fn is_of_deleted_group(ledger: &Ledger, group: &str, id: &str, generation: i32) -> bool {
-    let migrated = ledger.groups.assignments(group).rev().find(|(_, member, _)| ***member == *id);
-    if migrated.is_some_and(|(_, _, value)| value.is_some()) {
+    let last_assignment = ledger.groups.assignments(group).rev().find(|(_, member, _)| ***member == *id);
+    let has_migrated = matches!(last_assignment, Some((_, _, Some(_))));
+    if has_migrated {
         return false;
     }
-    let records = || ledger.groups.classic(group).rev().map(|(_, value)| value);
-    let has_member =
-        |it: &ClassicGroupValue| it.generation.0 == generation && it.members.iter().any(|member| *member.member == *id);
-    records()
-        .position(|value| value.is_some_and(has_member))
-        .is_some_and(|later| records().take(later).any(|value| value.is_none()))
+
+    let mut has_later_tombstone = false;
+    for (_, record) in ledger.groups.classic(group).rev() {
+        let Some(record) = record else {
+            has_later_tombstone = true;
+            continue;
+        };
+        if record.generation.0 == generation && record.members.iter().any(|member| *member.member == *id) {
+            return has_later_tombstone;
+        }
+    }
+    false
 }
 
 /// Returns the member epoch and the topic of each record that assigns a partition of this name to a member of a

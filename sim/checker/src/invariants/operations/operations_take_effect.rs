@@ -126,50 +126,84 @@ fn has_value(image: &Image, resource: &ConfigResource, config: &Struct) -> bool 
     stored.is_some_and(|stored| stored.replace(' ', "") == config.text("value").replace(' ', ""))
 }
 
+/// The postcondition of CreateTopics, CreatePartitions and DeleteTopics.
 fn topic(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
     let name = entry.topic?;
     let found = image.topic_by_name(name);
     if exchange.is(&[api::DELETE_TOPICS]) {
         return entry.error().is_none().then_some(found.is_none());
     }
+
     let sent = exchange.request().structs("topics").find(|sent| sent.text("name") == name)?;
     let count = sent.find_number(&["num_partitions", "count"])? as usize;
-    let replicas = sent.find_number(&["replication_factor"]).map(|factor| factor as usize);
-    Some(match entry.error() {
-        E::None => found.is_some_and(|topic| {
+    let factor = sent.find_number(&["replication_factor"]).map(|factor| factor as usize);
+
+    match entry.error() {
+        E::None => {
+            let Some(topic) = found else { return Some(false) };
+            if topic.partition_count() != count {
+                return Some(false);
+            }
+            if let Some(factor) = factor
+                && topic.partitions().any(|(_, state)| state.replicas.len() != factor)
+            {
+                return Some(false);
+            }
             let mut configs = sent.children().filter(|child| child.has("value"));
-            topic.partition_count() == count
-                && topic.partitions().all(|(_, state)| replicas.is_none_or(|replicas| state.replicas.len() == replicas))
-                && configs.all(|config| has_value(image, &ConfigResource::Topic(name.into()), config))
-        }),
-        E::TopicAlreadyExists => found.is_some(),
-        E::InvalidPartitions => name.starts_with("__") || found.is_some_and(|topic| topic.partition_count() >= count),
-        E::InvalidReplicationFactor => {
-            let replicas = replicas.or_else(|| found?.partitions().map(|(_, state)| state.replicas.len()).max())?;
-            image.brokers().filter(|(_, broker)| broker.is_active() && !broker.is_cordoned()).count() < replicas
+            Some(configs.all(|config| has_value(image, &ConfigResource::Topic(name.into()), config)))
         }
-        _ => return None,
-    })
+        E::TopicAlreadyExists => Some(found.is_some()),
+        E::InvalidPartitions => {
+            let is_internal = name.starts_with("__");
+            Some(is_internal || found.is_some_and(|topic| topic.partition_count() >= count))
+        }
+        E::InvalidReplicationFactor => {
+            let needed = match factor {
+                Some(factor) => factor,
+                // CreatePartitions takes the factor from the existing partitions.
+                None => found?.partitions().map(|(_, state)| state.replicas.len()).max()?,
+            };
+            let usable = image.brokers().filter(|(_, broker)| broker.is_active() && !broker.is_cordoned());
+            Some(usable.count() < needed)
+        }
+        _ => None,
+    }
 }
 
+/// The postcondition of AlterPartitionReassignments.
 fn reassignment(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
     let sent = entry.partition.and(exchange.request_for(entry))?;
     let target: Vec<BrokerId> = sent.numbers("replicas").map(|id| BrokerId(id as i32)).collect();
-    let has = |holds: &dyn Fn(&PartitionImage) -> bool| partition(image, entry).is_some_and(holds);
-    Some(match (entry.error(), target.is_empty()) {
-        (E::None | E::NoReassignmentInProgress, true) => has(&|state| !state.is_reassigning()),
-        (E::None, false) => has(&|state| target_replicas(state).eq(target.iter().copied())),
-        (E::InvalidReplicaAssignment, true) => {
-            has(&|state| state.isr.iter().all(|id| state.adding_replicas.contains(id)))
+    let is_cancellation = target.is_empty();
+
+    let agrees = match entry.error() {
+        E::None | E::NoReassignmentInProgress if is_cancellation => {
+            partition(image, entry).is_some_and(|state| !state.is_reassigning())
         }
-        (E::InvalidReplicaAssignment, false) => {
-            let is_unusable = |id: BrokerId| image.broker(id).is_none_or(|broker| broker.is_cordoned());
-            target.iter().enumerate().any(|(at, id)| is_unusable(*id) || target[..at].contains(id))
-        }
-        (E::InvalidReplicationFactor, _) => exchange.request().number("allow_replication_factor_change") == 0,
-        (E::NoReassignmentInProgress, false) => false,
+        E::InvalidReplicaAssignment if is_cancellation => partition(image, entry).is_some_and(has_only_adding_in_sync),
+        E::None => partition(image, entry).is_some_and(|state| target_replicas(state).eq(target.iter().copied())),
+        E::InvalidReplicaAssignment => !is_valid_target(image, &target),
+        E::InvalidReplicationFactor => exchange.request().number("allow_replication_factor_change") == 0,
+        E::NoReassignmentInProgress => false,
         _ => return None,
-    })
+    };
+    Some(agrees)
+}
+
+/// Returns whether cancelling the reassignment would leave the ISR empty.
+fn has_only_adding_in_sync(state: &PartitionImage) -> bool {
+    state.isr.iter().all(|id| state.adding_replicas.contains(id))
+}
+
+/// Returns whether the brokers are distinct, registered and not cordoned.
+fn is_valid_target(image: &Image, target: &[BrokerId]) -> bool {
+    for (index, id) in target.iter().enumerate() {
+        let is_usable = image.broker(*id).is_some_and(|broker| !broker.is_cordoned());
+        if !is_usable || target[..index].contains(id) {
+            return false;
+        }
+    }
+    true
 }
 
 /// A cordoned log directory receives no replica (KIP-1066).
@@ -185,16 +219,21 @@ fn replica_move(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option
     })
 }
 
+/// The postcondition of ElectLeaders.
 fn election(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
-    let state = entry.partition.map(|_| partition(image, entry))?;
+    // The error code of the whole response says nothing about a partition.
+    entry.partition?;
+    let state = partition(image, entry);
     let is_unclean = exchange.request().number("election_type") == 1;
-    Some(match entry.error() {
-        E::None | E::ElectionNotNeeded if is_unclean => state.is_some_and(|it| it.leader.is_some()),
-        E::None | E::ElectionNotNeeded => state.is_some_and(|it| it.leader == it.preferred_leader()),
-        E::PreferredLeaderNotAvailable => state.is_some_and(|it| !it.isr.contains(&it.replicas[0])),
-        E::EligibleLeadersNotAvailable => state.is_some_and(|it| it.leader.is_none()),
+
+    let agrees = match entry.error() {
+        E::None | E::ElectionNotNeeded if is_unclean => state.is_some_and(|state| state.leader.is_some()),
+        E::None | E::ElectionNotNeeded => state.is_some_and(|state| state.leader == state.preferred_leader()),
+        E::PreferredLeaderNotAvailable => state.is_some_and(|state| !state.isr.contains(&state.replicas[0])),
+        E::EligibleLeadersNotAvailable => state.is_some_and(|state| state.leader.is_none()),
         _ => return None,
-    })
+    };
+    Some(agrees)
 }
 
 fn configs(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {

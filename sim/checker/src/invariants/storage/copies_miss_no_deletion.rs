@@ -76,22 +76,30 @@ impl CopiesMissNoDeletion {
         }
     }
 
+    /// Records, for each tombstone that a cleaner has removed, the offsets of the values that only it deletes.
     fn note_expired(&mut self, ledger: &Ledger, tp: TopicPartition, batches: &[CleanedBatch]) {
+        let Some(topic) = ledger.metadata.image.topic(tp.topic_id) else { return };
         // The histories of the keys do not distinguish the topics of one name.
-        if ledger.metadata.image.topic(tp.topic_id).is_none_or(|topic| ledger.metadata.topic_ids(&topic.name).len() > 1)
-        {
+        if ledger.metadata.topic_ids(&topic.name).len() > 1 {
             return;
         }
-        for offset in batches.iter().flat_map(|batch| &batch.removed) {
-            let Some(history) = self.tombstones.get(&(tp, *offset)).map(|key| &self.keys[key]) else { continue };
-            let mut visible = history.offsets.iter().rev().filter(|(at, _)| !ledger.committed.is_skipped(tp, **at));
-            if history.unknown == 0 && visible.next().is_some_and(|(last, _)| last == offset) {
-                let values = visible.filter(|(_, is_tombstone)| !**is_tombstone).map(|(at, _)| *at);
-                self.expired.insert((tp, *offset), values.collect());
-            } else {
+
+        for &removed in batches.iter().flat_map(|batch| &batch.removed) {
+            let Some(key) = self.tombstones.get(&(tp, removed)) else { continue };
+            let history = &self.keys[key];
+            let latest_first = history.offsets.iter().rev();
+            let mut visible = latest_first.filter(|(offset, _)| !ledger.committed.is_skipped(tp, **offset));
+
+            let is_last_of_key = history.unknown == 0 && visible.next().is_some_and(|(last, _)| *last == removed);
+            if !is_last_of_key {
                 // This cleaner may have had a later record of the key, which replaces the earlier values too.
-                self.expired.remove(&(tp, *offset));
+                self.expired.remove(&(tp, removed));
+                continue;
             }
+
+            let earlier_values = visible.filter(|(_, is_tombstone)| !**is_tombstone);
+            let offsets = earlier_values.map(|(offset, _)| *offset).collect();
+            self.expired.insert((tp, removed), offsets);
         }
     }
 

@@ -287,18 +287,24 @@ impl DeletionIsAllowed {
         Ok(())
     }
 
+    /// Records which replicas must have applied a DeleteRecords request that was acknowledged with `low_watermark`.
     fn raise_min_start(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) {
         let Some(state) = ledger.metadata.image.partition(tp) else { return };
-        let start_of = |leader| ledger.nodes.replica(leader, tp).map(|replica| replica.log_start_offset);
         let is_applied = ledger.committed.deleted.get(&tp).is_some_and(|deleted| *deleted >= low_watermark);
-        if is_applied && state.leader.and_then(start_of).is_some_and(|start| start < low_watermark) {
+        if is_applied
+            && let Some(leader) = state.leader
+            && let Some(replica) = ledger.nodes.replica(leader, tp)
+            && replica.log_start_offset < low_watermark
+        {
             // A stale leader applied the deletion to its own log only.
             return;
         }
-        for replica in state.replicas.iter().filter(|replica| ledger.replication().is_current(**replica)) {
+
+        for &broker in state.replicas.iter() {
             // The leader waits only for replicas that the controller considers live.
-            if ledger.metadata.image.is_active(*replica) && state.isr.contains(replica) {
-                let min_start = self.min_start.entry((*replica, tp)).or_default();
+            let is_live = ledger.replication().is_current(broker) && ledger.metadata.image.is_active(broker);
+            if is_live && state.isr.contains(&broker) {
+                let min_start = self.min_start.entry((broker, tp)).or_default();
                 *min_start = (*min_start).max(low_watermark);
             }
         }

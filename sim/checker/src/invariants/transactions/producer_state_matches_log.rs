@@ -25,12 +25,22 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, producers, .. }) = observed.event else {
         return Ok(());
     };
-    let replica = ledger.nodes.replica(observed.broker, *partition).filter(|replica| replica.damaged.is_empty());
-    let batches = replica.map_or(&[][..], |replica| replica.log.all());
-    let in_transactions = batches.iter().filter(|batch| batch.kind != BatchKind::Plain);
-    let last: SortedMap<ProducerId, &Batch> = in_transactions.map(|batch| (batch.producer_id, batch)).collect();
+    let Some(replica) = ledger.nodes.replica(observed.broker, *partition) else { return Ok(()) };
+    // The broker cannot replay the batches in a gap.
+    if !replica.damaged.is_empty() {
+        return Ok(());
+    }
+
+    let batches = replica.log.all();
     let transactions = PartitionTransactions::replay(batches);
-    for (id, last) in last {
+    let mut last_batches: SortedMap<ProducerId, &Batch> = SortedMap::new();
+    for batch in batches {
+        if batch.kind != BatchKind::Plain {
+            last_batches.insert(batch.producer_id, batch);
+        }
+    }
+
+    for (id, last) in last_batches {
         let entry = producers.iter().find(|(known, _)| *known == id).map(|(_, entry)| entry);
         let open = transactions.open().find(|open| open.producer().id == id);
         if let Some(difference) = difference(ledger, *partition, entry, last, open) {

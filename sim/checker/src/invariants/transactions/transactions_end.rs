@@ -7,6 +7,7 @@ use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedE
 use crate::ledger::{Exemption, is_in_progress};
 use crate::time::SimTime;
 use collections::SortedMap;
+use protocol::ids::TopicPartition;
 use std::time::Duration;
 use transactions::record::TransactionalId;
 
@@ -32,18 +33,26 @@ struct TransactionsEnd {
 /// the last copy of a batch and that copy is corrupt: the followers cannot get past it, logs are read-only, or its
 /// coordinator cannot load it (`docs/repair.md`).
 fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
-    let decided = ledger.transactions.get(id).filter(|stored| stored.state.prepared().is_some());
-    let partitions = decided.into_iter().flat_map(|stored| ledger.metadata.partitions_of(stored));
-    partitions.chain(ledger.metadata.transaction_partition(id)).any(|tp| {
-        let Some(state) = ledger.metadata.image.partition(tp) else { return false };
-        let is_read_only = |broker| ledger.nodes.replica(broker, tp).is_some_and(|replica| !replica.damaged.is_empty());
-        // A read-only follower rejoins the ISR as long as it has all committed offsets, but replicates nothing.
-        let writable = state.isr.iter().filter(|broker| !is_read_only(**broker)).count();
-        let cannot_commit =
-            writable < ledger.replication().effective_min_isr(tp) || state.leader.is_some_and(is_read_only);
-        (cannot_commit || ledger.availability().is_coordinator_loading(tp))
-            && ledger.replication().has_permanent_loss(tp)
-    })
+    // A decided transaction needs a marker in each of its partitions.
+    if let Some(stored) = ledger.transactions.get(id)
+        && stored.state.prepared().is_some()
+        && ledger.metadata.partitions_of(stored).any(|tp| is_blocked_by_corruption(ledger, tp))
+    {
+        return true;
+    }
+    ledger.metadata.transaction_partition(id).is_some_and(|tp| is_blocked_by_corruption(ledger, tp))
+}
+
+fn is_blocked_by_corruption(ledger: &Ledger, tp: TopicPartition) -> bool {
+    let Some(state) = ledger.metadata.image.partition(tp) else { return false };
+    let is_read_only = |broker| ledger.nodes.replica(broker, tp).is_some_and(|replica| !replica.damaged.is_empty());
+
+    // A read-only follower rejoins the ISR as long as it has all committed offsets, but replicates nothing.
+    let writable = state.isr.iter().filter(|broker| !is_read_only(**broker)).count();
+    let is_blocked = writable < ledger.replication().effective_min_isr(tp)
+        || state.leader.is_some_and(is_read_only)
+        || ledger.availability().is_coordinator_loading(tp);
+    is_blocked && ledger.replication().has_permanent_loss(tp)
 }
 
 impl Check for TransactionsEnd {

@@ -68,11 +68,8 @@ impl<'a> ErrorResponse<'a> {
         let Self { ledger, exchange, from, .. } = *self;
         match cause {
             Cause::AnswerOf(apis) => exchange.is(apis),
-            Cause::NotLeading => self.served().is_some_and(|tp| tp.is_none_or(|tp| self.leading_since(tp) >= from)),
-            Cause::FormerLeader => self.served().flatten().is_some_and(|tp| {
-                let leads = |image: &Image| image.partition(tp).is_some_and(|it| it.leader == Some(exchange.broker));
-                self.oldest_image().is_some_and(leads) && !leads(&ledger.metadata.image)
-            }),
+            Cause::NotLeading => self.may_not_lead(),
+            Cause::FormerLeader => self.is_former_leader(),
             Cause::Loading => exchange.is(&LISTINGS) && self.loads_any(),
             Cause::NoLeader => exchange.is(&LOOKUPS) && self.lacks_leader(),
             Cause::NoOffsetsTopic => exchange.is(&[api::ADD_OFFSETS_TO_TXN]) && self.cannot_create_offsets_topic(),
@@ -80,9 +77,7 @@ impl<'a> ErrorResponse<'a> {
             Cause::NotCommitting => {
                 self.needed().any(|tp| tp.is_none_or(|tp| ledger.availability().committing_since(tp) >= from))
             }
-            Cause::CoordinatorUnreachable => self.transaction_coordinator().is_some_and(|coordinator| {
-                ledger.health.undisturbed_since(&[exchange.broker, coordinator]) >= from || self.has_new_metadata()
-            }),
+            Cause::CoordinatorUnreachable => self.may_not_reach_coordinator(),
             Cause::ControllerUnreachable => {
                 self.served().is_none() && !exchange.is(&LISTINGS) && ledger.health.all_undisturbed_since() >= from
             }
@@ -101,21 +96,9 @@ impl<'a> ErrorResponse<'a> {
             Cause::OlderGeneration => self.has_stale_epoch().unwrap_or_else(|| self.may_rebalance()),
             Cause::SequenceGap => self.has_sequence_gap(),
             Cause::OlderProducerEpoch => self.is_fenced(),
-            Cause::TransactionEnded => self.entry.transactional_id.is_some_and(|id| {
-                let written = ledger.transactions.last_written(id);
-                // The record that began it may come from a deposed coordinator, and be lost.
-                written.is_none_or(|(at, state)| at >= from || state != Some(TransactionState::Ongoing))
-                    || ledger.transactions.get(id).is_none_or(|stored| stored.state != TransactionState::Ongoing)
-            }),
-            Cause::TransactionChanging => self.entry.transactional_id.is_some_and(|id| {
-                let written = ledger.transactions.last_written(id);
-                // The last record may come from a deposed coordinator, whose successor has the committed state.
-                written.is_some_and(|(at, state)| at >= from || state.is_some_and(|it| it.prepared().is_some()))
-                    || ledger.transactions.get(id).is_some_and(|stored| stored.state.prepared().is_some())
-            }),
-            Cause::OpenTransaction => {
-                ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
-            }
+            Cause::TransactionEnded => self.may_transaction_have_ended(),
+            Cause::TransactionChanging => self.may_transaction_be_changing(),
+            Cause::OpenTransaction => self.may_any_transaction_be_open(),
             Cause::ProducerLimit => self.may_exceed_producer_limit(),
             Cause::MemberLimit(keys) => keys.iter().any(|key| ledger.setup.has_property(*key)),
             Cause::Quota => ledger.health.has_had_quotas,
@@ -187,6 +170,54 @@ impl<'a> ErrorResponse<'a> {
         Some(SharePartitionKey { group_id, tp: self.entry.partition_in(&self.ledger.metadata.image)? })
     }
 
+    /// Returns whether the request needs a partition that the broker has not led all the time.
+    fn may_not_lead(&self) -> bool {
+        let Some(served) = self.served() else { return false };
+        served.is_none_or(|tp| self.leading_since(tp) >= self.from)
+    }
+
+    fn is_former_leader(&self) -> bool {
+        let Some(Some(tp)) = self.served() else { return false };
+        let broker = self.exchange.broker;
+        let leads = |image: &Image| image.partition(tp).is_some_and(|state| state.leader == Some(broker));
+        self.oldest_image().is_some_and(leads) && !leads(&self.ledger.metadata.image)
+    }
+
+    fn may_not_reach_coordinator(&self) -> bool {
+        let Some(coordinator) = self.transaction_coordinator() else { return false };
+        let undisturbed_since = self.ledger.health.undisturbed_since(&[self.exchange.broker, coordinator]);
+        undisturbed_since >= self.from || self.has_new_metadata()
+    }
+
+    fn may_transaction_have_ended(&self) -> bool {
+        let Some(id) = self.entry.transactional_id else { return false };
+        let Some((written_at, written)) = self.ledger.transactions.last_written(id) else { return true };
+        if written_at >= self.from || written != Some(TransactionState::Ongoing) {
+            return true;
+        }
+
+        // The record that began it may come from a deposed coordinator, and be lost.
+        self.ledger.transactions.get(id).is_none_or(|stored| stored.state != TransactionState::Ongoing)
+    }
+
+    fn may_transaction_be_changing(&self) -> bool {
+        let Some(id) = self.entry.transactional_id else { return false };
+        if let Some((written_at, written)) = self.ledger.transactions.last_written(id) {
+            let is_prepared = written.is_some_and(|state| state.prepared().is_some());
+            if written_at >= self.from || is_prepared {
+                return true;
+            }
+        }
+
+        // The last record may come from a deposed coordinator, whose successor has the committed state.
+        self.ledger.transactions.get(id).is_some_and(|stored| stored.state.prepared().is_some())
+    }
+
+    fn may_any_transaction_be_open(&self) -> bool {
+        let transactions = &self.ledger.transactions;
+        transactions.written_at() >= self.from || transactions.all().any(|(_, stored)| is_in_progress(stored))
+    }
+
     fn is_share_state_replaced(&self) -> bool {
         self.share_key().is_some_and(|it| self.ledger.shares.replaced.contains(&*it.group_id))
     }
@@ -240,15 +271,27 @@ impl<'a> ErrorResponse<'a> {
 
     /// A coordinator is loading as soon as the broker has the image that elects it, before its replica leads.
     fn loads_any(&self) -> bool {
-        let ledger = self.ledger;
+        let Self { ledger, from, .. } = *self;
         let broker = self.exchange.broker;
         let is_unready =
-            |tp| ledger.metadata.has_coordinator(tp) && ledger.availability().leading_since(broker, tp) >= self.from;
-        let elects = |image: &Image| image.partitions().any(|(tp, it)| it.leader == Some(broker) && is_unready(tp));
-        let mut replicas = ledger.nodes.get(broker).into_iter().flat_map(|node| &node.replicas);
-        replicas.any(|(tp, it)| {
-            (it.leading.is_some() || ledger.health.role_changed_at(broker, *tp) >= self.from) && is_unready(*tp)
-        }) || ledger.metadata.images_back_to(self.oldest_image().map_or(MetadataOffset(0), Image::offset)).any(elects)
+            |tp| ledger.metadata.has_coordinator(tp) && ledger.availability().leading_since(broker, tp) >= from;
+
+        if let Some(node) = ledger.nodes.get(broker) {
+            for (tp, replica) in &node.replicas {
+                let may_have_led = replica.leading.is_some() || ledger.health.role_changed_at(broker, *tp) >= from;
+                if may_have_led && is_unready(*tp) {
+                    return true;
+                }
+            }
+        }
+
+        let oldest = self.oldest_image().map_or(MetadataOffset(0), Image::offset);
+        for image in ledger.metadata.images_back_to(oldest) {
+            if image.partitions().any(|(tp, state)| state.leader == Some(broker) && is_unready(tp)) {
+                return true;
+            }
+        }
+        false
     }
 
     fn lacks_leader(&self) -> bool {
@@ -375,34 +418,61 @@ impl<'a> ErrorResponse<'a> {
     /// Returns whether the request's member epoch is not current and, for a commit, the member has not had all of the
     /// partitions ever since (KIP-1251). Returns `None` for a classic member, and for one that may have rejoined.
     fn has_stale_epoch(&self) -> Option<bool> {
-        let ledger = self.ledger;
-        let exchange = self.exchange;
+        let Self { ledger, exchange, .. } = *self;
         let group = self.entry.group?;
         let id = exchange.member()?;
         let sent = exchange.generation()?;
         if exchange.is(&[api::SHARE_GROUP_HEARTBEAT]) {
-            return ledger.groups.records_of(group).rev().find_map(|(_, record)| match record {
-                Record::Share { record: ShareRecord::CurrentAssignment(member, value), .. } if **member == *id => {
-                    Some(value.as_ref().is_none_or(|current| current.member_epoch.0 != sent))
-                }
-                _ => None,
-            });
+            return self.has_stale_share_epoch(group, id, sent);
         }
-        let (_, joined_in) = ledger.sessions.member(group, id).filter(|member| member.unanswered_joins == 0)?.joined?;
+
+        let session = ledger.sessions.member(group, id)?;
+        if session.unanswered_joins != 0 {
+            return None;
+        }
+        let (_, joined_in) = session.joined?;
         let Some(current) = self.assignments(group, id).next().flatten() else { return Some(true) };
-        if current.member_epoch.0 <= sent || !exchange.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]) {
-            return Some(current.member_epoch.0 != sent);
+
+        let is_commit = exchange.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]);
+        if is_commit && sent < current.member_epoch.0 {
+            return Some(sent < joined_in || !self.has_kept_partitions(group, id, sent));
         }
-        let committed = exchange.requested();
-        let has_all = |current: &&CurrentAssignmentValue| {
-            let has =
-                |tp: TopicPartition| current.assigned.get(&tp.topic_id).is_some_and(|it| it.contains(&tp.partition));
-            let mut partitions = committed.iter().filter(|entry| entry.partition.is_some());
-            current.member_epoch.0 > 0
-                && partitions.all(|entry| entry.partition_in(&ledger.metadata.image).is_some_and(has))
-        };
-        let mut owning = self.assignments(group, id).map_while(|current| current.filter(has_all));
-        Some(sent < joined_in || !owning.any(|current| current.member_epoch.0 <= sent))
+        Some(sent != current.member_epoch.0)
+    }
+
+    /// Returns whether a share group has removed the member or given it another epoch, or `None` if it has no record.
+    fn has_stale_share_epoch(&self, group: &str, id: &str, sent: i32) -> Option<bool> {
+        for (_, record) in self.ledger.groups.records_of(group).rev() {
+            if let Record::Share { record: ShareRecord::CurrentAssignment(member, value), .. } = record
+                && **member == *id
+            {
+                return Some(value.as_ref().is_none_or(|current| current.member_epoch.0 != sent));
+            }
+        }
+        None
+    }
+
+    /// Returns whether each assignment of the member, back to the epoch `since`, has all partitions of the request.
+    fn has_kept_partitions(&self, group: &'a str, id: &'a str, since: i32) -> bool {
+        let requested = self.exchange.requested();
+        for assignment in self.assignments(group, id) {
+            let Some(assignment) = assignment else { return false };
+            if assignment.member_epoch.0 <= 0 {
+                return false;
+            }
+
+            for entry in requested.iter().filter(|entry| entry.partition.is_some()) {
+                let Some(tp) = entry.partition_in(&self.ledger.metadata.image) else { return false };
+                let Some(assigned) = assignment.assigned.get(&tp.topic_id) else { return false };
+                if !assigned.contains(&tp.partition) {
+                    return false;
+                }
+            }
+            if assignment.member_epoch.0 <= since {
+                return true;
+            }
+        }
+        false
     }
 
     fn may_exceed_producer_limit(&self) -> bool {
@@ -430,18 +500,22 @@ impl<'a> ErrorResponse<'a> {
     /// Returns whether the coordinator, or for an idempotent producer the partition, has moved on from the producer.
     fn is_fenced(&self) -> bool {
         let Self { ledger, exchange, entry, .. } = self;
-        let Some(producer) = batch(exchange, entry).map(|(_, producer)| producer).or(exchange.producer()) else {
-            return false;
-        };
+        let batch_producer = batch(exchange, entry).map(|(_, producer)| producer);
+        let Some(producer) = batch_producer.or(exchange.producer()) else { return false };
+
         if let Some(id) = entry.transactional_id {
-            let is_changing =
-                ledger.transactions.last_written(id).is_none_or(|(at, _)| at + AFTERMATH_MAX >= self.from)
-                    && self.has(Cause::NotCommitting);
-            return is_changing || ledger.transactions.get(id).is_none_or(|stored| stored.producer != producer);
+            // The record that fences the producer may be written, but not committed.
+            let last_written = ledger.transactions.last_written(id);
+            let may_be_changing = last_written.is_none_or(|(at, _)| at + AFTERMATH_MAX >= self.from);
+            if may_be_changing && self.has(Cause::NotCommitting) {
+                return true;
+            }
+            return ledger.transactions.get(id).is_none_or(|stored| stored.producer != producer);
         }
-        let replica =
-            entry.partition_in(&ledger.metadata.image).and_then(|tp| ledger.nodes.replica(exchange.broker, tp));
-        let is_later = |other: ProducerIdAndEpoch| other.id == producer.id && other.epoch > producer.epoch;
-        replica.is_none_or(|replica| replica.log.all().iter().rev().any(|batch| is_later(batch.producer())))
+
+        let Some(tp) = entry.partition_in(&ledger.metadata.image) else { return true };
+        let Some(replica) = ledger.nodes.replica(exchange.broker, tp) else { return true };
+        let mut writers = replica.log.all().iter().rev().map(|batch| batch.producer());
+        writers.any(|writer| writer.id == producer.id && writer.epoch > producer.epoch)
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 use collections::SortedMap;
 use protocol::{
     api,
-    ids::{TopicId, TopicPartition},
+    ids::{BrokerId, TopicId, TopicPartition},
 };
 use std::time::Duration;
 
@@ -22,27 +22,30 @@ impl AcknowledgedCommits {
     /// Records a partition of an OffsetCommit response, or checks that one of an OffsetFetch response does not have an
     /// offset of a deleted topic. A commit that is retried could be for either topic, so only unique ones count.
     pub(super) fn check(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
-        let topic = entry.topic.or_else(|| Some(&*ledger.metadata.image.topic(entry.topic_id?)?.name));
+        let image = &ledger.metadata.image;
+        let topic = entry.topic.or_else(|| Some(&*image.topic(entry.topic_id?)?.name));
         let (Some(group), Some(topic), Some(_)) = (entry.group, topic, entry.partition) else { return Ok(()) };
         let key = |metadata: &str| [group, topic, metadata].map(str::to_owned);
+
         if exchange.is(&[api::OFFSET_COMMIT]) {
-            let metadata = exchange.request_for(entry).and_then(|sent| sent.find_text(&["committed_metadata"]));
-            let current = entry.partition_in(&ledger.metadata.image).filter(|_| exchange.member().is_none());
-            self.0.extend(metadata.map(key).zip(current.map(|tp| tp.topic_id)));
+            if let Some(sent) = exchange.request_for(entry)
+                && let Some(metadata) = sent.find_text(&["committed_metadata"])
+                && let Some(tp) = entry.partition_in(image)
+                && exchange.member().is_none()
+            {
+                self.0.insert(key(metadata), tp.topic_id);
+            }
             return Ok(());
         }
+
         let Some(committed_for) = self.0.get(&key(entry.fields.text("metadata"))) else { return Ok(()) };
-        // A coordinator takes a moment to act on a deletion, unless it knew of it when it loaded.
-        let loaded_at = ledger
-            .metadata
-            .offsets_partition(group)
-            .map_or(SimTime::START, |tp| ledger.health.role_changed_at(exchange.broker, tp));
-        let from = loaded_at.clamp(exchange.sent_at.saturating_sub(SECOND), exchange.sent_at);
-        let known = ledger.availability().image_when(exchange.broker, from);
-        let current = ledger.metadata.image.topic_by_name(topic).map(|topic| topic.id).filter(|id| id != committed_for);
+        let Some(current) = image.topic_by_name(topic) else { return Ok(()) };
+        if current.id == *committed_for {
+            return Ok(());
+        }
+
         // A request by id never gets the offset of another topic.
-        let is_stale =
-            current.is_some_and(|id| entry.topic_id.is_some() || known.is_some_and(|it| it.topic(id).is_some()));
+        let is_stale = entry.topic_id.is_some() || must_know_topic(ledger, exchange, group, current.id);
         require(!is_stale, || format!("offset {} of the deleted topic", entry.fields.number("committed_offset")))
     }
 }
@@ -52,56 +55,114 @@ fn is_served(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -
     tp.is_some_and(|tp| ledger.availability().leading_since(exchange.broker, tp) < exchange.sent_at)
 }
 
+/// Returns whether the group's coordinator has had time to learn of a topic that replaces a deleted one.
+fn must_know_topic(ledger: &Ledger, exchange: &Exchange, group: &str, topic_id: TopicId) -> bool {
+    let loaded_at = match ledger.metadata.offsets_partition(group) {
+        Some(tp) => ledger.health.role_changed_at(exchange.broker, tp),
+        None => SimTime::START,
+    };
+    // A coordinator takes a moment to act on a deletion, unless it knew of it when it loaded.
+    let from = loaded_at.clamp(exchange.sent_at.saturating_sub(SECOND), exchange.sent_at);
+    let known = ledger.availability().image_when(exchange.broker, from);
+    known.is_some_and(|image| image.topic(topic_id).is_some())
+}
+
+/// Returns whether `broker` served the member's last JoinGroup, and has coordinated the group ever since.
+fn has_coordinated_since_join(ledger: &Ledger, broker: BrokerId, group: &str, id: &str) -> bool {
+    let Some(session) = ledger.sessions.member(group, id) else { return false };
+    let Some((joined_on, joined_at)) = session.last_join else { return false };
+    let Some(tp) = ledger.metadata.offsets_partition(group) else { return false };
+    let leader = ledger.metadata.image.partition(tp).and_then(|state| state.leader);
+    joined_on == broker && leader == Some(broker) && ledger.health.role_changed_at(broker, tp) < joined_at
+}
+
 /// Checks that an accepted SyncGroup of the leader gives partitions only to members of its generation. Nobody would
 /// consume the others.
 fn check_assignees(ledger: &Ledger, exchange: &Exchange, group: &str, id: &str) -> Result<(), String> {
     // Another coordinator may have formed another generation with the same number.
-    let last_join = ledger.sessions.member(group, id).and_then(|session| session.last_join);
-    let is_same_coordinator =
-        last_join.zip(ledger.metadata.offsets_partition(group)).is_some_and(|((broker, at), tp)| {
-            let leader = ledger.metadata.image.partition(tp).and_then(|state| state.leader);
-            broker == exchange.broker && leader == Some(broker) && ledger.health.role_changed_at(broker, tp) < at
-        });
-    let records = ledger.groups.classic(group).filter_map(|(_, value)| value);
-    let members = records.filter(|it| Some(it.generation.0) == exchange.generation()).flat_map(|it| &it.members);
-    let members: Vec<&str> = members.map(|member| &*member.member).collect();
-    let mut assignees = exchange.request().structs("assignments").map(|it| it.text("member_id"));
-    let stranger = assignees.find(|id| is_same_coordinator && !members.is_empty() && !members.contains(id));
-    stranger.map_or(Ok(()), |id| Err(format!("no error, although the assignee {id} is not in the generation")))
+    if !has_coordinated_since_join(ledger, exchange.broker, group, id) {
+        return Ok(());
+    }
+
+    let mut members: Vec<&str> = Vec::new();
+    for (_, record) in ledger.groups.classic(group) {
+        if let Some(record) = record
+            && Some(record.generation.0) == exchange.generation()
+        {
+            members.extend(record.members.iter().map(|member| &*member.member));
+        }
+    }
+    if members.is_empty() {
+        return Ok(());
+    }
+
+    for assignment in exchange.request().structs("assignments") {
+        let assignee = assignment.text("member_id");
+        if !members.contains(&assignee) {
+            return Err(format!("no error, although the assignee {assignee} is not in the generation"));
+        }
+    }
+    Ok(())
 }
 
 /// Checks the assignment in a SyncGroup response against the group's record of that generation.
 pub(super) fn check_classic_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
-    let Some((group, id)) = entry.group.zip(exchange.member()) else { return Ok(()) };
+    let (Some(group), Some(id)) = (entry.group, exchange.member()) else { return Ok(()) };
     check_assignees(ledger, exchange, group, id)?;
-    let records = ledger.groups.classic(group).rev().map_while(|(_, value)| value);
-    let members = records.filter(|it| Some(it.generation.0) == exchange.generation()).flat_map(|it| &it.members);
-    let mut logged = members.filter(|member| *member.member == *id).peekable();
-    // A consumer group computes the assignment of a classic member from other records.
-    let is_logged = logged.peek().is_none() || logged.any(|it| it.assignment == entry.fields.bytes("assignment"));
-    let is_checked = is_served(ledger, exchange, ledger.metadata.offsets_partition(group));
-    require(is_logged || !is_checked, || format!("another assignment for {id} than the group's record has"))
+    if !is_served(ledger, exchange, ledger.metadata.offsets_partition(group)) {
+        return Ok(());
+    }
+
+    let mut has_other_assignment = false;
+    let since_tombstone = ledger.groups.classic(group).rev().map_while(|(_, record)| record);
+    for record in since_tombstone {
+        if Some(record.generation.0) != exchange.generation() {
+            continue;
+        }
+        for member in record.members.iter().filter(|member| *member.member == *id) {
+            if member.assignment == entry.fields.bytes("assignment") {
+                return Ok(());
+            }
+            has_other_assignment = true;
+        }
+    }
+    // There may be no such record: a consumer group computes the assignment of a classic member from other records.
+    require(!has_other_assignment, || format!("another assignment for {id} than the group's record has"))
 }
 
 /// Checks the member epoch and the assignment in a ConsumerGroupHeartbeat response against the member's records.
 pub(super) fn check_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
     let epoch = entry.fields.find_number(&["member_epoch"]).filter(|epoch| *epoch > 0);
     let (Some(group), Some(id), Some(epoch)) = (entry.group, exchange.member(), epoch) else { return Ok(()) };
+
     // After a lost response a member sends all fields, and only the answer to that can tell it what it has missed.
     let is_full = exchange.request().number("rebalance_timeout_ms") >= 0;
-    let assigned = assignment_in(entry.fields);
-    require(assigned.is_some() || !is_full, || format!("no assignment for a full heartbeat of {id}"))?;
+    let mut assigned = assignment_in(entry.fields);
+    if is_full && assigned.is_none() {
+        return Err(format!("no assignment for a full heartbeat of {id}"));
+    }
+    if !is_served(ledger, exchange, ledger.metadata.offsets_partition(group)) {
+        return Ok(());
+    }
+
     // A response without an assignment confirms the previous one.
-    let session = ledger.sessions.member(group, id).filter(|session| !session.has_abandoned_heartbeat);
-    let assigned = assigned.or_else(|| session?.assignment.clone());
-    let mut logged = ledger.groups.assignments(group).rev().filter(|(_, member, _)| ***member == *id);
-    let is_logged = logged.any(|(.., current)| {
-        current.is_some_and(|it| {
-            i64::from(it.member_epoch.0) == epoch && assigned.as_ref().is_none_or(|assigned| *assigned == it.assigned)
-        })
-    });
-    let is_checked = is_served(ledger, exchange, ledger.metadata.offsets_partition(group));
-    require(is_logged || !is_checked, || format!("epoch {epoch} and {assigned:?}, as in no record of {id}"))
+    if assigned.is_none()
+        && let Some(session) = ledger.sessions.member(group, id)
+        && !session.has_abandoned_heartbeat
+    {
+        assigned = session.assignment.clone();
+    }
+
+    for (_, member, logged) in ledger.groups.assignments(group).rev() {
+        if **member == *id
+            && let Some(logged) = logged
+            && i64::from(logged.member_epoch.0) == epoch
+            && assigned.as_ref().is_none_or(|assigned| *assigned == logged.assigned)
+        {
+            return Ok(());
+        }
+    }
+    Err(format!("epoch {epoch} and {assigned:?}, as in no record of {id}"))
 }
 
 /// Returns whether the request of a listing has no filter.
@@ -132,31 +193,54 @@ pub(super) fn check_group_list(ledger: &Ledger, exchange: &Exchange, entry: &Ent
 /// Checks a ListTransactions or DescribeTransactions response: it has only states that were committed meanwhile, and a
 /// list has each transactional id that the broker has stored all the time.
 pub(super) fn check_transactions(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
-    let logs = &ledger.transactions;
-    let fields = entry.fields;
-    let is_excused = |id: &str| ledger.excuses().covers_answer(exchange, AnswerSource::Transaction(id));
-    // A new coordinator takes what it has loaded as committed.
-    let is_settled = |id: &str| {
-        is_served(ledger, exchange, ledger.metadata.transaction_partition(id))
-            && ledger.metadata.transaction_partition(id).is_some_and(|tp| {
-                ledger.committed.get(tp).and_then(|it| it.log.all().last()).map(|batch| batch.leader_epoch)
-                    == ledger.metadata.image.partition(tp).map(|state| state.leader_epoch)
-            })
-    };
-    if let Some(id) = entry.transactional_id.filter(|id| fields.has("transaction_state") && is_settled(id)) {
-        let state = fields.text("transaction_state");
-        let producer_id = fields.number("producer_id");
-        let mut states = logs.states_since(id, exchange.sent_at).flatten();
-        let was_stored = states.any(|it| it.state.name() == state && it.producer.id.0 == producer_id);
-        return require(was_stored || is_excused(id), || {
-            format!("state {state} of producer id {producer_id}, which it has not had")
-        });
+    if let Some(id) = entry.transactional_id
+        && entry.fields.has("transaction_state")
+        && is_settled(ledger, exchange, id)
+    {
+        return check_transaction_state(ledger, exchange, entry, id);
     }
-    if !fields.has("unknown_state_filters") || !lists_all(exchange, &["state_filters", "producer_id_filters"]) {
+    if entry.fields.has("unknown_state_filters") && lists_all(exchange, &["state_filters", "producer_id_filters"]) {
+        return check_transaction_list(ledger, exchange, entry);
+    }
+    Ok(())
+}
+
+/// Returns whether the broker has coordinated a transactional id since before the request, and has committed a batch
+/// in its leader epoch. Until then, a new coordinator takes what it has loaded as committed.
+fn is_settled(ledger: &Ledger, exchange: &Exchange, id: &str) -> bool {
+    let Some(tp) = ledger.metadata.transaction_partition(id) else { return false };
+    if !is_served(ledger, exchange, Some(tp)) {
+        return false;
+    }
+    let last_committed = ledger.committed.get(tp).and_then(|committed| committed.log.all().last());
+    let current_epoch = ledger.metadata.image.partition(tp).map(|state| state.leader_epoch);
+    last_committed.map(|batch| batch.leader_epoch) == current_epoch
+}
+
+fn check_transaction_state(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>, id: &str) -> Result<(), String> {
+    let state = entry.fields.text("transaction_state");
+    let producer_id = entry.fields.number("producer_id");
+
+    let mut states = ledger.transactions.states_since(id, exchange.sent_at).flatten();
+    let was_stored = states.any(|stored| stored.state.name() == state && stored.producer.id.0 == producer_id);
+    if was_stored || ledger.excuses().covers_answer(exchange, AnswerSource::Transaction(id)) {
         return Ok(());
     }
-    let was_kept = |id: &str| logs.states_since(id, exchange.sent_at).all(|state| state.is_some());
-    let is_listed = |id: &str| fields.structs("transaction_states").any(|it| it.text("transactional_id") == id);
-    let missing = logs.all().find(|(id, _)| !is_listed(id) && is_settled(id) && was_kept(id) && !is_excused(id));
-    missing.map_or(Ok(()), |(id, _)| Err(format!("a list without {id}")))
+    Err(format!("state {state} of producer id {producer_id}, which it has not had"))
+}
+
+fn check_transaction_list(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    for (id, _) in ledger.transactions.all() {
+        let id: &str = id;
+        let is_listed = entry.fields.structs("transaction_states").any(|listed| listed.text("transactional_id") == id);
+        if is_listed || !is_settled(ledger, exchange, id) {
+            continue;
+        }
+
+        let was_kept = ledger.transactions.states_since(id, exchange.sent_at).all(|state| state.is_some());
+        if was_kept && !ledger.excuses().covers_answer(exchange, AnswerSource::Transaction(id)) {
+            return Err(format!("a list without {id}"));
+        }
+    }
+    Ok(())
 }

@@ -88,23 +88,40 @@ impl<'a> LogBounds<'a> {
 
     /// An end that is too early makes a consumer rewind, and one that is too late hides a truncation from it (KIP-320).
     fn check_epoch_end(&self, epoch: i64, end: i64) -> Result<(), String> {
-        let Some(log) = self.ledger.committed.get(self.tp).map(|committed| &committed.log).filter(|_| end >= 0) else {
+        let Some(committed) = self.ledger.committed.get(self.tp) else { return Ok(()) };
+        if end < 0 {
             return Ok(());
-        };
+        }
         let end = Offset(end);
-        let is_later = |batch: &&Batch| i64::from(batch.leader_epoch.0) > epoch;
-        // Compaction may have removed the batches at the boundary before the leader copied the log.
-        let is_exact = |_: &&Batch| !self.ledger.health.compacts && !self.is_replaced;
-        let after = log.containing(end).filter(|batch| batch.end() <= self.high_watermark_min && !is_later(batch));
-        let before = log.containing(Offset(end.0 - 1)).filter(|batch| end > self.start_max && is_later(batch));
-        let after = after.filter(|batch| !self.ledger.compaction.is_compacted_away(self.tp, batch));
-        match after.or(before.filter(is_exact)) {
-            Some(batch) => Err(format!(
+        let contradicted_by = |batch: &Batch| {
+            format!(
                 "end offset {end} of leader epoch {epoch}, but offset {} has epoch {}",
                 batch.base_offset, batch.leader_epoch
-            )),
-            None => Ok(()),
+            )
+        };
+
+        // Too early: no later epoch has begun at `end`.
+        if let Some(after) = committed.log.containing(end)
+            && after.end() <= self.high_watermark_min
+            && i64::from(after.leader_epoch.0) <= epoch
+            && !self.ledger.compaction.is_compacted_away(self.tp, after)
+        {
+            return Err(contradicted_by(after));
         }
+
+        // Compaction may have removed the batches at the boundary before the leader copied the log.
+        if self.ledger.health.compacts || self.is_replaced {
+            return Ok(());
+        }
+
+        // Too late: a later epoch has begun before `end`.
+        if let Some(before) = committed.log.containing(Offset(end.0 - 1))
+            && end > self.start_max
+            && i64::from(before.leader_epoch.0) > epoch
+        {
+            return Err(contradicted_by(before));
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     ledger::Ledger,
     time::SECOND,
 };
-use metadata::image::Image;
+use metadata::image::{Image, PartitionImage};
 use protocol::{
     api,
     ids::{BrokerId, MetadataOffset},
@@ -60,17 +60,27 @@ pub(super) fn check_coordinator(ledger: &Ledger, exchange: &Exchange, entry: &En
 
 /// Checks the leader to which a Produce or Fetch response redirects the client (KIP-951).
 pub(super) fn check_leader_hint(ledger: &Ledger, entry: &Entry<'_>) -> Result<(), String> {
-    let hint = entry.fields.has("current_leader").then(|| entry.fields.structs("current_leader").next()).flatten();
-    // The share APIs have no null for it. Kafka sends zeros, and no broker of a run has that id.
-    let Some(hint) = hint.filter(|hint| hint.number("leader_id") > 0) else { return Ok(()) };
+    if !entry.fields.has("current_leader") {
+        return Ok(());
+    }
+    let Some(hint) = entry.fields.structs("current_leader").next() else { return Ok(()) };
     let leader = hint.number("leader_id");
+    // The share APIs have no null for it. Kafka sends zeros, and no broker of a run has that id.
+    if leader <= 0 {
+        return Ok(());
+    }
+
     let epoch = hint.number("leader_epoch");
-    let led = |image: &Image| {
-        let state = entry.partition_in(image).and_then(|tp| image.partition(tp));
-        state.is_some_and(|it| it.leader.as_ref().map(id) == Some(leader) && i64::from(it.leader_epoch.0) == epoch)
-    };
-    let has_led = ledger.metadata.images_back_to(MetadataOffset(0)).any(led);
-    require(has_led, || format!("leader {leader} in epoch {epoch}, which it never was"))
+    for image in ledger.metadata.images_back_to(MetadataOffset(0)) {
+        if let Some(tp) = entry.partition_in(image)
+            && let Some(state) = image.partition(tp)
+            && state.leader.as_ref().map(id) == Some(leader)
+            && i64::from(state.leader_epoch.0) == epoch
+        {
+            return Ok(());
+        }
+    }
+    Err(format!("leader {leader} in epoch {epoch}, which it never was"))
 }
 
 /// Checks that a broker which serves a partition has the leader epoch of the request (KIP-320) and is in the ISR, and
@@ -79,22 +89,41 @@ pub(super) fn check_replica(ledger: &Ledger, exchange: &Exchange, entry: &Entry<
     if entry.partition.is_none() || !entry.fields.has("error_code") || exchange.is(&[api::PRODUCE]) {
         return Ok(());
     }
-    let sent = exchange.request_for(entry).map(|sent| sent.number("current_leader_epoch")).filter(|epoch| *epoch >= 0);
+    let requested = exchange.request_for(entry);
+    let sent_epoch = requested.map(|sent| sent.number("current_leader_epoch")).filter(|epoch| *epoch >= 0);
     let preferred = entry.fields.find_number(&["preferred_read_replica"]).filter(|id| *id >= 0);
     let replica = preferred.map_or(exchange.broker, |id| BrokerId(id as i32));
-    // `followers_serve_under_lease` decides which followers may serve a fetch.
-    let is_read = preferred.is_none() && exchange.is(&[api::FETCH]);
+
     let serves = |image: &Image| {
-        let rack = || image.broker(replica)?.rack.as_deref();
-        let is_closer = || rack() == Some(exchange.request().text("rack_id"));
-        entry.partition_in(image).and_then(|tp| image.partition(tp)).is_some_and(|state| {
-            sent.is_none_or(|sent| sent == i64::from(state.leader_epoch.0))
-                && if is_read { &state.replicas } else { &state.isr }.contains(&replica)
-                && (preferred.is_none() || replica != exchange.broker && (state.leader == Some(replica) || is_closer()))
-        })
+        let Some(state) = entry.partition_in(image).and_then(|tp| image.partition(tp)) else { return false };
+        if sent_epoch.is_some_and(|epoch| epoch != i64::from(state.leader_epoch.0)) {
+            return false;
+        }
+        if preferred.is_some() {
+            may_redirect_to(image, state, exchange, replica)
+        } else if exchange.is(&[api::FETCH]) {
+            // `followers_serve_under_lease` decides which followers may serve a fetch.
+            state.replicas.contains(&replica)
+        } else {
+            state.isr.contains(&replica)
+        }
     };
-    require(in_some_image(ledger, exchange, serves), || {
-        let epoch = sent.map(|epoch| format!(" in leader epoch {epoch}")).unwrap_or_default();
-        format!("that replica {replica} serves the client{epoch}, as in none of the broker's images")
-    })
+    if in_some_image(ledger, exchange, serves) {
+        return Ok(());
+    }
+
+    let epoch = sent_epoch.map(|epoch| format!(" in leader epoch {epoch}")).unwrap_or_default();
+    Err(format!("that replica {replica} serves the client{epoch}, as in none of the broker's images"))
+}
+
+/// Returns whether a Fetch response may name `replica` as the preferred read replica.
+fn may_redirect_to(image: &Image, state: &PartitionImage, exchange: &Exchange, replica: BrokerId) -> bool {
+    if !state.isr.contains(&replica) || replica == exchange.broker {
+        return false;
+    }
+    if state.leader == Some(replica) {
+        return true;
+    }
+    let rack = image.broker(replica).and_then(|broker| broker.rack.as_deref());
+    rack == Some(exchange.request().text("rack_id"))
 }

@@ -128,33 +128,37 @@ impl CoordinatorCauses {
         is_uncaused.then(|| format!("the offset of {group} for {topic}-{partition} expires"))
     }
 
+    /// Records what a heartbeat reports as owned. At its response, describes such a partition that the member has lost.
     fn released(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Option<String> {
         let reported = self.owned.remove(&client);
         let group = exchange.subject().group?;
-        let id = exchange.member().filter(|_| exchange.generation() > Some(0))?;
-        let (.., current) = ledger.groups.assignments(group).rev().find(|(_, member, _)| ***member == *id)?;
-        let CurrentAssignmentValue { assigned, pending_revocation, .. } = current?;
-        let has = |tp: &TopicPartition| {
-            [assigned, pending_revocation]
-                .iter()
-                .any(|it| it.get(&tp.topic_id).is_some_and(|it| it.contains(&tp.partition)))
-        };
-        if *exchange.stage() == RequestStage::Sent {
-            let topics = exchange.request().structs("topic_partitions").filter_map(|it| Some((it.topic_id()?, it)));
-            let owned = topics.flat_map(|(topic_id, topic)| {
-                topic
-                    .numbers("partitions")
-                    .map(move |at| TopicPartition { topic_id, partition: PartitionIndex(at as i32) })
-            });
-            self.owned.insert(client, owned.filter(has).collect());
+        let id = exchange.member()?;
+        // A member that joins or leaves gives up its partitions.
+        if exchange.generation()? <= 0 {
             return None;
         }
-        let tp = reported?.into_iter().find(|tp| !has(tp))?;
-        let is_only_cause = exchange.response()?.number("error_code") == 0
-            && !ledger.sessions.member(group, id)?.has_abandoned_heartbeat
-            && ledger.availability().leading_since(exchange.broker, ledger.metadata.offsets_partition(group)?)
-                < exchange.sent_at;
-        is_only_cause.then(|| format!("{group} releases {tp} while {id} owns it"))
+        let (.., current) = ledger.groups.assignments(group).rev().find(|(_, member, _)| ***member == *id)?;
+        let current = current?;
+
+        if *exchange.stage() == RequestStage::Sent {
+            let mut owned = reported_partitions(exchange);
+            owned.retain(|tp| holds(current, *tp));
+            self.owned.insert(client, owned);
+            return None;
+        }
+
+        let tp = reported?.into_iter().find(|tp| !holds(current, *tp))?;
+
+        // An error, an abandoned heartbeat or a failover can also take a partition away.
+        if exchange.response()?.number("error_code") != 0 || ledger.sessions.member(group, id)?.has_abandoned_heartbeat
+        {
+            return None;
+        }
+        let offsets_partition = ledger.metadata.offsets_partition(group)?;
+        if ledger.availability().leading_since(exchange.broker, offsets_partition) >= exchange.sent_at {
+            return None;
+        }
+        Some(format!("{group} releases {tp} while {id} owns it"))
     }
 }
 
@@ -170,4 +174,22 @@ fn rebalanced(ledger: &Ledger, records: &[Record]) -> Option<String> {
     let new = values.next()??;
     let old = values.next()??;
     (new.epoch != old.epoch && new.metadata_hash == old.metadata_hash).then(|| format!("{group} rebalances"))
+}
+
+/// Returns the partitions that a ConsumerGroupHeartbeat reports as owned.
+fn reported_partitions(exchange: &Exchange) -> Vec<TopicPartition> {
+    let mut reported = Vec::new();
+    for topic in exchange.request().structs("topic_partitions") {
+        let Some(topic_id) = topic.topic_id() else { continue };
+        for index in topic.numbers("partitions") {
+            reported.push(TopicPartition { topic_id, partition: PartitionIndex(index as i32) });
+        }
+    }
+    reported
+}
+
+/// Returns whether a partition is assigned to a member, or waits for the member to revoke it.
+fn holds(current: &CurrentAssignmentValue, tp: TopicPartition) -> bool {
+    current.assigned.get(&tp.topic_id).is_some_and(|indexes| indexes.contains(&tp.partition))
+        || current.pending_revocation.get(&tp.topic_id).is_some_and(|indexes| indexes.contains(&tp.partition))
 }
