@@ -105,7 +105,9 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         let recorder = recorder.clone();
         let began_at = began_at.clone();
         move || {
-            canary.into_iter().for_each(simulation::canaries::inject);
+            if let Some(canary) = canary {
+                simulation::canaries::inject(canary);
+            }
             play(scenario, options, service, recorder, began_at)
         }
     });
@@ -243,7 +245,9 @@ impl Runner {
         began_at: &OnceLock<SimTime>,
     ) -> Result<RunEnd, SetupError> {
         let limit = START_TIMEOUT + self.allowance();
-        self.cluster.nodes().into_iter().for_each(|id| self.cluster.start(id));
+        for id in self.cluster.nodes() {
+            self.cluster.start(id);
+        }
         workloads::prepare(&mut self.cluster, &self.scenario, clock::now() + limit).await?;
         if self.scenario.service().is_some() {
             return Box::pin(self.run_with_service(began_at)).await;

@@ -251,7 +251,9 @@ impl SimCluster {
         let format = self.format_options(id);
         let host = self.hosts.get_mut(&id).expect("the node has a host");
         let (trigger, shutdown) = sync::shutdown();
-        (host.running, host.paused, host.stop) = (true, false, Some(trigger));
+        host.running = true;
+        host.paused = false;
+        host.stop = Some(trigger);
         observe::emit(|| ClusterEvent::Started { broker: id });
         host.exit_error = Arc::default();
         let exited = Arc::clone(&self.exited);
@@ -285,7 +287,9 @@ impl SimCluster {
         }
         if power {
             host.metadata_disk.power_loss();
-            host.log_disks.iter().for_each(disk::SimDisk::power_loss);
+            for disk in &host.log_disks {
+                disk.power_loss();
+            }
         }
         true
     }
@@ -319,7 +323,8 @@ impl SimCluster {
     /// Pauses a process. Returns the number of that pause, or `None` if the process is down or already paused.
     pub fn pause(&mut self, id: i32) -> Option<u32> {
         let host = self.hosts.get_mut(&id).filter(|host| host.running && !host.paused)?;
-        (host.paused, host.pauses) = (true, host.pauses + 1);
+        host.paused = true;
+        host.pauses += 1;
         simulation::pause(host.node);
         Some(host.pauses)
     }

@@ -221,7 +221,9 @@ impl Event for ClusterEvent {
                 if !impairs.is_link() {
                     into.u64(hosts.len() as u64);
                 }
-                hosts.iter().for_each(|id| into.i64(i64::from(*id)));
+                for id in &hosts {
+                    into.i64(i64::from(*id));
+                }
             }
             Self::FaultEnded { id, kind } => {
                 into.u64(u64::from(*id));
@@ -231,7 +233,9 @@ impl Event for ClusterEvent {
             // The hash covers the operation's requests as network events.
             Self::Operation { what: _ } => {}
             Self::ClockSet { broker, offset_ms, rate_ppm } => {
-                [i64::from(*broker), *offset_ms, *rate_ppm].into_iter().for_each(|value| into.i64(value));
+                for value in [i64::from(*broker), *offset_ms, *rate_ppm] {
+                    into.i64(value);
+                }
             }
             Self::Corrupted { broker, partition, offset } => {
                 into.i64(i64::from(*broker));

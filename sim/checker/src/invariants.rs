@@ -183,8 +183,12 @@ impl InvariantChecker {
     fn index_invariants(&mut self) {
         (self.checks, self.prechecks) = Default::default();
         for (at, (invariant, _)) in self.invariants.iter().enumerate() {
-            invariant.check_kinds.iter().for_each(|kind| self.checks[*kind as usize].push(at));
-            invariant.precheck_kinds.iter().for_each(|kind| self.prechecks[*kind as usize].push(at));
+            for kind in invariant.check_kinds {
+                self.checks[*kind as usize].push(at);
+            }
+            for kind in invariant.precheck_kinds {
+                self.prechecks[*kind as usize].push(at);
+            }
         }
     }
 

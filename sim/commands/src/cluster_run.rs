@@ -82,11 +82,15 @@ impl ClusterRunArgs {
         for Variant { scenario, .. } in &variants {
             let checked = limits::check(scenario, self.kafka.is_some(), self.client_program.is_some());
             for note in checked.map_err(|message| CliError::usage(format!("{}: {message}", self.scenario)))? {
-                notes.extend((!notes.contains(&note)).then_some(note));
+                if !notes.contains(&note) {
+                    notes.push(note);
+                }
             }
         }
         let kafka = self.kafka.as_deref().map(KafkaInstallation::find).transpose()?;
-        notes.iter().for_each(|note| eprintln!("note: {note}"));
+        for note in &notes {
+            eprintln!("note: {note}");
+        }
         let history = HistoryRecorder::start();
         let mut results = Vec::new();
         for Variant { name, scenario } in variants {

@@ -220,18 +220,28 @@ fn list(all: bool, format: OutputFormat) -> Result<ExitCode, CliError> {
     for kind in FaultKind::for_users() {
         add("fault", kind.name(), &kind.summary());
     }
-    schema::workload_kinds(false).iter().for_each(|(name, about)| add("workload", name, about));
+    for (name, about) in schema::workload_kinds(false).iter() {
+        add("workload", name, about);
+    }
     if all {
         for kind in FaultKind::ALL.into_iter().filter(|kind| kind.spec().is_internal) {
             add("fault", kind.name(), &kind.summary());
         }
-        schema::workload_kinds(true).iter().for_each(|(name, about)| add("workload", name, about));
+        for (name, about) in schema::workload_kinds(true).iter() {
+            add("workload", name, about);
+        }
         for (name, _) in built_in::scenarios() {
             add("scenario", name, &driver::load(name).map_err(CliError::new)?.variants[0].scenario.title);
         }
-        invariants::all().iter().for_each(|invariant| add("invariant", invariant.name, invariant.description));
-        canaries::ALL.iter().for_each(|canary| add("canary", canary.name, canary.about));
-        mutants::all().for_each(|mutant| add("mutant", mutant.name, mutant.about));
+        for invariant in invariants::all().iter() {
+            add("invariant", invariant.name, invariant.description);
+        }
+        for canary in canaries::ALL.iter() {
+            add("canary", canary.name, canary.about);
+        }
+        for mutant in mutants::all() {
+            add("mutant", mutant.name, mutant.about);
+        }
     }
     output::print_rows(format, &["KIND", "NAME", "DESCRIPTION"], &rows)?;
     Ok(ExitCode::SUCCESS)

@@ -307,7 +307,9 @@ impl Shared {
                 HostEvent::Frame { connection, frame } => {
                     drop(connections.get(&connection).map(|it| it.send(frame.into())))
                 }
-                HostEvent::Closed { connection } => drop(connections.remove(&connection)),
+                HostEvent::Closed { connection } => {
+                    connections.remove(&connection);
+                }
                 HostEvent::Exited { instance, exit } => {
                     self.update(|state| state.instances[instance].actions.push_back(InstanceAction::Exited(exit)));
                 }
@@ -315,7 +317,9 @@ impl Shared {
                 HostEvent::Schema(event) => self.state.lock().journal.schemas.apply(event, &self.scenario),
                 HostEvent::Failed(why) => self.update(|state| state.give_up(why)),
                 HostEvent::Obstacle(obstacle) => self.update(|state| {
-                    state.obstacles.meet(obstacle, &state.journal).into_iter().for_each(|why| state.give_up(why));
+                    if let Some(why) = state.obstacles.meet(obstacle, &state.journal) {
+                        state.give_up(why);
+                    }
                 }),
             }
         }

@@ -154,7 +154,9 @@ async fn execute(mut commands: mpsc::UnboundedReceiver<HostCommand>, sockets: Ar
                 // The service may have closed the connection.
                 sockets.connections.lock().get(&connection).and_then(|queue| queue.send(frame).ok());
             }
-            HostCommand::Close { connection } => drop(sockets.connections.lock().remove(&connection)),
+            HostCommand::Close { connection } => {
+                sockets.connections.lock().remove(&connection);
+            }
         }
     }
 }
@@ -202,7 +204,10 @@ impl Sockets {
         if let Some(tls) = self.tls.as_ref().filter(|_| of_service) {
             match tls.accept(stream).await {
                 Ok(encrypted) => stream = encrypted,
-                Err(obstacle) => return self.report(HostEvent::Obstacle(obstacle)),
+                Err(obstacle) => {
+                    self.report(HostEvent::Obstacle(obstacle));
+                    return;
+                }
             }
         }
         let connection = self.last_id.fetch_add(1, Relaxed);
@@ -252,7 +257,9 @@ impl Sockets {
             };
             self.request_bytes.fetch_add(REQUEST_OVERHEAD, Relaxed);
             let Reception { response, obstacle } = login.receive(&self.logins, &frame);
-            obstacle.into_iter().for_each(|obstacle| self.report(HostEvent::Obstacle(obstacle)));
+            if let Some(obstacle) = obstacle {
+                self.report(HostEvent::Obstacle(obstacle));
+            }
             match response {
                 // A client awaits each response of a login, so none of the cluster's can be overtaken.
                 Some(response) => self.connections.lock().get(&connection)?.send(response).ok()?,

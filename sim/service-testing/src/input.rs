@@ -169,7 +169,9 @@ fn scan_text(bytes: &[u8], found: &mut SortedSet<String>) {
 pub fn scan_record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> SortedSet<String> {
     let mut found = SortedSet::new();
     let parts = key.into_iter().chain(value).chain(headers.iter().filter_map(|header| header.value.as_deref()));
-    parts.for_each(|bytes| scan(bytes, &mut found));
+    for bytes in parts {
+        scan(bytes, &mut found);
+    }
     found
 }
 

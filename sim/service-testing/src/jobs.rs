@@ -25,7 +25,9 @@ pub fn needs_baseline(scenario: &Scenario) -> bool {
 /// Returns the scenario of the run that measures what a service does without faults.
 pub fn without_faults(scenario: &Scenario) -> Scenario {
     let mut scenario = Scenario { timeline: Vec::new(), ..scenario.clone() };
-    scenario.service_mut().into_iter().for_each(|service| service.expected = None);
+    if let Some(service) = scenario.service_mut() {
+        service.expected = None;
+    }
     scenario.expect.remove_minimums();
     scenario
 }

@@ -279,7 +279,9 @@ impl Journal {
     /// Records that a request has left the proxy, which becomes the time of its entry.
     pub fn forward(&mut self, at: Duration, entry: usize) {
         self.entries[entry].at = at;
-        self.exchange_mut(entry).into_iter().for_each(|exchange| exchange.stage = ExchangeStage::Sent);
+        if let Some(exchange) = self.exchange_mut(entry) {
+            exchange.stage = ExchangeStage::Sent;
+        }
     }
 
     pub fn exchange_mut(&mut self, entry: usize) -> Option<&mut Exchange> {
@@ -287,7 +289,8 @@ impl Journal {
     }
 
     pub fn progress(&mut self, at: Duration) {
-        (self.active_at, self.progressed_at) = (at, at);
+        self.active_at = at;
+        self.progressed_at = at;
     }
 
     pub fn instance(&mut self, instance: usize) -> &mut InstanceStatus {
@@ -311,8 +314,11 @@ impl Journal {
     /// Records that an instance may no longer own its partitions.
     pub fn release(&mut self, instance: usize) {
         let status = self.instance(instance);
-        (status.has_fetched, status.joined_at) = (false, None);
-        status.fetched.values_mut().for_each(|is_current| *is_current = false);
+        status.has_fetched = false;
+        status.joined_at = None;
+        for is_current in status.fetched.values_mut() {
+            *is_current = false;
+        }
         for partition in self.partitions.values_mut() {
             partition.position.take_if(|(owner, _)| *owner == instance);
         }
@@ -402,7 +408,9 @@ impl Journal {
 
     /// Records that a fault has met a message, which has this entry if it concerns the input.
     pub fn hit(&mut self, at: Duration, process: Process, (api, entry): (&'static Api, Option<usize>), effect: String) {
-        entry.and_then(|entry| self.exchange_mut(entry)).into_iter().for_each(|exchange| exchange.is_hit = true);
+        if let Some(exchange) = entry.and_then(|entry| self.exchange_mut(entry)) {
+            exchange.is_hit = true;
+        }
         self.add(at, process, EntryKind::Hit(api, effect));
     }
 

@@ -157,8 +157,12 @@ impl Obstacles {
         for topic in response.structs("topics").filter(|topic| scenario.topic(topic.text("name")).is_none()) {
             let obstacle = Obstacle::UnknownTopic(topic.text("name").to_owned());
             match ErrorCode::from_wire(topic.number("error_code") as i16) {
-                ErrorCode::UnknownTopicOrPartition => drop(self.meet(obstacle, journal)),
-                _ => drop(self.met.remove(&obstacle)),
+                ErrorCode::UnknownTopicOrPartition => {
+                    self.meet(obstacle, journal);
+                }
+                _ => {
+                    self.met.remove(&obstacle);
+                }
             }
         }
     }
@@ -175,7 +179,9 @@ impl Obstacles {
             Some(obstacle) if !failure.what.contains(&obstacle) => {
                 failure.what += &format!("; {obstacle}");
                 let causes = result.summary.explanation.iter_mut().filter(|it| it.heading == "Likely cause");
-                causes.for_each(|cause| cause.lines.insert(0, format!("I{}.", &obstacle[1..])));
+                for cause in causes {
+                    cause.lines.insert(0, format!("I{}.", &obstacle[1..]));
+                }
             }
             // Advice follows a colon, and a message that has some needs no guess.
             None if !self.has_connected && !failure.what.contains(':') && journal.has_started() => {

@@ -224,7 +224,9 @@ impl Comparison {
                 self.unprocessed.push(mismatch);
             } else if actual > allowed {
                 let mismatch = Mismatch { expected: allowed, ..mismatch };
-                self.retried.extend((actual > expected.max(1) * journal.chances(id)).then(|| mismatch.clone()));
+                if actual > expected.max(1) * journal.chances(id) {
+                    self.retried.push(mismatch.clone());
+                }
                 self.duplicated.push(mismatch);
             }
         }

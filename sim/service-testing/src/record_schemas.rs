@@ -57,7 +57,10 @@ pub fn default_value(load: &Workload) -> Result<Option<String>, String> {
     let mut has_id = false;
     while let Some(value) = pending.pop() {
         match value {
-            Value::String(text) if text == "example" => (*text, has_id) = ("{id}".into(), true),
+            Value::String(text) if text == "example" => {
+                *text = "{id}".into();
+                has_id = true;
+            }
             Value::Array(items) => pending.extend(items),
             Value::Object(fields) => pending.extend(fields.values_mut()),
             _ => {}

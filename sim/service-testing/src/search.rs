@@ -315,7 +315,8 @@ impl Planner<'_> {
             let Some(at) = self.restart_for(api) else { continue };
             for (name, mut steps) in self.faults_of(api, at) {
                 if steps[0].delay.is_some() {
-                    (steps[0].duration, steps[0].until) = (None, Some(format!("responses({api}) changes")));
+                    steps[0].duration = None;
+                    steps[0].until = Some(format!("responses({api}) changes"));
                 }
                 let name = format!("{name} after a kill");
                 let steps = steps.into_iter().chain([at.kill()]);
@@ -352,13 +353,17 @@ impl Planner<'_> {
             let (kind, mut steps) = reject(retriable);
             let time = self.outage_of(name);
             let outage = |error| vec![TimelineStep { duration: Some(time), ..at.reject(name, error) }];
-            steps.extend((name == "Produce" && self.service().ordered).then(|| at.hold(name, OVERTAKE_MS)));
+            if name == "Produce" && self.service().ordered {
+                steps.push(at.hold(name, OVERTAKE_MS));
+            }
             all.push((kind, steps));
             all.extend(of_records.map(reject));
             all.push((format!("{time} outage of {name}"), outage(retriable)));
             // Only a permanent error exhausts the service's own retries, beyond which it may give a record up.
             let without_acl = (format!("{time} outage by a missing ACL at {name}"), outage(permanent));
-            all.extend(DECISIVE.contains(&name).then_some(without_acl));
+            if DECISIVE.contains(&name) {
+                all.push(without_acl);
+            }
             if let Some(error) = of_records {
                 all.push((format!("{time} outage by refused records at {name}"), outage(error)));
             }
@@ -434,12 +439,16 @@ impl Planner<'_> {
         let name = format!("seed {seed}: {}", names.join(", "));
         let scenario = self.with_timeline(steps.clone());
         let mut plan = Plan { stage: Stage::Combinations, kind: None, name, may_not_fire: false, scenario };
-        (plan.scenario.seeds, plan.scenario.generated) = (vec![seed], Some(Generated { budget: Budget::Within }));
+        plan.scenario.seeds = vec![seed];
+        plan.scenario.generated = Some(Generated { budget: Budget::Within });
         let rate_per_s = (self.base.input_count() as u32).div_ceil(3);
         for load in &mut plan.scenario.workloads {
             match load.kind {
                 WorkloadKind::Service => load.waits_for_timeouts |= has_kill && seed.is_multiple_of(8),
-                _ if draws.chance("paced", 0, 35) => (load.lockstep, load.rate_per_s) = (false, rate_per_s),
+                _ if draws.chance("paced", 0, 35) => {
+                    load.lockstep = false;
+                    load.rate_per_s = rate_per_s;
+                }
                 _ => {}
             }
         }

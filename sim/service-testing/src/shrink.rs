@@ -27,8 +27,16 @@ pub fn smaller(base: &Scenario) -> Vec<Scenario> {
     let without =
         steps.filter(|_| base.timeline.len() > 1).map(|index| changed(base, |one| drop(one.timeline.remove(index))));
     let simpler = [
-        changed(base, |one| one.service_mut().into_iter().for_each(|service| service.waits_for_timeouts = false)),
-        changed(base, |one| one.service_mut().into_iter().for_each(|service| service.clients = 1)),
+        changed(base, |one| {
+            if let Some(service) = one.service_mut() {
+                service.waits_for_timeouts = false;
+            }
+        }),
+        changed(base, |one| {
+            if let Some(service) = one.service_mut() {
+                service.clients = 1;
+            }
+        }),
         changed(base, halve_input),
     ];
     simpler
@@ -65,7 +73,8 @@ fn halve_input(scenario: &mut Scenario) {
 pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let in_lockstep = changed(base, |one| {
         for input in one.workloads.iter_mut().filter(|load| load.kind == WorkloadKind::Produce) {
-            (input.lockstep, input.rate_per_s) = (true, scenario::Workload::new(input.kind, "").rate_per_s);
+            input.lockstep = true;
+            input.rate_per_s = scenario::Workload::new(input.kind, "").rate_per_s;
         }
     });
     let steady = in_lockstep.as_ref().unwrap_or(base);

@@ -124,7 +124,9 @@ pub async fn run(
     };
     let ending = until_limit(Box::pin(search.run(scenario, limits))).await?;
     let failures = search.report.borrow().distinct_failures();
-    failures.iter().for_each(|index| on_event(SearchEvent::Found(&search.report.borrow().runs[*index])));
+    for index in &failures {
+        on_event(SearchEvent::Found(&search.report.borrow().runs[*index]));
+    }
     if ending != SearchEnding::Interrupted {
         until_limit(Box::pin(search.measure_rates(failures).map(|done| done.map(|()| ending)))).await?;
     }
@@ -175,7 +177,9 @@ impl Search<'_> {
         let folder: Option<PathBuf> = (plan.is_some() || self.options.keeps_runs || number == 1)
             .then(|| folder::unused_path(self.options.out, &format!("{}-{number}", self.runner.name), |_| false));
         let title = format!("{}: {}", scenario.title, plan.map_or("no fault", |plan| &plan.name));
-        plan.iter().for_each(|plan| self.notify(SearchEvent::Doing(&format!("run {number}: {}", plan.name))));
+        if let Some(plan) = &plan {
+            self.notify(SearchEvent::Doing(&format!("run {number}: {}", plan.name)));
+        }
         let scenario = Scenario { title, ..scenario.clone() };
         let started_at = time::now();
         let done = self.runner.run(&scenario, folder.as_deref(), self.options.keeps_runs || self.options.twice).await?;
@@ -209,7 +213,11 @@ impl Search<'_> {
         scenario.timeline.clear();
         self.notify(SearchEvent::Measured(&scenario, &summary, took));
         let mut alone = scenario.clone();
-        alone.service_mut().into_iter().filter(|_| summary.profile.joins_group).for_each(|it| it.clients = 1);
+        if summary.profile.joins_group
+            && let Some(service) = alone.service_mut()
+        {
+            service.clients = 1;
+        }
         let mut second = if alone == scenario { scenario.clone() } else { without_faults(&alone) };
         loop {
             let controls = [&second, &scenario].into_iter().take(self.jobs.get().unwrap_or(2));
@@ -224,7 +232,8 @@ impl Search<'_> {
             };
             // Each instance may have a task of its own.
             if index == 0 && alone != scenario {
-                (alone, second) = (scenario.clone(), scenario.clone());
+                alone = scenario.clone();
+                second = scenario.clone();
                 continue;
             }
             if self.jobs.replace(Some(1)) == Some(1) {

@@ -93,7 +93,8 @@ impl AdviceCase {
     /// Repeats each trial whose main gain concerns a harm that this seed also has. `runs` are those of each change.
     fn repeat(mut self, trials: &mut [Trial], runs: &[Vec<RunOutcome>]) {
         let Some(unchanged) = runs.iter().flatten().next().filter(|run| is_complete(run)) else { return };
-        (self.before, self.omitted_steps) = (unchanged.outcomes, unchanged.omitted_steps.len());
+        self.before = unchanged.outcomes;
+        self.omitted_steps = unchanged.omitted_steps.len();
         let is_missed = |(name, bounds): &Goal| self.before.get(*name).is_some_and(|value| !bounds.contains(value));
         for (change, runs) in self.changes.iter().zip(runs).skip(1) {
             let trial = trials.iter_mut().find(|trial| trial.change == *change).expect("the change has been tried");
@@ -144,7 +145,9 @@ pub async fn try_changes(
         let further =
             Vec::from_iter(cases.iter().zip(&all).map(|(case, trials)| case.with_further_seed(index, trials)));
         let runs = run_changes(&further, parallel, on_progress).await?;
-        further.into_iter().zip(&mut all).zip(runs).for_each(|((case, trials), runs)| case.repeat(trials, &runs));
+        for ((case, trials), runs) in further.into_iter().zip(&mut all).zip(runs) {
+            case.repeat(trials, &runs);
+        }
     }
     Ok(all)
 }

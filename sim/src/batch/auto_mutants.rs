@@ -208,7 +208,8 @@ fn test_survivors(
         for baseline in reaching {
             result.verdict = AutoVerdict::ReachedNotCaught;
             if let Some(failure) = runner.failure(baseline, result.id)? {
-                (result.verdict, result.caught_by) = (caught, Some(format!("{}: {failure}", baseline.check)));
+                result.verdict = caught;
+                result.caught_by = Some(format!("{}: {failure}", baseline.check));
                 break;
             }
         }

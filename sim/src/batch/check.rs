@@ -62,7 +62,9 @@ pub async fn run(
     on_progress: &dyn Fn(&JobProgress),
     on_ready: &dyn Fn(&CheckedFailure),
 ) -> Result<Vec<CheckedFailure>, BatchError> {
-    failures.iter_mut().flat_map(|failure| &mut failure.scenario).for_each(|scenario| scenario.seeds = seeds.into());
+    for scenario in failures.iter_mut().flat_map(|failure| &mut failure.scenario) {
+        scenario.seeds = seeds.into();
+    }
     let runs_of = |failure: &StandardFailure| failure.scenario.iter().flat_map(runner::for_each_seed).collect();
     let groups: Vec<_> = failures.iter().map(runs_of).collect();
     let mut rows = Vec::new();
@@ -74,7 +76,8 @@ pub async fn run(
                 && driver::process_failure(run).is_none()
         };
         if row.failure.incident.is_some() && row.runs.iter().any(|(_, run)| lacks_step(run)) {
-            (row.failure.scenario, row.runs) = (Err("properties that keep a step from happening".into()), Vec::new());
+            row.failure.scenario = Err("properties that keep a step from happening".into());
+            row.runs = Vec::new();
         }
         on_ready(&row);
         rows.push(row);

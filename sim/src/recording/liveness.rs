@@ -52,7 +52,7 @@ impl ClientLiveness {
                 self.writing.insert(tag.writer);
             }
             AnyEvent::Client(ClientEvent::SendInvoked { to, tag, .. }) => {
-                drop(self.pending.insert(*tag, to.topic.clone()))
+                self.pending.insert(*tag, to.topic.clone());
             }
             AnyEvent::Client(
                 ClientEvent::SendAcknowledged { tag, .. }
@@ -64,7 +64,9 @@ impl ClientLiveness {
             }
             AnyEvent::Client(
                 ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
-            ) => drop(self.positions.insert((*reader, from.by_id()), offset.plus(1))),
+            ) => {
+                self.positions.insert((*reader, from.by_id()), offset.plus(1));
+            }
             _ => {}
         }
         match fact {
@@ -86,8 +88,12 @@ impl ClientLiveness {
             }
             AnyEvent::Client(ClientEvent::Polled { from, tag, reader, .. }) if self.is_new(*tag) => {
                 match self.groups.get(reader) {
-                    Some(group) => drop(self.processed.insert((group.clone(), from.by_id()))),
-                    None => drop(self.read.insert((*reader, from.by_id()))),
+                    Some(group) => {
+                        self.processed.insert((group.clone(), from.by_id()));
+                    }
+                    None => {
+                        self.read.insert((*reader, from.by_id()));
+                    }
                 }
             }
             _ => {}
@@ -96,11 +102,15 @@ impl ClientLiveness {
 
     fn transaction_event(&mut self, TransactionEvent { client, action }: &TransactionEvent) {
         match action {
-            TransactionAction::InitInvoked { .. } => drop(self.transactional.entry(*client).or_default()),
+            TransactionAction::InitInvoked { .. } => {
+                self.transactional.entry(*client).or_default();
+            }
             TransactionAction::ReadsCommitted { group: Some(group), .. } => {
                 self.transactional.insert(*client, Some(group.clone()));
             }
-            TransactionAction::Began { .. } => drop(self.writing.remove(client)),
+            TransactionAction::Began { .. } => {
+                self.writing.remove(client);
+            }
             TransactionAction::Committed => self.committed.extend(self.writing.take(client)),
             _ => {}
         }

@@ -52,12 +52,16 @@ impl ShareGroupTrace {
                 let known = self.deliveries.entry(tag).or_default();
                 *known = (known.0.max(delivery.delivery_count), at);
             }
-            (ShareAction::Failed(_), Some(tag)) => _ = self.poison.entry(tag).or_default(),
+            (ShareAction::Failed(_), Some(tag)) => {
+                self.poison.entry(tag).or_default();
+            }
             (ShareAction::AcknowledgeInvoked(_, AcknowledgeType::Reject), Some(tag)) => {
-                _ = self.poison.insert(tag, true)
+                self.poison.insert(tag, true);
             }
             (ShareAction::AcknowledgeCompleted { reply: AcknowledgeReply::Refused(error), .. }, _) => {
-                self.lost_locks.extend(error.contains(ErrorCode::InvalidRecordState.name()).then_some(at));
+                if error.contains(ErrorCode::InvalidRecordState.name()) {
+                    self.lost_locks.push(at);
+                }
             }
             (ShareAction::Processed(_), Some(_)) => {
                 self.longest_hold = self.longest_hold.max(at - self.polled_at[member_id])

@@ -92,7 +92,9 @@ impl StateRecorder {
     /// Starts to record a run of this scenario.
     pub fn new(scenario: &Scenario) -> Self {
         let mut recorder = Self { controllers: scenario.cluster.initial_voters(), ..Self::default() };
-        scenario.workloads.iter().for_each(|workload| recorder.feature(&format!("{:?}", workload.kind)));
+        for workload in &scenario.workloads {
+            recorder.feature(&format!("{:?}", workload.kind));
+        }
         recorder
     }
 

@@ -43,7 +43,9 @@ impl Timeline {
         self.began_at = Some(now);
         let partitions: SortedSet<TopicPartition> = ledger.metadata.image.partitions().map(|(tp, _)| tp).collect();
         self.logged.clear();
-        partitions.into_iter().for_each(|partition| self.partition(now, partition, ledger));
+        for partition in partitions {
+            self.partition(now, partition, ledger);
+        }
     }
 
     /// Stops logging events, because only the shutdown of all nodes follows. The harness can still add lines.

@@ -141,9 +141,11 @@ impl TrafficMeter {
         let mut is_new_controller = false;
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { id, impairs, .. }) if !impairs.is_link() => {
-                drop(self.faults.insert(*id, impairs.hosts()))
+                self.faults.insert(*id, impairs.hosts());
             }
-            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => drop(self.faults.remove(id)),
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => {
+                self.faults.remove(id);
+            }
             AnyEvent::Controller(ControllerEvent::Activated { term }) => {
                 let activated = Some((*term, observed.broker.0));
                 is_new_controller = activated > self.active;
@@ -179,7 +181,8 @@ impl Period {
         let measured = &mut self.measured;
         if from.max(to) < FIRST_CONTROLLER {
             self.connections.insert(connection);
-            return measured.between_brokers.add(header);
+            measured.between_brokers.add(header);
+            return;
         }
         measured.controllers.add(header);
         measured.controllers_by_api.entry(api_name(header.key)).or_default().add(header);

@@ -166,7 +166,8 @@ impl Runner {
             }
             if elects_at.is_some_and(|at| clock::now() >= at) {
                 self.elect_unclean_leaders(operator_acted);
-                (elects_at, operator_acted) = (Some(clock::now() + operator_delay), true);
+                elects_at = Some(clock::now() + operator_delay);
+                operator_acted = true;
             }
             let deadline = began_at + operator_delay + settles_within;
             if clock::now() >= deadline
@@ -436,7 +437,8 @@ impl Runner {
             self.cluster.reap_exited();
             let polled = self.cluster.shared().borrow().meter.records_polled();
             if polled > read {
-                (read, since) = (polled, clock::now());
+                read = polled;
+                since = clock::now();
             } else if clock::now() >= since + DRAIN_STALL_TIMEOUT + self.allowance() {
                 // The stall is a failure only if the set of offline partitions is the same as when the drain started.
                 return Err((self.offline_partitions() == offline).then(|| "the final drain makes no progress".into()));

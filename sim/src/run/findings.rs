@@ -120,7 +120,9 @@ impl Explainer<'_> {
 
     fn affected<'a>(&self, records: &'a [MeasuredRecord]) -> Option<Affected<'a>> {
         let mut partitions: SortedMap<PartitionName, Vec<&MeasuredRecord>> = SortedMap::new();
-        records.iter().for_each(|record| partitions.entry(record.partition.name()).or_default().push(record));
+        for record in records {
+            partitions.entry(record.partition.name()).or_default().push(record);
+        }
         let others = partitions.len().checked_sub(1)?;
         let (name, mut most) = partitions.into_iter().min_by_key(|(_, records)| Reverse(records.len()))?;
         most.sort_by_key(|record| record.sent_at);
@@ -345,7 +347,9 @@ impl Explainer<'_> {
         }
         let later = removal.filter(follows_election);
         cause.extend(later.map(|removal| format!(" Broker {broker} {}.", self.describe_removal(removal))));
-        cause.extend((self.replicas(lost.tp) == 1).then_some(" There is no other replica."));
+        if self.replicas(lost.tp) == 1 {
+            cause.push_str(" There is no other replica.");
+        }
         cause.extend(
             (!record.is_acks_all
                 && self.replicas(lost.tp) > 1

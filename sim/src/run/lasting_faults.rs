@@ -28,7 +28,9 @@ impl Runner {
             let faults: Vec<&str> = kept.iter().map(|it| it.fault.fault.description.as_str()).collect();
             emit(|| ClusterEvent::Stalled { what: format!("{what} under lasting faults ({})", faults.join("; ")) });
         }
-        kept.into_iter().for_each(|active| self.schedule.retry(active, now_ns()));
+        for active in kept {
+            self.schedule.retry(active, now_ns());
+        }
     }
 
     /// Waits until the clients have made progress or no fault is left. Describes what has stalled otherwise.
@@ -51,7 +53,8 @@ impl Runner {
             }
             for active in kept.extract_if(.., |it| !lasting.ids.contains(&it.fault.id)) {
                 self.schedule.retry(active, now_ns());
-                (healed_at, written) = (clock::now(), None);
+                healed_at = clock::now();
+                written = None;
             }
             let is_healing = self.end_all_faults().is_some() || self.has_other_node_down(kept);
             if is_healing && clock::now() > healed_at + HEALING_MAX {

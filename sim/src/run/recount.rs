@@ -53,7 +53,9 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
                     (Some(TransactionAction::CommitInvoked), _, Some((_, at))) => *at = Some(envelope.at),
                     (Some(TransactionAction::AbortInvoked), _, Some((_, at))) => *at = None,
                     (_, Some(ClientEvent::SendInvoked { tag, .. }), Some((records, _))) => {
-                        records.extend((tag.writer < RecordTag::DRAIN_WRITER).then_some(*tag));
+                        if tag.writer < RecordTag::DRAIN_WRITER {
+                            records.push(*tag);
+                        }
                     }
                     _ => {}
                 }
@@ -274,7 +276,10 @@ fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
                 continue;
             }
             assert_eq!(measured, history.recount(name, has_retention), "{} in {file}", name.key());
-            positive.extend((measured > if name.is_time() { 1_000 } else { 0 }).then_some(name));
+            let negligible = if name.is_time() { 1_000 } else { 0 };
+            if measured > negligible {
+                positive.insert(name);
+            }
         }
     }
     assert_eq!(positive, SortedSet::from(OutcomeName::ALL));

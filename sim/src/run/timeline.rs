@@ -64,7 +64,8 @@ impl Runner {
                 return;
             }
             if self.schedule.is_over(now, service.as_ref().map(|service| service.progress())) {
-                return self.schedule.finish(now, "the timeline");
+                self.schedule.finish(now, "the timeline");
+                return;
             }
             let next = self.schedule.next_wakeup(now);
             let waits_for_change = self.schedule.waits_for_change(now);
@@ -107,7 +108,9 @@ impl Runner {
                 let mut nodes = self.cluster.resolve(selector)?;
                 nodes.retain(|id| down.contains(id) && !self.cluster.is_lost(*id));
                 nodes.first().ok_or("none of its nodes is down")?;
-                nodes.iter().for_each(|id| self.cluster.start(*id));
+                for id in &nodes {
+                    self.cluster.start(*id);
+                }
             }
         }
         Ok(())
@@ -189,9 +192,13 @@ impl Runner {
                 EndResult::Incomplete(reason) => self.schedule.omit(active.step, now_ns(), reason),
             }
             observe::emit(|| ClusterEvent::FaultEnded { id: active.fault.id, kind: active.fault.kind });
-            self.cluster.external.iter().for_each(|service| service.allow_time());
+            if let Some(service) = &self.cluster.external {
+                service.allow_time();
+            }
             ended.push(active.step);
         }
-        ended.into_iter().for_each(|step| self.schedule.note_end(step, now_ns()));
+        for step in ended {
+            self.schedule.note_end(step, now_ns());
+        }
     }
 }

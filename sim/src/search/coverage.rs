@@ -98,9 +98,9 @@ impl StateGrowth {
     /// Returns the number of states of each kind that the first `runs` runs have reached.
     pub fn after(&self, runs: usize) -> SortedMap<StateKind, usize> {
         let mut counts = SortedMap::new();
-        self.first_runs
-            .iter()
-            .for_each(|((kind, _), first)| *counts.entry(*kind).or_default() += usize::from(*first <= runs));
+        for ((kind, _), first) in &self.first_runs {
+            *counts.entry(*kind).or_default() += usize::from(*first <= runs);
+        }
         counts
     }
 

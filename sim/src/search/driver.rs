@@ -227,14 +227,18 @@ pub async fn for_each_result(
             if waiting.is_empty() && !stop && plan.deadline.is_none_or(|deadline| time::now() < deadline) {
                 let Some(job) = plan.jobs.next() else { break };
                 waiting.push_back((started.len(), false));
-                waiting.extend(runs_twice(started.len()).then_some((started.len(), true)));
+                if runs_twice(started.len()) {
+                    waiting.push_back((started.len(), true));
+                }
                 started.push(job);
             }
             let Some((job, second)) = waiting.pop_front() else { break };
             let folder = plan.folders.get(&started[job]).filter(|_| !second).map(PathBuf::as_path);
             let options = ProcessOptions { second, folder, ..ProcessOptions::default() };
             let process = start(&started[job], job, options, &scratch)?;
-            plan.cpu_time_max.into_iter().for_each(|limit| limit_resources(&process.child, limit));
+            if let Some(limit) = plan.cpu_time_max {
+                limit_resources(&process.child, limit);
+            }
             running.push(process);
         }
         if running.is_empty() {

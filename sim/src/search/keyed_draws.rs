@@ -28,7 +28,9 @@ fn schedule(seed: u64, service: Option<ProgramUnderTest>) -> Vec<String> {
     // longer from another host.
     scenario.timeline.retain(|step| step.when.is_none() && step.until.is_none() && step.operation.is_none());
     // A synchronous producer sends its next record when the response arrives, and that time can shift by nanoseconds.
-    scenario.workloads.iter_mut().for_each(|load| load.waits = false);
+    for load in &mut scenario.workloads {
+        load.waits = false;
+    }
     let outcome = run_with(&scenario, seed, options, service);
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
     // The drain client is created last, so an extra program moves it to another host.

@@ -70,7 +70,9 @@ pub fn scenario(seed: u64) -> Scenario {
     let mut scenario = Scenario::parse(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
     scenario.compare_outages = is_careful && scenario.cluster.defaults == Defaults::Gregor;
     if !is_careful {
-        OutcomeName::ALL.into_iter().for_each(|name| scenario.expect.set(name, Some(Bounds::ANY)));
+        for name in OutcomeName::ALL {
+            scenario.expect.set(name, Some(Bounds::ANY));
+        }
     }
     scenario
 }

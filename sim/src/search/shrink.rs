@@ -174,7 +174,11 @@ fn fewer_clients(base: &Scenario) -> Vec<Scenario> {
         }
         if matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Transact) {
             match workload.records {
-                None => RECORDS.iter().for_each(|most| with(at, &|workload| workload.records = Some(*most))),
+                None => {
+                    for most in RECORDS.iter() {
+                        with(at, &|workload| workload.records = Some(*most));
+                    }
+                }
                 Some(most) => {
                     for fewer in [most / 2, most * 3 / 4, most - 1] {
                         with(at, &|workload| workload.records = Some(fewer.max(1).min(most)));
@@ -204,9 +208,21 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
         });
     }
     with(&|one| one.cluster.properties.clear());
-    with(&|one| one.topics.iter_mut().for_each(|topic| topic.properties.clear()));
-    with(&|one| one.workloads.iter_mut().for_each(|workload| workload.keys = None));
-    with(&|one| one.topics.iter_mut().for_each(|topic| topic.partitions = 1));
+    with(&|one| {
+        for topic in &mut one.topics {
+            topic.properties.clear();
+        }
+    });
+    with(&|one| {
+        for workload in &mut one.workloads {
+            workload.keys = None;
+        }
+    });
+    with(&|one| {
+        for topic in &mut one.topics {
+            topic.partitions = 1;
+        }
+    });
     with(&|one| {
         one.cluster.brokers = one.cluster.brokers.min(3);
         if one.cluster.combined && one.cluster.brokers < base.cluster.brokers {
@@ -257,7 +273,8 @@ fn weaker(base: &Scenario) -> Vec<Scenario> {
         let kind = step.fault;
         if let Some((_, milder)) = MILDER.iter().find(|(worse, _)| base.stress && kind == Some(*worse)) {
             with(&|step| {
-                (step.fault, step.clients) = (Some(*milder), ClientSplit::All);
+                step.fault = Some(*milder);
+                step.clients = ClientSplit::All;
                 step.set_amount(None);
             });
         }

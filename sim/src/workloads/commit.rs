@@ -45,7 +45,8 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
             return;
         }
         let Some((connection, topic_id)) = &coordinator else {
-            (coordinator, commits_left) = (connect(&cluster, &group, topic).await, 0);
+            coordinator = connect(&cluster, &group, topic).await;
+            commits_left = 0;
             continue;
         };
         let has_succeeded = if commits_left == 0 {

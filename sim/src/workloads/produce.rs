@@ -46,7 +46,7 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, writer: u32) {
         match producer.enqueue(&workload.topic, Some(partition), record).await {
             Ok(delivery) if workload.waits => await_outcome(to, tag, is_acks_all, delivery, pending.clone()).await,
             Ok(delivery) => {
-                drop(task::spawn("delivery", await_outcome(to, tag, is_acks_all, delivery, pending.clone())))
+                task::spawn("delivery", await_outcome(to, tag, is_acks_all, delivery, pending.clone()));
             }
             Err(error) => {
                 pending.complete(tag);

@@ -29,7 +29,11 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
         let mut remaining = consumer.end_offsets(&all, TIMEOUT).await.unwrap_or_default();
         while !remaining.is_empty() && !stopping.is_requested() {
             match consumer.poll(TIMEOUT).await {
-                Ok(records) => records.iter().for_each(|record| emit_polled(record, reader)),
+                Ok(records) => {
+                    for record in &records {
+                        emit_polled(record, reader);
+                    }
+                }
                 Err(error) => on_poll_error(&cluster, &consumer, &error).await,
             }
             remaining.retain(|partition, end| consumer.position(partition).is_none_or(|at| at.offset < *end));

@@ -146,7 +146,9 @@ impl<'a> ShareMember<'a> {
         match self.consumer.poll(POLL_TIMEOUT).await {
             Ok(records) => {
                 let new = records.iter().filter(|record| !record.is_renewed);
-                new.for_each(|record| self.emit(ShareAction::Delivered(self.delivery(record))));
+                for record in new {
+                    self.emit(ShareAction::Delivered(self.delivery(record)));
+                }
                 records
             }
             Err(error) => {
@@ -198,7 +200,9 @@ impl<'a> ShareMember<'a> {
                 return false;
             }
             *renewed_at = time::now();
-            held.iter().for_each(|record| self.acknowledge(record, AcknowledgeType::Renew));
+            for record in held {
+                self.acknowledge(record, AcknowledgeType::Renew);
+            }
             self.consumer.commit(COMMIT_TIMEOUT).await;
         }
         self.processor.work_until(done_at).await

@@ -258,7 +258,8 @@ fn moved_within_gap(segment: &[u8], base: Offset, position: u64, bit: u8) -> Opt
     let mut lowest = base;
     let mut header = headers.next()?;
     while position >= start + header.size() as u64 {
-        (start, lowest) = (start + header.size() as u64, header.next_offset());
+        start += header.size() as u64;
+        lowest = header.next_offset();
         header = headers.next()?;
     }
     // The base offset is the first eight bytes, big-endian.
@@ -278,7 +279,8 @@ fn valid_bytes(segment: &[u8]) -> usize {
         if !is_next || check_crc(&header, batch).is_err() {
             break;
         }
-        (bytes, end) = (bytes + header.size(), header.next_offset());
+        bytes += header.size();
+        end = header.next_offset();
     }
     bytes
 }

@@ -163,8 +163,14 @@ impl Fault {
         if let Impairment::Nodes(nodes) = self.impairs {
             self.impairs = Impairment::Cut(nodes, links.clone());
         }
-        links.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        self.healed_by(move |cluster| links.iter().for_each(|(from, to)| cluster.unblock(*from, *to)))
+        for (from, to) in &links {
+            cluster.block(*from, *to);
+        }
+        self.healed_by(move |cluster| {
+            for (from, to) in &links {
+                cluster.unblock(*from, *to);
+            }
+        })
     }
 
     /// Heals the fault, or takes the next step towards healing it.

@@ -146,7 +146,11 @@ impl SimCluster {
             for (directory, files) in stored_files(&disk) {
                 match self.partition_in(&disk, &directory) {
                     Some(tp) => self.corrupt_log((id, tp), &disk, &files, choices),
-                    None => files.iter().for_each(|file| self.corrupt_other(id, &disk, file, choices)),
+                    None => {
+                        for file in &files {
+                            self.corrupt_other(id, &disk, file, choices);
+                        }
+                    }
                 }
                 has_changed =
                     has_changed || files.iter().any(|file| disk.written(&file.path).as_ref() != Some(&file.bytes));
@@ -208,7 +212,9 @@ impl SimCluster {
         if position < file.bytes.len() as u64 && !is_hidden() {
             flip(id, disk, file, (position, bit));
             let flipped = disk.written(&file.path).unwrap_or_default();
-            corrupted_offsets(&file.bytes, &flipped, position).for_each(corrupted);
+            for offset in corrupted_offsets(&file.bytes, &flipped, position) {
+                corrupted(offset);
+            }
         }
     }
 

@@ -55,7 +55,9 @@ impl RunObservers {
     pub fn summary(&self) -> String {
         let transactions = self.checker.ledger.client_transactions.stats();
         let mut parts = vec![self.meter.summary()];
-        parts.extend((transactions.transactions > 0).then(|| transactions.to_string()));
+        if transactions.transactions > 0 {
+            parts.push(transactions.to_string());
+        }
         parts.join("  ")
     }
 

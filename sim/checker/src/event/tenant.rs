@@ -123,7 +123,9 @@ impl Event for TenantEvent {
         into.i64(i64::from(broker.0));
         into.i64(i64::from(api.key.0));
         into.i64(i64::from(*version));
-        api.needs.iter().for_each(|(_, subject)| into.str(self.request.name_of(*subject)));
+        for (_, subject) in api.needs {
+            into.str(self.request.name_of(*subject));
+        }
         match &self.reply {
             None => {}
             Some(TenantReply::Allowed) => into.u64(0),
@@ -137,7 +139,9 @@ impl Event for TenantEvent {
             Some(TenantReply::Admitted) => into.u64(4),
             Some(TenantReply::Listed(names)) => {
                 into.u64(5);
-                names.iter().for_each(|name| into.str(name));
+                for name in names {
+                    into.str(name);
+                }
             }
         }
     }

@@ -67,7 +67,9 @@ pub fn describe(history: &[(u64, HistoryEvent)], began_at: u64) -> String {
 /// Returns the result of a run.
 pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: PlayedRun) -> RunOutcome {
     let mut meter = OutcomeMeter::default();
-    history.iter().for_each(|(at, event)| meter.observe(*at, &**event));
+    for (at, event) in history {
+        meter.observe(*at, &**event);
+    }
     let measured = measure(scenario, &meter, &played);
     let checker = check(scenario, history, &played);
     let omitted = &played.timeline.omitted;

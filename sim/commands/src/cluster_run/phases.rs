@@ -85,7 +85,9 @@ impl ClientHosts for LocalClients {
 
 impl Drop for LocalClients {
     fn drop(&mut self) {
-        self.tasks.iter().for_each(task::JoinHandle::abort);
+        for task in &self.tasks {
+            task.abort();
+        }
     }
 }
 
@@ -176,7 +178,9 @@ async fn settle(
         if offline.is_empty() || observed.unhealthy(&brokers, healed_at, &|_, view| view.leader.is_some()).is_some() {
             return Err(reason);
         }
-        offline.iter().for_each(|tp| (nodes.log)("OFFLINE", &format!("{tp} has no leader")));
+        for tp in offline.iter() {
+            (nodes.log)("OFFLINE", &format!("{tp} has no leader"));
+        }
     }
     *recovery_time = healed_at.elapsed();
     let limit = PHASE_TIMEOUT + scenario.failover_allowance();

@@ -258,14 +258,20 @@ impl ProgramClients {
 
     /// Sends a command to all processes.
     pub(super) fn command(&self, command: &str) {
-        self.processes.lock().0.iter_mut().for_each(|process| process.command(command));
+        for process in self.processes.lock().0.iter_mut() {
+            process.command(command);
+        }
     }
 
     /// Stops the producers, and then the consumers, which first read to the end of the log.
     pub(super) async fn stop(&self) -> Result<(), String> {
         for of_producers in [true, false] {
             let is_due = |history: &ProcessHistory| (history.workload.kind == WorkloadKind::Produce) == of_producers;
-            self.processes.lock().0.iter_mut().filter(|it| is_due(&it.history)).for_each(|it| it.command("stop"));
+            for process in self.processes.lock().0.iter_mut() {
+                if is_due(&process.history) {
+                    process.command("stop");
+                }
+            }
             self.wait_until(|history| !is_due(history) || history.ending.get().is_some()).await?;
         }
         Ok(())

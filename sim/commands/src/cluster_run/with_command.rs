@@ -25,7 +25,9 @@ pub fn load_for_test(source: &str) -> Result<Scenario, CliError> {
     if !scenario.workloads.is_empty() || scenario.expect != Default::default() {
         notes.push("the command replaces the workloads, and its exit code replaces the expectations".into());
     }
-    notes.iter().for_each(|note| eprintln!("note: {note}"));
+    for note in &notes {
+        eprintln!("note: {note}");
+    }
     Ok(scenario)
 }
 

@@ -69,7 +69,9 @@ pub fn items(trials: &[Trial], has_expectations: bool) -> Vec<AdviceItem> {
         };
         let mut details =
             vec![format!("Helps: {}.{verdict}", listed(&trial.gains)), format!("Price: {}.", listed(&trial.prices))];
-        details.extend((!trial.is_repeated).then(|| "This may be chance: no further seed showed the harm.".into()));
+        if !trial.is_repeated {
+            details.push("This may be chance: no further seed showed the harm.".into());
+        }
         let seeds =
             format!("{} {}", plural(trial.seeds.len(), "seed", "seeds"), comma_list(&trial.seeds).replace(',', ", "));
         AdviceItem { heading: format!("With {} ({seeds}):", trial.change), details }

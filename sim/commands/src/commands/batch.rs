@@ -201,14 +201,18 @@ impl BatchArgs {
             (count < required && spec.deadline.is_some())
                 .then(|| format!("the time limit expired after {count} of {required} runs")),
         );
-        report.problems.extend(misses_coverage.then(|| "the search missed a coverage point".into()));
+        if misses_coverage {
+            report.problems.push("the search missed a coverage point".into());
+        }
         let is_inconclusive =
             |run: &&FinishedRun<'_>| run.done.outcome.service.as_ref().is_some_and(|it| it.inconclusive.is_some());
         let inconclusive = report.runs.iter().find(is_inconclusive).map(FinishedRun::describe);
         report.problems.extend(inconclusive.as_ref().map(|run| format!("{run} is inconclusive: no fault has fired")));
         files.write(&report)?;
         self.print(&report, coverage.as_ref(), growth.as_ref())?;
-        report.problems.iter().for_each(|problem| self.print_status(problem));
+        for problem in &report.problems {
+            self.print_status(problem);
+        }
         Ok(match exit_code(&report.runs) {
             0 if count < required || inconclusive.is_some() => EXIT_TOO_FEW_RUNS,
             0 if misses_coverage => EXIT_COVERAGE_MISSED,
@@ -258,14 +262,17 @@ impl BatchArgs {
             return output::print_json(&document);
         }
         if self.hashes {
-            hashes.for_each(|(token, hash)| println!("{token}  {hash}"));
+            for (token, hash) in hashes {
+                println!("{token}  {hash}");
+            }
         }
         print!("{}", report.text());
-        growth
-            .map(coverage::growth_text)
-            .into_iter()
-            .chain(coverage.map(coverage::points_text))
-            .for_each(|text| print!("{text}"));
+        if let Some(growth) = growth {
+            print!("{}", coverage::growth_text(growth));
+        }
+        if let Some(coverage) = coverage {
+            print!("{}", coverage::points_text(coverage));
+        }
         Ok(())
     }
 
@@ -306,9 +313,13 @@ impl BatchArgs {
             self.print_status("     two further runs were identical: the difference is intermittent");
             return Ok(());
         };
-        difference.before.iter().for_each(|line| self.print_status(&format!("       {line}")));
+        for line in &difference.before {
+            self.print_status(&format!("       {line}"));
+        }
         for (side, lines) in ["run 1", "run 2"].iter().zip(&difference.after) {
-            lines.iter().for_each(|line| self.print_status(&format!("{side:>5}  {line}")));
+            for line in lines {
+                self.print_status(&format!("{side:>5}  {line}"));
+            }
         }
         Ok(())
     }

@@ -294,9 +294,13 @@ impl<'a> BatchReport<'a> {
             }
             let mut steps = SortedMap::<_, Vec<_>>::new();
             for run in runs {
-                run.done.outcome.omitted_steps.iter().for_each(|step| steps.entry(step).or_default().push(run));
+                for step in &run.done.outcome.omitted_steps {
+                    steps.entry(step).or_default().push(run);
+                }
             }
-            steps.values_mut().for_each(|runs| runs.dedup_by_key(|run| run.done.job.seed));
+            for runs in steps.values_mut() {
+                runs.dedup_by_key(|run| run.done.job.seed);
+            }
             sentences.extend(steps.iter().map(|(step, runs)| format!("Omitted in {}: {step}.", describe_runs(runs))));
         }
         let mut withheld = SortedMap::<&str, u64>::new();
@@ -353,7 +357,9 @@ impl<'a> BatchReport<'a> {
     pub fn text(&self) -> String {
         let mut text = self.only_scenario().map_or(String::new(), |only| wrap(&only.scenario.title, "") + "\n");
         text += &self.table().text();
-        text.extend(self.is_aggregated().then(|| wrap(WORST_VALUES, "")));
+        if self.is_aggregated() {
+            text.push_str(&wrap(WORST_VALUES, ""));
+        }
         text.extend(self.assumptions().iter().map(|sentence| wrap(sentence, "")));
         for runs in self.failures() {
             text += &format!("\n{} {}\n", runs[0].status(), describe_runs(&runs));
@@ -372,7 +378,9 @@ impl<'a> BatchReport<'a> {
             text.extend(warnings.into_iter().map(|warning| wrap(&format!("Warning: {warning}."), "")));
         }
         let misses_outage = |done: &JobResult| done.outcome.missed.iter().any(|missed| missed.name.is_time());
-        text.extend((self.is_sweep() && self.count(misses_outage) > 0).then(|| wrap(OUTAGES_IN_SWEEP, "")));
+        if self.is_sweep() && self.count(misses_outage) > 0 {
+            text.push_str(&wrap(OUTAGES_IN_SWEEP, ""));
+        }
         text.extend(self.equal_variants().iter().chain(&self.omissions()).map(|sentence| wrap(sentence, "")));
         if !self.earlier_folders.is_empty() {
             let paths = listed(self.earlier_folders.iter().map(|path| path.display().to_string()).collect());
@@ -406,13 +414,17 @@ impl<'a> BatchReport<'a> {
         text.extend(self.only_scenario().map(|only| escape_markdown(&only.scenario.title) + "\n\n"));
         text.extend(self.problems.iter().map(|problem| format!("**FAIL:** {}\n\n", escape_markdown(problem))));
         text += &(self.table().markdown() + "\n");
-        text.extend(self.is_aggregated().then(|| format!("{WORST_VALUES}\n\n")));
+        if self.is_aggregated() {
+            text.push_str(&format!("{WORST_VALUES}\n\n"));
+        }
         for runs in self.failures() {
             text += &format!("#### {} {}\n\n", runs[0].status(), escape_markdown(&describe_runs(&runs)));
             text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
             text.extend(runs[0].advice().iter().map(|item| item.markdown() + "\n"));
             let of_service = results::service_explanation(runs[0].done.outcome.service.as_ref(), "    ");
-            text.extend((!of_service.is_empty()).then(|| of_service + "\n"));
+            if !of_service.is_empty() {
+                text.push_str(&(of_service + "\n"));
+            }
             text.extend(runs[0].replay_command().map(|command| format!("Replay: `{command}`\n\n")));
         }
         let sentences = [self.assumptions(), self.equal_variants(), self.omissions()].concat();

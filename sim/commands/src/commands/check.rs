@@ -131,10 +131,14 @@ impl CheckArgs {
         if self.seeds > 1 {
             assumptions.push(("seeds", format!("each value is the worst of {} runs", self.seeds)));
         }
-        assumptions.iter().for_each(|(label, text)| self.print(&format!("{label:<8} {text}\n")));
+        for (label, text) in &assumptions {
+            self.print(&format!("{label:<8} {text}\n"));
+        }
         let seeds: Vec<u64> = (1..=self.seeds).collect();
         let rows = self.execute(failures, &seeds)?;
-        report::footnotes(&rows).iter().for_each(|line| self.print(&results::wrap(line, "")));
+        for line in report::footnotes(&rows).iter() {
+            self.print(&results::wrap(line, ""));
+        }
         for row in &rows {
             row.keep_failed_scenario().map_err(cli_error)?;
         }
@@ -145,7 +149,9 @@ impl CheckArgs {
         let further = advice::try_changes(&cross_checks, super::parallel(self.jobs))?;
         let best = Vec::from_iter(changes.iter().map(|it| BestChange::of(it, &rows, [&trials, &further])));
         self.print(&report::best_text(&best));
-        saved.iter().for_each(|sentence| self.print(&format!("\n{sentence}\n")));
+        if let Some(sentence) = &saved {
+            self.print(&format!("\n{sentence}\n"));
+        }
         let report = CheckReport { assumptions: &assumptions, rows: &rows, trials: &trials, best };
         if self.output == OutputFormat::Json {
             output::print_json(&report.document(&ignored.notes(true)))?;
@@ -181,10 +187,16 @@ impl CheckArgs {
     /// Tries the changes that may help in each failure, and prints its explanation with those that did.
     fn try_changes(&self, rows: &[CheckedFailure]) -> Result<Vec<Vec<Trial>>, CliError> {
         let mut cases = Vec::from_iter(rows.iter().map(CheckedFailure::advice_case));
-        cases.iter_mut().filter(|_| self.no_advice).for_each(|case| case.changes.clear());
+        if self.no_advice {
+            for case in &mut cases {
+                case.changes.clear();
+            }
+        }
         let trials = advice::try_changes(&cases, super::parallel(self.jobs))?;
         let sections = trials.iter().enumerate().filter_map(|(index, trials)| FailureSection::of(rows, index, trials));
-        sections.for_each(|section| self.print(&section.text()));
+        for section in sections {
+            self.print(&section.text());
+        }
         Ok(trials)
     }
 

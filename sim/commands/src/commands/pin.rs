@@ -84,7 +84,9 @@ impl PinArgs {
         }
         let saved = block_on_real(run.save(&scenario, &path, &format!("# Pinned from {}.\n", run.describe())))?;
         println!("saved {}", path.display());
-        saved.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        for warning in &saved.warnings {
+            eprintln!("warning: {warning}");
+        }
         if saved.has_changed {
             let runner = ScenarioRunner { parallel: 1, mutant: None };
             outcome = block_on_real(runner.run(&[saved.scenario], &|_| {})).map_err(cli_error)?.remove(0);

@@ -141,7 +141,9 @@ fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
     if run.is_edited {
         eprintln!("warning: {} was edited after the run: it may differ", file.display());
     }
-    (run.source, run.variant.name, run.recorded_hash) = (summary.source, summary.variant, Some(summary.hash));
+    run.source = summary.source;
+    run.variant.name = summary.variant;
+    run.recorded_hash = Some(summary.hash);
     run.recorded_failure = summary.failure;
     Ok((run, summary.code_version))
 }
@@ -212,12 +214,18 @@ impl ReplayArgs {
         };
         drop(progress);
         let trace = outcome.kept.iter().filter_map(|line| on_timeline_clock(line, outcome.setup_seconds, self.at));
-        trace.for_each(|line| println!("{line}"));
+        for line in trace {
+            println!("{line}");
+        }
         let summary = RunSummary { source: run.source.clone(), ..RunSummary::of(&run.job, &run.variant, &outcome) };
         println!("{}\n", results::heading(&summary));
-        outcome.event_log.iter().for_each(|line| println!("{line}"));
+        for line in &outcome.event_log {
+            println!("{line}");
+        }
         print!("\n{}", results::single_run(&summary));
-        outcome.omitted_steps.iter().for_each(|step| print!("{}", results::wrap(&format!("omitted: {step}"), "")));
+        for step in &outcome.omitted_steps {
+            print!("{}", results::wrap(&format!("omitted: {step}"), ""));
+        }
         let other_hash = run.recorded_hash.as_ref().filter(|hash| **hash != outcome.hash);
         let comparison = match other_hash {
             Some(other) if run.has_changed => format!(": differs from the recorded run ({other})"),

@@ -125,11 +125,15 @@ impl ScoreArgs {
         if !rows.is_empty() {
             println!("{}", output::table(&["MUTANT", "CAUGHT BY", "CPU SECONDS", "RUNS SURVIVED", "WHERE"], &rows));
         }
-        bugs.for_each(|(name, token)| println!("found {name} without a mutant: gregor sim replay {token}"));
+        for (name, token) in bugs {
+            println!("found {name} without a mutant: gregor sim replay {token}");
+        }
         if board.deaths > 0 {
             println!("the processes of {} runs died or looped, which catches nothing", board.deaths);
         }
-        marks.iter().for_each(|(seconds, caught)| println!("within {seconds:>5.0} CPU seconds: {caught}"));
+        for (seconds, caught) in &marks {
+            println!("within {seconds:>5.0} CPU seconds: {caught}");
+        }
         println!("caught {caught} of {total} mutants in {runs} runs and {seconds:.0} CPU seconds");
         Ok(())
     }

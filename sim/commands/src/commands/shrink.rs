@@ -92,7 +92,11 @@ impl ShrinkArgs {
         let best = folder::with_run(saving::allowing_a_fix(shrinker.best.clone()), job);
         let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
         let saved = run.save(&minimized, &self.out, "").await?;
-        progress.suspend(|| saved.warnings.iter().for_each(|warning| eprintln!("warning: {warning}")));
+        progress.suspend(|| {
+            for warning in &saved.warnings {
+                eprintln!("warning: {warning}");
+            }
+        });
         progress.set("confirming the result");
         let reruns = search.runner.run(&vec![saved.scenario; CONFIRMATION_RUNS], &|_| {}).await.map_err(cli_error)?;
         let reproduced = reruns.iter().filter(|outcome| search.has_same_failure(outcome)).count();

@@ -155,7 +155,9 @@ impl SimRunArgs {
         let total = Some(jobs.len() + with_services.len());
         let problems = self.check_pins(scenarios)?;
         if self.pins_only {
-            problems.iter().for_each(|problem| self.batch.print_status(problem));
+            for problem in &problems {
+                self.batch.print_status(problem);
+            }
             return Ok(u8::from(!problems.is_empty()));
         }
         let spec = BatchSpec {
@@ -277,7 +279,9 @@ impl SweepArgs {
         let note = "a sweep does not use the scenario's own timeline or seeds: each seed gives other random faults";
         let is_searched = |one: &SelectedScenario| one.scenario.service().is_some() && one.scenario.timeline.is_empty();
         let mut notes = selection.notes(self.batch.verbose);
-        notes.extend((!selection.scenarios.iter().all(is_searched)).then(|| note.into()));
+        if !selection.scenarios.iter().all(is_searched) {
+            notes.push(note.into());
+        }
         eprint!("{}", results::notes(&notes));
         Ok(selection)
     }

@@ -25,7 +25,8 @@ impl Shared {
         }
         if is_share && self.service.committed_offsets {
             let why = "it joins a share group, which has no committed offsets: remove --committed-offsets";
-            return self.update(|state| state.give_up(why.into()));
+            self.update(|state| state.give_up(why.into()));
+            return;
         }
         let _turn = self.first_commit.lock().await;
         for group in groups {

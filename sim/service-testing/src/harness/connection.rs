@@ -142,7 +142,9 @@ impl ServiceConnection {
             shared.update(|state| {
                 if state.journal.is_alive(key.process) {
                     let exchange = key.entry.and_then(|entry| state.journal.exchange_mut(entry));
-                    key.counts_as().for_each(|api| state.traffic.add(direction, api, instance, exchange.as_deref()));
+                    for api in key.counts_as() {
+                        state.traffic.add(direction, api, instance, exchange.as_deref());
+                    }
                 }
             });
             if gate.is_some() {
@@ -243,7 +245,8 @@ impl Interceptor for ServiceConnection {
             let error = response_errors(head, &frame).first().copied();
             self.shared.update(|state| {
                 let Some(exchange) = state.journal.exchange_mut(entry) else { return };
-                (exchange.stage, exchange.error) = (ExchangeStage::Delivered, error);
+                exchange.stage = ExchangeStage::Delivered;
+                exchange.error = error;
                 match exchange.kind {
                     ExchangeKind::Incidental => return,
                     ExchangeKind::Read if error.is_none() || !exchange.is_hit => {

@@ -115,7 +115,9 @@ impl State {
     /// Keeps a request, and those like it, from an error that could not be made true. Its step has then not happened.
     pub(super) fn disarm(&mut self, request: &MessageKey) {
         let unmet = self.armed.iter_mut().filter(|it| it.hit.is_none() && it.filter.matches(request));
-        unmet.for_each(|armed| armed.filter.instance = Some(TOOLS));
+        for armed in unmet {
+            armed.filter.instance = Some(TOOLS);
+        }
     }
 
     /// Returns the effect of the first armed fault that has one on a message.
@@ -135,13 +137,17 @@ impl State {
         if let Effect::Error(Rejection { code, .. }) = &armed.effect {
             effect = format!("gets {}", code.name());
             let is_permanent = !code.is_retriable() && ErrorClaim::of(*code) != ErrorClaim::MemberRemoved;
-            self.may_stop.extend((is_permanent || !armed.lasts.is_zero()).then_some(message.process));
+            if is_permanent || !armed.lasts.is_zero() {
+                self.may_stop.insert(message.process);
+            }
         }
         if armed.hit.replace((process, first, at)).is_none() {
             self.journal.hit(at, process, (message.api, message.entry), effect);
             self.journal.outage_ends_at = self.journal.outage_ends_at.max(at + armed.lasts);
         }
-        message.entry.and_then(|entry| self.journal.exchange_mut(entry)).into_iter().for_each(|it| it.is_hit = true);
+        if let Some(exchange) = message.entry.and_then(|entry| self.journal.exchange_mut(entry)) {
+            exchange.is_hit = true;
+        }
         self.journal.progress(at);
         Some(armed.effect.clone())
     }
@@ -221,7 +227,8 @@ impl Shared {
                 (ProcessSignal::Stop, format!("pause service {instance}"))
             }
             ProcessEffect::Restarted => {
-                (own.stopped_by, own.has_been_stopped) = (fault, true);
+                own.stopped_by = fault;
+                own.has_been_stopped = true;
                 own.actions.push_back(InstanceAction::Terminated);
                 (ProcessSignal::Terminate, format!("send SIGTERM to service {instance}"))
             }
@@ -230,7 +237,9 @@ impl Shared {
                 if is_for_good && state.journal.instances.values().filter(|status| !status.is_finished).count() == 1 {
                     return Err("no other instance is left");
                 }
-                (own.stopped_by, own.has_been_stopped, own.paused_by) = (fault, true, None);
+                own.stopped_by = fault;
+                own.has_been_stopped = true;
+                own.paused_by = None;
                 state.sever(instance);
                 state.journal.instance(instance).is_finished = is_for_good;
                 (ProcessSignal::Kill, format!("kill service {instance}{}", if is_for_good { " for good" } else { "" }))
@@ -257,7 +266,9 @@ impl Shared {
     }
 
     pub(super) fn end_fault(&self, state: &mut State, fault: usize) {
-        state.holds.iter_mut().filter(|hold| hold.fault == fault).for_each(|hold| hold.has_ended = true);
+        for hold in state.holds.iter_mut().filter(|hold| hold.fault == fault) {
+            hold.has_ended = true;
+        }
         for (instance, own) in state.instances.iter_mut().enumerate() {
             own.stopped_by.take_if(|id| *id == fault);
             if own.paused_by.take_if(|id| *id == fault).is_some() {

@@ -76,9 +76,16 @@ pub async fn run(shared: Arc<Shared>, load: Workload, records: Vec<InputRecord>)
         }
         let written = match write(&shared, &producer, batch).await {
             Ok(written) => written,
-            Err(why) => return shared.update(|state| state.give_up(why)),
+            Err(why) => {
+                shared.update(|state| state.give_up(why));
+                return;
+            }
         };
-        shared.update(|state| written.iter().cloned().for_each(|input| state.journal.write(input)));
+        shared.update(|state| {
+            for input in written.iter().cloned() {
+                state.journal.write(input);
+            }
+        });
         if load.lockstep { await_service(&shared, &written).await } else { time::sleep(PACE).await }
     }
     std::future::pending().await

@@ -152,9 +152,13 @@ async fn expire(shared: &Shared, instance: usize, cluster: &Cluster, is_dead: bo
     let note = |text: &str| shared.update(|state| state.journal.note(now(), format!("{text} of service {instance}")));
     while time::now() < deadline {
         let aborted = Box::pin(abort_transactions(&admin, &ids)).await;
-        aborted.iter().filter(|is_any| **is_any).for_each(|_| note("aborts the open transaction"));
+        if matches!(aborted, Ok(true)) {
+            note("aborts the open transaction");
+        }
         let removed = Box::pin(remove_members(cluster, &admin, &members)).await;
-        removed.iter().filter(|is_any| **is_any).for_each(|_| note("expires the session"));
+        if matches!(removed, Ok(true)) {
+            note("expires the session");
+        }
         let is_resumed = !is_dead && shared.state.lock().instances[instance].paused_by.is_none();
         if (aborted.is_ok() && removed.is_ok()) || is_resumed {
             return;
@@ -190,7 +194,9 @@ pub async fn make_true(shared: &Shared, claim: ErrorClaim, request: &MessageKey)
 async fn abort_transactions(admin: &Admin, ids: &SortedSet<String>) -> Result<bool, ClientError> {
     let mut open = SortedSet::new();
     for (id, described) in admin.describe_transactions(ids).await {
-        open.extend((described?.state == ONGOING).then_some(id));
+        if described?.state == ONGOING {
+            open.insert(id);
+        }
     }
     admin.fence_producers(&open).await.into_values().try_for_each(|result| result.map(drop))?;
     Ok(!open.is_empty())

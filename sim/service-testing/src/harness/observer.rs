@@ -182,7 +182,8 @@ impl Shared {
         let oldest = requests.iter().find(|(_, request)| request.strong_count() > 0);
         if oldest.is_some_and(|(sent_at, _)| now() >= *sent_at + oracle::OVERDUE_AFTER) {
             // The service is not quiet: it does more once the request has timed out.
-            (journal.had_overdue_request, journal.active_at) = (true, now());
+            journal.had_overdue_request = true;
+            journal.active_at = now();
         }
         oracle::stall_timeout(&self.scenario, journal)
     }

@@ -82,7 +82,10 @@ impl Shared {
         if !self.service.effects.is_empty() {
             match self.run_tool("effects", &self.service.effects, String::new()).await {
                 Ok(lines) => observation.outputs.extend(lines.lines().map(|line| self.effect(line))),
-                Err(failure) => (observation.tool_failure, observation.are_effects_unknown) = (Some(failure), true),
+                Err(failure) => {
+                    observation.tool_failure = Some(failure);
+                    observation.are_effects_unknown = true;
+                }
             }
         }
         if !self.service.check.is_empty() && observation.tool_failure.is_none() {

@@ -190,7 +190,9 @@ impl Traffic {
         if api.key == api::OFFSET_FETCH {
             for (topic, indexes) in &subjects.topics {
                 for tp in indexes.iter().map(|index| PartitionName::new(topic, PartitionIndex(*index))) {
-                    subjects.groups.iter().for_each(|group| journal.use_group(process, group, &tp));
+                    for group in &subjects.groups {
+                        journal.use_group(process, group, &tp);
+                    }
                 }
             }
         }
@@ -278,7 +280,9 @@ impl Traffic {
                     ids.extend(journal.ids_in(&contents, value.as_deref()));
                 }
             }
-            parts.extend((!ids.is_empty()).then_some(Part { sequence, ..Part::new(tp, ids, count) }));
+            if !ids.is_empty() {
+                parts.push(Part { sequence, ..Part::new(tp, ids, count) });
+            }
         }
         // A status record may repeat an id for ever.
         let is_work = journal.produce(request.at, &parts)
@@ -314,7 +318,8 @@ impl Traffic {
             (api::FETCH, _) => note.entry = add_read(journal, response, read_fetch(note, response)),
             (api::SHARE_FETCH | api::SHARE_ACKNOWLEDGE, _) => {
                 if let Some(exchange) = note.entry.and_then(|entry| journal.exchange_mut(entry)) {
-                    (exchange.stage, exchange.error) = (ExchangeStage::Answered, error);
+                    exchange.stage = ExchangeStage::Answered;
+                    exchange.error = error;
                     shares::read_results(exchange, response);
                 }
                 if api.key == api::SHARE_FETCH {
@@ -333,7 +338,8 @@ impl Traffic {
             _ => {}
         }
         let Some(exchange) = note.entry.and_then(|entry| journal.exchange_mut(entry)) else { return };
-        (exchange.stage, exchange.error) = (ExchangeStage::Answered, error);
+        exchange.stage = ExchangeStage::Answered;
+        exchange.error = error;
         for (tp, partition) in response.partitions() {
             let code = number(partition, &["error_code"]).map(|code| ErrorCode::from_wire(code as i16));
             for part in exchange.parts.iter_mut().filter(|part| part.tp == tp) {
@@ -347,14 +353,17 @@ impl Traffic {
         let committed: Vec<(String, Part)> = match (exchange.kind, &note.transactional_id) {
             (ExchangeKind::Offsets { .. }, None) => accepted,
             (ExchangeKind::Offsets { .. }, Some(id)) => {
-                return self.open_transactions.entry(id.clone()).or_default().extend(accepted);
+                self.open_transactions.entry(id.clone()).or_default().extend(accepted);
+                return;
             }
             (ExchangeKind::End { commits }, Some(id)) if error.is_none() => {
                 self.open_transactions.remove(id).filter(|_| commits).unwrap_or_default()
             }
             _ => return,
         };
-        committed.iter().for_each(|(group, part)| journal.commit(at, process, group, part));
+        for (group, part) in &committed {
+            journal.commit(at, process, group, part);
+        }
     }
 }
 

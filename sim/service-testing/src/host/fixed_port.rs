@@ -84,7 +84,8 @@ fn inodes(tables: &str, (local, remote): (u16, u16)) -> impl Iterator<Item = &st
 pub async fn watch_output(sockets: Arc<Sockets>, processes: Arc<Processes>) {
     while !sockets.has_served_instance.load(Relaxed) {
         if let Some(obstacle) = processes.latest_output().find_map(|text| Obstacle::in_output(&text)) {
-            return sockets.report(HostEvent::Obstacle(obstacle));
+            sockets.report(HostEvent::Obstacle(obstacle));
+            return;
         }
         time::sleep(WATCH_INTERVAL).await;
     }

@@ -214,7 +214,9 @@ impl Processes {
         let name = words.join(" ");
         task::spawn_detached_thread("tool-exit", move || {
             let exit = await_exit(&child);
-            [&stdout, &stderr].into_iter().for_each(OutputTail::await_end);
+            for tail in [&stdout, &stderr] {
+                tail.await_end();
+            }
             this.report(match stdout.is_full() {
                 true => {
                     HostEvent::Failed(format!("'{name}' has printed {} MiB: let it print less", OUTPUT_BYTES_MAX >> 20))

@@ -48,7 +48,9 @@ impl Journal {
 
     /// Records that a share group has finished the records of a partition below `offset`.
     pub fn finish_below(&mut self, at: Duration, group: &str, tp: &PartitionName, offset: i64) {
-        self.relays.get_mut(tp).into_iter().for_each(|finished| *finished = offset);
+        if let Some(finished) = self.relays.get_mut(tp) {
+            *finished = offset;
+        }
         let user = self.partitions.get(tp).and_then(|partition| partition.groups.get(group)).map(|(_, user)| *user);
         if let Some(user) = user {
             self.commit(at, user, group, &Part::new(tp.clone(), Vec::new(), offset));

@@ -80,7 +80,8 @@ impl SearchedRun {
         };
         let has_misfired = inconclusive.is_some() && outcome.failure.is_some();
         if let Some((why, summary)) = inconclusive.as_ref().zip(outcome.service.as_mut()) {
-            (outcome.failure, summary.inconclusive) = (None, Some(why.clone()));
+            outcome.failure = None;
+            summary.inconclusive = Some(why.clone());
         }
         let name = plan.map_or("no fault", |plan| &plan.name).to_owned();
         let kind = plan.and_then(|plan| plan.kind.clone());
@@ -121,10 +122,9 @@ pub(super) fn blame_difference(outcome: &mut RunOutcome, scenario: &Scenario) {
     match difference.filter(|_| outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Service)) {
         Some(what) => {
             outcome.failure = Some(unusable(what));
-            outcome
-                .service
-                .iter_mut()
-                .for_each(|summary| summary.explanation.retain(|it| it.heading.to_lowercase().contains("output")));
+            if let Some(summary) = &mut outcome.service {
+                summary.explanation.retain(|it| it.heading.to_lowercase().contains("output"));
+            }
         }
         None => blame_baseline(outcome),
     }
@@ -241,7 +241,8 @@ impl ServiceSearchReport {
         let mut stages = SortedMap::new();
         for (kind, (stage, _)) in self.kinds.iter().filter(|(kind, _)| !self.lacks_request(kind)) {
             let counts = stages.entry(*stage).or_insert(StageCoverage { tried: 0, planned: 0 });
-            (counts.tried, counts.planned) = (counts.tried + usize::from(self.has_fired(kind)), counts.planned + 1);
+            counts.tried += usize::from(self.has_fired(kind));
+            counts.planned += 1;
         }
         stages
     }

@@ -195,7 +195,9 @@ fn edit_last_batch(history: &mut History, is_match: impl Fn(&GroupRecord) -> boo
     });
     let records = found.expect("the history has a matching batch");
     let mut changed = records.to_vec();
-    changed.iter_mut().filter(|record| is_match(record)).for_each(change);
+    for record in changed.iter_mut().filter(|record| is_match(record)) {
+        change(record);
+    }
     *records = changed.into();
 }
 
@@ -206,7 +208,9 @@ fn overlap_assignments(history: &mut History) {
         for record in &mut changed {
             if let GroupRecord::CurrentAssignment { value: Some(value), .. } = record {
                 let all = [0, 1].map(protocol::ids::PartitionIndex);
-                value.assigned.values_mut().for_each(|some| some.extend(all));
+                for some in value.assigned.values_mut() {
+                    some.extend(all);
+                }
             }
         }
         *records = changed.into();

@@ -124,7 +124,9 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         }
     }
     if scenario.first_group().is_some() {
-        GROUP_LIMITS.into_iter().for_each(|(name, value)| scenario.cluster.properties.set(name, value));
+        for (name, value) in GROUP_LIMITS {
+            scenario.cluster.properties.set(name, value);
+        }
     }
 }
 

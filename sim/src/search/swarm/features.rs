@@ -117,7 +117,9 @@ fn lasting_faults(_: &KeyedRng, scenario: &mut Scenario) {
     scenario.cluster.combined &= scenario.cluster.brokers >= 3;
     // With the default, the run would spend 30 seconds on a fetch from a silent broker.
     let consumers = scenario.workloads.iter_mut().filter(|load| matches!(load.kind, Consume | Group | Share));
-    consumers.for_each(|load| load.properties.set("request.timeout.ms", 4_000));
+    for load in consumers {
+        load.properties.set("request.timeout.ms", 4_000);
+    }
 }
 
 /// Makes most of the network's delay a constant of each link, so that the same node always responds first.
@@ -148,7 +150,8 @@ fn raw(draws: &KeyedRng, scenario: &mut Scenario) {
 fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
     scenario.topics[0].partitions = draws.between("partitions", 0, 1, 6) as i32;
     let members = add_client(scenario, Group, topic);
-    (members.clients, members.churn) = (draws.between("members", 0, 1, 4) as i32, true);
+    members.clients = draws.between("members", 0, 1, 4) as i32;
+    members.churn = true;
     members.pattern = draws.chance("pattern", 0, 25).then(|| format!("{}.*", &topic[..topic.len() / 2]));
     if draws.chance("at-most-once", 0, 20) {
         members.delivers = DeliverySemantics::AtMostOnce;
@@ -156,7 +159,9 @@ fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
     draw_rebalance_protocol(draws, members);
     let mut statics = Workload { clients: 2, ..members.clone() };
     statics.properties.set("group.instance.id", "instance");
-    scenario.workloads.extend(draws.chance("static", 0, 30).then_some(statics));
+    if draws.chance("static", 0, 30) {
+        scenario.workloads.push(statics);
+    }
 }
 
 /// Adds a topic that is deleted and created again, and clients that outlive it.
@@ -174,14 +179,17 @@ fn recreate(draws: &KeyedRng, scenario: &mut Scenario) {
 
 fn commit(draws: &KeyedRng, scenario: &mut Scenario) {
     let clients = add_client(scenario, Commit, ORDERS);
-    (clients.clients, clients.rate_per_s) = (draws.log_between("clients", 0, 1, 12) as i32, 2);
+    clients.clients = draws.log_between("clients", 0, 1, 12) as i32;
+    clients.rate_per_s = 2;
 }
 
 /// Compacts the first topic, or the one that only transactions write. Its tombstones and markers may expire within a
 /// second, unless a producer without idempotence hides which record of a key is the last.
 fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
     let keys = draws.log_between("keys", 0, 2, 6 * records_per_s(scenario)) as u32;
-    scenario.workloads.iter_mut().for_each(|workload| workload.keys = Some(keys));
+    for workload in &mut scenario.workloads {
+        workload.keys = Some(keys);
+    }
     let is_weak = scenario.workloads.iter().any(|load| load.properties.contains_key("enable.idempotence"));
     let (least, most) = if is_weak { (15_000, 60_000) } else { (50, 10_000) };
     let of_transactions = scenario.topics.iter().position(|topic| topic.name == transactions::PAYMENTS);
@@ -251,7 +259,8 @@ fn secured(draws: &KeyedRng, scenario: &mut Scenario) {
         ..scenario.workloads[0].clone()
     });
     let tenants = add_client(scenario, Tenant, SHARED);
-    (tenants.clients, tenants.rate_per_s) = (3, 2 * tenants.rate_per_s);
+    tenants.clients = 3;
+    tenants.rate_per_s *= 2;
     add_client(scenario, Acls, SHARED).rate_per_s = 1;
     if draws.chance("quotas", 0, 40) {
         add_client(scenario, Quotas, SHARED).rate_per_s = records_per_s(scenario) as u32;
@@ -260,7 +269,9 @@ fn secured(draws: &KeyedRng, scenario: &mut Scenario) {
 
 /// Lets the topics inherit `min.insync.replicas` from nodes that disagree, as during a rolling change.
 fn inherited_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
-    scenario.topics.iter_mut().for_each(|topic| topic.min_insync_replicas = None);
+    for topic in &mut scenario.topics {
+        topic.min_insync_replicas = None;
+    }
     for id in scenario.cluster.nodes() {
         let properties = scenario.cluster.node_properties.entry(id.to_string()).or_default();
         properties.set("min.insync.replicas", draws.between("value", id as u64, 1, 2));

@@ -53,7 +53,8 @@ fn add_group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
     let is_second = scenario.has_share_groups();
     let reads_committed = scenario.has_transactions() && draws.chance("read-committed", 0, 75);
     let members = add_client(scenario, WorkloadKind::Share, topic);
-    (members.clients, members.churn) = (draws.between("members", 0, 1, 3) as i32, draws.chance("churn", 0, 75));
+    members.clients = draws.between("members", 0, 1, 3) as i32;
+    members.churn = draws.chance("churn", 0, 75);
     if is_second {
         members.properties.set("group.id", "others");
     }

@@ -65,7 +65,8 @@ fn add_transact(draws: &KeyedRng, scenario: &mut Scenario) {
     writers.transactions.topics.extend(recreated.filter(|_| draws.chance("writes-recreated", 0, 50)));
     if draws.chance("shares-id", 0, 30) {
         let rivals = add_writers(&draws.fork("rivals", 0), scenario, Transact, PAYMENTS);
-        (rivals.clients, rivals.transactions.shares_id) = (2, true);
+        rivals.clients = 2;
+        rivals.transactions.shares_id = true;
     }
 }
 

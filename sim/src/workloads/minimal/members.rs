@@ -66,7 +66,9 @@ impl ConsumerMember {
             Some((id, _)) if is_current && one_in(LEAVES_EVERY) => (id, -1),
             Some(sent) => sent,
             None => {
-                (self.joins, self.owned, self.revokes) = (self.joins + 1, Vec::new(), !one_in(3));
+                self.joins += 1;
+                self.owned = Vec::new();
+                self.revokes = !one_in(3);
                 (format!("minimal-{}-{}", self.process, self.joins).into(), 0)
             }
         };

@@ -130,7 +130,10 @@ impl Tenant {
         let mut request = FetchRequest::default().with_max_wait_ms(WAIT_MS).with_min_bytes(pick(&[1, 1, 1 << 16]));
         let is_follower = *sent.api == FOLLOWER_FETCH;
         match self.session_id.take() {
-            Some(id) => (request.session_id, request.session_epoch) = (id, 1),
+            Some(id) => {
+                request.session_id = id;
+                request.session_epoch = 1;
+            }
             None => request.topics.push(topic),
         }
         if is_follower && sent.version >= REPLICA_STATE_SINCE {

@@ -17,9 +17,13 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
         return Err("it needs a broker and dedicated controllers");
     }
     let links: Vec<_> = controllers.into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
-    links.iter().for_each(|(from, to)| cluster.delay_link(*from, *to, Strength::Add(delay_ms)));
+    for (from, to) in &links {
+        cluster.delay_link(*from, *to, Strength::Add(delay_ms));
+    }
     let fault = Fault::on_node(node, format!("{delay_ms} ms between {node} and the controllers"));
     Ok(fault.healed_by(move |cluster| {
-        links.iter().for_each(|(from, to)| cluster.delay_link(*from, *to, Strength::Remove(delay_ms)));
+        for (from, to) in &links {
+            cluster.delay_link(*from, *to, Strength::Remove(delay_ms));
+        }
     }))
 }

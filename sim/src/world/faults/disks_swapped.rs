@@ -55,6 +55,8 @@ fn end(cluster: &mut SimCluster, both: [i32; 2], ticks: &mut u32) -> EndResult {
         cluster.crash(*id, false);
     }
     cluster.swap_disks(both[0], both[1]);
-    both.iter().for_each(|id| cluster.start(*id));
+    for id in &both {
+        cluster.start(*id);
+    }
     if *ticks == 1 { EndResult::Pending } else { EndResult::Done }
 }

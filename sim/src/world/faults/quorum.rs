@@ -77,7 +77,9 @@ fn restore(cluster: &mut SimCluster, _target: FaultTarget<'_>) -> BeginResult {
             return EndResult::Pending;
         }
         cluster.restore_quorum(backup.take().expect("a fault ends once"));
-        voters.into_iter().for_each(|id| cluster.start(id));
+        for id in voters {
+            cluster.start(id);
+        }
         EndResult::Done
     }))
 }

@@ -12,5 +12,9 @@ pub fn begin(cluster: &SimCluster, step: usize) -> BeginResult {
     let started = cluster.external.as_ref().ok_or("there is no service")?.begin_fault(step)?;
     let impairs = Impairment::Nodes(Vec::from_iter(started.client.map(|client| FIRST_CLIENT + client)));
     let fault = Fault::new(impairs, started.description.clone());
-    Ok(fault.healed_by(move |cluster| cluster.external.iter().for_each(|service| service.end_fault(&started))))
+    Ok(fault.healed_by(move |cluster| {
+        if let Some(service) = &cluster.external {
+            service.end_fault(&started);
+        }
+    }))
 }

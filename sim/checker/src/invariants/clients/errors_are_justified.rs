@@ -66,7 +66,11 @@ impl Check for ErrorsAreJustified {
             }
             let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
             match table::causes(code).iter().find(|cause| error.has(**cause)) {
-                Some(cause) => drop(error.exemption(*cause).map(|exemption| ledger.exemptions.grant(exemption))),
+                Some(cause) => {
+                    if let Some(exemption) = error.exemption(*cause) {
+                        ledger.exemptions.grant(exemption);
+                    }
+                }
                 None => return Err(format!("{exchange} got {code} for {entry}, which nothing justifies")),
             }
         }

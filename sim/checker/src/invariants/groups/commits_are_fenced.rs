@@ -81,7 +81,9 @@ impl Check for CommitsAreFenced {
                     return Err(format!("{member} committed in generation {sent_in}, but the group was in {current}"));
                 }
             }
-            MemberAction::Assigned { generation, .. } => drop(self.reached.insert(member.clone(), *generation)),
+            MemberAction::Assigned { generation, .. } => {
+                self.reached.insert(member.clone(), *generation);
+            }
             _ => {}
         }
         Ok(())

@@ -59,11 +59,19 @@ impl CoordinatorStateMatchesLog {
         let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
         for contents in ledger.contents().coordinator_log(broker, partition, end) {
             match contents {
-                Some(BatchContents::Plain(records)) => records.iter().for_each(|record| groups.load(record.clone())),
-                Some(BatchContents::Transactional(producer, records)) => {
-                    records.iter().for_each(|record| groups.load_transactional(*producer, record.clone()));
+                Some(BatchContents::Plain(records)) => {
+                    for record in records.iter() {
+                        groups.load(record.clone());
+                    }
                 }
-                Some(BatchContents::Marker(producer, result)) => drop(groups.end_transaction(*producer, *result)),
+                Some(BatchContents::Transactional(producer, records)) => {
+                    for record in records.iter() {
+                        groups.load_transactional(*producer, record.clone());
+                    }
+                }
+                Some(BatchContents::Marker(producer, result)) => {
+                    groups.end_transaction(*producer, *result);
+                }
                 None if self.failed.contains(&partition) && ledger.exemptions.grant(Exemption::UnreportedWrite) => {
                     return None;
                 }

@@ -280,7 +280,9 @@ impl GroupStateIsValid {
 impl Check for GroupStateIsValid {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
-            AnyEvent::Log(LogEvent::Failed { partition, .. }) => _ = self.failed.insert(*partition),
+            AnyEvent::Log(LogEvent::Failed { partition, .. }) => {
+                self.failed.insert(*partition);
+            }
             AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, .. }) => {
                 self.loaded_at.insert((observed.broker, *partition), ledger.now);
             }

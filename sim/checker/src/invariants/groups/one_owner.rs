@@ -100,7 +100,9 @@ impl Check for OneOwner {
             // A restarted static member gets its assignment back in the same generation (KIP-345).
             MemberAction::Ended => {
                 self.owned.remove(member);
-                self.owners.values_mut().for_each(|owners| owners.retain(|_, owner| owner != member));
+                for owners in self.owners.values_mut() {
+                    owners.retain(|_, owner| owner != member);
+                }
             }
             _ => {}
         }

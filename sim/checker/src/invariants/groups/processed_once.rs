@@ -45,7 +45,9 @@ impl ProcessedOnce {
             Some(&(last_reader, last_attempt, end)) if last_reader == reader && attempt < last_attempt => {
                 self.rewound.push((key, value.offset..end));
             }
-            _ => drop(self.latest.insert(key, (reader, attempt, value.offset))),
+            _ => {
+                self.latest.insert(key, (reader, attempt, value.offset));
+            }
         }
     }
 }

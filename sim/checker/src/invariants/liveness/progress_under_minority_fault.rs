@@ -76,8 +76,12 @@ impl ProgressUnderMinorityFault {
             } else {
                 ledger.availability().core_status(*tp, self.hosts[writer], now)
             } {
-                CoreStatus::Missing => drop(self.progress_at.insert(*flow, now)),
-                CoreStatus::CatchingUp => drop(self.catching_up_at.insert(*flow, now)),
+                CoreStatus::Missing => {
+                    self.progress_at.insert(*flow, now);
+                }
+                CoreStatus::CatchingUp => {
+                    self.catching_up_at.insert(*flow, now);
+                }
                 CoreStatus::Ready => {}
             }
             let since = self.progress_at.get(flow).copied().unwrap_or(SimTime::START).max(invoked);

@@ -52,7 +52,9 @@ impl CrashedReplicaIsIneligible {
     fn registered(&mut self, ledger: &Ledger, broker: BrokerId) {
         let Some(epoch) = ledger.metadata.image.broker(broker).map(|registration| registration.epoch) else { return };
         let exclusions = self.excluded.iter_mut().filter(|((_, excluded), _)| *excluded == broker);
-        exclusions.for_each(|(_, fetch_epoch)| *fetch_epoch = epoch);
+        for (_, fetch_epoch) in exclusions {
+            *fetch_epoch = epoch;
+        }
         if !self.crashed.remove(&broker) {
             return;
         }
@@ -119,7 +121,9 @@ impl Check for CrashedReplicaIsIneligible {
             {
                 self.crashed.insert(BrokerId(*broker));
             }
-            AnyEvent::Simulator(ClusterEvent::Stopped { broker }) => drop(self.opened.remove(&BrokerId(*broker))),
+            AnyEvent::Simulator(ClusterEvent::Stopped { broker }) => {
+                self.opened.remove(&BrokerId(*broker));
+            }
             AnyEvent::Log(LogEvent::Opened { .. } | LogEvent::Recovered { .. }) => {
                 self.opened.insert(observed.broker);
             }

@@ -43,7 +43,9 @@ impl Check for FollowerLogIsLeaderPrefix {
                         let leader_epoch = *leader_epoch;
                         self.following.insert(key, FollowerState { leader, leader_epoch, compared_to: Offset::ZERO });
                     }
-                    None => drop(self.following.remove(&key)),
+                    None => {
+                        self.following.remove(&key);
+                    }
                 }
                 Ok(())
             }

@@ -35,7 +35,9 @@ fn replay(appended: &Appended, batches: &[Batch]) -> Option<StoredShares> {
     let mut shard = ShareShard::default();
     for batch in batches {
         let records = appended.get(&(batch.leader_epoch, batch.base_offset))?;
-        records.iter().for_each(|record| shard.apply(batch.base_offset, record));
+        for record in records.iter() {
+            shard.apply(batch.base_offset, record);
+        }
     }
     Some(shard.stored())
 }

@@ -29,10 +29,18 @@ impl ActiveFaults {
             {
                 self.active.insert(*id, nodes.clone());
             }
-            ClusterEvent::FaultBegan { id, .. } => drop(self.active.insert(*id, Vec::new())),
-            ClusterEvent::FaultEnded { id, .. } if self.active.contains_key(id) => drop(self.active.remove(id)),
-            ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => drop(self.down.insert(*broker)),
-            ClusterEvent::Started { broker } | ClusterEvent::NodeLost { broker } => drop(self.down.remove(broker)),
+            ClusterEvent::FaultBegan { id, .. } => {
+                self.active.insert(*id, Vec::new());
+            }
+            ClusterEvent::FaultEnded { id, .. } if self.active.contains_key(id) => {
+                self.active.remove(id);
+            }
+            ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => {
+                self.down.insert(*broker);
+            }
+            ClusterEvent::Started { broker } | ClusterEvent::NodeLost { broker } => {
+                self.down.remove(broker);
+            }
             _ => return,
         }
         self.changed_at = at;

@@ -206,7 +206,10 @@ impl CompactionKeepsLatestValue {
         tag: RecordTag,
         is_read: bool,
     ) {
-        let Some((keyed, sent_at)) = self.keys.get(&tag).copied() else { return self.note_unkeyed(name, offset) };
+        let Some((keyed, sent_at)) = self.keys.get(&tag).copied() else {
+            self.note_unkeyed(name, offset);
+            return;
+        };
         // A producer without idempotence may have written the record again at a later offset.
         if ledger.sent.get(tag).is_none_or(|sent| sent.safe) {
             self.indeterminate.entry(name.name()).or_default().remove(&tag);

@@ -62,7 +62,9 @@ impl CopiesMissNoDeletion {
         match event {
             ClientEvent::SendInvoked { to, tag, keyed: Some(keyed), safe } => {
                 // Without idempotence, a late first attempt can follow the acknowledged retry and supersede it.
-                self.sending.extend(safe.then_some((*tag, *keyed)));
+                if *safe {
+                    self.sending.insert(*tag, *keyed);
+                }
                 self.keys.entry((to.name(), keyed.key)).or_default().unknown += 1;
             }
             ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true } => {
@@ -70,7 +72,9 @@ impl CopiesMissNoDeletion {
                 let history = self.keys.entry((to.name(), key)).or_default();
                 history.unknown = history.unknown.saturating_sub(1);
                 history.offsets.insert(*offset, is_tombstone);
-                self.tombstones.extend(is_tombstone.then(|| ((to.by_id(), *offset), (to.name(), key))));
+                if is_tombstone {
+                    self.tombstones.insert((to.by_id(), *offset), (to.name(), key));
+                }
             }
             _ => {}
         }
@@ -130,7 +134,9 @@ impl CopiesMissNoDeletion {
             LogEvent::Cleaned { batches, .. } => {
                 for batch in batches {
                     let all = (batch.base_offset.0..=batch.last_offset.0).map(Offset).filter(|_| batch.crc.is_none());
-                    all.chain(batch.removed.iter().copied()).for_each(|offset| _ = log.records.remove(&offset));
+                    for offset in all.chain(batch.removed.iter().copied()) {
+                        log.records.remove(&offset);
+                    }
                 }
                 self.note_expired(ledger, tp, batches);
             }

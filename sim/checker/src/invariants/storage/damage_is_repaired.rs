@@ -52,7 +52,9 @@ impl DamageIsRepaired {
 
     fn log_event(&mut self, ledger: &Ledger, id @ (broker, tp): ReplicaId, event: &LogEvent) -> Result<(), String> {
         match event {
-            LogEvent::Damaged { .. } => drop(self.damaged.insert(id, ledger.now)),
+            LogEvent::Damaged { .. } => {
+                self.damaged.insert(id, ledger.now);
+            }
             LogEvent::Cleaned { batches, .. } => {
                 let last = batches.iter().flat_map(|batch| &batch.removed).max();
                 self.compacted_to.extend(last.map(|last| (id, last.plus(1))));
@@ -146,7 +148,9 @@ impl Check for DamageIsRepaired {
                 self.outdated.remove(&(broker, *partition));
             }
             AnyEvent::Simulator(ClusterEvent::FutureLog { event, .. }) => match *event {
-                LogEvent::Opened { partition, .. } => drop(self.copies.remove(&(broker, partition))),
+                LogEvent::Opened { partition, .. } => {
+                    self.copies.remove(&(broker, partition));
+                }
                 LogEvent::Appended { partition, base_offset, leader_epoch, crc, .. } => {
                     let crc = ledger.compaction.written_crc(partition, base_offset, crc);
                     self.copies.entry((broker, partition)).or_default().insert(base_offset, (leader_epoch, crc));

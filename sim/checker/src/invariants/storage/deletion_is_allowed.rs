@@ -168,7 +168,9 @@ impl DeletionIsAllowed {
                 let Some(tp) = ledger.metadata.resolve_name(tp) else { return Ok(()) };
                 match before {
                     Some(before) => self.note_request(tp, *before),
-                    None => drop(self.delete_all_until.insert(tp, at + IN_FLIGHT_MAX)),
+                    None => {
+                        self.delete_all_until.insert(tp, at + IN_FLIGHT_MAX);
+                    }
                 }
                 self.pending.insert(tp, awaited(ledger, tp));
             }
@@ -177,7 +179,9 @@ impl DeletionIsAllowed {
                 self.raise_min_start(ledger, tp, *low_watermark);
                 return self.acknowledged(ledger, tp, *low_watermark);
             }
-            ClientEvent::SendInvoked { tag, .. } => drop(self.sent_at.insert(*tag, at)),
+            ClientEvent::SendInvoked { tag, .. } => {
+                self.sent_at.insert(*tag, at);
+            }
             ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true } => {
                 if let Some(sent_at) = self.sent_at.remove(tag) {
                     self.kept.entry(to.by_id()).or_default().insert(*offset, sent_at);
@@ -341,8 +345,12 @@ impl Check for DeletionIsAllowed {
                 self.starts.retain(|(id, _), _| id.0 != *broker);
                 let error = ledger.clocks.error(BrokerId(*broker), observed.at, ledger.now);
                 match error.ahead_ms > error.drift_ms {
-                    true => drop(self.started_with_wrong_clock.insert(*broker, observed.at)),
-                    false => drop(self.started_with_wrong_clock.remove(broker)),
+                    true => {
+                        self.started_with_wrong_clock.insert(*broker, observed.at);
+                    }
+                    false => {
+                        self.started_with_wrong_clock.remove(broker);
+                    }
                 }
                 Ok(())
             }

@@ -43,8 +43,12 @@ impl FlushedBeforeVisible {
             .iter()
             .all(|(tp, committed)| tp.topic_id != topic.id || committed.true_high_watermark == Offset::ZERO);
         match value.as_deref() == Some("1") && is_empty {
-            true => drop(self.flushing_topics.insert(topic.id)),
-            false => drop(self.flushing_topics.remove(&topic.id)),
+            true => {
+                self.flushing_topics.insert(topic.id);
+            }
+            false => {
+                self.flushing_topics.remove(&topic.id);
+            }
         }
     }
 }

@@ -58,7 +58,9 @@ impl MovesCompleteUnnoticed {
             DirectoryAction::MoveStarted if !self.faults.has_disk_errors(broker) => {
                 self.moves.insert(key, ledger.now);
             }
-            DirectoryAction::Moved | DirectoryAction::MoveCancelled => drop(self.moves.remove(&key)),
+            DirectoryAction::Moved | DirectoryAction::MoveCancelled => {
+                self.moves.remove(&key);
+            }
             DirectoryAction::MoveAborted
                 if self.moves.remove(&key).is_some() && !ledger.corruption.is_corrupt(broker, tp) =>
             {
@@ -66,7 +68,9 @@ impl MovesCompleteUnnoticed {
                     "{tp}: broker {broker} gives up its move, although its disks and its log are intact"
                 ));
             }
-            DirectoryAction::Frozen => drop(self.frozen_at.insert(key, ledger.now)),
+            DirectoryAction::Frozen => {
+                self.frozen_at.insert(key, ledger.now);
+            }
             DirectoryAction::ProduceRejected
                 if self.frozen_at.get(&key).is_none_or(|at| ledger.now < *at + STALL_MIN) =>
             {
@@ -98,7 +102,9 @@ impl Check for MovesCompleteUnnoticed {
             AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
                 self.check_action(ledger, (observed.broker, *partition), action)?;
             }
-            AnyEvent::Log(LogEvent::Deleted { partition }) => drop(self.moves.remove(&(observed.broker, *partition))),
+            AnyEvent::Log(LogEvent::Deleted { partition }) => {
+                self.moves.remove(&(observed.broker, *partition));
+            }
             AnyEvent::Simulator(ClusterEvent::FutureLog { broker, event: LogEvent::Appended { .. } })
                 if ledger.setup.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND) =>
             {

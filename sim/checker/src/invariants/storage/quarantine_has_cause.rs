@@ -61,7 +61,9 @@ impl QuarantineHasCause {
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
         let Some(state) = ledger.metadata.image.partition(tp) else { return };
         let is_unclean = state.leader_recovery_state == LeaderRecoveryState::Recovering;
-        self.elected_uncleanly.extend(is_unclean.then_some(tp));
+        if is_unclean {
+            self.elected_uncleanly.insert(tp);
+        }
     }
 }
 
@@ -96,7 +98,9 @@ impl Check for QuarantineHasCause {
             }) => check_duplicate(ledger, broker, *partition)?,
             AnyEvent::Replica(
                 ReplicaEvent::BecameLeader { partition, .. } | ReplicaEvent::BecameFollower { partition, .. },
-            ) => drop(self.served.insert((broker, *partition))),
+            ) => {
+                self.served.insert((broker, *partition));
+            }
             AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
                 self.served.retain(|(id, _)| id.0 != *broker);
             }

@@ -64,7 +64,9 @@ impl Check for TransactionsEnd {
                     let timeout = Duration::from_millis(after.timeout_ms.unsigned_abs().into());
                     self.in_progress.entry(change.id.clone()).or_insert((now, timeout));
                 }
-                None => drop(self.in_progress.remove(&change.id)),
+                None => {
+                    self.in_progress.remove(&change.id);
+                }
             }
         }
         match observed.event {

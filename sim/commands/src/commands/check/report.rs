@@ -190,7 +190,9 @@ impl<'a> BestChange<'a> {
     /// Says what the change gains and costs.
     fn item(&self) -> AdviceItem {
         let mut prices = self.lines("Price", |trial| &trial.prices);
-        prices.extend(prices.is_empty().then(|| "Price: none in these runs".into()));
+        if prices.is_empty() {
+            prices.push("Price: none in these runs".into());
+        }
         for (name, trial) in self.trials.iter().filter(|(_, trial)| trial.outcomes.is_none()) {
             let why = trial.error.as_deref().unwrap_or("The failure does not happen in the same way with this change.");
             prices.push(format!("Price unknown in {name}. {why}"));
@@ -243,9 +245,13 @@ impl CheckReport<'_> {
             text += &format!("\n**{heading}** {}\n", results::escape_markdown(&paragraphs.join(" ")));
             text.extend(advice.iter().map(AdviceItem::markdown));
         }
-        text.extend((!self.best.is_empty()).then(|| format!("\n### {BEST_HEADING}\n\n")));
+        if !self.best.is_empty() {
+            text.push_str(&format!("\n### {BEST_HEADING}\n\n"));
+        }
         text.extend(self.best.iter().map(|best| best.item().markdown()));
-        text.extend((!self.best.is_empty()).then(|| format!("\n{PRICE_LIMITS}\n")));
+        if !self.best.is_empty() {
+            text.push_str(&format!("\n{PRICE_LIMITS}\n"));
+        }
         text
     }
 

@@ -37,7 +37,9 @@ pub async fn minimize(
     }
     let best = Scenario { title: format!("{title} ({failure})"), ..best };
     let saved = run.save(&saving::allowing_a_fix(best.clone()), out, "").await?;
-    saved.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    for warning in &saved.warnings {
+        eprintln!("warning: {warning}");
+    }
     let after = results::counted(best.timeline.len(), "step");
     let reason = if time::now() < deadline { "" } else { " The time limit expired." };
     println!("From {before} to {after} in {}.{reason}", results::counted(total_runs, "run"));

@@ -101,14 +101,16 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
     let inconclusive = search.runs.iter().filter(|run| run.inconclusive.is_some()).count();
     let has_outlasted = search.runs.iter().flat_map(|run| &run.done.outcome.service).any(|it| it.has_outlasted_outage);
     let mut left_out: Vec<String> = search.left_out.iter().map(|what| (*what).into()).collect();
-    left_out.extend(has_outlasted.then(|| {
-        format!(
+    if has_outlasted {
+        left_out.push(format!(
             "an outage longer than its retries of Produce, which went on for {} s (--outage)",
             search.outage.as_secs()
-        )
-    }));
+        ));
+    }
     let further = "the same faults at further requests, and further combinations (--for 20m)";
-    left_out.extend((ending == SearchEnding::TimeLimit).then(|| further.into()));
+    if ending == SearchEnding::TimeLimit {
+        left_out.push(further.into());
+    }
     if let all @ [first, ..] = &search.without_request()[..] {
         let count = counted(all.len(), "fault");
         left_out.push(format!("{count} of requests that it did not send again, such as '{first}'"));
@@ -183,7 +185,8 @@ pub fn finish(
         let failed = run.repeats.iter().filter(|is_same| **is_same).count();
         serde_json::json!({ "run": run.number, "repeats": run.repeats.len(), "failed": failed })
     });
-    (document["covered"], document["rates"]) = (covered.into(), repeated.collect());
+    document["covered"] = covered.into();
+    document["rates"] = repeated.collect();
     if let Some(run) = search.runs.iter().find(|run| is_unusable(&run.done.outcome)) {
         batch.print_result("", &document)?;
         let details = results::service_explanation(run.done.outcome.service.as_ref(), "");

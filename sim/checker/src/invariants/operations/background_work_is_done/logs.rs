@@ -60,7 +60,8 @@ impl OpenLogs {
             }
             AnyEvent::Replica(ReplicaEvent::Compacted { partition, end, size }) => {
                 if let Some(log) = self.logs.get_mut(&(broker, *partition)) {
-                    (log.first_dirty, log.clean_bytes_max) = (*end, Some(*size));
+                    log.first_dirty = *end;
+                    log.clean_bytes_max = Some(*size);
                 }
             }
             AnyEvent::Log(
@@ -68,10 +69,14 @@ impl OpenLogs {
                 | LogEvent::Failed { partition, .. }
                 | LogEvent::Truncated { partition, .. },
             )
-            | AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => drop(self.logs.remove(&(broker, *partition))),
+            | AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => {
+                self.logs.remove(&(broker, *partition));
+            }
             AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
                 match action {
-                    DirectoryAction::MoveStarted => _ = self.moving.insert((broker, *partition)),
+                    DirectoryAction::MoveStarted => {
+                        self.moving.insert((broker, *partition));
+                    }
                     DirectoryAction::Moved | DirectoryAction::MoveCancelled => {
                         self.moving.remove(&(broker, *partition));
                     }
@@ -89,7 +94,9 @@ impl OpenLogs {
                     .iter()
                     .filter_map(|(_, it)| it.get(broker_keys::LOG_CLEANER_BACKOFF_MS.name())?.parse::<u64>().ok());
                 self.backoff_ms_max = backoffs.fold(self.backoff_ms_max, u64::max);
-                self.logs.iter_mut().filter(|((id, _), _)| *id == broker).for_each(|((_, tp), log)| reset(log, *tp));
+                for ((_, tp), log) in self.logs.iter_mut().filter(|((id, _), _)| *id == broker) {
+                    reset(log, *tp);
+                }
             }
             AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
                 self.logs.retain(|(id, _), _| id.0 != *broker);
