@@ -1,6 +1,6 @@
-//! Reads the crates and their dependencies from the manifests.
+//! Reads the crates and their dependencies from the manifests, and checks that each says what it is.
 
-use crate::repository::read;
+use crate::repository::{assert_none, read};
 use collections::SortedSet;
 use toml::{Table, Value};
 
@@ -62,4 +62,20 @@ pub(crate) fn crates() -> Vec<Crate> {
     let mut directories: SortedSet<&str> = members.iter().chain(paths).filter_map(Value::as_str).collect();
     directories.insert(BENCH);
     directories.iter().map(|directory| Crate::parse(directory, &read(&format!("{directory}/Cargo.toml")))).collect()
+}
+
+fn missing_descriptions(crates: &[Crate]) -> Vec<String> {
+    let undescribed = crates.iter().filter(|member| member.manifest["package"].get("description").is_none());
+    undescribed.map(|member| format!("{}/Cargo.toml needs a description", member.directory)).collect()
+}
+
+#[test]
+fn each_crate_has_description() {
+    assert_none(&missing_descriptions(&crates()));
+}
+
+#[test]
+fn check_rejects_crate_without_description() {
+    let crates = [Crate::example("a", "package.description = 'A'"), Crate::example("b", "")];
+    assert_eq!(missing_descriptions(&crates), ["b/Cargo.toml needs a description"]);
 }
