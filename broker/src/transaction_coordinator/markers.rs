@@ -3,7 +3,7 @@
 //! A partition is retried until its leader has committed the marker, however long it has no leader or too few in-sync
 //! replicas. Only a deleted partition is dropped. A leader responds after at most [`COMMIT_WAIT_MAX`], and retries have
 //! connections of their own, so a stalled partition does not hold up the markers that share its request. Repeating a
-//! marker is harmless: see [`crate::partition::transactions`].
+//! marker is harmless: see [`crate::partition::replica::transactions`].
 
 mod writer;
 
