@@ -24,6 +24,16 @@ struct UnflushedDataIsRecovered {
     unclean: SortedMap<(BrokerId, TopicPartition), Vec<(Offset, Offset)>>,
 }
 
+/// Returns the start of the gap that compaction may have left just below `before` in a broker's log. The gap ends at a
+/// batch that no cleaner has removed, such as that of another leader at the same offsets.
+fn gap_start(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, before: Offset) -> Offset {
+    let Some(cleaned) = ledger.compaction.history(partition) else { return before };
+    let start = cleaned.removed_run_start(before);
+    let Some(replica) = ledger.nodes.replica(broker, partition) else { return start };
+    let last_kept = replica.log.between(start, before).iter().rfind(|batch| !cleaned.is_same_batch_removed(batch));
+    last_kept.map_or(start, |batch| batch.end().clamp(start, before))
+}
+
 impl Check for UnflushedDataIsRecovered {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
@@ -34,10 +44,7 @@ impl Check for UnflushedDataIsRecovered {
         let Some(replica) = ledger.nodes.replica(broker, *partition) else { return Ok(()) };
         let durable_end = replica.synced_before_truncation().max(*log_start_offset).min(*log_end_offset);
         // Recovery cannot scan records that compaction removed.
-        let end = ledger
-            .compaction
-            .history(*partition)
-            .map_or(*log_end_offset, |cleaned| cleaned.removed_run_start(*log_end_offset));
+        let end = gap_start(ledger, broker, *partition, *log_end_offset);
         // The ranges that the log reports as damaged count as scanned.
         let scanned = || recovered.iter().chain(&replica.found_damaged).copied();
         // So do the gaps that it replicated from its leader.
@@ -75,10 +82,7 @@ impl Check for UnflushedDataIsRecovered {
             }
             AnyEvent::Log(LogEvent::Recovered { partition, base_offset, last_offset, .. }) => {
                 if let Some(recovered) = self.unclean.get_mut(&(observed.broker, *partition)) {
-                    let begin = ledger
-                        .compaction
-                        .history(*partition)
-                        .map_or(*base_offset, |cleaned| cleaned.removed_run_start(*base_offset));
+                    let begin = gap_start(ledger, observed.broker, *partition, *base_offset);
                     match recovered.last_mut().filter(|(from, to)| (*from..=*to).contains(&begin)) {
                         Some((_, to)) => *to = (*to).max(last_offset.plus(1)),
                         None => recovered.push((begin, last_offset.plus(1))),
@@ -203,17 +207,36 @@ mod tests {
         fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
     }
 
+    fn removed_batch(offset: i64) -> CleanedBatch {
+        let offset = Offset(offset);
+        CleanedBatch { base_offset: offset, last_offset: offset, crc: None, removed: [offset].into() }
+    }
+
+    #[test]
+    fn check_fails_when_recovery_skips_last_batch_whose_offset_was_compacted_in_other_epoch() {
+        let partition = orders();
+        let cleaned = LogEvent::Cleaned { partition, from: Offset(0), to: Offset(1), batches: vec![removed_batch(0)] };
+        let opened =
+            LogEvent::Opened { partition, log_start_offset: Offset(0), log_end_offset: Offset(1), truncated_bytes: 0 };
+        let fixture = Fixture::new(INVARIANT)
+            .append(1, 0, 0, 9, AppendOrigin::Leader)
+            .inject(ClusterEvent::Crashed { broker: 1, power: false })
+            .append(2, 0, 1, 8, AppendOrigin::Leader)
+            .log(2, cleaned)
+            .log(1, opened);
+        assert_violation(fixture.verdict, "after recovering only []");
+    }
+
     #[test]
     fn recovery_may_skip_only_records_removed_by_compaction() {
         let recovers = |removed: &[i64]| {
             let fixture = Fixture::new(INVARIANT);
             let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
-            let removed = removed.iter().copied().map(Offset).collect();
-            let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
+            let batches = removed.iter().copied().map(removed_batch).collect();
             let partition = orders();
             let from = Offset(0);
             let to = Offset(4);
-            let fixture = fixture.log(1, LogEvent::Cleaned { partition, from, to, batches: vec![gone] });
+            let fixture = fixture.log(1, LogEvent::Cleaned { partition, from, to, batches });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
             let fixture = [0, 3, 4].into_iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(offset)));
             let log_start_offset = Offset(0);
