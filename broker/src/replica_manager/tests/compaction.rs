@@ -156,8 +156,8 @@ fn cleaner_compacts_log_after_rebuilding_corrupt_transaction_index() {
         assert!(fixture.disk.corrupt(&index, simulated::FileCorruption::FlipBit { position: 9, bit: 0 }));
         for is_compacted in [false, true] {
             fixture.partitions().compact_due_logs().await;
-            let is_compacted = partition.locked().first_dirty_offset().is_some();
-            assert_eq!((is_compacted, partition.locked().is_damaged()), (is_compacted, false));
+            assert_eq!(partition.locked().first_dirty_offset().is_some(), is_compacted);
+            assert!(!partition.locked().is_damaged());
         }
     });
 }
