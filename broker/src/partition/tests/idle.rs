@@ -1,4 +1,5 @@
-//! Tests of the watches on idle replicas: when one starts, what ends it, and what the skipped fetches prove.
+//! Tests of [`crate::partition::idle`]: when fetches may skip a replica, what ends that, and that a follower stays in sync
+//! meanwhile.
 
 use super::*;
 use crate::partition::{

@@ -56,9 +56,10 @@ pub enum NetworkEffect {
     Slow,
     /// Some links deliver only at times, so TCP has to retransmit.
     Unreliable,
-    /// Some links deliver nothing until the fault ends.
+    /// Some links deliver nothing until the fault ends, in one direction or both.
     Cut,
-    /// Every link between the targets and the other nodes is cut.
+    /// Every link between the targets and the other nodes is cut in both directions, so the cluster must take the
+    /// targets for failed.
     Isolated,
     /// Connections close once, and new ones succeed at once.
     Reset,

@@ -3,7 +3,8 @@
 //! # Adding a fault
 //!
 //! 1. Add a row here. Its comment is the description in `gregor sim list` and in the reference. It must state all four
-//!    [effects](FaultEffects), from which the checker knows what the fault excuses.
+//!    [effects](FaultEffects), from which the checker knows what the fault excuses. Write `internal` in place of `fault`
+//!    if it only serves to test gregor itself, so that no message suggests it to users.
 //!
 //!    ```text
 //!    /// the node's disks are mounted read-only
@@ -11,13 +12,17 @@
 //!        process: None, network: None, disk: Errors, clock: None;
 //!    ```
 //!
-//! 2. Add a file in `sim/src/world/faults/` that begins the fault and heals it. `kill.rs` is a short one to copy.
-//! 3. Declare that module in `sim/src/world/faults.rs`, and add a line to `injectors!` there. Until you do, the
+//! 2. Add a file in `sim/src/world/faults/` that begins the fault and heals it. `pause.rs` is a short one to copy.
+//! 3. Declare that module in `sim/src/world/faults.rs`, and add a last line to `injectors!` there. Until you do, the
 //!    compiler reports that your fault is not covered.
 //!
 //! Scenarios can now name the fault, the random search draws it, and a test checks that it changes a run. Run
 //! `make bless` to add it to the reference. A cluster of real processes refuses it, unless you also add it to
 //! `ProcessFault::of` in the `supervisor` crate.
+//!
+//! Three things for users are opt-in, and affect no invariant: the faults that a sweep adds to their own scenario
+//! (`sim/src/search/swarm/given.rs`), the wording that explains a loss (`sim/src/run/findings.rs`), and the notes on where
+//! Kafka behaves otherwise (`tools/scenario/src/differences.rs`).
 
 use super::{
     ClockEffect, DiskEffect, FaultEffects, FaultSpec, NetworkEffect,

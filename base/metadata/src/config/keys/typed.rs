@@ -1,6 +1,6 @@
 //! Pure. The typed constants through which code reads configuration.
 //!
-//! A row of a key table declares one with `as`:
+//! A row of a key table declares one with `as`. The macro in `base/metadata/src/config/keys.rs` explains the other columns.
 //!
 //! ```text
 //! public honoured "replica.lag.time.max.ms" as REPLICA_LAG_TIME_MAX_MS: Duration,
