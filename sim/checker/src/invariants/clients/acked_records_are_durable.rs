@@ -1,6 +1,14 @@
-//! Pure. Lost write: the final drain reads every record that was acknowledged with acks=all, unless faults beyond the
-//! budget destroyed it (Jepsen, `kafka.clj`; KIP-966). The same check
-//! covers Jepsen's unseen records.
+//! Pure. A record that was acknowledged with `acks=all` is not lost (KIP-966; lost and unseen records in Jepsen's
+//! `kafka.clj`). A run ends with the *final drain*: all faults end, and a new consumer reads every partition from its
+//! start. It must receive each such record, unless:
+//!
+//! - retention, DeleteRecords or compaction has removed it. `deletion_is_allowed` and `compaction_keeps_latest_value`
+//!   check those removals;
+//! - its topic was deleted;
+//! - the faults destroyed more copies of it than the partition can spare.
+//!
+//! If the record's offset is unknown, any removal or loss in its partition excuses it. Nothing is checked if the drain
+//! does not finish.
 
 use crate::event::NamedPartition;
 use crate::invariants::{InHistory, Invariant, Ledger, RunEnd};

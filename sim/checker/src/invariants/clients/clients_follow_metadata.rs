@@ -3,6 +3,9 @@
 //! - Once it has used the id of a recreated topic, one or two Metadata responses do not take it back to an earlier id.
 //! - It does not keep sending requests to a former leader or coordinator while nothing changes. The errors that say so
 //!   are justified only for a limited time after their cause.
+//!
+//! The limit for such repetitions is ten seconds, plus an allowance for the scenario's timeouts. It starts again with
+//! any fault or metadata change, and does not run while any partition lacks a working leader.
 
 use crate::event::{ClusterEvent, Exchange, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};

@@ -6,6 +6,10 @@
 //! A cause also counts if it held up to a second before the request. A new leader epoch with the same leader is no
 //! cause to reject a batch outside a transaction. The workloads `raw` and `tenant` provoke errors on purpose, so their
 //! requests are not checked.
+//!
+//! A cause need only be possible, and some are broad. For example, corruption anywhere in the cluster justifies
+//! `CORRUPT_MESSAGE` in any response but that to Produce. A code that the table lists as an ordinary answer of an API
+//! needs no cause there.
 
 mod causes;
 mod table;

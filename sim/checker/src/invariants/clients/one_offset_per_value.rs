@@ -1,4 +1,8 @@
-//! Pure. Duplicates: a record from an idempotent producer appears at only one offset (KIP-98; Jepsen, `kafka.clj`).
+//! Pure. A record from an idempotent producer has the same offset in its acknowledgement and in every poll (KIP-98;
+//! duplicates in Jepsen's `kafka.clj`). A duplicate that no client sees is left to `producer_sequence`.
+//!
+//! A record may get a second offset if the faults destroyed it at one of the two, if its topic was deleted and created
+//! again, or if it was retried after `producer.id.expiration.ms`.
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,9 @@
-//! Pure. Inconsistent offsets: all sends and polls agree on one record for each partition and offset (Jepsen,
-//! `kafka.clj`).
+//! Pure. All clients see the same record at a given offset of a partition (inconsistent offsets in Jepsen's
+//! `kafka.clj`). That covers polls, deliveries to share consumers, and acknowledgements with `acks=all`. An offset may
+//! be used again if the faults destroyed its record.
+//!
+//! Records are compared by their *tag*, the unique id that the simulator's producers put into each. All records without
+//! a tag count as equal.
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag, ShareAction, ShareClientEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};

@@ -1,6 +1,12 @@
-//! Pure. Poll skip and nonmonotonic poll: a consumer with a manual assignment receives every record of a partition once
-//! and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). It does not receive transaction
-//! markers, nor, with `read_committed`, aborted records.
+//! Pure. A consumer with a manual assignment receives every record of a partition once and in order (poll skips and
+//! nonmonotonic polls in Jepsen's `kafka.clj`).
+//!
+//! It may skip records that were deleted, compacted away or destroyed by the faults. It may also skip transaction
+//! markers and, with `read_committed`, aborted records. If it has reached a destroyed record, it may jump to another
+//! position, once for each loss in the partition.
+//!
+//! Members of a group are not checked here: see `groups_skip_nothing`. On real processes the offsets of markers are
+//! unknown, so any gap is accepted in a topic that transactions write to.
 
 use crate::event::{ClientEvent, NamedPartition};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,10 @@
-//! Pure. A consumer never receives a record at or above the highest high watermark that any leader has had. After an
-//! unclean leader election, only the leaders since that election count (KIP-392).
+//! Pure. A consumer never receives a record at or above the highest high watermark that any leader of the partition has
+//! had (KIP-392). Only offsets are compared, and only when the poll returns. So a record that was served too early
+//! passes if it is committed by then.
+//!
+//! An unclean election can lower the high watermark. The old one still counts for a minute, because responses may be on
+//! their way, and without limit for a slow consumer. It does not count for the consumer that reads all partitions at
+//! the end of the run.
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,9 @@
 //! Pure. Every record that a consumer receives was produced to the partition that it was read from. This holds under
 //! any amount of data loss: records may disappear, but are never fabricated.
+//!
+//! A record is recognized by its *tag*, the unique id that the simulator's producers put into it. A record without a
+//! tag is accepted in a topic that may have other writers. Topics are compared by name: `log_matches_topic_id` tells a
+//! recreated topic from its predecessor.
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent};

@@ -1,4 +1,7 @@
-//! Pure. Real-time order: a record that was acknowledged before another was sent has the lower offset.
+//! Pure. If a record was acknowledged before another was sent to the same partition, it has the lower offset.
+//!
+//! Both must be acknowledged with `acks=all`, and the second must come from an idempotent producer. They are not
+//! compared if the faults destroyed one of them, or if the topic was recreated in between.
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,8 @@
-//! Pure. Definite errors: a record that was definitively rejected is in no log, so no consumer ever reads it (`Errors`
-//! that are not retriable or are returned before the append, after which a correct client fails the send).
+//! Pure. If a producer reports that a record was definitely not written, no consumer reads it, before or afterwards.
+//! Such a report follows an error that is not retriable, or that the broker returns before it appends (Kafka's
+//! `Errors`).
+//!
+//! A send with an unknown result, such as a timeout, may be read. The check looks at polls, and not at the logs.
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent};

@@ -11,6 +11,10 @@
 //! - A replica that serves a request has the leader epoch that the request names. It is in the ISR, unless it is a
 //!   follower that serves a fetch under a lease from its leader.
 //! - The replica to which a consumer is sent is in the ISR, and is either the leader or in the consumer's rack.
+//!
+//! The check is not exact. A broker may answer from its own copy of the metadata, however far that lags. Offsets of a
+//! log need only lie within bounds: a lookup by timestamp, for example, may return any offset up to the high watermark.
+//! ListGroups may have extra groups. A wrong answer is excused if the faults have destroyed the data behind it.
 
 mod coordinators;
 mod logs;

@@ -1,5 +1,8 @@
-//! Pure. Nonmonotonic send: the final drain reads the records of one idempotent producer in one partition in the order
-//! in which they were sent (KIP-98; Jepsen, `kafka.clj`).
+//! Pure. The records of one idempotent producer are in each partition in the order in which it sent them (KIP-98;
+//! nonmonotonic sends in Jepsen's `kafka.clj`).
+//!
+//! The order is taken from the consumer that reads all partitions at the end of the run, so records that are removed
+//! before then are not checked. Nor is a retry that was appended after `producer.id.expiration.ms`.
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};

@@ -4,6 +4,10 @@
 //! A response can be lost, so a ConsumerGroupHeartbeat may have the previous member epoch, and the request that has
 //! bumped a producer epoch may be repeated. `responses_match_cluster` checks leader epochs, and `commits_are_fenced`
 //! the commits of a consumer group's members, which depend on their partitions.
+//!
+//! The check covers Heartbeat, SyncGroup, ConsumerGroupHeartbeat, OffsetCommit, InitProducerId, AddPartitionsToTxn,
+//! AddOffsetsToTxn and EndTxn. It skips a request during which the coordinator changed or had a fault. A member's
+//! identity counts as replaced only if the same coordinator has told it so since then, and no join of it is unanswered.
 
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};

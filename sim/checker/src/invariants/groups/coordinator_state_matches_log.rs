@@ -4,6 +4,8 @@
 //!
 //! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
 //! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
+//!
+//! The replay uses the coordinator's own code, so a record that this code always applies wrongly goes unnoticed.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{BatchContents, Exemption};

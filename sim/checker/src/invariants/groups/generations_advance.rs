@@ -1,6 +1,10 @@
 //! Pure. The generation of a classic group, and the group and member epochs of a consumer group, never decrease, even
-//! across coordinator failovers. No member is assigned partitions in an uncommitted generation or epoch (A18: the
-//! assignment is persisted before the SyncGroup response; KIP-848: and before the heartbeat response).
+//! across coordinator failovers. A member gets partitions only in a generation or epoch that is committed in
+//! `__consumer_offsets`: the coordinator stores the assignment before it answers the SyncGroup or the heartbeat
+//! (KIP-848).
+//!
+//! The count may start again once the group or the member is deleted, or a static member has left. The writes of a
+//! coordinator that has been replaced are not checked.
 
 use crate::event::{MemberAction, MemberEvent};
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,6 +1,14 @@
 //! Pure. The records of a group form a state that KIP-848 allows, and the coordinator answers according to that state
 //! (`GroupMetadataManager`, `CurrentAssignmentBuilder`). A client recovers from most mistakes of this kind by joining
 //! again, so its history does not show them.
+//!
+//! For example, no partition is in the target assignments of two members, no member's epoch is ahead of its group's,
+//! and a stored member does not get `UNKNOWN_MEMBER_ID`. The functions `defect` and `wrong_response` have the lists.
+//! Few of these rules concern classic groups, and none concerns share groups.
+//!
+//! A response is checked only if the group's records are committed, and neither they nor the coordinator changed during
+//! the request. A group is excused if the faults destroyed its records, or once a write to its partition of
+//! `__consumer_offsets` has failed.
 
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};

@@ -2,8 +2,8 @@
 //! by the end of the run it has read every record that was not deleted (a lost write in Jepsen's `kafka` as clients see
 //! it).
 //!
-//! Partitions that an operator adds are checked like the original ones. A group with a `processing_time` need not get to
-//! the end if it is still processing records when its time is up; the outcome `unread` shows that. Exemptions:
+//! Partitions that an operator adds are checked like the original ones. A group with a `processing_time` need not get
+//! to the end if it is still processing records when its time is up; the outcome `unread` shows that. Exemptions:
 //!
 //! - The members commit before they process (at-most-once), and so may skip records by design.
 //! - The group's offset has expired or is out of range, and its `auto.offset.reset` is not `earliest`.
@@ -13,6 +13,9 @@
 //! - A request from a killed producer may arrive after the last owner has stopped polling. Such a record was never
 //!   acknowledged and need not be read.
 //! - The group has stopped at a transaction that hangs because faults destroyed its marker or its state.
+//!
+//! Offsets that are committed in transactions are left to `pipeline_is_exactly_once`. At the end, a topic counts only
+//! if the group was ever assigned one of its partitions.
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd};

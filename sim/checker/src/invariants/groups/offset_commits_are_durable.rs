@@ -1,10 +1,12 @@
 //! Pure. Offset commit durability: an acknowledged offset commit is committed in the coordinator's log, and a later
-//! offset fetch returns it or a newer one (`GroupCoordinatorService.commitOffsets`, A20: the response is sent once its
+//! offset fetch returns it or a newer one (`GroupCoordinatorService.commitOffsets`: the response is sent once its
 //! records are below the high watermark). A fetched offset must itself be committed: a member that resumes from an
 //! offset that is later lost skips records. A transactional offset counts from its commit marker.
 //!
 //! Exemption: an acknowledged commit may be absent from the log if the same member has committed a newer offset,
 //! because the client then drops the older commits that it has not sent yet.
+//!
+//! A fetch may return no offset once the coordinator has deleted it, or its topic is deleted.
 
 use crate::event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

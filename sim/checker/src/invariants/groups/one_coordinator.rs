@@ -1,5 +1,8 @@
 //! Pure. Coordinator failover: a group or transaction coordinator writes only in a leader epoch in which it has loaded
 //! all committed records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
+//!
+//! Two brokers may act as the coordinator at once, in different leader epochs. The replaced one need only have loaded
+//! its own log, since it cannot commit. Share coordinators are not checked here.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

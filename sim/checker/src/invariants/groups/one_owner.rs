@@ -4,6 +4,9 @@
 //!
 //! A classic group assigns topics by name. A consumer group assigns them by id (KIP-848), so the partitions of a
 //! recreated topic do not wait for the revocation of those of the deleted one.
+//!
+//! A member that was removed from its group may go on consuming in its old generation until it learns of that. So may a
+//! static member, one with a `group.instance.id`, that has missed a rebalance (KIP-345).
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

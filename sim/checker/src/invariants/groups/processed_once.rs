@@ -2,8 +2,11 @@
 //! group never processes a record twice while its committed offsets are retained (the counterpart of
 //! `groups_skip_nothing`).
 //!
-//! Commits have no sequence numbers. As in Kafka, one that arrives on a closed connection after the member's next commit
-//! moves the offset back, and the records in between may be processed again.
+//! Commits have no sequence numbers. As in Kafka, one that arrives on a closed connection after the member's next
+//! commit moves the offset back, and the records in between may be processed again.
+//!
+//! A record may also be processed again if the faults destroyed it or a later one, which makes members reset their
+//! positions.
 
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -3,7 +3,9 @@
 //! `replica.lag.time.max.ms`, as it checks every half of that time. With Kafka's periodic check of the sessions, the
 //! first takes up to an eighth longer.
 //!
-//! Both need the quorum and the second needs the leader, so a deadline starts again when one of them is disturbed.
+//! Both need the controllers and the second needs the leader, so a deadline starts again after a fault on these. Each
+//! has a few seconds of slack. A follower has a deadline only if it has fetched before, and the leader has records that
+//! it lacks.
 
 use super::{Schedule, overdue};
 use crate::{

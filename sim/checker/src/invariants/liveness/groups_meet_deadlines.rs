@@ -8,6 +8,9 @@
 //! A JoinGroup or a SyncGroup has no deadline if it is queued behind one that its client has abandoned. Nor has it one
 //! if it times out after a fault on its client or broker, which may have dropped it. A group whose stored records the
 //! faults have destroyed is excused.
+//!
+//! Each deadline has some slack. It starts again after a fault on the member or its coordinator, or when the group's
+//! partition of `__consumer_offsets` could not commit. Share groups are not checked.
 
 use super::{Schedule, overdue};
 use crate::event::Exchange;

@@ -1,6 +1,9 @@
-//! Pure. A log directory that hangs leaves its broker's registration within `gregor.log.dir.io.timeout.ms`, or the
-//! broker is fenced. `leader_has_directory` then requires other leaders. The deadline runs while the hang is the only
-//! fault on that broker, and the quorum can decide.
+//! Pure. If a log directory hangs, the controller learns that it has failed, or fences its broker.
+//! `leader_has_directory` then requires other leaders.
+//!
+//! The deadline is `gregor.log.dir.io.timeout.ms` plus `broker.session.timeout.ms` and some slack. It runs while the
+//! hang is the only fault on that broker and the controllers can commit. It starts again whenever any fault begins or
+//! ends. The check counts the broker's remaining directories, and does not ask which one has failed.
 
 use super::{Schedule, overdue};
 use crate::event::ClusterEvent;

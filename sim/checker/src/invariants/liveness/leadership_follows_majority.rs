@@ -6,6 +6,10 @@
 //! - No leader resigns unless it shuts down, or some voter is disturbed.
 //!
 //! A needless election heals the cluster within a second, so no check of the clients' progress notices one.
+//!
+//! A *voter* is a controller that votes in Raft, and it is *disturbed* during a fault and for a while afterwards. The
+//! deadline is at least twice `controller.quorum.election.timeout.ms`, and has some slack. Elections need no cause
+//! while a controller is catching up. A leader that has lost its majority need not resign until it has a successor.
 
 use super::{Schedule, overdue};
 use crate::event::ClusterEvent;

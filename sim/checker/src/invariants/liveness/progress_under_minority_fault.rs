@@ -1,9 +1,16 @@
-//! Pure. Availability: while a partition has a healthy core (`ledger/questions/healthy_core.rs`), it keeps acknowledging every
-//! acks=all producer, with no stall longer than ten seconds beyond the scenario's own timeouts.
+//! Pure. A partition keeps acknowledging records while it has a *healthy core*: a majority of the controllers and
+//! `min.insync.replicas` replicas that have no fault and can reach each other. `ledger/questions/healthy_core.rs` has
+//! the exact conditions.
 //!
-//! Progress is checked per producer and partition: acknowledgements from other partitions or to other producers do not
-//! count. Producers are exempt while they have a quota, and for [`CATCH_UP`] afterwards: removing it does not end a
-//! throttle time. A run with `lasting_faults` also checks its other clients, and reports a stall as an event.
+//! Each idempotent producer that waits for such a partition must get an acknowledgement from it within ten seconds plus
+//! the scenario's own timeouts, or [`CATCH_UP`] later if the core has to catch up. With Kafka's default timeouts, that
+//! adds up to minutes.
+//!
+//! Sends in transactions or without idempotence are not checked. No producer is checked while any client has a produce
+//! quota, or for [`CATCH_UP`] afterwards: removing a quota does not end a throttle time. The check stops when all
+//! faults are healed at the end of the run.
+//!
+//! With `lasting_faults`, the simulator also watches its other clients, and this invariant reports their stalls.
 
 use super::CHECK_INTERVAL;
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};

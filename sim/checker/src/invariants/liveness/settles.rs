@@ -1,5 +1,8 @@
 //! Pure. Liveness: after all faults are healed and before the run's deadline, the cluster has an active controller,
 //! every partition has a leader and a full ISR, and new records can be produced and consumed.
+//!
+//! This file only reports the result. The simulator does the waiting, in `sim/src/run/ending.rs`. It also waits for
+//! reassignments and share groups, and asks less of a partition that has lost more replicas than it can spare.
 
 use crate::invariants::{ExemptionScope, InHistory, Invariant, Ledger, RunEnd};
 

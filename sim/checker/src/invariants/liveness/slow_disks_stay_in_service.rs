@@ -4,6 +4,10 @@
 //! - A log directory that hangs for less than `gregor.log.dir.io.timeout.ms` stays in its broker's registration.
 //!
 //! Each rule applies until the run has had a fault of another kind.
+//!
+//! The first rule pauses after a metadata change. Its part about followers also needs a light load, and a
+//! `replica.lag.time.max.ms` of five seconds plus a margin for delays. The second rule covers only four fifths of the
+//! timeout, because a clock may be fast, and counts from the first hang of the run.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};

@@ -6,6 +6,9 @@
 //!   are. A new coordinator writes the markers again.
 //!
 //! A transactional id whose stored records the faults have destroyed is excused.
+//!
+//! All ids are excused once `__transaction_state` has a batch whose contents the checker does not know, after a failed
+//! write. Each deadline has a few seconds of slack, and starts again after a fault on a node that it needs.
 
 use super::{Schedule, overdue};
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};

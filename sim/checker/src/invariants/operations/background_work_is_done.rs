@@ -6,6 +6,15 @@
 //!
 //! The ledger knows batches, but not files. So the check notices that a segment has not rolled only if retention or
 //! compaction waits for that, and does not notice a deleted segment whose file stays on the disk.
+//!
+//! Some work is not checked:
+//!
+//! - flushes, retention, compaction and expiry, after a fault of any clock;
+//! - retention, compaction and expiry, if a user's service takes part in the run;
+//! - compaction on a broker that has had any fault, and compaction and expiry in a partition that has lost records;
+//! - replication under a heavy load, after any corruption, or while more replicas have failed than the partition can
+//!   spare;
+//! - a follower's return to the ISR while replication is throttled.
 
 mod logs;
 

@@ -5,6 +5,10 @@
 //! - [`coordinators`] has the rules for groups and transactions.
 //! - A producer without idempotence writes a record twice only after a request has failed. `errors_are_justified`
 //!   requires a cause for that failure, and for the removal of a member and the rebalance of a classic group.
+//!
+//! Causes are matched loosely. A pending admin request explains any change of its kind, to any topic. With the `tenant`
+//! workload or a user's service, all changes to topics count as requested. A heavy load explains any fencing, and a
+//! broker that has ever had a fault may be removed from an ISR by the controller.
 
 mod coordinators;
 

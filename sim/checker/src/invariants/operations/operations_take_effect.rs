@@ -5,6 +5,9 @@
 //!
 //! The check accepts any refusal of a config, a feature level or a move between log directories. It does not look at
 //! changes of ACLs, quotas or users.
+//!
+//! The time limit does not apply under a heavy load, or once any quota has been set. If the broker or the controllers
+//! had a fault during the request, any earlier state of the metadata may explain the response.
 
 use super::target_replicas;
 use crate::event::{Entry, Exchange};

@@ -1,6 +1,10 @@
 //! Pure. Acknowledgement durability: when a leader acknowledges an acks=all produce request, the batch is in its log,
 //! below its high watermark in the epoch that it leads, and on at least `min.insync.replicas` replicas (Redpanda
 //! #3003).
+//!
+//! A replica still counts if it has since lost the batch to a fault, or was just removed by a reassignment. Copies are
+//! not counted if the batch or its topic has been deleted. With another `acks`, the batch need only be in the leader's
+//! log.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Replica;

@@ -1,10 +1,17 @@
-//! Pure. Regardless of data loss elsewhere, no replica discards a committed record that its leader is missing, and log
-//! recovery never discards an intact record that no other replica has. This also holds beyond the fault budget: a
-//! record that some replicas lost must not be deleted on the others (KIP-966, "Unclean recovery").
+//! Pure. If some replicas lose a committed record, the others do not destroy their copies, however many have failed
+//! (KIP-966, "Unclean recovery"):
+//!
+//! - A follower does not truncate a committed record that its leader lacks.
+//! - Log recovery does not discard the last intact copy, if that was synced and is not in a corrupt end of the log.
+//! - A broker does not delete a log that has the last intact copy.
 //!
 //! Removals that users requested are exempt: retention, deletion, compaction, and a manual unclean leader election,
-//! which discards the records that the elected replica is missing. A replica that unclean recovery need not wait for
-//! must quarantine such records.
+//! which discards the records that the elected replica is missing.
+//!
+//! In some cases it is enough to *quarantine* the records, which saves them in a separate directory: the unclean
+//! election did not have to wait for this replica, the records came back with a backup, or the deleted log is corrupt
+//! or no longer assigned. A former replica may also delete its log before an election has shown that the new ones lost
+//! their data.
 
 use crate::event::{ClusterEvent, DiskChange};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,6 +1,10 @@
-//! Pure. Exclusion after an unclean shutdown: a broker that restarts after a crash is not the leader of a partition,
-//! nor in its ISR or ELR, until the leader has counted a fetch from the new incarnation at or above both the high
-//! watermark and the leader epoch start offset. A declared unclean election is the exception (KIP-903, KIP-966).
+//! Pure. A broker that restarts after a crash may have lost records. Once it has registered again, it is neither a
+//! partition's leader, nor in its ISR, nor among its eligible leader replicas (ELR), until it has caught up (KIP-903,
+//! KIP-966). That takes a fetch from the new process, at or above both the leader's high watermark and the start of the
+//! leader's epoch.
+//!
+//! It may still win an election that is declared unclean. A crash does not count if the process had not yet registered
+//! or opened a log, or was already closing its logs.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,5 @@
-//! Pure. A delayed produce completes by its timeout, regardless of the state of the ISR. No request is left in the
-//! purgatory (`DelayedProduce`).
+//! Pure. A produce request that waits for the ISR stops waiting by its timeout, whatever the followers do
+//! (`DelayedProduce`). The check allows about 5 % more for a slow clock, and 210 ms for a slow CPU.
 //!
 //! A broker is exempt in two cases: its process exited, which ends the request; or its process is paused, and then it
 //! must respond as soon as it resumes. No other fault exempts it, because a timeout needs neither a disk nor another

@@ -1,5 +1,5 @@
-//! Pure. Epoch monotonicity: a partition's epochs never decrease, in the metadata or on a replica within one broker
-//! incarnation. The partition epoch increases by one with each change, the leader epoch increases with each new leader,
+//! Pure. Epoch monotonicity: a partition's epochs never decrease, in the metadata or on a replica until its broker
+//! restarts. The partition epoch increases by one with each change, the leader epoch increases with each new leader,
 //! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
 use crate::event::ClusterEvent;

@@ -3,6 +3,9 @@
 //!
 //! The whole log is compared at the follower's first append in a leader epoch. After that, only each new batch is
 //! compared.
+//!
+//! Batches are compared by CRC and leader epoch, except those that were deleted or compacted away. An append is not
+//! checked if the leader no longer leads in that epoch, because it may have truncated its log since.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;

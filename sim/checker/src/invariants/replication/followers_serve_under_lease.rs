@@ -2,6 +2,10 @@
 //! watermark or above, and has committed no record that the follower lacks for longer than a lease lasts.
 //!
 //! A response without records counts too, because it keeps the consumer from the leader. Kafka has no bound (KIP-392).
+//!
+//! A lease lasts for `replica.lag.time.max.ms` plus `replica.fetch.wait.max.ms`. After a fault of any clock, the check
+//! allows twice that. Records that a later leader commits do not count, so a follower that stays in an old leader epoch
+//! has no deadline for them.
 
 use crate::{
     invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent},

@@ -1,6 +1,11 @@
-//! Pure. A leader's high watermark is at most the actual log end offset of every replica in the maximal ISR, does not
-//! advance while the ISR is below `min.insync.replicas`, never decreases within a leader epoch, and lies within the log
-//! (KIP-966, KAFKA-15583).
+//! Pure. A leader advances its high watermark only over records that all replicas in its *maximal ISR* have: the ISR,
+//! and any follower that it has asked the controller to add. It does not advance it while the ISR is smaller than
+//! `min.insync.replicas`, and never lowers it within a leader epoch (KIP-966, KAFKA-15583). No replica's high watermark
+//! is beyond the end of its log.
+//!
+//! A follower is left out if it is down, has restarted since its last fetch, or has truncated for a later, uncleanly
+//! elected leader. The leader may use the lowest `min.insync.replicas` or replication factor that the partition has
+//! had.
 
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;

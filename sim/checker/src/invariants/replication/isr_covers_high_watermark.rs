@@ -1,5 +1,10 @@
-//! Pure. Leader candidate completeness: every replica in the controller's ISR or ELR that runs under its registered
-//! broker epoch has all committed records (KIP-966; KIP-497, KIP-903).
+//! Pure. Every replica that the controller could elect has all committed records (KIP-966; KIP-497, KIP-903). Those are
+//! the ISR and the eligible leader replicas (ELR). The check runs whenever a leader's high watermark or the partition's
+//! metadata changes.
+//!
+//! It leaves out a replica whose broker is down or has not registered since its restart, or whose log directory is
+//! offline. Records that were deleted or compacted away may be missing. If more replicas have failed than the partition
+//! can spare, the check waits until a new leader has started, and then requires only the records that survive.
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;

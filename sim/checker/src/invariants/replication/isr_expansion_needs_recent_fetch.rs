@@ -1,6 +1,8 @@
-//! Pure. ISR expansion, a companion of `high_watermark_is_covered`: a leader proposes to add a follower to the ISR only
-//! if the follower has fetched recently. An old fetch is not enough (`Partition.maybeExpandIsr`, which runs when a
-//! follower fetches).
+//! Pure. A leader proposes to add a follower to the ISR only if that follower has fetched recently
+//! (`Partition.maybeExpandIsr`, which runs when a follower fetches). To allow for clock drift, "recently" means within
+//! twice `replica.lag.time.max.ms` plus a second.
+//!
+//! `isr_covers_high_watermark` checks that the follower has the committed records.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

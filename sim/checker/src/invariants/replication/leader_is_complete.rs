@@ -1,5 +1,8 @@
-//! Pure. Leader completeness: a new leader has every record that was ever committed, except after a declared unclean
-//! leader election beyond the fault budget (KIP-101, KIP-966).
+//! Pure. A new leader has every committed record that was not deleted or compacted away (KIP-101, KIP-966). It may lack
+//! some after a declared unclean election, if more replicas have failed than the partition can spare.
+//!
+//! A broker is not checked if it learns of its election only after that leader epoch has ended, or the topic was
+//! deleted.
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;

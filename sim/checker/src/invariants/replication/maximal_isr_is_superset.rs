@@ -1,5 +1,9 @@
-//! Pure. Quorum superset: the maximal ISR, which a leader waits for, includes every replica that the controller could
-//! elect (KIP-497, KIP-966).
+//! Pure. Before it commits a record, a leader waits for every replica that the controller could elect (KIP-497,
+//! KIP-966). The leader waits for its *maximal ISR*: the ISR, and any follower that it has asked to add. Whenever the
+//! high watermark advances, that set must include the controller's ISR and eligible leader replicas (ELR).
+//!
+//! A leader whose epoch has ended is exempt from this. But no leader may advance the high watermark with an ISR below
+//! its `min.insync.replicas`.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;

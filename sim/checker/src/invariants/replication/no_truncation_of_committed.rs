@@ -1,9 +1,12 @@
-//! Pure. No electable replica truncates its log below the committed offset (KIP-101).
+//! Pure. No replica truncates a committed batch (KIP-101). It may truncate a different batch that it has at a committed
+//! offset. It may discard its whole log if the committed batches in it have been deleted on another replica.
 //!
-//! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
-//! truncate a batch that equals the committed one. Such a replica has one exemption: the batch was uncommitted when a
-//! leader without it was elected, and a later leader has the batch and commits it. A replica that still follows the
-//! intermediate leader truncates the batch and fetches it again.
+//! There are two exceptions, both for a replica that is not in the ISR, and not among the current or last known
+//! eligible leader replicas (ELR):
+//!
+//! - Its copy of the batch is corrupt.
+//! - It still follows a former leader that lacks the batch, and a later leader has committed it. The replica truncates
+//!   the batch and fetches it again.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;

@@ -1,5 +1,5 @@
-//! Pure. A broker epoch identifies one incarnation of one broker in the whole cluster, and a broker's next incarnation
-//! gets a larger epoch (KIP-631, KIP-903).
+//! Pure. A broker gets a *broker epoch* when it registers with the controller. No two processes get the same one, and a
+//! broker that restarts gets a larger one than it had (KIP-631, KIP-903).
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,4 +1,10 @@
-//! Pure. The lists in a partition's metadata fit together (KIP-455, KIP-966, `PartitionChangeBuilder`).
+//! Pure. The lists in a partition's metadata fit together (KIP-455, KIP-966, `PartitionChangeBuilder`):
+//!
+//! - No broker has two replicas.
+//! - The leader, if there is one, is in the ISR.
+//! - The ISR and the eligible leader replicas (ELR) contain only replicas, and none appears twice in them.
+//! - The same holds for the replicas that a reassignment adds and removes.
+//! - No member of the ISR is in the last known ELR.
 
 use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use metadata::{image::PartitionImage, record::Record};

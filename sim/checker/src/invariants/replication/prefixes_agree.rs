@@ -1,5 +1,8 @@
-//! Pure. Log matching: below its high watermark, a replica's log is byte-identical to the committed log (KIP-101,
-//! KIP-279).
+//! Pure. Whenever a replica's high watermark changes, its log has all committed batches below it (KIP-101, KIP-279).
+//!
+//! The check compares the checksums that replicas report, and does not read their disks. Batches that were deleted or
+//! compacted away may be missing. The comparison ends at the first batch that a fault has corrupted, once the replica
+//! has read it back altered or failed to read it.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;

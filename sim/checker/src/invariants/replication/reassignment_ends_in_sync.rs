@@ -1,6 +1,9 @@
-//! Pure. A partition reassignment completes only when all target replicas are in the ISR, and does not shrink the ISR
-//! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas, and does not take away
-//! the leader together with every other in-sync replica.
+//! Pure. When a reassignment ends, either all remaining replicas are in the ISR (KAFKA-15665), or the partition has its
+//! original replicas again, as after a cancellation. The end does not leave the partition without a leader by removing
+//! all in-sync replicas.
+//!
+//! The size of the ISR is not compared with `min.insync.replicas`. Nor are the remaining replicas compared with the
+//! target, because a new reassignment may replace this one and complete at once.
 
 use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use collections::SortedSet;

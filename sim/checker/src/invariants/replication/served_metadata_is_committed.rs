@@ -1,5 +1,8 @@
 //! Pure. No node acts on uncommitted metadata. A broker applies only records that a controller has already applied, and
 //! a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
+//!
+//! The check takes a record as committed once any controller has applied it, and does not count its copies in the Raft
+//! logs. If such a record is later replaced, `metadata_prefixes_agree` fails.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;

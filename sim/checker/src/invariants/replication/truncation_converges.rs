@@ -1,6 +1,8 @@
 //! Pure. A follower finds the point at which it diverges from its leader in a few truncation rounds. Each fetch
 //! response names an older epoch, so four rounds per replica and leader epoch are ample
 //! (`AbstractFetcherThread.truncateOnFetchResponse`). A reassignment that never completes is detected by `settles`.
+//!
+//! The count starts again when the broker restarts. A reset of the log to the leader's log start offset is not a round.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,9 @@
-//! Pure. An elected leader is an active broker from the ISR or ELR, unless the same record declares an unclean leader
-//! election by marking the partition as recovering (KIP-966).
+//! Pure. The controller elects only a registered broker that is neither fenced nor shutting down. If that broker is
+//! neither in the ISR nor an eligible leader replica (ELR), the same metadata record declares the election unclean, by
+//! marking the partition as recovering (KIP-966).
+//!
+//! The record that completes a reassignment may elect a replica that it adds to the ISR. Whether the configuration
+//! permits an unclean election is not checked here.
 
 use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use collections::SortedSet;

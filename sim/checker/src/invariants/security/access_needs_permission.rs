@@ -6,6 +6,9 @@
 //! A denied Produce must not be written either, which `rejected_records_are_never_read` checks.
 //!
 //! Source: `StandardAuthorizerData`, `KafkaApis`, `ControllerApis`; KIP-11, KIP-590, KIP-801.
+//!
+//! Only the requests of the `tenant` workload are checked. A request may succeed if its user had the permission at any
+//! moment while it was under way.
 
 use crate::event::{TenantEvent, TenantReply};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,6 +1,9 @@
-//! Pure. Request validation: for any bytes that a client sends, the broker rejects malformed input with a specific
-//! error code, accepts no batch that consumers cannot read, rejects client writes to internal topics, and serves the
-//! large requests that real tools send.
+//! Pure. The `raw` workload sends requests that no ordinary client would. A broker must reject its malformed batches
+//! and its writes to internal topics, and answer its requests that name very many groups. It must not close the
+//! connection instead.
+//!
+//! Any error code but `UNKNOWN_SERVER_ERROR` passes, also for the large requests. The workload's other requests may be
+//! accepted, or have their connection closed. A timeout is a violation only before the first fault of the run.
 //!
 //! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
 

@@ -3,6 +3,9 @@
 //! from the list of all topics is also a denial.
 //!
 //! Source: `StandardAuthorizerData`; KIP-801 (a broker serves clients only once it has loaded the ACLs).
+//!
+//! Only the requests of the `tenant` workload are checked. A request may be denied if its user lacked the permission at
+//! any moment while it was under way.
 
 use crate::event::{TenantEvent, TenantReply};
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

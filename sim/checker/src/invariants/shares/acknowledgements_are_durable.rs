@@ -1,7 +1,9 @@
-//! Pure. A member gets the confirmation of an accept or a reject only once it is stored, and from then on neither that
-//! leader nor a later one has the record available. A stored delivery count survives in the same way (KIP-932).
+//! Pure. A member of a share group gets the confirmation of an accept or a reject only once it is stored, and from then
+//! on neither that leader nor a later one has the record available. A stored delivery count survives in the same way
+//! (KIP-932).
 //!
-//! A reset starts a new state epoch, to which earlier acknowledgements do not apply.
+//! Acknowledgements from before a reset of the group's offsets do not count. A former leader may still deliver the
+//! record.
 
 use super::{LeaderCheck, LeaderStep};
 use crate::event::{AcknowledgeReply, ShareAction, ShareClientEvent};

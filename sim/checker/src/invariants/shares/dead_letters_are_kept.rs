@@ -1,5 +1,12 @@
-//! Pure. A leader archives a record of a group with a usable dead-letter topic only once that topic has its letter for
-//! good (KIP-1191): the final read finds it, unless the topic has lost or removed records.
+//! Pure. When a share group gives a record up, the leader writes a *dead letter* about it to the group's dead-letter
+//! topic, and only then marks it as finished (KIP-1191). The consumer that reads all partitions at the end of the run
+//! must find that letter.
+//!
+//! No letter is required if:
+//!
+//! - the dead-letter topic was missing or not valid for that use, or its `max.message.bytes` was below 1,024;
+//! - that topic has lost or removed any record, or one of the two topics was deleted;
+//! - the record was finished after the final read had begun, or that read did not complete.
 
 use crate::event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};

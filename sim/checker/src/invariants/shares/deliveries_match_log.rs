@@ -1,5 +1,8 @@
 //! Pure. A share consumer gets a record only from below the high watermark, never a marker, and with `read_committed`
 //! only once its transaction has committed. `one_value_per_offset` checks the contents.
+//!
+//! The limit is the highest high watermark that the partition has had when the record arrives. The other two rules do
+//! not apply if the faults destroyed this record or a later one, which may have been its marker.
 
 use crate::event::{ShareAction, ShareClientEvent, ShareDelivery};
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};

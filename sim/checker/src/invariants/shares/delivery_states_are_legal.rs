@@ -1,6 +1,15 @@
-//! Pure. The state and the delivery count that each event gives a shared record (`InFlightState.tryUpdateState`).
+//! Pure. In a share group, a record changes its state only in these ways (`InFlightState.tryUpdateState`):
 //!
-//! A delivery counts from the *stored* count, so a failover repeats at most one.
+//! - A fetch lends an available record to a member, and raises its delivery count by one. The previous count must be
+//!   stored by then, so a failover repeats at most one.
+//! - The member accepts it, reports that the offset has no record, or renews its lock if the group allows that.
+//! - The member releases it, or its lock or session ends. It is then available again, unless its deliveries are used
+//!   up.
+//! - A record that is rejected, or whose deliveries are used up, is *archived*: given up for good. If the group has a
+//!   dead-letter topic, it first waits for the write to that topic.
+//! - An available offset with nothing to deliver is archived.
+//!
+//! The limit and the other settings are those that the leader reports.
 
 use super::{LeaderCheck, LeaderStep};
 use crate::{

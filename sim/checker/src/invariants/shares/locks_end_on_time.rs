@@ -1,5 +1,12 @@
-//! Pure. A lock ends when `share.record.lock.duration.ms` has passed or its holder's session ends, and at no other
-//! time. No acquisition extends the records in flight from beyond `share.partition.max.record.locks`.
+//! Pure. In a share group, a member holds a *lock* on each record that it has fetched and not yet acknowledged. The
+//! leader takes the lock away when `share.record.lock.duration.ms` has passed or the member's session ends, and at no
+//! other time. It applies no acknowledgement after the deadline.
+//!
+//! A fetch lends no new range of records that starts `share.partition.max.record.locks` or more offsets after the
+//! group's start offset. A range may end beyond that limit.
+//!
+//! An overdue lock is noticed only when the leader next changes the group's records in that partition. It may be a few
+//! seconds late, or more if the broker has had a fault.
 
 use super::{LeaderCheck, LeaderStep};
 use crate::{

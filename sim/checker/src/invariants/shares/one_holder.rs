@@ -1,5 +1,8 @@
 //! Pure. A leader lends only available records, and applies an acknowledgement only to records that its sender holds
 //! (`SharePartition.acquire`, `acknowledge`). It ignores those below the start offset.
+//!
+//! Each leader is checked by itself. After a failover, the old and the new one may lend a record to different members
+//! of the share group.
 
 use super::{LeaderCheck, LeaderStep};
 use crate::{

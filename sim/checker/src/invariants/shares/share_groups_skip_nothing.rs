@@ -1,8 +1,10 @@
-//! Pure. A share partition counts a record as finished only if a leader has finished it, whether in memory, in a write
-//! or in the state that it loads. A leader archives a record that nobody has held only if the log has nothing to deliver.
+//! Pure. A share group moves past a record only if a leader has *finished* it: marked it as accepted or given up. That
+//! holds for the progress that a leader writes, and for the progress that it loads. A leader gives up an offset that
+//! nobody holds only if the log has nothing to deliver there, or the faults have destroyed it.
 //! `delivery_states_are_legal` checks the other ways to finish.
 //!
-//! `share.auto.offset.reset` does not apply to a partition that is added to a topic which the group reads (KAFKA-20742).
+//! `share.auto.offset.reset` does not apply to a partition that is added to a topic which the group reads
+//! (KAFKA-20742).
 
 use super::{LeaderCheck, LeaderStep};
 use crate::invariants::{AnyEvent, Invariant, Ledger};

@@ -2,6 +2,9 @@
 //! coordinator loads what was written (`ShareCoordinatorOffsetsManager`).
 //!
 //! Exemption: a write that failed may be in the log although the coordinator never reported it.
+//!
+//! Deleted topics are left out. The replay uses the coordinator's own code, so a record that this code always applies
+//! wrongly goes unnoticed.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};

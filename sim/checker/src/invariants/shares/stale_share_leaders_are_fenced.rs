@@ -1,5 +1,8 @@
-//! Pure. A read of the share state durably raises its leader epoch (KAFKA-17796), and the share coordinator confirms no
-//! write that an earlier leader, or one with the state from before a reset, has begun after that read.
+//! Pure. A partition's leader loads a share group's progress from the share coordinator, which must write down that
+//! leader's epoch before it answers (KAFKA-17796). From then on, the coordinator confirms no write of an earlier
+//! leader, or of one whose state is from before a reset of the group's offsets.
+//!
+//! A write that began before that load may still succeed.
 
 use super::{LeaderCheck, LeaderStep};
 use crate::invariants::{AnyEvent, Invariant, Ledger};

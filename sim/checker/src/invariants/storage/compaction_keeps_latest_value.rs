@@ -1,6 +1,7 @@
 //! Pure. Log compaction: the latest record of each key is retained, a tombstone is retained for `delete.retention.ms`,
 //! a deleted value never reappears, and an uncommitted record never counts as a key's latest record (Kafka's `Cleaner`,
-//! KAFKA-4529, KIP-534).
+//! KAFKA-4529, KIP-534). The check looks at each pass of the cleaner, and at the *final drain*, in which a consumer
+//! reads all partitions at the end of the run.
 //!
 //! A transactional record counts once its transaction is committed: an aborted one may be removed, and neither an
 //! aborted nor an undecided one replaces an earlier value.
@@ -12,6 +13,10 @@
 //!
 //! Exemption: replicas compact independently, as in Kafka. The drain may thus read a value from one leader, and go on
 //! at another that has removed both the value and its expired tombstone.
+//!
+//! Only records whose offsets a client has seen are checked. A key is excused if the faults may have destroyed its
+//! latest record. A tombstone's age counts from when it was sent, and it may go early by as much as the clocks are
+//! wrong.
 
 use crate::event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag};
 use crate::invariants::{

@@ -1,11 +1,13 @@
-//! Pure. An old prefix of a compacted log is never joined to a suffix that is compacted further: a follower or a future
-//! replica skips a tombstone or a marker only if it has none of the records to which that applies. Otherwise a deleted
-//! key would return, or a transaction would get the outcome of the next one.
+//! Pure. A replica that has copied a record of a compacted topic also gets the tombstone or transaction marker that
+//! applies to it. Suppose that a follower copies a value and goes offline, and the leader then compacts away both the
+//! value and its later tombstone. If the follower just continued, the deleted key would return. Without a marker, a
+//! transaction would get the outcome of the next one. The rule also covers a *future replica*, the copy that a broker
+//! makes to move or rebuild a log.
 //!
 //! Kafka has this bug for a replica that is absent for longer than `delete.retention.ms`.
 //!
-//! A batch that a cleaner changed before it was copied does not count as held: the events do not list its records.
-//! The tombstones of a key that a producer without idempotence has written are not checked.
+//! A batch that compaction changed before it was copied is not checked: the events do not list its records. Nor are the
+//! tombstones of a recreated topic, or of a key that has had an unacknowledged send or one without idempotence.
 
 use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

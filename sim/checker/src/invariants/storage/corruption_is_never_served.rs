@@ -4,6 +4,8 @@
 //! the same rule as gregor: a replica never forwards corruption that it could have detected.
 //!
 //! Nor does it send a mix of two batches, by truncating and rewriting a range that it is sending (KAFKA-18723).
+//!
+//! The check relies on the receiver: it fails when a consumer or a follower reports a corrupt batch.
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

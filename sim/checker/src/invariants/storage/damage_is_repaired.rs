@@ -1,9 +1,13 @@
-//! Pure. A replica rebuilds a log that it cannot use, without an operator, and the rebuilt log has the same batches as the
-//! old one (protocol-aware recovery, Alagappan et al., FAST 2018).
+//! Pure. A replica rebuilds a log that it cannot use, without an operator, and the rebuilt log has the same batches as
+//! the old one (protocol-aware recovery, Alagappan et al., FAST 2018).
 //!
 //! - Damage that a broker has noticed is repaired, if each damaged batch is intact on a running replica. After
 //!   compaction, one of them must be undamaged.
 //! - A follower appends nothing to a log that it has compacted in favour of records that an unclean election has lost.
+//!
+//! A repair is late after 20 seconds without any fault in the cluster, plus an allowance for the scenario's timeouts.
+//! It has no deadline if the scenario sets `replica.alter.log.dirs.io.max.bytes.per.second`. A broker that restarts has
+//! to notice the damage again. The second rule does not apply once the controllers were restored from a backup.
 
 use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;

@@ -1,10 +1,16 @@
-//! Pure. Retention and DeleteRecords (KAFKA-5634, KIP-107):
+//! Pure. Retention and DeleteRecords remove only what they may (KAFKA-5634, KIP-107):
 //!
 //! - A record that is deleted from the start of a log is committed, and is either past retention or covered by a
 //!   request.
-//! - The log start offset never decreases while the broker runs.
-//! - When DeleteRecords is acknowledged, every replica that stayed in the ISR has applied it, and no replica that was
-//!   live at the time later becomes leader with the deleted records.
+//! - The log start offset never decreases while the broker runs, unless the log is truncated or reset.
+//! - When DeleteRecords is acknowledged, every replica that stayed in the ISR has applied it. This is not checked if
+//!   the leader epoch changed meanwhile, or a replica had stale metadata.
+//! - No replica that was then running and in the ISR later leads with the deleted records, unless it has crashed, or
+//!   its disk or its log was replaced.
+//!
+//! Retention means the smallest limits that the topic has ever had. Only records that were acknowledged with `acks=all`
+//! have a known age, and a wrong clock can excuse an early deletion. A request to delete all records covers any
+//! deletion in the next 40 seconds. `share_state_matches_log` checks what may be deleted from `__share_group_state`.
 
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

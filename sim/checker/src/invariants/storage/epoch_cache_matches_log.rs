@@ -1,6 +1,9 @@
 //! Pure. Leader epoch cache: the cache lists exactly the epochs of the log's batches, each with its first offset in the
 //! log. At most one more entry may start at the log end offset, for a leader that has not appended yet, and not if the
 //! log was just truncated there (`LeaderEpochFileCache`).
+//!
+//! Replicas use this cache to find where their logs diverge. An entry may be missing or start elsewhere if compaction
+//! has removed the batches that would show it. Entries that start in a damaged range are ignored.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, CompactionHistory, Replica};

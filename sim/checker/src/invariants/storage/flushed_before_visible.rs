@@ -1,5 +1,9 @@
 //! Pure. With `flush.messages=1`, a record is synced to the leader's disk before any consumer reads it
 //! (`UnifiedLog.append` flushes before it returns, and the high watermark advances past the record after that).
+//!
+//! Only topics that have had this setting as a topic config since before their first committed record are checked. The
+//! check runs when a poll returns, so a sync that completes while the response travels passes. It skips a partition
+//! without a leader, and records that the faults destroyed.
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,8 @@
 //! Pure. Topic recreation: a log that is opened for a topic holds only records that were written under that topic id,
 //! and none from an earlier topic of the same name (KAFKA-14616).
+//!
+//! The check has two parts. The first log that a broker opens for a partition of that id is empty. And each batch that
+//! log recovery scans was once written to that partition, unless a fault has corrupted it.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use collections::SortedSet;

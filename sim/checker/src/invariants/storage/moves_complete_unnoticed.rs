@@ -4,6 +4,9 @@
 //! A failing disk or a corrupt log may end a move. The deadline of a throttled move starts again whenever its broker
 //! copies a batch, because records may arrive faster than the throttle allows. A Produce request may fail only if the
 //! last step of the move has stalled.
+//!
+//! A stall means five seconds. A move is late after 15 seconds without any fault in the cluster, plus an allowance for
+//! the scenario's timeouts. The move of a corrupt log may take longer.
 
 use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;

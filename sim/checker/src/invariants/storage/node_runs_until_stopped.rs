@@ -4,6 +4,8 @@
 //! - its disks fail, or belong to another node;
 //! - it has to restart because the controllers were restored from a backup;
 //! - it refuses to start because a file is corrupt, or because it has two different logs of one partition.
+//!
+//! The simulator decides whether an exit has such a reason, and this file reports the result.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,12 +1,16 @@
-//! Pure. The converse of `truncated_data_is_quarantined`: ordinary operations quarantine nothing. It would
-//! fill the disk.
+//! Pure. A broker *quarantines* records by saving them in a separate directory, for an operator to inspect. A broker
+//! that did so in ordinary operation would fill its disk, so each quarantine needs one of these causes:
 //!
-//! These are the causes of a quarantine:
+//! - The partition has had an unclean election, or the controllers were restored from a backup, at any time in the run.
+//! - A fault has corrupted this replica, in any way.
+//! - The partition is not assigned to the broker, which has neither led nor followed it since it started.
+//! - The broker has no log of the partition, or one that ends at offset 0. The directory is then taken to be that of an
+//!   earlier topic of the same name.
 //!
-//! - The partition has had an unclean election, or the quorum was restored.
-//! - Corruption has hit the topic id of the log or the leader epoch of its last batch.
-//! - The broker finds a log at startup that is no longer assigned to it.
-//! - The broker finds two logs of a partition, and the other one has every record of this one.
+//! A broker that finds two logs of a partition may also quarantine one. The other must have all of its synced batches
+//! that were not deleted or compacted away, unless the replica is corrupt.
+//!
+//! `truncated_data_is_quarantined` checks the converse: that a broker quarantines records when it must.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,5 +1,10 @@
-//! Pure. Log recovery: after a crash, a log has every record that was synced to disk, and no record that it did not
-//! have before.
+//! Pure. After a power loss, a log still has every record that was synced to disk. If only the process crashed, it has
+//! the unsynced ones too. It has no record that was never written to it. The check compares the start and the end of
+//! the log, and the batches that recovery scans up to the first corrupt one.
+//!
+//! Records may come back if their truncation was not synced, and a failed write may have left whole batches. Records
+//! may be missing if they were deleted or compacted away, or if the log was being truncated or emptied when its disk
+//! failed.
 //!
 //! Corruption that reaches the stored recovery point, or lies above it, looks like a torn write. Recovery may then cut
 //! the log there, even if later records were synced.

@@ -1,6 +1,9 @@
-//! Pure. After an unclean leader election, a follower quarantines the committed records that its leader is missing
-//! before it truncates them or leaves the assignment. An operator who chose to continue without them may still want to
-//! recover them.
+//! Pure. After an unclean leader election, a follower may have committed records that its leader lacks. Before it
+//! truncates them or deletes its log, it must *quarantine* them: save them in a separate directory. An operator who
+//! chose to continue without them may still want to recover them.
+//!
+//! Batches that are corrupt, deleted or compacted away need not be saved. When a whole log is deleted, an intact copy
+//! on another member of the ISR is enough. Nothing is checked while the partition has no leader.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;

@@ -1,6 +1,6 @@
-//! Pure. A replica neither appends nor fetches until its truncation is durable. Unclean recovery elects the longest log,
-//! which could otherwise be one whose diverged records a power loss has restored. `recovery_keeps_synced` checks that a
-//! truncation which the log reports as durable is so.
+//! Pure. A replica neither appends nor fetches until its truncation is durable. Unclean recovery elects the longest
+//! log, which could otherwise be one whose diverged records a power loss has restored. `recovery_keeps_synced` checks
+//! that a truncation which the log reports as durable is so.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;

@@ -1,6 +1,9 @@
 //! Pure. After an unclean shutdown a log goes through log recovery before it is used, however often the recovery is
 //! interrupted. Nothing makes an unclean shutdown look clean (KAFKA-10471). `recovery_keeps_synced` covers the result
 //! of the recovery.
+//!
+//! Recovery must scan every batch between the last sync and the end of the log that it opens. Ranges that it reports as
+//! damaged, and gaps from compaction, count as scanned.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,6 +1,9 @@
 //! Pure. Log compaction removes a marker only after all records of its transaction, and only after
 //! `delete.retention.ms`. Without the marker a replica would take the records for part of the producer's next
 //! transaction (KAFKA-14055, KIP-534). Compaction also stays below the last stable offset.
+//!
+//! The time counts from the commit of the marker, and may be short by as much as the clocks are wrong. A record counts
+//! as removed once any replica has removed it.
 
 use crate::invariants::{
     AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent,

@@ -4,6 +4,8 @@
 //!
 //! The expiration of producer state is no excuse, because the leader then verifies the epoch with the coordinator,
 //! unless that has lost the later epoch too. A repeated marker that ends nothing may have any epoch.
+//!
+//! Only committed batches are checked, so an append that is truncated again goes unnoticed.
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use collections::SortedMap;

@@ -2,6 +2,8 @@
 //! transaction (KIP-98).
 //!
 //! Exemption: a transaction without records and offsets, which a producer commits without a request.
+//!
+//! A commit that was invoked before the producer was fenced may still complete.
 
 use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;

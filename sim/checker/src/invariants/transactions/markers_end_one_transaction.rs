@@ -1,8 +1,9 @@
 //! Pure. The records between two markers of a producer are all from one transaction of the application, and so from
 //! one producer epoch (KIP-890).
 //!
-//! Exemption: without epoch bumps, a producer's own late request may join its next transaction (KAFKA-17754). A late
-//! marker is no excuse in either protocol, because leaders drop a marker that they have already written.
+//! Exemption: in the older transaction protocol, a producer's own late request may join its next transaction
+//! (KAFKA-17754). A late marker is no excuse in either protocol, because leaders drop a marker that they have already
+//! written.
 
 use crate::event::{ClientEvent, TransactionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

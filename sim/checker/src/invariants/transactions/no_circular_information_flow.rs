@@ -1,6 +1,7 @@
-//! Pure. G1c: transactions do not read each other's records in a cycle. Only write-read edges count, because Kafka lets
-//! the writes of concurrent transactions interleave (Jepsen, `kafka.clj`). Every such cycle includes a read of an open
-//! transaction, which `only_committed_transactions_are_read` reports at once; this check names the whole cycle.
+//! Pure. Transactions do not read each other's records in a cycle (the anomaly G1c). The order of their writes does not
+//! count, because Kafka lets the writes of concurrent transactions interleave (Jepsen, `kafka.clj`). Every such cycle
+//! includes a read of an open transaction, which `only_committed_transactions_are_read` reports at once; this check
+//! names the whole cycle.
 
 use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;

@@ -1,8 +1,9 @@
-//! Pure. A leader admits no new producer to a partition that alone has `gregor.producer.ids.max` of them (KIP-936 has
-//! the motivation). `errors_are_justified` checks that the limit rejects no known producer, and `producer_sequence`
-//! that it makes the leader forget none.
+//! Pure. A leader admits no new producer to a partition whose log already has `gregor.producer.ids.max` of them
+//! (KIP-936 has the motivation). `errors_are_justified` checks that the limit rejects no known producer, and
+//! `producer_sequence` that it makes the leader forget none.
 //!
-//! The count is that of the log, so the rule applies while no producer can have expired.
+//! Each partition is counted by itself, and those of coordinators are left out. The check runs only if the scenario
+//! sets the limit and no producer can have expired: `producer.id.expiration.ms` is not set, and no clock has jumped.
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use collections::SortedSet;

@@ -3,6 +3,9 @@
 //! it (`TransactionMetadata.isEpochExhausted`, KAFKA-19367).
 //!
 //! Two idempotent producers with one id violate `producer_sequence`.
+//!
+//! The check sees only the ids in committed batches and in `__transaction_state`, and not the responses to
+//! InitProducerId.
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::TransactionTransition;

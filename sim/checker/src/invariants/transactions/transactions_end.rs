@@ -1,6 +1,11 @@
-//! Pure. Liveness: after the faults have ended, every transaction is complete within its timeout and [`SLACK`], whether
-//! or not its producer is alive. At the end of the run no partition has an open transaction, so its last stable offset
-//! is its high watermark.
+//! Pure. After the faults have ended, every transaction is complete within its timeout and [`SLACK`], whether or not
+//! its producer is alive. The time starts again when a node stops, and does not run while a partition may need an
+//! operator. A transaction is excused if the faults destroyed its state, if it waits for a partition whose last copy is
+//! corrupt, or if a failed write has left the checker unsure what `__transaction_state` contains.
+//!
+//! At the end of the run no partition has an open transaction, which would block `read_committed` consumers. This part
+//! is skipped for all partitions after a loss that can break transactions, or if the final read of the partitions did
+//! not finish.
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
