@@ -83,10 +83,10 @@ impl Partition {
             let wait = match self.lock_unless_stalled() {
                 Ok(replica) if replica.state.is_leader() => return true,
                 Ok(replica) if replica.state.is_elected() => replica.activity.epoch_wait(monotonic_now()),
-                Ok(_) | Err(Stalled::Permanent) => None,
-                Err(Stalled::Temporary) => break,
+                Ok(_) | Err(Stalled::Permanent) => return false,
+                Err(Stalled::Temporary) => None,
             };
-            let Some(wait) = wait else { return false };
+            let Some(wait) = wait else { break };
             if time::timeout(wait, flush_ended).await.is_err() {
                 break;
             }

@@ -97,6 +97,7 @@ fn first_batch_is_not_overtaken_after_it_has_waited_in_vain_for_next_epoch() {
         let fixture = Fixture::leading(&[1]).await;
         fixture.append(Acks::Leader).unwrap();
         let election = fixture.elect(1, 1, &[1]);
+        time::sleep(Duration::from_secs(1)).await;
         assert!(!fixture.partition.wait_for_next_epoch(&BatchHeader::parse(&batch_at(0)).unwrap()).await);
         election.finish().await;
 
