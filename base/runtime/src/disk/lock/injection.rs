@@ -48,6 +48,13 @@ impl InjectedStalls {
         let lasts = time::now() < stall.end && disk.faults().stalled_lock > 0;
         lasts.then(|| stall.start.elapsed())
     }
+
+    /// Returns whether the lock has worked for half as long as its last stall took. Stalls without such a pause would add
+    /// up to a hung disk that no timeout detects.
+    fn may_stall_again(&self) -> bool {
+        let Some(stall) = lock(&self.last_stall).clone() else { return true };
+        time::now() >= stall.end + (stall.end - stall.start) / 2
+    }
 }
 
 impl<T> DiskLock<T> {
@@ -67,6 +74,7 @@ impl<T> DiskLock<T> {
             // On a real disk, the monitor does this for the callers of `unresponsive`.
             faulty.changed().notify_waiters();
         } else if patience != Patience::UntilLost
+            && self.injected.may_stall_again()
             && let Some(duration) = faulty.draw_lock_stall()
         {
             let now = time::now();
