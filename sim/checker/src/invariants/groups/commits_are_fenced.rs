@@ -22,7 +22,7 @@ const REMOVED: i32 = i32::MAX;
 /// Detects accepted offset commits that carry a stale generation or member epoch.
 pub const INVARIANT: Invariant = Invariant {
     name: "commits_are_fenced",
-    description: "an offset commit with a stale generation or member epoch is never accepted",
+    description: "an offset commit from before the member's current generation or assignment is rejected",
     exempts: ExemptionScope::Group,
     ..Invariant::stateful::<CommitsAreFenced>(&[EventKind::Member, EventKind::Replica, EventKind::Exchange])
 };

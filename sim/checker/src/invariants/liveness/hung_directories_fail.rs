@@ -17,7 +17,7 @@ use scenario::fault::DiskEffect;
 /// Detects brokers that stay in service with a hung log directory.
 pub const INVARIANT: Invariant = Invariant {
     name: "hung_directories_fail",
-    description: "a log directory that hangs fails within its timeout",
+    description: "a log directory that hangs fails within its timeout and a session timeout",
     ..Invariant::stateful::<HungDirectoriesFail>(&[EventKind::Simulator, EventKind::Fetch, EventKind::Exchange])
 };
 

@@ -32,7 +32,7 @@ const IN_FLIGHT_MAX: Duration = Duration::from_secs(40);
 /// Checks every change of a log start offset against retention and DeleteRecords requests.
 pub const INVARIANT: Invariant = Invariant {
     name: "deletion_is_allowed",
-    description: "only committed records are deleted, by retention or on request, and they stay deleted",
+    description: "only committed records are deleted, by retention or on request",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<DeletionIsAllowed>(&[
         EventKind::Log,

@@ -13,7 +13,7 @@ use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, 
 /// Detects unjustified process exits.
 pub const INVARIANT: Invariant = Invariant {
     name: "node_runs_until_stopped",
-    description: "a node exits without being stopped only if its disks fail",
+    description: "a node exits without being stopped only for a cause, such as failed disks",
     exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Simulator], check)
 };
