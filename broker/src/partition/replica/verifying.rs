@@ -65,7 +65,7 @@ impl Partition {
     /// if the log was truncated or moved already, or if it is stalled, because sending might then block.
     ///
     /// A follower also copies the records, because it may truncate at any time. A leader keeps `sendfile`, with the
-    /// remaining risk that [`PinMode::ZeroCopy`] describes.
+    /// remaining risk that [`disk::PinMode::ZeroCopy`] describes.
     #[must_use]
     pub fn pin(&self, fetched: &mut LogReadResult) -> bool {
         let Some(LogSlice { slice, .. }) = &mut fetched.records else { return true };
