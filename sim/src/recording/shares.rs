@@ -58,10 +58,10 @@ impl ShareGroupTrace {
             (ShareAction::AcknowledgeInvoked(_, AcknowledgeType::Reject), Some(tag)) => {
                 self.poison.insert(tag, true);
             }
-            (ShareAction::AcknowledgeCompleted { reply: AcknowledgeReply::Refused(error), .. }, _) => {
-                if error.contains(ErrorCode::InvalidRecordState.name()) {
-                    self.lost_locks.push(at);
-                }
+            (ShareAction::AcknowledgeCompleted { reply: AcknowledgeReply::Refused(error), .. }, _)
+                if error.contains(ErrorCode::InvalidRecordState.name()) =>
+            {
+                self.lost_locks.push(at);
             }
             (ShareAction::Processed(_), Some(_)) => {
                 self.longest_hold = self.longest_hold.max(at - self.polled_at[member_id])
