@@ -52,10 +52,10 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
                     (Some(TransactionAction::Began { .. }), ..) => history.transactions.push((Vec::new(), None)),
                     (Some(TransactionAction::CommitInvoked), _, Some((_, at))) => *at = Some(envelope.at),
                     (Some(TransactionAction::AbortInvoked), _, Some((_, at))) => *at = None,
-                    (_, Some(ClientEvent::SendInvoked { tag, .. }), Some((records, _))) => {
-                        if tag.writer < RecordTag::DRAIN_WRITER {
-                            records.push(*tag);
-                        }
+                    (_, Some(ClientEvent::SendInvoked { tag, .. }), Some((records, _)))
+                        if tag.writer < RecordTag::DRAIN_WRITER =>
+                    {
+                        records.push(*tag);
                     }
                     _ => {}
                 }
