@@ -63,6 +63,8 @@ mod share_groups;
 mod supervision;
 #[path = "cluster/transactions.rs"]
 mod transactions;
+#[path = "cluster/tutorial.rs"]
+mod tutorial;
 #[path = "cluster/verify_transactions.rs"]
 mod verify_transactions;
 #[path = "cluster/versions.rs"]
