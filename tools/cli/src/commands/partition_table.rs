@@ -45,7 +45,7 @@ pub struct InternalTopics {
 impl InternalTopics {
     /// Summarizes those of `topics` that are internal.
     pub fn of(topics: &SortedMap<String, TopicDescription>) -> Self {
-        let internal = || topics.iter().filter(|(_, topic)| topic.is_internal);
+        let internal = || topics.iter().filter(|(name, _)| is_internal(name));
         let partitions = || internal().flat_map(|(_, topic)| &topic.partitions);
         Self {
             names: internal().map(|(name, _)| name.clone()).collect(),
@@ -68,4 +68,9 @@ impl InternalTopics {
             println!("\ninternal topics ({}): {}", self.names.join(", "), facts.join(", "));
         }
     }
+}
+
+/// Returns whether a topic holds the state of the brokers' coordinators or of the schema registry.
+pub fn is_internal(topic: &str) -> bool {
+    protocol::topic_name::is_internal(topic) || topic == registry::TOPIC
 }

@@ -5,7 +5,7 @@ mod repair;
 use super::{
     BootstrapArgs,
     moves::MoveArgs,
-    partition_table::{self, InternalTopics},
+    partition_table::{self, InternalTopics, is_internal},
 };
 use crate::{
     output::{self, ChangeReport, CliError, OutputFormat},
@@ -59,7 +59,11 @@ enum Command {
         configs: Vec<(String, String)>,
     },
     /// List the topics with their partition count, replication factor and health
-    List,
+    List {
+        /// Also list the internal topics, such as __consumer_offsets and _schemas
+        #[arg(long)]
+        internal: bool,
+    },
     /// Show the leader, replicas and in-sync replicas of each partition, and any transaction that holds it back
     Describe {
         /// Topics to describe (default: all topics, with one line for the internal ones)
@@ -127,6 +131,9 @@ enum Command {
         /// Topics to delete
         #[arg(required = true)]
         names: Vec<String>,
+        /// Allow internal topics, with which committed offsets, transactions or schemas are lost
+        #[arg(long)]
+        internal: bool,
     },
 }
 
@@ -156,7 +163,7 @@ impl Command {
     fn dependency(&self) -> Option<Dependency> {
         Some(match self {
             Self::Repair(_) | Self::Reassign { .. } | Self::Alter { partitions: None, .. } => return None,
-            Self::List | Self::Describe { .. } => Dependency::Brokers,
+            Self::List { .. } | Self::Describe { .. } => Dependency::Brokers,
             Self::Create { .. } | Self::Alter { .. } | Self::Elect { .. } | Self::Delete { .. } => {
                 Dependency::Controller
             }
@@ -180,7 +187,7 @@ impl Command {
                 })
                 .await
             }
-            Self::List => list(admin, format).await,
+            Self::List { internal } => list(admin, internal, format).await,
             Self::Describe { names } => describe(session, &names, format).await,
             Self::Alter { name, partitions: None, replicas, dry_run, options } => {
                 session.watch(Dependency::Brokers, session.require_topic(&name, None)).await?;
@@ -219,7 +226,12 @@ impl Command {
                 output::print_changes(format, outcomes)
             }
             Self::Repair(args) => Box::pin(args.run(session, format)).await,
-            Self::Delete { names } => {
+            Self::Delete { names, internal } => {
+                if !internal && let Some(name) = names.iter().find(|name| is_internal(name)) {
+                    return Err(CliError::usage(format!(
+                        "{name} is an internal topic, on which clients depend: add --internal to delete it anyway"
+                    )));
+                }
                 let describe = |name: &str, ()| (format!("deleted topic {name}"), json!({ "topic": name }));
                 report(session, format, admin.delete_topics(&names).await?, describe).await
             }
@@ -241,7 +253,7 @@ pub(super) async fn describe_all(admin: &Admin) -> Result<SortedMap<String, Topi
     Ok(topics)
 }
 
-async fn list(admin: &Admin, format: OutputFormat) -> Result<(), CliError> {
+async fn list(admin: &Admin, with_internal: bool, format: OutputFormat) -> Result<(), CliError> {
     let row = |(name, TopicDescription { partitions, .. }): (String, TopicDescription)| {
         vec![
             json!(name),
@@ -252,7 +264,8 @@ async fn list(admin: &Admin, format: OutputFormat) -> Result<(), CliError> {
             json!(partitions.iter().filter(|partition| partition.leader.is_none()).count()),
         ]
     };
-    let rows: Vec<_> = describe_all(admin).await?.into_iter().map(row).collect();
+    let shown = describe_all(admin).await?.into_iter().filter(|(name, _)| with_internal || !is_internal(name));
+    let rows: Vec<_> = shown.map(row).collect();
     output::print_rows(format, &["TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "UNDER-REPLICATED", "OFFLINE"], &rows)
 }
 
@@ -330,7 +343,7 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
         let topic = outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
         topics.insert(name, topic);
     }
-    let shown = || topics.iter().filter(|(_, topic)| !(summarizes && topic.is_internal));
+    let shown = || topics.iter().filter(|(name, _)| !(summarizes && is_internal(name)));
     output::print_rows(format, &partition_table::HEADINGS, &partition_table::rows(shown(), format))?;
     if summarizes {
         InternalTopics::of(&topics).print();

@@ -253,7 +253,9 @@ fn delete_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Re
 }
 
 fn parse_delete(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    same_topic(cluster, given)?;
+    if same_topic(cluster, given)?.is_internal {
+        return Err("the console deletes no internal topic: use `gregor topic delete --internal`".to_owned());
+    }
     Ok(Box::new(Delete(given.text("topic").into())))
 }
 

@@ -249,7 +249,7 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
         };
         let mut partitions: Vec<PartitionStatus> = topic.partitions.iter().map(partition).collect();
         partitions.sort_by_key(|partition| partition.description.partition);
-        let is_internal = topic.is_internal;
+        let is_internal = topic.is_internal || name.as_str() == registry::TOPIC;
         let min_isr = known.and_then(|known| known.min_isr);
         topics.insert(
             name.as_str().into(),

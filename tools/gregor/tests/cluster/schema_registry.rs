@@ -90,7 +90,7 @@ fn two_registries_agree_despite_races_and_unknown_outcomes() {
     let [url, control] = start(&nodes);
     let other = Standalone::start(&nodes);
     assert_eq!(call(&url, "GET /subjects"), json!([]));
-    assert!(!String::from_utf8_lossy(&nodes.gregor(&["topic", "list"]).output().unwrap().stdout).contains("_schemas"));
+    assert!(!nodes.ok("topic list --internal").contains("_schemas"));
     let race = |name: &str, writer: &str, reader: &str| {
         Vec::from_iter((0..8).map(|index| format!("{name}{index}")).map(|subject| {
             let id = register(writer, &subject);

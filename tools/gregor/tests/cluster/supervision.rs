@@ -207,7 +207,7 @@ fn ready_waits_for_commits_and_reset_removes_everything_of_one_cluster_only() {
     assert_eq!(served.call("POST /v1/reset", "")["faults"][0]["fired"], 1);
     assert_eq!(served.call("GET /v1/faults", "")["faults"], Value::Array(Vec::new()));
     assert_eq!(
-        super::first_column(&served.gregor("topic list", "")),
+        super::first_column(&served.gregor("topic list --internal", "")),
         ["TOPIC", "__consumer_offsets", "__transaction_state"]
     );
     assert_eq!(served.gregor("group list -o json", ""), "[]\n");

@@ -37,7 +37,8 @@ pub async fn run(cluster: &LocalCluster, format: OutputFormat) -> Result<ExitCod
         false => ClusterHealth::without_replies(Some(nodes.clone())),
     };
     let nodes = health.local.as_ref().unwrap_or(&nodes);
-    let partitions = partition_table::rows(health.topics.iter().filter(|(_, topic)| !topic.is_internal), format);
+    let shown = health.topics.iter().filter(|(name, _)| !partition_table::is_internal(name));
+    let partitions = partition_table::rows(shown, format);
     let internal = InternalTopics::of(&health.topics);
     match format {
         OutputFormat::Json => health::print_json(
