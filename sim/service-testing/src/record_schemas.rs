@@ -4,7 +4,7 @@
 //! has every schema ahead of the first record that uses it.
 
 use crate::input::{self, InputRecord};
-use administration::schema_registry::{Decoding, RecordPart, SchemaChoice, SchemaEncoder};
+use administration::schema_registry::{Decoding, RecordPart, SchemaChoice, SchemaEncoder, SchemaId};
 use collections::{SortedMap, SortedSet};
 use protocol::record_batch::RecordHeader;
 use scenario::{Scenario, SchemaFile, Workload};
@@ -120,12 +120,18 @@ impl RunSchemas {
         Ok((key, encode(RecordPart::Value, &record.value, record.value_format)?))
     }
 
+    fn schema(&self, id: SchemaId) -> Result<Schema, String> {
+        let SchemaId::Number(id) = id else {
+            return Err("a header names its schema by GUID, and a run knows schemas only by id".to_owned());
+        };
+        self.by_id.get(&id).cloned().unwrap_or_else(|| Err(format!("the run's registry has no schema with id {id}")))
+    }
+
     pub fn read(&self, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> RecordContents {
         let mut contents = RecordContents { ids: input::scan_record(key, value, headers), ..RecordContents::default() };
         for (part, bytes) in [(RecordPart::Key, key), (RecordPart::Value, value)] {
             let known = bytes.and_then(Decoding::schema_id).and_then(|id| self.by_id.get(&id));
-            let unknown = |id| Err(format!("the run's registry has no schema with id {id}"));
-            match Decoding::of((part, bytes), headers, |id| known.cloned().unwrap_or_else(|| unknown(id))) {
+            match Decoding::of((part, bytes), headers, |id| self.schema(id)) {
                 Decoding::Plain => {}
                 Decoding::Json { text, .. } => {
                     let text = String::from_utf8_lossy(&text).into_owned();

@@ -5,11 +5,13 @@
 
 mod decoder;
 mod encoder;
+mod framing;
 mod json_text;
 mod rest;
 
 pub use decoder::{DecodedRecord, Decoding, RecordDecoder, UndecodedRecords, may_have_schema};
 pub use encoder::{SchemaChoice, SchemaEncoder};
+pub use framing::SchemaId;
 pub use rest::{RegistryClient, RegistryError, SchemaReference, SubjectVersion};
 
 use std::sync::Arc;

@@ -9,12 +9,14 @@ mod decode;
 mod encode;
 mod example;
 mod parser;
+mod time;
 
 use collections::{SortedMap, SortedSet};
 use serde_json::Value;
 
 use self::decimal::Decimal;
 pub(crate) use self::parser::parse;
+pub(crate) use self::time::TimeForm;
 
 /// An index into [`AvroSchema::types`].
 type TypeId = usize;

@@ -22,6 +22,7 @@ use collections::SortedMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::avro::TimeForm;
 use crate::budget::Budget;
 pub use crate::comparison::Incompatibility;
 pub use crate::error::Error;
@@ -195,8 +196,18 @@ impl Schema {
     /// Reads a key or value in the wire format, with its header, that was written with this schema. The result has the
     /// form that [`encode`](Self::encode) takes. Bytes after the end of the value are an error.
     pub fn decode(&self, record: &[u8]) -> Result<Value, Error> {
+        self.decode_as(record, TimeForm::Number)
+    }
+
+    /// Like [`decode`](Self::decode), but for people: Avro's dates, times and timestamps are text, which
+    /// [`encode`](Self::encode) does not take. A timestamp is in UTC, unless its type is a local one.
+    pub fn decode_with_times(&self, record: &[u8]) -> Result<Value, Error> {
+        self.decode_as(record, TimeForm::Text)
+    }
+
+    fn decode_as(&self, record: &[u8], times: TimeForm) -> Result<Value, Error> {
         let decoded = wire::payload(record).and_then(|payload| match &*self.parsed {
-            Parsed::Avro(schema) => schema.decode(payload),
+            Parsed::Avro(schema) => schema.decode(payload, times),
             Parsed::Protobuf(schema) => schema.decode(payload),
             Parsed::Json(schema) => schema.decode(payload),
         });

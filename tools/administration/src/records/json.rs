@@ -1,6 +1,6 @@
 //! The JSON form of a record. It can be seven times as large as the record, so it is only ever written, never built.
 
-use crate::schema_registry::{DecodedRecord, Decoding, RecordPart};
+use crate::schema_registry::{DecodedRecord, Decoding, RecordPart, SchemaId};
 use base64::{display::Base64Display, engine::general_purpose::STANDARD};
 use client::RecordHeader;
 use collections::SortedMap;
@@ -40,7 +40,10 @@ pub fn write_json(decoded: &DecodedRecord<'_>, delivery_count: Option<i16>, out:
     write_field(out, "headers", &headers)?;
     for (name, (bytes, decoding)) in parts {
         if let Decoding::Json { id, .. } = decoding {
-            write_field(out, &format!("{name}_schema_id"), id)?;
+            match id {
+                SchemaId::Number(id) => write_field(out, &format!("{name}_schema_id"), id)?,
+                SchemaId::Guid(guid) => write_field(out, &format!("{name}_schema_guid"), &guid.to_string())?,
+            }
         } else if let Some(bytes) = bytes.filter(|bytes| is_binary(Some(&bytes[..]))) {
             write_field(out, &format!("{name}_base64"), &Base64Text(bytes))?;
         }

@@ -1,6 +1,6 @@
 //! Reads keys and values with a schema as JSON, and accounts for those that cannot be read.
 
-use super::{RecordPart, RegistryClient, RegistryError, RegistryLocation, json_text};
+use super::{RecordPart, RegistryClient, RegistryError, RegistryLocation, SchemaId, framing::FramedPart, json_text};
 use crate::records::RecordFilter;
 use client::{Bytes, ConsumerRecord};
 use collections::SortedMap;
@@ -25,7 +25,7 @@ pub enum Decoding {
     /// It matches its schema.
     Json {
         /// The schema's id.
-        id: i32,
+        id: SchemaId,
         /// The schema's format.
         format: Format,
         /// The contents, as one line of JSON.
@@ -116,18 +116,19 @@ impl Decoding {
     pub fn of(
         (part, bytes): (RecordPart, Option<&[u8]>),
         headers: &[client::RecordHeader],
-        schema_of: impl FnOnce(i32) -> Result<Schema, String>,
+        schema_of: impl FnOnce(SchemaId) -> Result<Schema, String>,
     ) -> Self {
         let Some(bytes) = bytes else { return Self::Plain };
-        if headers.iter().any(|header| header.key == part.id_header()) {
-            return Self::Failed(format!(
-                "the header {} names its schema, which gregor cannot follow",
-                part.id_header()
-            ));
-        }
-        let Some(id) = Self::schema_id(bytes) else { return Self::Plain };
+        let framed = match FramedPart::of(part, bytes, headers) {
+            Ok(Some(framed)) => framed,
+            Ok(None) => return Self::Plain,
+            Err(why) => return Self::Failed(why),
+        };
+
+        let id = framed.id;
         let decoded = schema_of(id).and_then(|schema| {
-            let value = schema.decode(bytes).map_err(|error| format!("it does not match schema {id}: {error}"))?;
+            let bytes = framed.prefixed(schema.format());
+            let value = schema.decode(&bytes).map_err(|error| format!("it does not match schema {id}: {error}"))?;
             let text = match schema.format() {
                 Format::Json => json_text::of_text(&bytes[json_text::PREFIX_BYTES..]),
                 Format::Avro | Format::Protobuf => json_text::of_value(&value),
@@ -148,7 +149,7 @@ pub struct RecordDecoder {
     cluster_id: Option<String>,
     registry: Option<RegistryClient>,
     outage: Option<Setback>,
-    cache: SortedMap<i32, Result<Schema, Setback>>,
+    cache: SortedMap<SchemaId, Result<Schema, Setback>>,
     cache_bytes: usize,
 }
 
@@ -171,7 +172,17 @@ impl RecordDecoder {
         }
     }
 
-    fn schema(&mut self, id: i32) -> Result<Schema, String> {
+    /// Returns the JSON of a decoded part with its dates and times as text, unless that makes no difference.
+    pub fn with_times(&mut self, record: &DecodedRecord<'_>, part: RecordPart) -> Option<Vec<u8>> {
+        let (Some(bytes), Decoding::Json { format: Format::Avro, text, .. }) = record.part(part) else { return None };
+        let framed = FramedPart::of(part, bytes, &record.stored.headers).ok()??;
+        let schema = self.schema(framed.id).ok()?;
+
+        let value = schema.decode_with_times(&framed.prefixed(Format::Avro)).ok()?;
+        json_text::of_value(&value).ok().filter(|readable| readable[..] != text[..])
+    }
+
+    fn schema(&mut self, id: SchemaId) -> Result<Schema, String> {
         match (self.cache.get(&id), &self.outage) {
             (Some(Ok(schema)), _) => return Ok(schema.clone()),
             (Some(Err((why, until))), _) | (_, Some((why, until))) if time::now() < *until => return Err(why.clone()),
@@ -195,11 +206,15 @@ impl RecordDecoder {
         result
     }
 
-    fn fetch(&mut self, id: i32) -> Result<(Schema, usize), RegistryError> {
+    fn fetch(&mut self, id: SchemaId) -> Result<(Schema, usize), RegistryError> {
         let location = self.location.as_ref().unwrap_or(&RegistryLocation::Unknown);
         let registry = self.registry.take().map_or_else(|| location.client(self.cluster_id.as_deref()), Ok)?;
         let registry = self.registry.insert(registry);
-        registry.resolve(&registry.by_id(id)?)
+        let found = match id {
+            SchemaId::Number(id) => registry.by_id(id)?,
+            SchemaId::Guid(guid) => registry.by_guid(guid)?,
+        };
+        registry.resolve(&found)
     }
 }
 
@@ -227,7 +242,7 @@ mod tests {
     #[test]
     fn search_finds_decoded_number_and_counts_each_record_that_it_cannot_decide() {
         let mut decoder = RecordDecoder::new(Some(RegistryLocation::Unknown), None);
-        decoder.cache.insert(1, Ok(Schema::parse(Format::Avro, r#""int""#, &[]).unwrap()));
+        decoder.cache.insert(SchemaId::Number(1), Ok(Schema::parse(Format::Avro, r#""int""#, &[]).unwrap()));
         let filter = RecordFilter::new("64", false, false).unwrap();
         let mut undecoded = UndecodedRecords::default();
         let mut matches = |value| (decoder.decode(&record(value)).matches(&filter, &mut undecoded), undecoded.count);

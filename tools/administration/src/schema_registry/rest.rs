@@ -2,6 +2,7 @@
 
 use crate::health::loopback_port;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use client::Uuid;
 use collections::SortedSet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use schemas::{Format, REFERENCES_MAX, Reference, Schema};
@@ -269,6 +270,23 @@ impl RegistryClient {
     /// Returns the schema with this id.
     pub fn by_id(&self, id: i32) -> Result<SubjectVersion, RegistryError> {
         Ok(SubjectVersion { id, ..self.get(&format!("/schemas/ids/{id}"), &format!("schema with id {id}"))? })
+    }
+
+    /// Returns the schema with this GUID, without its id.
+    pub(super) fn by_guid(&self, guid: Uuid) -> Result<SubjectVersion, RegistryError> {
+        self.get(&format!("/schemas/guids/{guid}"), &format!("schema with GUID {guid}"))
+    }
+
+    /// Returns the id that the schema with this GUID has in the registry's default context.
+    pub fn id_of(&self, guid: Uuid) -> Result<i32, RegistryError> {
+        #[derive(Deserialize)]
+        struct ContextId {
+            context: String,
+            id: i32,
+        }
+        let what = format!("schema with GUID {guid} in its default context");
+        let ids: Vec<ContextId> = self.get(&format!("/schemas/guids/{guid}/ids"), &what)?;
+        ids.iter().find(|found| found.context == ".").map(|found| found.id).ok_or(RegistryError::NotFound(what))
     }
 
     /// Returns the subjects that have the schema with this id.

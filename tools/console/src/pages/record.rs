@@ -12,7 +12,7 @@ use crate::{
 };
 use administration::{
     records::RecordFilter,
-    schema_registry::{DecodedRecord, Decoding, RecordPart},
+    schema_registry::{DecodedRecord, Decoding, RecordDecoder, RecordPart},
 };
 use axum::{
     http::{StatusCode, header},
@@ -102,7 +102,7 @@ fn excerpt(part: Option<&Bytes>, filter: Option<&RecordFilter>) -> Markup {
 /// Reads the record that the query names, and returns what `present` makes of it.
 async fn find<T: Send + 'static>(
     visit: &Visit,
-    present: impl FnOnce(&DecodedRecord<'_>) -> T + Send + 'static,
+    present: impl FnOnce(&DecodedRecord<'_>, &mut RecordDecoder) -> T + Send + 'static,
 ) -> Result<T, String> {
     let offset =
         visit.given.number::<i64>("offset")?.filter(|_| visit.given.has("topic") && visit.given.has("partition"));
@@ -118,7 +118,8 @@ async fn find<T: Send + 'static>(
         let _reading = reading;
         let mut scan = Box::pin(Scan::open(monitor, &query)).await;
         let record = first_record(&mut scan, offset).await?;
-        Ok(present(&scan.decoder.decode(&record)))
+        let decoded = scan.decoder.decode(&record);
+        Ok(present(&decoded, &mut scan.decoder))
     };
     isolated(Box::pin(read)).await.map_err(|error| error.to_string())?
 }
@@ -136,10 +137,11 @@ async fn first_record(scan: &mut Scan, offset: Offset) -> Result<ConsumerRecord,
 
 pub(crate) async fn details(visit: Visit) -> Html<String> {
     let download = visit.given.url("/record/value", &[("raw", "on")]);
-    Html(find(&visit, |record| describe(record, download)).await.unwrap_or_else(|reason| widgets::error(&reason)).0)
+    let described = find(&visit, |record, decoder| describe(record, decoder, download)).await;
+    Html(described.unwrap_or_else(|reason| widgets::error(&reason)).0)
 }
 
-fn describe(decoded: &DecodedRecord<'_>, download: String) -> Markup {
+fn describe(decoded: &DecodedRecord<'_>, decoder: &mut RecordDecoder, download: String) -> Markup {
     let record = decoded.stored;
     let partition = record.partition.to_string();
     let offset = record.offset.to_string();
@@ -159,8 +161,8 @@ fn describe(decoded: &DecodedRecord<'_>, download: String) -> Markup {
             (timestamp(record))
             " · leader epoch " (record.leader_epoch)
         }
-        (viewer("Key", decoded.part(RecordPart::Key), None))
-        (viewer("Value", decoded.part(RecordPart::Value), Some(download)))
+        (viewer("Key", decoded.part(RecordPart::Key), decoder.with_times(decoded, RecordPart::Key), None))
+        (viewer("Value", decoded.part(RecordPart::Value), decoder.with_times(decoded, RecordPart::Value), Some(download)))
         @if !record.headers.is_empty() {
             (table("Headers", html! { th { "Header" } th { "Value" } }, headers))
             (widgets::omitted(record.headers.len(), HEADERS_MAX, "header"))
@@ -186,14 +188,19 @@ pub(crate) async fn value(visit: Visit) -> Response {
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"value.bin\""),
     ];
-    match find(&visit, |record| record.stored.value.clone()).await {
+    match find(&visit, |record, _| record.stored.value.clone()).await {
         Ok(value) => (headers, value.unwrap_or_default()).into_response(),
         Err(reason) => (StatusCode::NOT_FOUND, reason).into_response(),
     }
 }
 
 /// Shows a key or a value in each of the views that it has, starting with the most readable one.
-fn viewer(title: &str, (part, decoding): (Option<&Bytes>, &Decoding), download: Option<String>) -> Markup {
+fn viewer(
+    title: &str,
+    (part, decoding): (Option<&Bytes>, &Decoding),
+    with_times: Option<Vec<u8>>,
+    download: Option<String>,
+) -> Markup {
     let Some(bytes) = part.filter(|bytes| !bytes.is_empty()) else {
         return html! {
             div.viewer {
@@ -208,10 +215,12 @@ fn viewer(title: &str, (part, decoding): (Option<&Bytes>, &Decoding), download: 
     ];
     let is_readable = is_text(shown) || matches!(decoding, Decoding::Json { .. });
     if let Decoding::Json { text: json, .. } = decoding {
-        let (head, rest) = json.split_at(json.len().min(TEXT_BYTES_MAX));
-        views[0] = ("JSON", indent_json(head).unwrap_or_else(|| String::from_utf8_lossy(head).into()), rest.len());
+        views[0] = json_view("JSON", json);
     } else if let Some(json) = indent_json(shown) {
         views.insert(0, ("JSON", json, bytes.len() - shown.len()));
+    }
+    if let Some(json) = with_times {
+        views.insert(0, json_view("With times", &json));
     }
     let first = if is_readable { views[0].0 } else { "Hex" };
     html! {
@@ -238,6 +247,12 @@ fn viewer(title: &str, (part, decoding): (Option<&Bytes>, &Decoding), download: 
             }
         }
     }
+}
+
+/// Returns the name of a view, its text, and the number of bytes that it omits.
+fn json_view(name: &'static str, json: &[u8]) -> (&'static str, String, usize) {
+    let (head, rest) = json.split_at(json.len().min(TEXT_BYTES_MAX));
+    (name, indent_json(head).unwrap_or_else(|| String::from_utf8_lossy(head).into()), rest.len())
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -10,8 +10,9 @@ use super::{
     widgets::{self, table},
 };
 use crate::parameters::url;
-use administration::schema_registry::{RecordPart, RegistryClient, RegistryError, SubjectVersion};
+use administration::schema_registry::{RecordPart, RegistryClient, RegistryError, SchemaId, SubjectVersion};
 use axum::response::Html;
+use client::Uuid;
 use collections::SortedMap;
 use maud::{Markup, html};
 use runtime::task;
@@ -28,7 +29,7 @@ pub(crate) fn format_name(format: Format) -> &'static str {
     }
 }
 
-pub(super) fn schema_url(id: i32) -> String {
+pub(super) fn schema_url(id: SchemaId) -> String {
     url("/schema", &[("id", &id.to_string())])
 }
 
@@ -157,7 +158,11 @@ fn by_subject(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String
 }
 
 fn by_id(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
-    let shown = registry.by_id(visit.given.number("id")?.ok_or("name a subject or an id")?)?;
+    let id = match Uuid::parse_str(visit.given.text("id")) {
+        Ok(guid) => registry.id_of(guid)?,
+        Err(_) => visit.given.number("id")?.ok_or("name a subject or an id")?,
+    };
+    let shown = registry.by_id(id)?;
     let subtitle = html! {
         a href="/schemas" { "All subjects" }
         @match registry.subjects_of(shown.id) {

@@ -2,15 +2,15 @@
 
 use serde_json::{Map, Value};
 
-use super::{AvroSchema, Logical, Shape, Type, TypeId};
+use super::{AvroSchema, Logical, Shape, TimeForm, Type, TypeId, time};
 use crate::budget::Budget;
 use crate::error::{Failure, Result, fail};
 use crate::widened;
 use crate::wire::{take, take_count, take_long};
 
 impl AvroSchema {
-    pub fn decode(&self, payload: &[u8]) -> Result<Value> {
-        let mut decoder = Decoder { schema: self, budget: &Budget::new(), input: payload };
+    pub fn decode(&self, payload: &[u8], times: TimeForm) -> Result<Value> {
+        let mut decoder = Decoder { schema: self, budget: &Budget::new(), input: payload, times };
         let root = &self.types[self.root];
         let value = match root.shape {
             // Confluent's serializers write no length for the schema `"bytes"`.
@@ -28,6 +28,7 @@ struct Decoder<'a> {
     schema: &'a AvroSchema,
     budget: &'a Budget,
     input: &'a [u8],
+    times: TimeForm,
 }
 
 impl Decoder<'_> {
@@ -41,10 +42,10 @@ impl Decoder<'_> {
                 [byte] => fail!("the byte {byte} is not a boolean"),
             },
             Shape::Int => match i32::try_from(take_long(&mut self.input)?) {
-                Ok(number) => number.into(),
+                Ok(number) => self.integer(declared, number.into()),
                 Err(_) => fail!("the number is too large for an int"),
             },
-            Shape::Long => take_long(&mut self.input)?.into(),
+            Shape::Long => take_long(&mut self.input).map(|number| self.integer(declared, number))?,
             Shape::Float => float(widened(f32::from_le_bytes(self.array()?))),
             Shape::Double => float(f64::from_le_bytes(self.array()?)),
             Shape::Bytes => take_count(&mut self.input).and_then(|length| self.bytes(declared, length))?,
@@ -82,6 +83,16 @@ impl Decoder<'_> {
                 entries.into()
             }
         })
+    }
+
+    fn integer(&self, declared: &Type, number: i64) -> Value {
+        if self.times == TimeForm::Text
+            && let Some(Logical::Time(logical_type)) = declared.logical
+            && let Some(text) = time::text(logical_type, number)
+        {
+            return text.into();
+        }
+        number.into()
     }
 
     /// The plain value, unless the encoder could take it for another branch.
