@@ -12,6 +12,7 @@ mod rest;
 pub use decoder::{DecodedRecord, Decoding, RecordDecoder, UndecodedRecords, may_have_schema};
 pub use encoder::{SchemaChoice, SchemaEncoder};
 pub use framing::SchemaId;
+pub use json_text::indent_json;
 pub use rest::{RegistryClient, RegistryError, SchemaReference, SubjectVersion};
 
 use std::sync::Arc;

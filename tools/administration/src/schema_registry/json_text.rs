@@ -1,4 +1,4 @@
-//! Pure. The JSON of a key or a value as one line, without spaces between its tokens.
+//! Pure. JSON as one line without spaces between its tokens, or indented.
 
 use serde_json::{Deserializer, Value};
 use std::io::{self, Write};
@@ -7,6 +7,8 @@ use std::io::{self, Write};
 pub(super) const PREFIX_BYTES: usize = 5;
 /// JSON takes six bytes for a control character, so the size of a record is no useful limit.
 const LINE_BYTES_MAX: usize = 32 << 20;
+/// Deeper JSON is not indented further, so that the text grows by a bounded factor.
+const INDENT_MAX: usize = 12;
 
 struct BoundedLine(Vec<u8>);
 
@@ -39,5 +41,51 @@ pub(super) fn of_text(mut json: &[u8]) -> serde_json::Result<Vec<u8>> {
         let Some(string) = strings.next().transpose()? else { return Ok(line) };
         serde_json::to_writer(&mut line, &string)?;
         json = &rest[strings.byte_offset()..];
+    }
+}
+
+/// Indents a JSON object or array. It copies the tokens, because parsing would round numbers and drop repeated keys.
+pub fn indent_json(bytes: &[u8]) -> Option<String> {
+    let text = str::from_utf8(bytes).ok()?.trim();
+    if !text.starts_with(['{', '[']) || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
+        return None;
+    }
+    let mut out = String::new();
+    let mut depth = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let mut previous = ' ';
+    for symbol in text.chars() {
+        if is_quoted {
+            is_quoted = is_escaped || symbol != '"';
+            is_escaped = !is_escaped && symbol == '\\';
+        } else if symbol.is_ascii_whitespace() {
+            continue;
+        } else {
+            let has_opened = matches!(previous, '{' | '[');
+            let closes = matches!(symbol, '}' | ']');
+            depth = depth + usize::from(has_opened) - usize::from(closes);
+            if previous == ',' || has_opened != closes {
+                out += &format!("\n{}", "  ".repeat(depth.min(INDENT_MAX)));
+            } else if previous == ':' {
+                out.push(' ');
+            }
+            is_quoted = symbol == '"';
+            previous = symbol;
+        }
+        out.push(symbol);
+    }
+    Some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_is_indented_without_changing_its_tokens() {
+        let indented = indent_json(br#" {"a,\"{":12345678901234567890123, "a" : [ ],"b":[1.0]}"#).unwrap();
+        assert_eq!(indented, "{\n  \"a,\\\"{\": 12345678901234567890123,\n  \"a\": [],\n  \"b\": [\n    1.0\n  ]\n}");
+        assert_eq!((indent_json(b"{\"a\":"), indent_json(b"7")), (None, None));
     }
 }

@@ -12,7 +12,7 @@ use crate::{
 };
 use administration::{
     records::RecordFilter,
-    schema_registry::{DecodedRecord, Decoding, RecordDecoder, RecordPart},
+    schema_registry::{DecodedRecord, Decoding, RecordDecoder, RecordPart, indent_json},
 };
 use axum::{
     http::{StatusCode, header},
@@ -30,8 +30,6 @@ const CONTEXT_BYTES: usize = 40;
 const TEXT_BYTES_MAX: usize = 2 << 20;
 const HEX_BYTES_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 100;
-/// Deeper JSON is not indented further, so that the text grows by a bounded factor.
-const INDENT_MAX: usize = 12;
 
 /// Returns the record's line, which opens to its details.
 pub(super) fn summary(decoded: &DecodedRecord<'_>, query: &SearchQuery, is_transactional: bool) -> Markup {
@@ -266,50 +264,9 @@ fn hex(bytes: &[u8]) -> String {
     dump
 }
 
-/// Indents a JSON object or array. It copies the tokens, because parsing would round numbers and drop repeated keys.
-pub(super) fn indent_json(bytes: &[u8]) -> Option<String> {
-    let text = str::from_utf8(bytes).ok()?.trim();
-    if !text.starts_with(['{', '[']) || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
-        return None;
-    }
-    let mut out = String::new();
-    let mut depth = 0;
-    let mut is_quoted = false;
-    let mut is_escaped = false;
-    let mut previous = ' ';
-    for symbol in text.chars() {
-        if is_quoted {
-            is_quoted = is_escaped || symbol != '"';
-            is_escaped = !is_escaped && symbol == '\\';
-        } else if symbol.is_ascii_whitespace() {
-            continue;
-        } else {
-            let has_opened = matches!(previous, '{' | '[');
-            let closes = matches!(symbol, '}' | ']');
-            depth = depth + usize::from(has_opened) - usize::from(closes);
-            if previous == ',' || has_opened != closes {
-                out += &format!("\n{}", "  ".repeat(depth.min(INDENT_MAX)));
-            } else if previous == ':' {
-                out.push(' ');
-            }
-            is_quoted = symbol == '"';
-            previous = symbol;
-        }
-        out.push(symbol);
-    }
-    Some(out)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn json_is_indented_without_changing_its_tokens() {
-        let indented = indent_json(br#" {"a,\"{":12345678901234567890123, "a" : [ ],"b":[1.0]}"#).unwrap();
-        assert_eq!(indented, "{\n  \"a,\\\"{\": 12345678901234567890123,\n  \"a\": [],\n  \"b\": [\n    1.0\n  ]\n}");
-        assert_eq!((indent_json(b"{\"a\":"), indent_json(b"7")), (None, None));
-    }
 
     #[test]
     fn excerpt_escapes_text_and_marks_match_far_from_start() {

@@ -6,11 +6,12 @@ use super::{
     Visit,
     format::{counted, known, number},
     listing::Listing,
-    record::indent_json,
     widgets::{self, table},
 };
 use crate::parameters::url;
-use administration::schema_registry::{RecordPart, RegistryClient, RegistryError, SchemaId, SubjectVersion};
+use administration::schema_registry::{
+    RecordPart, RegistryClient, RegistryError, SchemaId, SubjectVersion, indent_json,
+};
 use axum::response::Html;
 use client::Uuid;
 use collections::SortedMap;
