@@ -4,16 +4,22 @@
 //! Every call that asks the registry blocks its thread. An error is one line for the user, and has no password.
 
 mod decoder;
+mod diff;
 mod encoder;
+mod files;
 mod framing;
 mod json_text;
+mod proposal;
 mod rest;
 
 pub use decoder::{DecodedRecord, Decoding, RecordDecoder, UndecodedRecords, may_have_schema};
-pub use encoder::{SchemaChoice, SchemaEncoder};
+pub use diff::VersionDiff;
+pub use encoder::{SchemaChoice, SchemaEncoder, format_of};
+pub use files::SchemaFiles;
 pub use framing::SchemaId;
 pub use json_text::indent_json;
-pub use rest::{RegistryClient, RegistryError, SchemaReference, SubjectVersion};
+pub use proposal::{SchemaProposal, SchemaRegistration, SchemaVerdict};
+pub use rest::{RegistryClient, RegistryError, SchemaReference, SubjectVersion, if_found};
 
 use std::sync::Arc;
 

@@ -31,6 +31,7 @@ mod profile;
 mod quorum;
 mod quota;
 mod reassignment;
+mod schema;
 mod schema_registry;
 pub mod server;
 mod sim;
@@ -83,6 +84,7 @@ enum Command {
     Topic(topic::TopicArgs),
     Produce(produce::ProduceArgs),
     Consume(consume::ConsumeArgs),
+    Schema(schema::SchemaArgs),
     Group(group::GroupArgs),
     Transaction(transaction::TransactionArgs),
     Server(server::ServerArgs),
@@ -203,6 +205,7 @@ pub fn run(program: &Program) -> Result<ExitCode, CliError> {
         Some(Command::Config(command)) => command.run(),
         Some(Command::Produce(command)) => command.run(),
         Some(Command::Consume(command)) => command.run(),
+        Some(Command::Schema(command)) => command.run(),
         Some(Command::Group(command)) => command.run(),
         Some(Command::Transaction(command)) => command.run(),
         Some(Command::Acl(command)) => command.run(),

@@ -8,6 +8,7 @@ mod avro;
 mod budget;
 mod comparison;
 mod error;
+mod imports;
 mod json;
 mod protobuf;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use crate::budget::Budget;
 pub use crate::comparison::Incompatibility;
 pub use crate::error::Error;
 use crate::error::{Failure, Result, fail};
+pub use crate::imports::imports;
 pub use crate::wire::schema_id;
 
 /// The longest text of one schema, in bytes.

@@ -71,6 +71,14 @@ fn load(text: &str, references: &References, budget: &Budget) -> Result<(FileDes
     Ok((file, written))
 }
 
+/// The imports of a file, without those that a registry knows by itself.
+pub(crate) fn imports(text: &str) -> Result<Vec<String>> {
+    let (file, _) = read(ROOT, text, &Budget::new())?;
+    let mut names = file.dependency;
+    names.retain(|name| GoogleFileResolver::new().open_file(name).is_err() && built_in::text(name).is_none());
+    Ok(names)
+}
+
 /// No statement of a `.proto` file is base64: it has a `;` or a `{`.
 fn binary(text: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(text.trim()).ok()

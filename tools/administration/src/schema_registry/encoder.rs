@@ -6,6 +6,7 @@ use serde_json::Value;
 
 const EXTENSIONS: [(&str, Format); 3] =
     [(".avsc", Format::Avro), (".proto", Format::Protobuf), (".json", Format::Json)];
+const EXTENSION_ADVICE: &str = "the extension gives the format: .avsc for Avro, .proto, or .json for JSON Schema";
 
 /// The schema that a user has asked for.
 #[derive(Clone, Debug)]
@@ -24,8 +25,13 @@ fn select(schema: Schema, message: Option<&str>) -> Result<Schema, schemas::Erro
     message.map(|name| schema.with_message(name)).unwrap_or(Ok(schema))
 }
 
-fn format_of(path: &str) -> Option<Format> {
-    EXTENSIONS.into_iter().find_map(|(extension, format)| path.ends_with(extension).then_some(format))
+/// Returns the format of a schema file.
+///
+/// # Errors
+/// Its extension is unknown.
+pub fn format_of(path: &str) -> Result<Format, String> {
+    let format = EXTENSIONS.into_iter().find_map(|(extension, format)| path.ends_with(extension).then_some(format));
+    format.ok_or_else(|| format!("rename {path}, because {EXTENSION_ADVICE}"))
 }
 
 impl SchemaChoice {
@@ -36,8 +42,8 @@ impl SchemaChoice {
     pub fn parse(name: &str, read: impl FnOnce(&str) -> Result<String, String>) -> Result<Self, String> {
         let (path, _) = split_message(name);
         match format_of(path) {
-            Some(_) => Self::parse_file(name, &read(path)?).map(Self::File),
-            None => Ok(Self::Registered(name.to_owned())),
+            Ok(_) => Self::parse_file(name, &read(path)?).map(Self::File),
+            Err(_) => Ok(Self::Registered(name.to_owned())),
         }
     }
 
@@ -46,11 +52,10 @@ impl SchemaChoice {
     /// # Errors
     /// The extension is unknown, or the text is no valid schema of that format.
     pub fn parse_file(name: &str, text: &str) -> Result<Schema, String> {
-        const ADVICE: &str = "the extension gives the format: .avsc for Avro, .proto, or .json for JSON Schema";
         let (path, message) = split_message(name);
-        let format = format_of(path).ok_or_else(|| format!("rename {path}, because {ADVICE}"))?;
+        let format = format_of(path)?;
         Schema::parse(format, text, &[]).and_then(|schema| select(schema, message)).map_err(|error| match format {
-            Format::Json => format!("{path}: {error} ({ADVICE})"),
+            Format::Json => format!("{path}: {error} ({EXTENSION_ADVICE})"),
             Format::Avro | Format::Protobuf => format!("{path}: {error}"),
         })
     }
@@ -63,11 +68,13 @@ impl SchemaChoice {
         match self {
             Self::File(schema) if schema.format() == Format::Protobuf => {
                 // Readers look up a message's position in the registry's text, which may be normalized.
-                let id = registry.register(subject, schema)?;
+                let id = registry.register(subject, schema, &[])?;
                 let (stored, _) = registry.resolve(&registry.by_id(id)?)?;
                 Ok(SchemaEncoder { id, schema: select(stored, schema.name())? })
             }
-            Self::File(schema) => Ok(SchemaEncoder { id: registry.register(subject, schema)?, schema: schema.clone() }),
+            Self::File(schema) => {
+                Ok(SchemaEncoder { id: registry.register(subject, schema, &[])?, schema: schema.clone() })
+            }
             Self::Registered(name) => {
                 let (name, message) = split_message(name);
                 let found = name.parse().map_or_else(|_| registry.version(name, None), |id| registry.by_id(id))?;

@@ -7,15 +7,15 @@ use collections::SortedSet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use schemas::{Format, REFERENCES_MAX, Reference, Schema};
 use security::SecuritySettings;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, fmt, time::Duration};
 use ureq::{Agent, RequestBuilder, http::Uri};
 
 /// Long enough for a registry to say that it cannot reach Kafka.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most bytes of a response, and of a schema together with all that it refers to.
+/// The most bytes of a response, and of all that a schema refers to.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const MESSAGE_CHARS_MAX: usize = 500;
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -74,7 +74,7 @@ pub struct SubjectVersion {
 }
 
 /// Where a registry keeps a schema that another one refers to.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub struct SchemaReference {
     /// The Avro name, the Protobuf import or the URL of a `$ref`.
     pub name: String,
@@ -84,10 +84,25 @@ pub struct SchemaReference {
     pub version: i32,
 }
 
+/// The form that [`RegistryClient::reference`] reads.
+impl fmt::Display for SchemaReference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}:{}", self.name, self.subject, self.version)
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Method<'a> {
+    Get,
+    Post(&'a Value),
+    Delete,
+}
+
 /// A client of one registry. Its clones share their connections.
 #[derive(Clone)]
 pub struct RegistryClient {
     agent: Agent,
+    timeout: Duration,
     /// The URL of each instance without its credentials, and the value of its `Authorization` header.
     servers: Vec<(String, Option<String>)>,
 }
@@ -105,8 +120,24 @@ fn parse_url(text: &str, user_info: Option<&str>) -> Result<(String, Option<Stri
     Ok((url, login.map(|login| format!("Basic {}", STANDARD.encode(login)))))
 }
 
+fn subject_path(subject: &str) -> String {
+    format!("/subjects/{}", utf8_percent_encode(subject, ESCAPED))
+}
+
 fn versions_path(subject: &str) -> String {
-    format!("/subjects/{}/versions", utf8_percent_encode(subject, ESCAPED))
+    format!("{}/versions", subject_path(subject))
+}
+
+fn schema_body(schema: &Schema, references: &[SchemaReference]) -> Value {
+    json!({ "schemaType": schema.format(), "schema": schema.canonical(), "references": references })
+}
+
+/// Turns the error for something that does not exist into `None`.
+pub fn if_found<T>(result: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
+    match result {
+        Err(RegistryError::NotFound(_)) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 fn prepare<B>(request: RequestBuilder<B>, authorization: Option<&str>, timeout: Duration) -> RequestBuilder<B> {
@@ -131,7 +162,8 @@ fn refusal(url: &str, status: u16, body: &[u8], what: &str) -> RegistryError {
         (401, _) => unavailable(format!(
             "needs a valid login: write USER:PASSWORD@ in its URL, or {USER_INFO} in the file of --command-config"
         )),
-        (404, 40_401..=40_403) => RegistryError::NotFound(what.to_owned()),
+        // 40404 and 40406 are for a subject and a version that are soft-deleted.
+        (404, 40_401..=40_404 | 40_406) => RegistryError::NotFound(what.to_owned()),
         (404, _) | (_, 0) => unavailable(format!("responds with HTTP {status}: check its URL")),
         (429 | 500.., _) => unavailable(format!("has failed: {message}")),
         _ => RegistryError::Invalid(format!("the schema registry refuses the {what}: {message}")),
@@ -172,7 +204,12 @@ impl RegistryClient {
             let tls = security::https_config(&SecuritySettings::new(own));
             config = config.tls_config(tls.map_err(|error| format!("{PREFIX}{error}"))?);
         }
-        Ok(Self { agent: config.build().into(), servers })
+        Ok(Self { agent: config.build().into(), timeout: REQUEST_TIMEOUT, servers })
+    }
+
+    /// Returns a client that waits this long for each response.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Returns the URLs, without credentials.
@@ -185,10 +222,11 @@ impl RegistryClient {
         self.servers.iter().any(|(_, authorization)| authorization.is_some())
     }
 
-    /// Sends a GET, or with a body a POST, to the first instance that is available.
+    /// Sends a request to the first instance that is available.
     fn call<T: DeserializeOwned>(
         &self,
-        (path, body): (&str, Option<&Value>),
+        method: Method<'_>,
+        path: &str,
         what: &str,
         timeout: Duration,
     ) -> Result<T, RegistryError> {
@@ -196,9 +234,10 @@ impl RegistryClient {
         for (url, authorization) in &self.servers {
             let address = format!("{url}{path}");
             let authorization = authorization.as_deref();
-            let sent = match body {
-                None => prepare(self.agent.get(address), authorization, timeout).call(),
-                Some(body) => prepare(self.agent.post(address), authorization, timeout)
+            let sent = match method {
+                Method::Delete => prepare(self.agent.delete(address), authorization, timeout).call(),
+                Method::Get => prepare(self.agent.get(address), authorization, timeout).call(),
+                Method::Post(body) => prepare(self.agent.post(address), authorization, timeout)
                     .content_type(MEDIA_TYPE)
                     .send(body.to_string()),
             };
@@ -225,12 +264,16 @@ impl RegistryClient {
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str, what: &str) -> Result<T, RegistryError> {
-        self.call((path, None), what, REQUEST_TIMEOUT)
+        self.call(Method::Get, path, what, self.timeout)
+    }
+
+    fn post<T: DeserializeOwned>(&self, path: &str, body: &Value, subject: &str) -> Result<T, RegistryError> {
+        self.call(Method::Post(body), path, &format!("schema for '{subject}'"), self.timeout)
     }
 
     /// Returns whether the registry says that it keeps its schemas in this Kafka cluster.
     pub(super) fn serves_cluster(&self, cluster_id: &str) -> bool {
-        let metadata = self.call::<Value>(("/v1/metadata/id", None), "cluster id", CONNECT_TIMEOUT);
+        let metadata = self.call::<Value>(Method::Get, "/v1/metadata/id", "cluster id", CONNECT_TIMEOUT);
         metadata.is_ok_and(|metadata| metadata["scope"]["clusters"]["kafka-cluster"] == cluster_id)
     }
 
@@ -294,23 +337,117 @@ impl RegistryClient {
         self.get(&format!("/schemas/ids/{id}/subjects"), &format!("schema with id {id}"))
     }
 
-    /// Adds a schema without references to a subject, unless it is there already, and returns its id.
-    pub fn register(&self, subject: &str, schema: &Schema) -> Result<i32, RegistryError> {
+    /// Adds a schema to a subject, unless it is there already, and returns its id.
+    pub fn register(
+        &self,
+        subject: &str,
+        schema: &Schema,
+        references: &[SchemaReference],
+    ) -> Result<i32, RegistryError> {
         #[derive(Deserialize)]
         struct Registered {
             id: i32,
         }
-        let body = json!({ "schemaType": schema.format(), "schema": schema.canonical() });
-        let what = format!("schema for '{subject}'");
-        Ok(self.call::<Registered>((&versions_path(subject), Some(&body)), &what, REQUEST_TIMEOUT)?.id)
+        let registered: Registered = self.post(&versions_path(subject), &schema_body(schema, references), subject)?;
+        Ok(registered.id)
+    }
+
+    /// Returns the version of a subject that has this schema.
+    pub(super) fn look_up(
+        &self,
+        subject: &str,
+        schema: &Schema,
+        references: &[SchemaReference],
+    ) -> Result<SubjectVersion, RegistryError> {
+        self.post(&subject_path(subject), &schema_body(schema, references), subject)
+    }
+
+    /// Returns why the registry would refuse a schema as the next version of a subject: nothing if it is compatible.
+    pub(super) fn incompatibilities(
+        &self,
+        subject: &str,
+        schema: &Schema,
+        references: &[SchemaReference],
+    ) -> Result<Vec<String>, RegistryError> {
+        #[derive(Deserialize)]
+        struct Verdict {
+            is_compatible: bool,
+            #[serde(default)]
+            messages: Vec<String>,
+        }
+        let path = format!("/compatibility{}?verbose=true", versions_path(subject));
+        let verdict: Verdict = self.post(&path, &schema_body(schema, references), subject)?;
+
+        if verdict.is_compatible {
+            return Ok(Vec::new());
+        }
+        if verdict.messages.is_empty() {
+            return Ok(vec!["the registry gives no reason".to_owned()]);
+        }
+        Ok(verdict.messages.iter().map(|message| message.replace(char::is_control, " ")).collect())
+    }
+
+    /// Deletes one version of a subject, or all. Their records stay readable, unless the deletion is permanent.
+    /// Returns what it has deleted, such as `version 2 of 'orders-value'`.
+    ///
+    /// # Errors
+    /// There is no such version, or another schema refers to it.
+    pub fn delete(&self, subject: &str, version: Option<i32>, is_permanent: bool) -> Result<String, RegistryError> {
+        let (path, what) = match version {
+            Some(number) => {
+                (format!("{}/{number}", versions_path(subject)), format!("version {number} of '{subject}'"))
+            }
+            None => (subject_path(subject), format!("subject '{subject}'")),
+        };
+        let send = |path: &str| {
+            if_found(self.call::<Value>(Method::Delete, path, &format!("deletion of {what}"), self.timeout))
+        };
+
+        // A permanent deletion must follow a soft one, which may have happened earlier.
+        let mut deleted = send(&path)?;
+        if is_permanent {
+            deleted = send(&format!("{path}?permanent=true"))?;
+        }
+        if deleted.is_none() {
+            return Err(RegistryError::NotFound(what));
+        }
+        Ok(what)
+    }
+
+    /// Finds the version that `NAME=SUBJECT:VERSION` stands for, or for `NAME=SUBJECT` the latest.
+    ///
+    /// # Errors
+    /// The text has another form, or there is no such version.
+    pub fn reference(&self, text: &str) -> Result<SchemaReference, RegistryError> {
+        let Some((name, mut subject)) = text.trim().split_once('=') else {
+            let message = format!("invalid reference '{text}': write NAME=SUBJECT or NAME=SUBJECT:VERSION");
+            return Err(RegistryError::Invalid(message));
+        };
+        let mut wanted = None;
+        if let Some((head, tail)) = subject.rsplit_once(':')
+            && let Ok(number) = tail.parse::<i32>()
+        {
+            subject = head;
+            wanted = Some(number);
+        }
+
+        let version = self.version(subject, wanted)?.version;
+        Ok(SchemaReference { name: name.to_owned(), subject: subject.to_owned(), version })
     }
 
     /// Parses a schema with all that it refers to. Also returns the size of these texts, in bytes.
     pub fn resolve(&self, root: &SubjectVersion) -> Result<(Schema, usize), RegistryError> {
-        let mut pending = VecDeque::from(root.references.clone());
+        let texts = self.referenced_texts(&root.references)?;
+        let referenced_bytes: usize = texts.iter().map(|reference| reference.text.len()).sum();
+        Ok((Schema::parse(root.format, &root.schema, &texts)?, root.schema.len() + referenced_bytes))
+    }
+
+    /// Fetches these schemas, and all that they refer to.
+    pub(super) fn referenced_texts(&self, references: &[SchemaReference]) -> Result<Vec<Reference>, RegistryError> {
+        let mut pending = VecDeque::from(references.to_vec());
         let mut seen = SortedSet::new();
         let mut texts = Vec::new();
-        let mut bytes = root.schema.len();
+        let mut bytes = 0;
         // Of two references with one name, the nearer one counts.
         while let Some(reference) = pending.pop_front() {
             if !seen.insert(reference.clone()) {
@@ -320,12 +457,12 @@ impl RegistryClient {
             bytes += found.schema.len();
             if seen.len().max(found.references.len()) > REFERENCES_MAX || bytes > RESPONSE_BYTES_MAX {
                 let limits = format!("{REFERENCES_MAX} schemas or {} MiB", RESPONSE_BYTES_MAX >> 20);
-                return Err(RegistryError::Invalid(format!("schema {} refers to over {limits}", root.id)));
+                return Err(RegistryError::Invalid(format!("the schema refers to over {limits}")));
             }
             pending.extend(found.references);
             texts.push(Reference { name: reference.name, text: found.schema });
         }
-        Ok((Schema::parse(root.format, &root.schema, &texts)?, bytes))
+        Ok(texts)
     }
 }
 

@@ -2,7 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "only tests call these functions")]
 
-use super::TestCluster;
+use super::{
+    TestCluster,
+    security::{assert_fails_with, ok},
+};
 use collections::SortedSet;
 use serde_json::{Value, json};
 use std::{
@@ -128,4 +131,41 @@ fn registry_of_secure_cluster_needs_password_that_only_owner_can_read() {
     let file = described["schema_registry_url_file"].as_str().unwrap();
     assert_eq!(std::fs::read_to_string(file).unwrap(), url);
     assert_eq!(std::fs::metadata(file).unwrap().permissions().mode() & 0o077, 0);
+}
+
+#[test]
+fn schema_command_manages_subject_together_with_its_import() {
+    let nodes = TestCluster::start("schemas-command", 1);
+    let write = |file: &str, schema: Value| ok(&nodes, &format!("echo '{schema}' > {file}"));
+    let price = |kind: &str| json!({"type": "record", "name": "Price", "fields": [{"name": "cents", "type": kind}]});
+    let schema = |arguments: &str| ok(&nodes, &format!("GREGOR_CLUSTER_DIR=. gregor schema {arguments}"));
+    let fails = |arguments: &str, expected: &str| {
+        assert_fails_with(&nodes, &format!("GREGOR_CLUSTER_DIR=. gregor {arguments}"), expected);
+    };
+
+    write("order.avsc", json!({"type": "array", "items": "Price"}));
+    fails("schema register orders order.avsc", "found no file for Price");
+    write("price.avsc", price("int"));
+    assert!(schema("register orders order.avsc").contains("registered version 1 of orders, with id 2"));
+    assert!(schema("register orders order.avsc").contains("already version 1 of orders"));
+
+    // A compatible import is not registered for a schema that is incompatible.
+    write("price.avsc", price("long"));
+    write("map.avsc", json!({"type": "map", "values": "Price"}));
+    fails("schema register orders map.avsc", "incompatible with orders");
+    fails("schema check orders map.avsc --reference Price=Price:1", "incompatible with orders");
+    assert!(schema("check orders order.avsc").contains("is compatible with orders"));
+    assert_eq!(nodes.json("schema list")[0]["version"], 1);
+
+    schema("register orders order.avsc");
+    assert!(schema("diff orders").contains("-reference Price=Price:1\n+reference Price=Price:2\n"));
+    fails("schema delete Price", "references exist");
+    schema("delete orders");
+    assert!(schema("show --id 2").contains(r#""items": "Price""#));
+    schema("delete orders --permanent");
+    fails("schema show --id 2", "has no schema with id 2");
+
+    assert!(!nodes.ok("topic list").contains("_schemas"));
+    assert!(nodes.ok("topic list --internal").contains("_schemas"));
+    fails("topic delete _schemas", "add --internal");
 }
