@@ -10,7 +10,7 @@ from urllib.request import Request, urlopen
 
 import confluent_kafka as kafka
 import pytest
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
@@ -232,3 +232,51 @@ def test_console_shows_finds_and_produces_each_format(shop, visit):
     console.search(raw=True)
     expect(console.records).to_have_count(1)
     expect(console.main).not_to_contain_text("incomplete")
+
+
+def test_consume_finds_schema_by_guid_in_header(shop):
+    write = AvroSerializer(shop.registry, '"long"', conf={"schema.id.serializer": header_schema_id_serializer})
+    context = SerializationContext("counts", "value", [])
+    value = write(1042, context)
+    shop.local("topic", "create", "counts", "-p", 1)
+    produce(shop.local.bootstrap, "counts", [{"value": value, "headers": context.headers}])
+
+    found = json.loads(shop.consume("counts", "-o", "json").stdout)
+    assert found["value"] == 1042
+    assert found["value_schema_guid"] == shop.registry.get_latest_version("counts-value").guid
+
+
+def test_console_registers_compares_and_deletes_schemas(start, visit):
+    def event(*more_fields):
+        at = {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}
+        return json.dumps({"type": "record", "name": "Event", "fields": [at, *more_fields]})
+
+    local = start("-n", 1)
+    local("topic", "create", "events", "-p", 1)
+    console = visit(local.url)
+    console.section("Schemas")
+    console.button("Register a schema")
+    console.fill(subject="events-value", schema=event())
+    console.confirm("gregor schema register events-value", "Registered version 1")
+
+    console.button("New version")
+    console.fill(schema=event({"name": "note", "type": "string"}))
+    expect(console.dialog).to_contain_text("is incompatible")
+    console.audit("schema-register")
+    console.fill(schema=event({"name": "note", "type": "string", "default": ""}))
+    console.confirm("gregor schema register events-value", "Registered version 2")
+    console.link("version 1")
+    expect(console.main.locator(".code-added", has_text="note")).to_be_visible()
+    console.audit("schema-diff")
+
+    # The dialog opens with a valid example.
+    console.button("Produce")
+    console.confirm("--value-schema=events-value", "at offset 0")
+    console.button("Delete subject")
+    console.confirm("gregor schema delete events-value", "Deleted subject")
+
+    console.section("Messages")
+    console.search(topic="events")
+    console.records.locator("summary").click()
+    expect(console.records.locator("pre:visible")).to_contain_text("1970-01-01 00:00:00.001")
+    console.audit("schema-times")

@@ -4,6 +4,7 @@
 mod groups;
 mod nodes;
 mod produce;
+mod schemas;
 mod topics;
 
 use crate::{
@@ -30,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 struct ActionKind {
     /// The last part of the URL.
     name: &'static str,
+    /// May block while it asks the schema registry.
     form: fn(&Console, &ClusterSnapshot, &Parameters) -> Result<ActionForm, String>,
     parse: ParseAction,
 }
@@ -89,7 +91,8 @@ impl From<String> for ActionOutcome {
 }
 
 fn find(name: &str) -> Result<&'static ActionKind, String> {
-    let mut all = topics::KINDS.iter().chain([&produce::KIND]).chain(&groups::KINDS).chain(&nodes::KINDS);
+    let mut all =
+        topics::KINDS.iter().chain([&produce::KIND]).chain(&groups::KINDS).chain(&nodes::KINDS).chain(&schemas::KINDS);
     all.find(|kind| kind.name == name).ok_or_else(|| format!("there is no action '{name}'"))
 }
 
@@ -118,7 +121,9 @@ pub(crate) async fn dialog(
 ) -> (StatusCode, Html<String>) {
     let cluster = console.monitor.visit().await;
     let target = format!("/actions/{name}?{}", query.unwrap_or_default());
-    respond(find(&name).and_then(|kind| (kind.form)(&console, &cluster, &given)).map(|form| {
+    let build = move || find(&name).and_then(|kind| (kind.form)(&console, &cluster, &given));
+    let form = task::blocking(build).await.unwrap_or_else(|error| Err(error.to_string()));
+    respond(form.map(|form| {
         html! {
             form method="post" action=(target) data-watched[form.is_watched] {
                 (dialog_heading(&form.title))

@@ -6,6 +6,7 @@ pub(crate) mod acls;
 pub(crate) mod broker;
 pub(crate) mod format;
 pub(crate) mod groups;
+mod highlight;
 mod listing;
 pub(crate) mod messages;
 pub(crate) mod outcomes;

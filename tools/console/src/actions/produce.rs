@@ -19,12 +19,14 @@ use futures_util::future::BoxFuture;
 use maud::{Markup, html};
 use protocol::record_batch::partition_for_key;
 use runtime::task;
-use std::sync::OnceLock;
+use std::{sync::OnceLock, time::Duration};
 
 /// Room for the largest record that fits into a form. The topic's `max.message.bytes` decides.
 const RECORD_BYTES_MAX: usize = 8 << 20;
 /// What a user writes in the place of a schema, for plain text.
 const NO_SCHEMA: &str = "none";
+/// The dialog opens without an example if the registry takes longer for a response.
+const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) static KIND: ActionKind = ActionKind { name: "produce", form: produce_form, parse: parse_produce };
 
@@ -86,8 +88,27 @@ impl EncodedRecord {
     }
 }
 
-fn produce_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
+fn registry_of(location: &RegistryLocation, cluster: &ClusterSnapshot) -> Result<RegistryClient, RegistryError> {
+    match location {
+        // Plain text must not wait for an empty registry, which cannot respond without the controllers.
+        RegistryLocation::Local(_) if !cluster.topics.contains_key(registry::TOPIC) => {
+            Err(RegistryError::NotFound("schemas".to_owned()))
+        }
+        _ => location.client(cluster.cluster_id.as_deref()),
+    }
+}
+
+/// Returns a value that the topic's schema accepts. If the registry fails, the preview says why.
+fn example_value(console: &Console, cluster: &ClusterSnapshot, topic: &str) -> Option<String> {
+    let registry = registry_of(&console.options.registry, cluster).ok()?.with_timeout(EXAMPLE_TIMEOUT);
+    let latest = registry.version(&RecordPart::Value.subject(topic), None).ok()?;
+    let (schema, _) = registry.resolve(&latest).ok()?;
+    Some(schema.example().ok()?.to_string())
+}
+
+fn produce_form(console: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
     let last = cluster.topic(given.text("topic"))?.partitions.len().saturating_sub(1);
+    let example = example_value(console, cluster, given.text("topic")).unwrap_or_default();
     let body = html! {
         div.pair {
             (field("Key", html! { input name="key" autocomplete="off" spellcheck="false" placeholder="None"; }))
@@ -95,7 +116,7 @@ fn produce_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> R
                 input name="partition" type="number" min="0" max=(last) placeholder="By key";
             }))
         }
-        (field("Value", html! { textarea name="value" rows="5" spellcheck="false" autofocus {} }))
+        (field("Value", html! { textarea name="value" rows="5" spellcheck="false" autofocus { (example) } }))
         div.pair {
             @for (label, name) in [("Key schema", "key-schema"), ("Value schema", "value-schema")] {
                 (field(&format!("{label}: subject, id or {NO_SCHEMA}"), html! {
@@ -149,16 +170,7 @@ impl Produce {
         let cluster = console.monitor.cluster();
         let location = console.options.registry.clone();
         let given = self.given.clone();
-        let encode = move || {
-            let registry = match location {
-                // Plain text must not wait for an empty registry, which cannot respond without the controllers.
-                RegistryLocation::Local(_) if !cluster.topics.contains_key(registry::TOPIC) => {
-                    Err(RegistryError::NotFound("schemas".to_owned()))
-                }
-                _ => location.client(cluster.cluster_id.as_deref()),
-            };
-            EncodedRecord::new(&cluster, &registry, &given)
-        };
+        let encode = move || EncodedRecord::new(&cluster, &registry_of(&location, &cluster), &given);
         let encoded = task::blocking(encode).await.map_err(|error| error.to_string())??;
         Ok(self.encoded.get_or_init(|| encoded))
     }

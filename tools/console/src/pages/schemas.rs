@@ -5,13 +5,12 @@
 use super::{
     Visit,
     format::{counted, known, number},
+    highlight,
     listing::Listing,
     widgets::{self, table},
 };
 use crate::parameters::url;
-use administration::schema_registry::{
-    RecordPart, RegistryClient, RegistryError, SchemaId, SubjectVersion, indent_json,
-};
+use administration::schema_registry::{RecordPart, RegistryClient, SchemaId, SubjectVersion, VersionDiff, if_found};
 use axum::response::Html;
 use client::Uuid;
 use collections::SortedMap;
@@ -99,7 +98,7 @@ fn subjects(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> 
         (counted(all.len(), "subject")) " in the registry at " (registry.url())
     };
     Ok(html! {
-        (widgets::heading("Schemas", subtitle, html! {}))
+        (widgets::heading("Schemas", subtitle, visit.button("primary", "Register a schema", "register-schema", &[])))
         section.card {
             form.filter action="/schemas" {
                 input type="search" name="filter" value=(visit.given.text("filter")) placeholder="Filter subjects"
@@ -126,10 +125,11 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
 fn by_subject(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
     let subject = visit.given.text("subject");
     let shown = registry.version(subject, visit.given.number("version")?)?;
-    let versions = match registry.versions(subject) {
-        Err(RegistryError::NotFound(_)) => Vec::new(),
-        versions => versions?,
-    };
+    let versions = if_found(registry.versions(subject))?.unwrap_or_default();
+    let comparison = compare(visit, registry, shown.version, &versions)?;
+    let shown_number = shown.version.to_string();
+    let this_version = [("subject", subject), ("version", shown_number.as_str())];
+
     let subtitle = html! {
         a href="/schemas" { "All subjects" }
         @match registry.compatibility(subject) {
@@ -143,6 +143,9 @@ fn by_subject(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String
             a.button href=(url("/messages", &[("topic", topic)])) { "Messages" }
             (visit.button("primary", "Produce", "produce", &[("topic", topic)]))
         }
+        (visit.button("", "New version", "register-schema", &this_version))
+        (visit.button("danger", "Delete version", "delete-schema", &this_version))
+        (visit.button("danger", "Delete subject", "delete-schema", &[("subject", subject)]))
     };
     Ok(html! {
         (widgets::heading(subject, subtitle, buttons))
@@ -154,8 +157,31 @@ fn by_subject(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String
             }
         }
         (widgets::omitted(versions.len(), LINKS_MAX, "version"))
+        (comparison)
         (cards(registry, &shown))
     })
+}
+
+/// Links to a comparison with each other version, and shows the one that the user has chosen.
+fn compare(visit: &Visit, registry: &RegistryClient, shown: i32, versions: &[i32]) -> Result<Markup, String> {
+    let from = visit.given.number::<i32>("from")?;
+    let others: Vec<i32> = versions.iter().rev().take(LINKS_MAX).copied().filter(|other| *other != shown).collect();
+    let links = html! {
+        @if !others.is_empty() {
+            p.note {
+                "Compare with"
+                @for other in &others {
+                    " · " a href=(visit.given.url("/schema", &[("from", &other.to_string())])) { "version " (other) }
+                }
+            }
+        }
+    };
+    let Some(from) = from else { return Ok(links) };
+
+    let diff = VersionDiff::fetch(registry, visit.given.text("subject"), Some(from), Some(shown))?.diff;
+    let title = format!("Changes from version {from} to version {shown}");
+    let content = if diff.is_empty() { widgets::empty("These versions are equal.") } else { highlight::diff(&diff) };
+    Ok(html! { (links) (widgets::card(&title, html! {}, content)) })
 }
 
 fn by_id(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
@@ -176,9 +202,8 @@ fn by_id(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
 
 /// Shows a schema's text, its references, and a record that it accepts.
 fn cards(registry: &RegistryClient, shown: &SubjectVersion) -> Markup {
-    let text = indent_json(shown.schema.as_bytes()).unwrap_or_else(|| shown.schema.clone());
+    let text = shown.indented();
     let copy = |text: &str| html! { button.small type="button" data-copy=(text) { "Copy" } };
-    let block = |text: &str| html! { pre tabindex="0" { (text) } };
     let references = html! {
         @for reference in &shown.references {
             tr {
@@ -194,12 +219,12 @@ fn cards(registry: &RegistryClient, shown: &SubjectVersion) -> Markup {
         Ok((title, format!("{:#}", schema.example()?)))
     });
     html! {
-        (widgets::card(&format!("{}, id {}", format_name(shown.format), shown.id), copy(&text), block(&text)))
+        (widgets::card(&format!("{}, id {}", format_name(shown.format), shown.id), copy(&text), highlight::schema(&text)))
         @if !shown.references.is_empty() {
             (widgets::card("References", html! {}, table("References", headings, references)))
         }
         @match example {
-            Ok((title, example)) => (widgets::card(&title, copy(&example), block(&example))),
+            Ok((title, example)) => (widgets::card(&title, copy(&example), highlight::schema(&example))),
             Err(error) => { p.note { "There is no example: " (error) } }
         }
     }
