@@ -1,7 +1,7 @@
 //! Finds the files that a schema imports, directly or not.
 //!
 //! The subject of an imported file is the name by which it is imported, as with Confluent's
-//! `DefaultReferenceSubjectNameStrategy`. An import without a file is an error only if the schema is invalid without it.
+//! `DefaultReferenceSubjectNameStrategy`. An import without a file is an error only if the schema needs it.
 
 use super::{
     RegistryClient, SchemaProposal, SchemaReference,

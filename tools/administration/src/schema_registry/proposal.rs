@@ -1,7 +1,7 @@
 //! Checks and registers a schema together with the files that it imports.
 //!
-//! A check changes nothing. A registry can judge only a schema whose imports it has, so one with a new or changed import
-//! is compared here, at the subject's compatibility level.
+//! A check changes nothing. A registry can judge only a schema whose imports it has, so one with a new or changed
+//! import is compared here, at the subject's compatibility level.
 
 use super::{RegistryClient, RegistryError, SchemaReference, if_found};
 use schemas::{Format, Reference, Schema};

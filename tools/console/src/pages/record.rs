@@ -147,6 +147,8 @@ fn describe(decoded: &DecodedRecord<'_>, decoder: &mut RecordDecoder, download: 
         "/messages",
         &[("topic", &record.topic), ("partition", &partition), ("from", "offset"), ("offset", &offset)],
     );
+    let key_with_times = decoder.with_times(decoded, RecordPart::Key);
+    let value_with_times = decoder.with_times(decoded, RecordPart::Value);
     let headers = html! {
         @for header in record.headers.iter().take(HEADERS_MAX) {
             tr { td.name { code { (header_key(&header.key)) } } td.name { code { (header_value(header.value.as_ref())) } } }
@@ -159,8 +161,8 @@ fn describe(decoded: &DecodedRecord<'_>, decoder: &mut RecordDecoder, download: 
             (timestamp(record))
             " · leader epoch " (record.leader_epoch)
         }
-        (viewer("Key", decoded.part(RecordPart::Key), decoder.with_times(decoded, RecordPart::Key), None))
-        (viewer("Value", decoded.part(RecordPart::Value), decoder.with_times(decoded, RecordPart::Value), Some(download)))
+        (viewer("Key", decoded.part(RecordPart::Key), key_with_times, None))
+        (viewer("Value", decoded.part(RecordPart::Value), value_with_times, Some(download)))
         @if !record.headers.is_empty() {
             (table("Headers", html! { th { "Header" } th { "Value" } }, headers))
             (widgets::omitted(record.headers.len(), HEADERS_MAX, "header"))

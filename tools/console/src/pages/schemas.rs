@@ -202,6 +202,7 @@ fn by_id(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
 
 /// Shows a schema's text, its references, and a record that it accepts.
 fn cards(registry: &RegistryClient, shown: &SubjectVersion) -> Markup {
+    let title = format!("{}, id {}", format_name(shown.format), shown.id);
     let text = shown.indented();
     let copy = |text: &str| html! { button.small type="button" data-copy=(text) { "Copy" } };
     let references = html! {
@@ -219,7 +220,7 @@ fn cards(registry: &RegistryClient, shown: &SubjectVersion) -> Markup {
         Ok((title, format!("{:#}", schema.example()?)))
     });
     html! {
-        (widgets::card(&format!("{}, id {}", format_name(shown.format), shown.id), copy(&text), highlight::schema(&text)))
+        (widgets::card(&title, copy(&text), highlight::schema(&text)))
         @if !shown.references.is_empty() {
             (widgets::card("References", html! {}, table("References", headings, references)))
         }

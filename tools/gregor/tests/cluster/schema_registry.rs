@@ -155,7 +155,8 @@ fn schema_command_manages_subject_together_with_its_import() {
     fails("schema register orders map.avsc", "incompatible with orders");
     fails("schema check orders map.avsc --reference Price=Price:1", "incompatible with orders");
     assert!(schema("check orders order.avsc").contains("is compatible with orders"));
-    assert_eq!(nodes.json("schema list")[0]["version"], 1);
+    let listed: Value = serde_json::from_str(&schema("list -o json")).unwrap();
+    assert_eq!(listed[0]["version"], 1);
 
     schema("register orders order.avsc");
     assert!(schema("diff orders").contains("-reference Price=Price:1\n+reference Price=Price:2\n"));

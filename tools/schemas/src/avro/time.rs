@@ -11,7 +11,7 @@ pub(crate) enum TimeForm {
     Text,
 }
 
-/// Returns `None` for a number outside the range of its type. The text names no zone, because a local timestamp has none.
+/// Returns `None` for a number outside the range of its type. The text names no zone: a local timestamp has none.
 pub(super) fn text(logical_type: &str, number: i64) -> Option<String> {
     let (kind, unit) = logical_type.split_once('-').unwrap_or((logical_type, "days"));
     let elapsed = match unit {
