@@ -41,7 +41,7 @@ use client::{
     admin::Admin,
     cluster::{Cluster, ClusterOptions},
 };
-use options::{OptionError, OptionSpec, ToolOptions};
+use options::{OptionError, OptionSpec, ToolOptions, is_spelling_of};
 use regex::Regex;
 use std::{path::Path, process::ExitCode, time::Duration};
 
@@ -127,9 +127,14 @@ pub fn run(program: &str, arguments: impl IntoIterator<Item = String>) -> Option
 /// Replaces `--zookeeper` with `--bootstrap-server` in the container of a broker that is configured for that ZooKeeper,
 /// where health checks and start scripts have it.
 fn replace_zookeeper(mut arguments: Vec<String>) -> Vec<String> {
-    let found = arguments.iter().enumerate().find_map(|(at, argument)| match argument.strip_prefix(ZOOKEEPER.0)? {
-        "" => Some((at..at + 2, container::broker_instead_of(arguments.get(at + 1)?)?)),
-        rest => Some((at..at + 1, container::broker_instead_of(rest.strip_prefix('=')?)?)),
+    let found = arguments.iter().enumerate().find_map(|(at, argument)| match argument.split_once('=') {
+        Some((name, connect)) if is_spelling_of(name, ZOOKEEPER.0) => {
+            Some((at..at + 1, container::broker_instead_of(connect)?))
+        }
+        None if is_spelling_of(argument, ZOOKEEPER.0) => {
+            Some((at..at + 2, container::broker_instead_of(arguments.get(at + 1)?)?))
+        }
+        _ => None,
     });
     if let Some((option, address)) = found {
         arguments.splice(option, [format!("--bootstrap-server={address}")]);
@@ -155,7 +160,7 @@ impl Tool {
     /// Returns a one-line error that names the problem and what to use instead.
     fn usage_error(&self, error: &OptionError) -> CliError {
         let unsupported = match error {
-            OptionError::Unknown(option) => self.unsupported.iter().find(|(known, _)| known == option),
+            OptionError::Unknown(option) => self.unsupported.iter().find(|(known, _)| is_spelling_of(option, known)),
             _ => None,
         };
         let advice = unsupported.map_or_else(|| format!("see {} --help", self.name), |(_, text)| (*text).to_owned());

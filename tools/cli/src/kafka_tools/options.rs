@@ -47,6 +47,11 @@ impl OptionSpec {
     }
 }
 
+/// Returns whether `written` stands for the option `name`. A long option may have one dash.
+pub fn is_spelling_of(written: &str, name: &str) -> bool {
+    written == name || (written.starts_with('-') && name.strip_prefix('-') == Some(written))
+}
+
 /// An invalid command line. The messages are Kafka's where Kafka has an equivalent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
@@ -104,7 +109,7 @@ impl ToolOptions {
                 Some((name, value)) => (name, Some(value.to_owned())),
                 None => (argument.as_str(), None),
             };
-            let spec = specs.iter().find(|spec| spec.names.contains(&name));
+            let spec = specs.iter().find(|spec| spec.names.iter().any(|known| is_spelling_of(name, known)));
             let spec = spec.ok_or_else(|| OptionError::Unknown(name.to_owned()))?;
             let canonical = spec.names[0];
             let value = match (spec.value, inline_value) {
@@ -188,7 +193,7 @@ mod tests {
 
     #[test]
     fn parser_accepts_value_after_space_or_equals_sign() {
-        for line in ["--topic orders --list", "--topic=orders --list"] {
+        for line in ["--topic orders --list", "--topic=orders --list", "-topic orders -list", "-topic=orders -list"] {
             let options = parse(line).expect("valid");
             assert_eq!((options.get("--topic"), options.has("--list")), (Some("orders"), true), "{line}");
         }
