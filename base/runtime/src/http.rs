@@ -18,23 +18,28 @@ use bytes::{Buf, BytesMut};
 use hyper::{
     Request, Response,
     body::{Body, Incoming},
+    header::{CONNECTION, HeaderValue},
     rt::ReadBufCursor,
     server::conn::http1,
     service::service_fn,
 };
 use std::{
-    collections::VecDeque,
     convert::Infallible,
     error::Error,
     future::poll_fn,
     io::{self, IoSlice},
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
 use tower_service::Service;
 
-/// A further connection closes the oldest one, so that idle connections cannot lock out a liveness probe.
+/// A further connection closes the oldest one whose [`GracePeriods`] are over, so that idle connections cannot lock out a
+/// liveness probe.
 const CONNECTIONS_MAX: usize = 64;
 /// A request with a larger head, or with more headers, gets the status 431.
 const HEAD_BYTES_MAX: usize = 8 << 10;
@@ -46,8 +51,39 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most bytes that are copied for one send.
 const SEND_BYTES_MAX: usize = 64 << 10;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// How often a waiting connection looks for a free place.
+const PLACE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// How long a connection keeps its place while another one waits for it. By default, no connection waits.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct GracePeriods {
+    /// The time from its start, and from each response.
+    pub idle: Duration,
+    /// The time from the head of a request, until the service responds.
+    pub request: Duration,
+}
+
+/// The end of a connection's current grace period, which its task shares with the server.
+#[derive(Clone, Default)]
+struct GraceDeadline(Arc<AtomicU64>);
+
+impl GraceDeadline {
+    fn restart(&self, period: Duration) {
+        let deadline = time::now() + period;
+        self.0.store(deadline.as_nanos(), Ordering::Relaxed);
+    }
+
+    fn has_passed(&self) -> bool {
+        self.0.load(Ordering::Relaxed) <= time::now().as_nanos()
+    }
+}
+
+struct OpenConnection {
+    task: JoinHandle<()>,
+    deadline: GraceDeadline,
+}
 
 /// Serves each connection in its own task until `stop` is requested, which also closes all connections.
 ///
@@ -57,8 +93,19 @@ where
     S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible, Future: Send> + Clone + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
+    serve_with_grace(listener, service, GracePeriods::default(), stop).await;
+}
+
+/// Like [`serve`], but connections beyond the limit wait in the listener's backlog while the others are in use.
+/// Meanwhile each response ends its connection, so that clients take turns.
+pub async fn serve_with_grace<S, B>(listener: Listener, service: S, grace: GracePeriods, stop: Shutdown)
+where
+    S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible, Future: Send> + Clone + Send + 'static,
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
     let options = options();
-    let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+    let mut connections: Vec<OpenConnection> = Vec::new();
+    let is_crowded = Arc::new(AtomicBool::new(false));
     loop {
         let accepted = crate::select! {
             () = stop.requested() => break,
@@ -68,27 +115,52 @@ where
             time::sleep(ACCEPT_BACKOFF).await;
             continue;
         };
-        connections.retain(|connection| !connection.is_finished());
-        if connections.len() >= CONNECTIONS_MAX
-            && let Some(oldest) = connections.pop_front()
-        {
-            oldest.abort();
+
+        while !make_room(&mut connections) && !stop.is_requested() {
+            is_crowded.store(true, Ordering::Relaxed);
+            time::sleep(PLACE_CHECK_INTERVAL).await;
         }
+        is_crowded.store(false, Ordering::Relaxed);
+
+        let deadline = GraceDeadline::default();
+        deadline.restart(grace.idle);
+        let shared_deadline = deadline.clone();
+        let is_crowded = is_crowded.clone();
         let service = service.clone();
         let respond = service_fn(move |request| -> BoxFuture<Result<Response<B>, Infallible>> {
+            let deadline = shared_deadline.clone();
+            let is_crowded = is_crowded.clone();
             let mut service = service.clone();
             Box::pin(async move {
+                deadline.restart(grace.request);
                 poll_fn(|context| service.poll_ready(context)).await?;
-                service.call(request).await
+                let mut response: Response<B> = service.call(request).await?;
+                deadline.restart(grace.idle);
+                if is_crowded.load(Ordering::Relaxed) {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                Ok::<_, Infallible>(response)
             })
         });
         // An error is the peer's fault, and has closed the connection.
         let connection: BoxFuture<_> = Box::pin(options.serve_connection(Socket::new(stream), respond));
-        connections.push_back(task::spawn("http-connection", async { drop(connection.await) }));
+        let task = task::spawn("http-connection", async { drop(connection.await) });
+        connections.push(OpenConnection { task, deadline });
     }
     for connection in &connections {
-        connection.abort();
+        connection.task.abort();
     }
+}
+
+/// Returns whether there is a place for another connection, and closes one for that if it must and may.
+fn make_room(connections: &mut Vec<OpenConnection>) -> bool {
+    connections.retain(|connection| !connection.task.is_finished());
+    if connections.len() >= CONNECTIONS_MAX
+        && let Some(oldest) = connections.iter().position(|connection| connection.deadline.has_passed())
+    {
+        connections.remove(oldest).task.abort();
+    }
+    connections.len() < CONNECTIONS_MAX
 }
 
 fn options() -> http1::Builder {

@@ -13,9 +13,9 @@ mod state;
 mod store;
 
 use client::ClusterOptions;
-use runtime::{net::Listener, sync::Shutdown, task};
+use runtime::{http::GracePeriods, net::Listener, sync::Shutdown, task};
 use schemas::{Format, Reference};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use store::Store;
 
 /// The port of Confluent's registry, which applications expect.
@@ -24,6 +24,8 @@ pub const DEFAULT_PORT: u16 = 8081;
 pub const URL_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
 /// The topic with the registry's state. The first change creates it.
 pub const TOPIC: &str = "_schemas";
+/// The period of a request is longer than the store's timeout, so a burst of clients cuts none short.
+const GRACE: GracePeriods = GracePeriods { idle: Duration::from_secs(2), request: Duration::from_secs(30) };
 
 /// The schema registry of one cluster, which may have others too. Cheap to clone.
 #[derive(Clone)]
@@ -50,7 +52,8 @@ impl Registry {
 
     fn serve_with(&self, listener: Listener, policy: access::AccessPolicy, stop: Shutdown) -> String {
         let url = policy.url();
-        task::spawn("schema-registry", runtime::http::serve(listener, http::router(self.0.clone(), policy), stop));
+        let router = http::router(self.0.clone(), policy);
+        task::spawn("schema-registry", runtime::http::serve_with_grace(listener, router, GRACE, stop));
         url
     }
 }

@@ -136,3 +136,29 @@ fn server_closes_oldest_connection_at_limit_and_all_at_shutdown() {
         assert_eq!(seconds_until_closed(&mut streams[1]).await, 0);
     });
 }
+
+#[test]
+fn connection_beyond_limit_waits_for_response_or_end_of_grace_period() {
+    run(1, || async {
+        let (_trigger, stop) = sync::shutdown();
+        simulation::start(node("server", 1), async {
+            let grace = http::GracePeriods { idle: Duration::from_secs(30), request: Duration::from_secs(30) };
+            let listener = Listener::bind("0.0.0.0:80").await.expect("the port is free");
+            http::serve_with_grace(listener, Echo, grace, stop).await;
+            std::future::pending().await
+        });
+        time::sleep(ms(5)).await;
+        let started = time::now();
+        let mut streams = Vec::new();
+        for _ in 0..66 {
+            streams.push(connect().await.unwrap());
+            time::sleep(ms(50)).await;
+        }
+
+        assert!(exchange(&mut streams[0], GET, "Connection: close").await);
+        assert_eq!(seconds_until_closed(&mut streams[0]).await, 0);
+        assert!(exchange(&mut streams[65], GET, "200 OK").await);
+        assert_eq!(started.elapsed().as_secs(), 30);
+        assert!(exchange(&mut streams[64], GET, "200 OK").await);
+    });
+}
