@@ -10,6 +10,7 @@ mod example;
 mod guard;
 mod printer;
 mod record;
+mod unresolved;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -24,6 +25,7 @@ use prost_reflect::{
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 use self::printer::Form;
+use self::unresolved::UndefinedOptions;
 use crate::budget::Budget;
 use crate::error::{Failure, Result, fail, listed};
 use crate::{References, Texts, check_name_length, qualified};
@@ -43,32 +45,40 @@ pub(crate) fn parse(text: &str, references: &References) -> Result<(ProtobufSche
 
 fn parse_with(text: &str, references: &References, normal_form: Form) -> Result<(ProtobufSchema, Texts)> {
     let budget = &Budget::new();
-    let (file, written) = load(text, references, budget)?;
+    let loaded = load(text, references, budget)?;
     if binary(text).is_some() {
         // A descriptor can say what no text can, and the text is what a registry stores.
-        let text = printer::print(&file, &written, Form::OfDescriptor, budget)?;
+        let text = printer::print(&loaded, Form::OfDescriptor, budget)?;
         return parse_with(&text, references, Form::NormalizedDescriptor);
     }
-    let canonical = printer::print(&file, &written, Form::Canonical, budget)?;
-    let normalized = printer::print(&file, &written, normal_form, budget)?;
+    let canonical = printer::print(&loaded, Form::Canonical, budget)?;
+    let normalized = printer::print(&loaded, normal_form, budget)?;
     // A registry parses the stored text again, and that can be nested deeper or have longer names.
     [&canonical, &normalized]
         .into_iter()
         .filter(|printed| *printed != text)
         .try_for_each(|printed| load(printed, references, &Budget::new()).map(drop))?;
+    let file = loaded.file;
     let serialized = Some(BASE64_STANDARD.encode(file.encode_to_vec()));
     let message = file.messages().next();
     Ok((ProtobufSchema { file, message }, Texts { canonical, normalized, serialized }))
 }
 
-/// The file with its imports, and its descriptor as it was written.
-fn load(text: &str, references: &References, budget: &Budget) -> Result<(FileDescriptor, FileDescriptorProto)> {
+struct LoadedFile {
+    /// The file with its imports.
+    file: FileDescriptor,
+    /// Its descriptor before the type names were resolved.
+    written: FileDescriptorProto,
+    undefined_options: UndefinedOptions,
+}
+
+fn load(text: &str, references: &References, budget: &Budget) -> Result<LoadedFile> {
     let mut loader = Loader { references, budget, pool: DescriptorPool::new(), public_paths: SortedMap::new() };
     let (written, encoded) = read(ROOT, text, budget)?;
-    loader.load(&written, &encoded)?;
+    let undefined_options = loader.load(written.clone(), encoded)?;
     guard::check_maps(&loader.pool)?;
     let file = loader.pool.get_file_by_name(ROOT).expect("the file was just loaded");
-    Ok((file, written))
+    Ok(LoadedFile { file, written, undefined_options })
 }
 
 /// The imports of a file, without those that a registry knows by itself.
@@ -134,9 +144,9 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    fn load(&mut self, file: &FileDescriptorProto, encoded: &[u8]) -> Result<()> {
+    fn load(&mut self, mut file: FileDescriptorProto, mut encoded: Vec<u8>) -> Result<UndefinedOptions> {
         let _level = self.budget.descend()?;
-        guard::check_file(file, self.budget)?;
+        guard::check_file(&file, self.budget)?;
         let mut paths = 1;
         self.public_paths.insert(file.name().to_owned(), paths);
         for (index, import) in (0..).zip(&file.dependency) {
@@ -147,7 +157,21 @@ impl Loader<'_> {
             }
         }
         self.public_paths.insert(file.name().to_owned(), paths);
-        self.pool.decode_file_descriptor_proto(encoded).map_err(Failure::new)
+
+        let unresolved = unresolved::extract(&mut file, &self.pool, self.budget)?;
+        if !unresolved.options.is_empty() {
+            // Only a text has such options. A descriptor would lose its custom ones here.
+            encoded = file.encode_to_vec();
+        }
+        for import in unresolved.imports {
+            self.import(&import)?;
+            self.budget.spend(self.public_paths[&import])?;
+            // Concatenated messages are merged.
+            let addition = FileDescriptorProto { dependency: vec![import], ..FileDescriptorProto::default() };
+            encoded.extend(addition.encode_to_vec());
+        }
+        self.pool.decode_file_descriptor_proto(encoded.as_slice()).map_err(Failure::new)?;
+        Ok(unresolved.options)
     }
 
     fn import(&mut self, name: &str) -> Result<()> {
@@ -160,13 +184,14 @@ impl Loader<'_> {
         }
         // The JSON forms of the well-known types depend on their fields, so no reference replaces them.
         if let Ok(file) = GoogleFileResolver::new().open_file(name) {
-            return self.load(file.file_descriptor_proto(), &file.file_descriptor_proto().encode_to_vec());
+            let descriptor = file.file_descriptor_proto();
+            return self.load(descriptor.clone(), descriptor.encode_to_vec()).map(drop);
         }
         let Some(text) = self.references.get(name).map(|&text| text.to_owned()).or_else(|| built_in::text(name)) else {
             fail!("the import `{name}` is unknown: add a reference with this name");
         };
         let (file, encoded) = read(name, &text, self.budget).map_err(|failure| failure.in_reference(name))?;
-        self.load(&file, &encoded)
+        self.load(file, encoded).map(drop)
     }
 }
 

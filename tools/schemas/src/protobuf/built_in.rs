@@ -1,6 +1,29 @@
 //! Pure. The files that Confluent's serializers import without registering them (`ProtobufSchema.KNOWN_DEPENDENCIES`),
 //! reduced to their fields. `protox` has those in `google/protobuf`.
 
+use prost_reflect::DescriptorPool;
+
+use super::unresolved::declaring_file;
+
+/// The import path of the built-in file that declares the type or the option with this full name.
+pub(super) fn path_of(name: &str) -> Option<String> {
+    let name = name.trim_start_matches('.');
+    if name.starts_with("google.protobuf.") {
+        return declaring_file(&DescriptorPool::global(), name).map(|file| file.name().to_owned());
+    }
+
+    let (package, short) = name.rsplit_once('.')?;
+    let folder = package.replace('.', "/");
+    let declarations = [format!("message {short} {{"), format!("enum {short} {{"), format!("Meta {short} =")];
+    for &(path, body) in FILES {
+        let is_in_package = path.rsplit_once('/').is_some_and(|(parent, _)| parent == folder);
+        if is_in_package && declarations.iter().any(|declaration| body.contains(declaration.as_str())) {
+            return Some(path.to_owned());
+        }
+    }
+    None
+}
+
 /// The text of the file with the import path `name`.
 pub(super) fn text(name: &str) -> Option<String> {
     let (_, body) = FILES.iter().find(|(path, _)| *path == name)?;

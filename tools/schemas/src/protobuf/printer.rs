@@ -6,13 +6,16 @@
 use std::fmt::Display;
 
 use collections::{SortedMap, SortedSet};
-use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto};
+use prost_reflect::prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto, UninterpretedOption,
+};
 use prost_reflect::{
     DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor,
     ServiceDescriptor, Syntax, Value,
 };
 
-use super::{declared_oneof, is_generated_entry, label, occurrences, position, type_name, value_kind};
+use super::unresolved::UndefinedOptions;
+use super::{LoadedFile, declared_oneof, is_generated_entry, label, occurrences, position, type_name, value_kind};
 use crate::budget::Budget;
 use crate::error::Result;
 
@@ -31,14 +34,17 @@ pub(super) enum Form {
     NormalizedDescriptor,
 }
 
-/// `written` is the descriptor of `file` before its type names were resolved.
-pub(super) fn print(
-    file: &FileDescriptor,
-    written: &FileDescriptorProto,
-    form: Form,
-    budget: &Budget,
-) -> Result<String> {
-    let mut printer = Printer { text: String::new(), indent: 0, wants_gap: false, form, syntax: file.syntax(), budget };
+pub(super) fn print(loaded: &LoadedFile, form: Form, budget: &Budget) -> Result<String> {
+    let LoadedFile { file, written, undefined_options } = loaded;
+    let mut printer = Printer {
+        text: String::new(),
+        indent: 0,
+        wants_gap: false,
+        form,
+        syntax: file.syntax(),
+        undefined_options,
+        budget,
+    };
     printer.file(file, written);
     budget.check().map(|()| printer.text)
 }
@@ -50,6 +56,7 @@ struct Printer<'a> {
     wants_gap: bool,
     form: Form,
     syntax: Syntax,
+    undefined_options: &'a UndefinedOptions,
     /// The printer leaves out what exceeds it, and [`print()`] then fails.
     budget: &'a Budget,
 }
@@ -115,7 +122,7 @@ impl Printer<'_> {
         for import in self.ordered(imports.filter(|import| seen.insert(import.clone())), String::clone) {
             self.line(import);
         }
-        self.option_lines(&file.options());
+        self.option_lines(file.package_name(), &file.options());
         for (message, written) in file.messages().zip(&written.message_type) {
             self.message(&message, written);
         }
@@ -133,7 +140,7 @@ impl Printer<'_> {
         let reserved = written.reserved_range.iter().map(|range| (range.start(), range.end() - 1));
         self.ranges("reserved", reserved.collect(), FIELD_NUMBER_MAX);
         self.reserved_names(&written.reserved_name);
-        self.option_lines(&message.options());
+        self.option_lines(message.full_name(), &message.options());
         let is_declared = self.declared_messages(message, written);
         let fields = written.field.iter().filter_map(|field| message.get_field_by_name(field.name()));
         for field in self.ordered(fields.filter(|field| declared_oneof(field).is_none()), FieldDescriptor::number) {
@@ -143,7 +150,7 @@ impl Printer<'_> {
         let oneofs = message.oneofs().filter(|oneof| oneof.fields().any(|field| declared_oneof(&field).is_some()));
         for oneof in self.ordered(oneofs, |oneof| oneof.fields().map(|field| field.number()).min()) {
             self.open("oneof", oneof.name());
-            self.option_lines(&oneof.options());
+            self.option_lines(oneof.full_name(), &oneof.options());
             for field in self.ordered(oneof.fields(), FieldDescriptor::number) {
                 self.field(&field, written, &is_declared);
             }
@@ -179,15 +186,15 @@ impl Printer<'_> {
             }
             None => self.labelled(written, self.type_name(&kind, written.type_name())),
         };
-        self.declaration(&declared, written, &kind, &field.options());
+        let options = self.options(field.full_name(), &field.options());
+        self.declaration(&declared, written, &kind, options);
     }
 
     fn labelled(&self, field: &FieldDescriptorProto, name: String) -> String {
         label(field, self.syntax).map(|label| format!("{label} {name}")).unwrap_or(name)
     }
 
-    fn declaration(&mut self, declared: &str, field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage) {
-        let mut options = self.options(options);
+    fn declaration(&mut self, declared: &str, field: &FieldDescriptorProto, kind: &Kind, mut options: Vec<String>) {
         options.extend(field.default_value.as_ref().map(|default| match kind {
             Kind::String => format!("default = {}", quoted(default)),
             // A descriptor has these bytes with their escapes.
@@ -206,7 +213,8 @@ impl Printer<'_> {
             for extension in self.ordered(group, |extension| extension.number()) {
                 let field = extension.field_descriptor_proto();
                 let kind = extension.kind();
-                self.declaration(&self.labelled(field, type_name(&kind)), field, &kind, &extension.options());
+                let options = self.options(extension.full_name(), &extension.options());
+                self.declaration(&self.labelled(field, type_name(&kind)), field, &kind, options);
             }
             self.close();
         }
@@ -218,18 +226,19 @@ impl Printer<'_> {
         self.open("enum", enumeration.name());
         self.ranges("reserved", written.reserved_range.iter().map(|it| (it.start(), it.end())).collect(), i32::MAX);
         self.reserved_names(&written.reserved_name);
-        self.option_lines(&enumeration.options());
+        self.option_lines(enumeration.full_name(), &enumeration.options());
         let values = written.value.iter().filter_map(|value| enumeration.get_value_by_name(value.name()));
         // The first value is the default, so it stays first.
         for value in self.ordered(values, |value| (position(value.path()) > 0, value.number())) {
-            self.line(format!("{} = {}{};", value.name(), value.number(), bracketed(&self.options(&value.options()))));
+            let options = self.options(value.full_name(), &value.options());
+            self.line(format!("{} = {}{};", value.name(), value.number(), bracketed(&options)));
         }
         self.close();
     }
 
     fn service(&mut self, service: &ServiceDescriptor, written: &ServiceDescriptorProto) {
         self.open("service", service.name());
-        self.option_lines(&service.options());
+        self.option_lines(service.full_name(), &service.options());
         for (method, written) in service.methods().zip(&written.method) {
             let side = |streams, message, written| {
                 format!(
@@ -241,7 +250,7 @@ impl Printer<'_> {
             let input = side(method.is_client_streaming(), method.input(), written.input_type());
             let output = side(method.is_server_streaming(), method.output(), written.output_type());
             self.open("rpc", &format!("{} {input} returns {output}", method.name()));
-            self.option_lines(&method.options());
+            self.option_lines(method.full_name(), &method.options());
             self.close();
         }
         self.close();
@@ -263,16 +272,21 @@ impl Printer<'_> {
         }
     }
 
-    fn option_lines(&mut self, options: &DynamicMessage) {
+    fn option_lines(&mut self, owner: &str, options: &DynamicMessage) {
         self.wants_gap = true;
-        for option in self.options(options).iter() {
+        for option in self.options(owner, options) {
             self.line(format!("option {option};"));
         }
         self.wants_gap = true;
     }
 
-    fn options(&self, options: &DynamicMessage) -> Vec<String> {
-        self.assignments(options, ["(", ")", " ="])
+    /// The options of the declaration with the full name `owner`. The undefined ones are last, in their written order.
+    fn options(&self, owner: &str, options: &DynamicMessage) -> Vec<String> {
+        let mut assignments = self.assignments(options, ["(", ")", " ="]);
+        if let Some(undefined) = self.undefined_options.get(owner) {
+            assignments.extend(undefined.iter().map(undefined_assignment));
+        }
+        assignments
     }
 
     /// Each value of `message` with its name. The punctuation encloses the name of an extension, and follows a name.
@@ -309,6 +323,25 @@ impl Printer<'_> {
             other => other.to_string(),
         }
     }
+}
+
+fn undefined_assignment(option: &UninterpretedOption) -> String {
+    let mut parts = Vec::new();
+    for part in &option.name {
+        parts.push(if part.is_extension { format!("({})", part.name_part) } else { part.name_part.clone() });
+    }
+    let value = match option {
+        UninterpretedOption { positive_int_value: Some(number), .. } => number.to_string(),
+        UninterpretedOption { negative_int_value: Some(number), .. } => number.to_string(),
+        UninterpretedOption { double_value: Some(number), .. } => format!("{number:?}"),
+        UninterpretedOption { aggregate_value: Some(fields), .. } => format!("{{ {fields} }}"),
+        UninterpretedOption { string_value: Some(bytes), .. } => match std::str::from_utf8(bytes) {
+            Ok(text) => quoted(text),
+            Err(_) => format!("\"{}\"", bytes.escape_ascii()),
+        },
+        _ => option.identifier_value().to_owned(),
+    };
+    format!("{} = {value}", parts.join("."))
 }
 
 fn bracketed(options: &[String]) -> String {

@@ -219,3 +219,29 @@ fn depth_of_record_is_limited_through_any() {
     });
     assert_error(schema.decode(&[framed(&[0]), payload].concat()), "too deeply");
 }
+
+#[test]
+fn built_in_types_and_options_need_no_import() {
+    let schema = proto3(
+        "package db; message Row { google.protobuf.Timestamp at = 1; map<string, google.type.Date> days = 2;
+           confluent.type.Decimal net = 3 [(confluent.field_meta) = {params: [{key: 'scale', value: '2'}]}]; }",
+    );
+    assert!(schema.canonical().contains("scale") && !schema.canonical().contains("import"), "{schema:?}");
+    assert_round_trip(&schema, &json!({"at": "2020-01-01T00:00:00Z", "days": {}}));
+
+    proto3("package google.type; message Date { google.type.Date own = 1; }");
+    assert_error(Schema::parse(Format::Protobuf, "message M { optional google.type.Lost a = 1; }", &[]), "Lost");
+}
+
+#[test]
+fn option_without_definition_stays_in_text() {
+    let schema = proto3(
+        "package p; option (my.a) = 'x';
+         message M { option (my.b).c = -1; oneof o { option (my.d) = 1.5; int32 n = 1 [(my.e) = {f: [1, 2]}]; } }
+         enum E { option (my.g) = true; ZERO = 0 [(my.h) = 7]; }
+         service S { option (my.i) = A; rpc Get (M) returns (M) { option (my.j) = {}; } }",
+    );
+    assert_eq!(schema.canonical().matches("(my.").count(), 8, "{schema:?}");
+    assert!(schema.canonical().contains("option (my.b).c = -1;"), "{schema:?}");
+    assert_round_trip(&schema, &json!({"n": 1}));
+}
