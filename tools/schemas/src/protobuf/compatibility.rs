@@ -134,6 +134,15 @@ fn oneofs(reader: &MessageDescriptor, writer: &MessageDescriptor) -> Reasons {
     for oneof in writer.oneofs() {
         let fields = oneof.fields().filter(|field| declared_oneof(field).is_some());
         let (kept, removed): (Vec<_>, Vec<_>) = fields.partition(|field| reader.get_field(field.number()).is_some());
+        for field in kept.iter().filter(|_| names.contains(oneof.name())) {
+            let destination = reader.get_field(field.number()).and_then(|read| declared_oneof(&read));
+            if destination.is_none_or(|destination| destination.name() != oneof.name()) {
+                reasons.include(
+                    Reasons::one("ONEOF_FIELD_REMOVED", "the reader has this field outside of its oneof")
+                        .at(field.name()),
+                );
+            }
+        }
         // A oneof may be removed as a whole.
         for field in removed.iter().filter(|_| !kept.is_empty() || names.contains(oneof.name())) {
             reasons.include(

@@ -149,6 +149,8 @@ fn compatibility_follows_confluent() {
         ("oneof o { M a = 1; M b = 2; }", "M a = 1;", "ok"),
         ("oneof o { M a = 1; M b = 2; }", "M a = 1; M b = 2;", "MULTIPLE_FIELDS_MOVED_TO_ONEOF"),
         ("oneof o { M a = 1; M b = 2; }", "oneof o { M a = 1; } M b = 2;", "FIELD_MOVED_TO_EXISTING_ONEOF"),
+        ("oneof o { M a = 1; } M b = 2;", "oneof o { M a = 1; M b = 2; }", "ONEOF_FIELD_REMOVED"),
+        ("oneof renamed { M a = 1; M b = 2; }", "oneof o { M a = 1; M b = 2; }", "ok"),
         ("oneof o { M a = 1; }", "oneof o { M a = 1; M b = 2; }", "ONEOF_FIELD_REMOVED"),
     ] {
         let [read, written] = [reader, writer].map(|body| proto3(format!("message M {{ {body} }}")));
