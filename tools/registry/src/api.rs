@@ -75,11 +75,12 @@ pub(crate) fn identify(cluster_id: &str) -> Reply {
 }
 
 pub(crate) fn decide(state: &RegistryState, request: &ApiRequest) -> Outcome {
+    request.check_parameters()?;
     state.check_complete()?;
     let call = Call { state, request };
     let mut decision = match (request.method(), request.path().as_slice()) {
         ("GET" | "POST", []) => reply(json!({})),
-        ("GET", ["contexts"]) => request.page(&[], vec![json!(".")]),
+        ("GET", ["contexts"]) => request.page(vec![json!(".")]),
         ("GET", ["schemas"]) => call.list_schemas(),
         ("GET", ["schemas", "types"]) => reply(json!([Format::Json, Format::Protobuf, Format::Avro])),
         ("GET", ["schemas", "ids", id]) => call.get_by_id(id),

@@ -8,10 +8,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use client::Uuid;
 use collections::SortedMap;
 use schemas::Format;
-use serde::{
-    Deserialize, Serialize,
-    de::{DeserializeOwned, IgnoredAny},
-};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -233,13 +230,23 @@ fn stored<T: DeserializeOwned>(value: &[u8], fields: &[&str]) -> Result<T, ApiEr
     parse_object(value, &[fields, &["subject", "offset", "ts"]].concat())
 }
 
-/// Parses a JSON object. A field that is not among `fields` must be null, because it would have no effect.
+/// Parses a JSON object. A field that is not among `fields` must ask for nothing, because it would have no effect.
 pub(crate) fn parse_object<T: DeserializeOwned>(bytes: &[u8], fields: &[&str]) -> Result<T, ApiError> {
     let malformed = |error| Code::BadRequest.with(format!("Malformed JSON object: {error}"));
-    let given: SortedMap<String, Option<IgnoredAny>> = serde_json::from_slice(bytes).map_err(malformed)?;
-    match given.iter().find(|(name, value)| value.is_some() && !fields.contains(&name.as_str())) {
+    let given: SortedMap<String, Value> = serde_json::from_slice(bytes).map_err(malformed)?;
+    match given.iter().find(|(name, value)| !fields.contains(&name.as_str()) && !asks_for_nothing(value)) {
         Some((name, _)) => Err(ApiError::unsupported(format!("the field '{name}'"))),
         None => serde_json::from_slice(bytes).map_err(malformed),
+    }
+}
+
+fn asks_for_nothing(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Bool(true) | Value::Number(_) => false,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(asks_for_nothing),
     }
 }
 

@@ -12,7 +12,6 @@ use serde_json::json;
 impl Call<'_> {
     /// Compares with the version `at`, or else with those that a registration would.
     pub(super) fn test(&self, subject: &str, at: Option<&str>) -> Outcome {
-        self.request.accept(&["normalize", "verbose"])?;
         let mut versions = self.state.versions(subject, false);
         match at.map(version_number).transpose()? {
             Some(Some(number)) => {

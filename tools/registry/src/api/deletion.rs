@@ -9,7 +9,7 @@ use serde_json::json;
 
 impl Call<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Outcome {
-        let is_permanent = self.is_permanent()?;
+        let is_permanent = self.request.flag("permanent")?;
         let is_deleted = self.existing(subject, true)?.iter().all(|version| version.is_deleted);
         if is_deleted != is_permanent {
             let code = if is_deleted { Code::SubjectSoftDeleted } else { Code::SubjectNotSoftDeleted };
@@ -20,7 +20,7 @@ impl Call<'_> {
     }
 
     pub(super) fn delete_version(&self, subject: &str, at: &str) -> Outcome {
-        let is_permanent = self.is_permanent()?;
+        let is_permanent = self.request.flag("permanent")?;
         let version = match version_number(at)? {
             None if is_permanent => self.existing(subject, true)?.pop().expect("a subject has a version"),
             _ => self.find(subject, at, true)?,
@@ -31,11 +31,6 @@ impl Call<'_> {
             return Err(code.with(format!("Subject '{subject}' Version {number} {}", wrong_order(is_deleted))));
         }
         change(json!(number), self.delete(subject, &[version], is_permanent)?)
-    }
-
-    fn is_permanent(&self) -> Result<bool, ApiError> {
-        self.request.accept(&["permanent"])?;
-        self.request.flag("permanent")
     }
 
     /// A subject's settings end with the hard deletion of its last version.

@@ -82,7 +82,6 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn get_by_id(&self, id: &str) -> Outcome {
-        self.request.accept(&["subject", "format", "fetchMaxId"])?;
         let mut described = self.describe_schema(self.uses_of_id(id)?[0])?;
         if self.request.flag("fetchMaxId")? {
             described["maxId"] = self.state.id_max().into();
@@ -91,30 +90,28 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn get_by_guid(&self, guid: &str) -> Outcome {
-        self.request.accept(&["format"])?;
         reply(self.describe_schema(self.uses_of_guid(guid)?[0])?)
     }
 
     pub(super) fn get_version(&self, subject: &str, at: &str) -> Outcome {
-        self.request.accept(&["deleted", "format"])?;
         reply(self.describe(self.find(subject, at, self.request.flag("deleted")?)?)?)
     }
 
     pub(super) fn list_ids(&self, guid: &str) -> Outcome {
         let ids: SortedSet<i32> = self.uses_of_guid(guid)?.iter().map(|version| version.id).collect();
-        self.request.page(&[], ids.into_iter().map(|id| json!({"context": ".", "id": id})).collect())
+        self.request.page(ids.into_iter().map(|id| json!({"context": ".", "id": id})).collect())
     }
 
     pub(super) fn list_uses(&self, id: &str, show: fn(&Version) -> Value) -> Outcome {
         let with_deleted = self.request.flag("deleted")?;
         let uses = self.uses_of_id(id)?.into_iter().filter(|version| with_deleted || !version.is_deleted);
-        self.request.page(&["subject", "deleted"], uses.map(show).collect())
+        self.request.page(uses.map(show).collect())
     }
 
     pub(super) fn list_referrers(&self, subject: &str, at: &str) -> Outcome {
         let referrers = self.state.referrers(self.find(subject, at, true)?, self.request.flag("deleted")?);
         let ids: SortedSet<i32> = referrers.iter().map(|version| version.id).collect();
-        self.request.page(&["deleted"], ids.into_iter().map(Value::from).collect())
+        self.request.page(ids.into_iter().map(Value::from).collect())
     }
 
     /// Returns a test of whether to list something, given whether it is soft deleted.
@@ -137,13 +134,13 @@ impl<'a> Call<'a> {
         let subjects = versions.chunk_by(|one, other| one.subject == other.subject);
         let listed = subjects.filter(|versions| is_listed(versions.iter().all(|version| version.is_deleted)));
         let names = listed.map(|versions| json!(versions[0].subject)).collect();
-        self.request.page(&[&DELETION_FILTERS[..], &["subjectPrefix", "subject"]].concat(), names)
+        self.request.page(names)
     }
 
     pub(super) fn list_versions(&self, subject: &str) -> Outcome {
         let is_listed = self.deletion_filter()?;
         let listed = self.existing(subject, is_listed(true))?.into_iter().filter(|it| is_listed(it.is_deleted));
-        self.request.page(&DELETION_FILTERS, listed.map(|version| json!(version.number)).collect())
+        self.request.page(listed.map(|version| json!(version.number)).collect())
     }
 
     pub(super) fn list_schemas(&self) -> Outcome {
@@ -154,7 +151,7 @@ impl<'a> Call<'a> {
             let subjects = versions.chunk_by(|one, other| one.subject == other.subject);
             versions = subjects.filter_map(|versions| versions.last().copied()).collect();
         }
-        let selected = self.request.select(&["subjectPrefix", "deleted", "latestOnly"], versions)?;
+        let selected = self.request.select(versions)?;
         reply(selected.into_iter().map(|version| self.describe(version)).collect::<Result<_, _>>()?)
     }
 }

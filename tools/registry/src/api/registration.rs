@@ -83,7 +83,6 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn look_up(&self, subject: &str) -> Outcome {
-        self.request.accept(&["normalize", "deleted", "format"])?;
         let versions = self.existing(subject, self.request.flag("deleted")?)?;
         let candidate = self.candidate(subject)?;
         let found = versions.into_iter().rfind(|version| self.is_same(version, &candidate));
@@ -92,7 +91,6 @@ impl<'a> Call<'a> {
 
     /// A schema that the subject has already is no change, so serializers keep working in every mode.
     pub(super) fn register(&self, subject: &str) -> Outcome {
-        self.request.accept(&["normalize", "format"])?;
         let candidate = self.candidate(subject)?;
         if let Some(version) = self.registered(subject, &candidate) {
             return reply(self.describe(version)?);

@@ -11,6 +11,18 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+/// The parameters with which Confluent's registry would do or return something else than gregor's.
+const UNSUPPORTED_PARAMETERS: &[&str] = &[
+    "associationType",
+    "deletedAsNegative",
+    "dryRun",
+    "findTags",
+    "lifecycle",
+    "recursive",
+    "resourceType",
+    "ruleType",
+];
+
 /// A request whose path and query are decoded.
 #[derive(Debug)]
 pub(crate) struct ApiRequest {
@@ -38,12 +50,17 @@ impl ApiRequest {
         self.path.iter().map(String::as_str).collect()
     }
 
-    /// Refuses every other parameter, unless it only turns a feature off.
-    pub(super) fn accept(&self, names: &[&str]) -> Result<(), ApiError> {
-        match self.parameters.keys().find(|name| !names.contains(&name.as_str()) && self.flag(name) != Ok(false)) {
-            Some(name) => Err(ApiError::unsupported(format!("the parameter '{name}' in this call"))),
-            None => Ok(()),
+    /// Refuses a parameter that turns on a missing feature. A call ignores any other that it does not read, as in
+    /// Confluent's registry: some clients send the same ones with every request.
+    pub(super) fn check_parameters(&self) -> Result<(), ApiError> {
+        let is_registration = self.method == "POST" && matches!(self.path().as_slice(), ["subjects", _, "versions"]);
+        for name in self.parameters.keys() {
+            let is_missing = UNSUPPORTED_PARAMETERS.contains(&name.as_str()) || (is_registration && name == "force");
+            if is_missing && self.flag(name) != Ok(false) {
+                return Err(ApiError::unsupported(format!("the parameter '{name}' in this call")));
+            }
         }
+        Ok(())
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -55,15 +72,14 @@ impl ApiRequest {
         parsed.map_err(|_| Code::BadRequest.with(format!("The parameter '{name}' must be true or false")))
     }
 
-    /// Replies with the part of a list that `offset` and `limit` select. The call also accepts the parameters `names`.
-    pub(super) fn page(&self, names: &[&str], mut items: Vec<Value>) -> Outcome {
+    /// Replies with the part of a list that `offset` and `limit` select.
+    pub(super) fn page(&self, mut items: Vec<Value>) -> Outcome {
         items.dedup();
-        reply(self.select(names, items)?.into())
+        reply(self.select(items)?.into())
     }
 
     /// Returns the items of [`Self::page`], for a list that is costly to describe.
-    pub(super) fn select<T>(&self, names: &[&str], items: Vec<T>) -> Result<Vec<T>, ApiError> {
-        self.accept(&[names, &["offset", "limit"]].concat())?;
+    pub(super) fn select<T>(&self, items: Vec<T>) -> Result<Vec<T>, ApiError> {
         let positive = |name| match self.text(name).map_or(Ok(0), str::parse::<i64>) {
             Ok(number) => Ok(usize::try_from(number).ok().filter(|number| *number > 0)),
             Err(_) => Err(Code::BadRequest.with(format!("The parameter '{name}' must be an integer"))),

@@ -34,7 +34,6 @@ impl Call<'_> {
 
     /// Fails for a subject without a setting of its own, unless the request asks for the default then.
     fn check_configured(&self, scope: &Scope, has_own: bool, code: Code, setting: &str) -> Result<(), ApiError> {
-        self.request.accept(&["defaultToGlobal"])?;
         match scope {
             Some(subject) if !has_own && !self.request.flag("defaultToGlobal")? => {
                 Err(code.with(format!("Subject '{subject}' does not have subject-level {setting} configured")))
@@ -44,7 +43,6 @@ impl Call<'_> {
     }
 
     fn check_deletable(&self, scope: &Scope, has_own: bool) -> Result<(), ApiError> {
-        self.request.accept(&[])?;
         scope.as_ref().filter(|_| !has_own).map_or(Ok(()), |subject| Err(ApiError::subject_not_found(subject)))
     }
 
@@ -54,7 +52,6 @@ impl Call<'_> {
     }
 
     pub(super) fn set_config(&self, scope: Scope) -> Outcome {
-        self.request.accept(&[])?;
         let body: ConfigBody = self.request.body(&["compatibility", "compatibilityLevel", "normalize"])?;
         let level = body.compatibility.as_deref().map(|it| named(it, Code::InvalidLevel, "compatibility level"));
         let given = Config { normalize: body.normalize, level: level.transpose()? };
@@ -75,7 +72,6 @@ impl Call<'_> {
     }
 
     pub(super) fn set_mode(&self, scope: Scope) -> Outcome {
-        self.request.accept(&["force"])?;
         let body: ModeBody = self.request.body(&["mode"])?;
         let mode: Mode = named(&body.mode.unwrap_or_default(), Code::InvalidMode, "mode")?;
         let mut visible = self.state.all_versions().filter(|version| !version.is_deleted);

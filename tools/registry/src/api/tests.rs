@@ -57,6 +57,10 @@ fn avro(name: &str) -> Value {
     json!({"schema": json!(name).to_string()})
 }
 
+fn rules() -> Value {
+    json!({"domainRules": [{"name": "encrypt", "kind": "TRANSFORM", "type": "ENCRYPT"}]})
+}
+
 fn with(body: Value, more: Value) -> Value {
     crate::record::merged(body, more)
 }
@@ -216,7 +220,7 @@ fn read_only_mode_admits_only_known_schemas() {
 fn missing_features_and_bad_input_are_refused() {
     let mut registry = Fixture::default();
     for (call, body, code) in [
-        ("POST /subjects/a/versions", with(avro("int"), json!({"ruleSet": {}})), 422),
+        ("POST /subjects/a/versions", with(avro("int"), json!({"ruleSet": rules()})), 422),
         ("POST /subjects/a/versions?force=true", avro("int"), 422),
         ("POST /subjects/:.other:a/versions", avro("int"), 422),
         ("POST /subjects/a%00/versions", avro("int"), 42208),
@@ -243,7 +247,7 @@ fn records_of_confluent_are_served_unless_they_need_missing_feature() {
     registry.append(r#"{"keytype":"DELETE_SUBJECT","subject":"a","magic":0}"#, Some(json!({"version": 1})));
     registry.append(&key("b"), Some(with(avro("long"), json!({"id": 7}))));
     assert_eq!(registry.call("GET /schemas/ids/7"), 50001);
-    registry.append(&key("b"), Some(with(avro("long"), json!({"id": 8, "ruleSet": {}}))));
+    registry.append(&key("b"), Some(with(avro("long"), json!({"id": 8, "ruleSet": rules()}))));
     assert_eq!(registry.call("GET /subjects"), 50001);
     registry.append(&key("b"), None);
     assert_eq!(registry.call("GET /subjects"), json!([]));
@@ -261,4 +265,15 @@ fn import_keeps_positions_of_protobuf_messages_when_subject_normalizes() {
     assert_eq!(registry.register("imported", with(body, json!({"id": 7}))), 7);
     let has_entry = |id| registry.call(&format!("GET /schemas/ids/{id}")).to_string().contains("message AEntry");
     assert_eq!([1, 7].map(has_entry), [false, true]);
+}
+
+#[test]
+fn parameters_and_fields_are_ignored_unless_they_ask_for_missing_feature() {
+    let mut registry = Fixture::default();
+    let unused = json!({"ruleSet": {"domainRules": []}, "schemaTagsToAdd": [], "propagateSchemaTags": false});
+    assert_eq!(registry.register("a", with(avro("int"), unused)), 1);
+    assert_eq!(registry.call("GET /schemas/ids/1/subjects?normalize=true&_=17"), json!(["a"]));
+    assert_eq!(registry.call("GET /schemas?ruleType=ENCRYPT"), 422);
+    assert_eq!(registry.send("PUT /config", json!({"validateFields": false})), json!({}));
+    assert_eq!(registry.send("PUT /config", json!({"validateFields": true})), 422);
 }
