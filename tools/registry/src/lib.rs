@@ -8,6 +8,7 @@ mod access;
 mod api;
 mod error;
 mod http;
+mod metadata;
 mod record;
 mod state;
 mod store;

@@ -3,7 +3,10 @@
 //! Each record that gregor writes holds the whole state of its key, so compaction changes nothing. Those that Confluent
 //! does not have are of the type `NOOP`, which it skips.
 
-use crate::error::{ApiError, Code};
+use crate::{
+    error::{ApiError, Code},
+    metadata::SchemaMetadata,
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use client::Uuid;
 use collections::SortedMap;
@@ -50,13 +53,19 @@ pub(crate) enum Mode {
 pub(crate) struct Config {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) normalize: Option<bool>,
+    #[serde(rename = "validateNewSchemas", skip_serializing_if = "Option::is_none")]
+    pub(crate) validate_new_schemas: Option<bool>,
     #[serde(rename = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
     pub(crate) level: Option<CompatibilityLevel>,
 }
 
 impl Config {
     pub(crate) fn or(self, fallback: Self) -> Self {
-        Self { normalize: self.normalize.or(fallback.normalize), level: self.level.or(fallback.level) }
+        Self {
+            normalize: self.normalize.or(fallback.normalize),
+            validate_new_schemas: self.validate_new_schemas.or(fallback.validate_new_schemas),
+            level: self.level.or(fallback.level),
+        }
     }
 }
 
@@ -75,6 +84,8 @@ pub(crate) struct Definition {
     pub(crate) format: Format,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) references: Vec<VersionReference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) metadata: Option<SchemaMetadata>,
     #[serde(rename = "schema")]
     pub(crate) text: String,
 }
@@ -85,6 +96,9 @@ impl Definition {
         let mut bytes = self.text.clone().into_bytes();
         for VersionReference { name, subject, version } in &self.references {
             bytes.extend([name.as_bytes(), subject.as_bytes(), &version.to_be_bytes()].concat());
+        }
+        if let Some(metadata) = &self.metadata {
+            bytes.extend(metadata.hashed_bytes());
         }
         Uuid::from_bytes(md5::compute(bytes).0)
     }
@@ -143,7 +157,7 @@ impl Record {
         let (key, value) = match self {
             Self::Version(Version { subject, number, id, guid, definition, is_canonical, is_deleted }) => {
                 let mut head = json!({"subject": subject, "version": number, "id": id, "deleted": is_deleted});
-                if *is_canonical {
+                if *is_canonical || definition.metadata.is_some() {
                     head["md5"] = STANDARD.encode(guid).into();
                 }
                 (of_version(subject, number), Some(merged(head, json!(**definition))))
@@ -199,7 +213,8 @@ impl LogEntry {
             ("SCHEMA", Some(subject), Some(number), None) => Record::VersionTombstone(subject, number),
             ("SCHEMA", Some(subject), Some(number), Some(value)) => decode_version(subject, number, value)?,
             ("CONFIG", scope, _, value) => {
-                Record::Config(scope, value.map(|it| stored(it, &["compatibilityLevel", "normalize"])).transpose()?)
+                let fields = ["compatibilityLevel", "normalize", "validateNewSchemas"];
+                Record::Config(scope, value.map(|config| stored(config, &fields)).transpose()?)
             }
             ("MODE", scope, _, value) => {
                 Record::Mode(scope, value.map(|it| stored::<StoredMode>(it, &["mode"])).transpose()?.map(|it| it.mode))
@@ -216,12 +231,12 @@ impl LogEntry {
 }
 
 fn decode_version(subject: String, number: i32, value: &[u8]) -> Result<Record, ApiError> {
-    let fields = ["version", "id", "guid", "md5", "schemaType", "references", "schema", "deleted"];
+    let fields = ["version", "id", "guid", "md5", "schemaType", "references", "metadata", "schema", "deleted"];
     let StoredVersion { id, md5, deleted } = stored(value, &fields)?;
     let definition: Arc<Definition> = Arc::new(stored(value, &fields)?);
     // Confluent stores the hash only along with metadata.
     let guid = md5.and_then(|md5| Uuid::from_slice(&STANDARD.decode(md5).ok()?).ok());
-    let is_canonical = guid.is_some();
+    let is_canonical = guid.is_some() && definition.metadata.is_none();
     let guid = guid.unwrap_or_else(|| definition.hash());
     Ok(Record::Version(Version { subject, number, id, guid, definition, is_canonical, is_deleted: deleted }))
 }

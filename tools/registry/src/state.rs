@@ -129,7 +129,7 @@ impl RegistryState {
 
     /// Returns the configuration in effect, which always has a level.
     pub(crate) fn config(&self, scope: &Scope) -> Config {
-        let default = Config { normalize: None, level: Some(CompatibilityLevel::default()) };
+        let default = Config { level: Some(CompatibilityLevel::default()), ..Config::default() };
         self.own_config(scope).unwrap_or_default().or(self.own_config(&None).unwrap_or_default()).or(default)
     }
 
@@ -175,6 +175,11 @@ impl RegistryState {
             resolved.push(Reference { name: reference.name.clone(), text: target.definition.text.clone() });
         }
         Ok(resolved)
+    }
+
+    /// Returns an Avro schema with its references written inline.
+    pub(crate) fn parse_inlined(&self, definition: &Definition) -> Result<Schema, ApiError> {
+        Schema::parse_inlined_avro(&definition.text, &self.resolve(definition)?).map_err(ApiError::invalid_schema)
     }
 
     pub(crate) fn parse(&self, definition: &Definition) -> Result<Schema, ApiError> {

@@ -15,8 +15,10 @@ use collections::{SortedMap, SortedSet};
 use serde_json::Value;
 
 use self::decimal::Decimal;
-pub(crate) use self::parser::parse;
+pub(crate) use self::parser::{inline, parse};
 pub(crate) use self::time::TimeForm;
+use crate::check_identifier;
+use crate::error::Result;
 
 /// An index into [`AvroSchema::types`].
 type TypeId = usize;
@@ -86,6 +88,15 @@ impl AvroSchema {
     pub fn name(&self) -> Option<&str> {
         let root = &self.types[self.root];
         root.is_named().then_some(root.name.as_str())
+    }
+
+    pub fn check_namespaces(&self) -> Result<()> {
+        for named in self.types.iter().filter(|declared| declared.is_named()) {
+            for part in named.name.split('.') {
+                check_identifier(part).map_err(|failure| failure.in_field(&named.name))?;
+            }
+        }
+        Ok(())
     }
 
     /// Reads `value` as `{"branch": inner}`, Avro's JSON encoding of a union. Returns the position of the branch.

@@ -121,8 +121,23 @@ impl Schema {
     /// `references` are the direct and the indirect ones, in any order. Of several with one name the first counts, as in
     /// Confluent's `AbstractSchemaProvider`.
     pub fn parse(format: Format, text: &str, references: &[Reference]) -> Result<Schema, Error> {
-        let references = references.iter().rev().map(|it| (it.name.as_str(), it.text.as_str())).collect();
-        parse(format, text, &references).map_err(Failure::of_schema)
+        parse(format, text, &by_name(references)).map_err(Failure::of_schema)
+    }
+
+    /// Parses an Avro schema into one without references, which defines each of their types at its first use. A class
+    /// that Avro's compiler generates has that schema.
+    pub fn parse_inlined_avro(text: &str, references: &[Reference]) -> Result<Schema, Error> {
+        let inlined = avro::inline(text, &by_name(references)).map_err(Failure::of_schema)?;
+        Schema::parse(Format::Avro, &inlined, &[])
+    }
+
+    /// Fails if a part of an Avro namespace is not a valid name. Confluent's registry refuses that only in a new schema,
+    /// so existing records may have one.
+    pub fn check_namespaces(&self) -> Result<(), Error> {
+        match &*self.parsed {
+            Parsed::Avro(schema) => schema.check_namespaces().map_err(Failure::of_schema),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+        }
     }
 
     /// The language that the schema is written in.
@@ -232,6 +247,10 @@ impl Schema {
         let example = attempt(8).or_else(|_| attempt(2)).or_else(|_| attempt(0));
         example.map_err(|error| Error::Schema(format!("found no example of the schema: {error}")))
     }
+}
+
+fn by_name(references: &[Reference]) -> References<'_> {
+    references.iter().rev().map(|reference| (reference.name.as_str(), reference.text.as_str())).collect()
 }
 
 fn parse(format: Format, text: &str, references: &References) -> Result<Schema> {

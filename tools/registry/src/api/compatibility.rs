@@ -23,7 +23,9 @@ impl Call<'_> {
             Some(None) => versions = Vec::from_iter(versions.pop()),
             None => {}
         }
-        let messages = self.incompatibilities(subject, &self.candidate(subject)?.schema, &versions)?;
+        let schema = self.candidate(subject)?.schema;
+        self.check_new_schema(subject, &schema)?;
+        let messages = self.incompatibilities(subject, &schema, &versions)?;
         let mut verdict = json!({"is_compatible": messages.is_empty()});
         if self.request.flag("verbose")? {
             verdict["messages"] = messages.into();

@@ -50,6 +50,9 @@ impl<'a> Call<'a> {
             }
             (None | Some("default" | "serialized"), _) => {}
             (Some("resolved"), _) if definition.references.is_empty() => {}
+            (Some("resolved"), Format::Avro) => {
+                described["schema"] = self.state.parse_inlined(definition)?.canonical().into();
+            }
             (Some(other), _) => return Err(ApiError::unsupported(format!("format={other}"))),
         }
         Ok(described)

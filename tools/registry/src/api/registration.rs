@@ -5,6 +5,7 @@
 use super::{Call, Outcome, change, reply, request};
 use crate::{
     error::{ApiError, Code},
+    metadata::SchemaMetadata,
     record::{Definition, Mode, RECORD_BYTES_MAX, Record, UsedId, Version, VersionReference},
 };
 use client::Uuid;
@@ -18,6 +19,7 @@ struct SchemaBody {
     schema: Option<String>,
     schema_type: Option<String>,
     references: Option<Vec<VersionReference>>,
+    metadata: Option<SchemaMetadata>,
     id: Option<i32>,
     guid: Option<Uuid>,
     version: Option<i32>,
@@ -37,12 +39,14 @@ pub(super) struct Candidate {
 impl<'a> Call<'a> {
     pub(super) fn candidate(&self, subject: &str) -> Result<Candidate, ApiError> {
         // A body may be a version as a registry has returned it.
-        let fields = ["schema", "schemaType", "references", "id", "guid", "version", "deleted", "subject", "ts"];
+        let fields =
+            ["schema", "schemaType", "references", "metadata", "id", "guid", "version", "deleted", "subject", "ts"];
         let body: SchemaBody = self.request.body(&fields)?;
         let text = body.schema.ok_or_else(|| ApiError::invalid_schema("write it as a string in the field 'schema'"))?;
         let format = body.schema_type.filter(|name| !name.is_empty()).map_or(Ok(Format::Avro), |name| name.parse());
         let references = self.pin(body.references.unwrap_or_default())?;
-        let mut definition = Definition { format: format.map_err(ApiError::invalid_schema)?, references, text };
+        let mut definition =
+            Definition { format: format.map_err(ApiError::invalid_schema)?, references, metadata: body.metadata, text };
         let schema = self.state.parse(&definition)?;
         // Clients send 0 or -1 for none.
         let [id, number] = [body.id, body.version].map(|given| given.filter(|given| *given > 0));
@@ -74,38 +78,67 @@ impl<'a> Call<'a> {
         Ok(references)
     }
 
+    /// Returns the latest of `versions` that has the candidate's schema, and prefers one with the same references. A
+    /// serializer knows no metadata, so a candidate without any matches all. Source: Confluent's `ParsedSchema.canLookup`.
+    fn find_same(&self, mut versions: Vec<&'a Version>, candidate: &Candidate) -> Option<&'a Version> {
+        if let Some(metadata) = &candidate.definition.metadata {
+            versions.retain(|version| metadata.matches(version.definition.metadata.as_ref()));
+        }
+        versions.retain(|version| version.definition.format == candidate.definition.format);
+
+        let same = versions.iter().copied().rfind(|version| self.is_same(version, candidate));
+        same.or_else(|| versions.into_iter().rfind(|version| self.is_same_when_inlined(version, candidate)))
+    }
+
     fn is_same(&self, version: &Version, candidate: &Candidate) -> bool {
         let stored = &version.definition;
         let given = &candidate.definition;
-        let is_comparable =
-            !version.is_canonical && (stored.format, &stored.references) == (given.format, &given.references);
-        stored == given || (is_comparable && self.state.parse(stored).is_ok_and(|it| it.canonical() == given.text))
+        if stored.references != given.references {
+            return false;
+        }
+        stored.text == given.text
+            || (!version.is_canonical && self.state.parse(stored).is_ok_and(|schema| schema.canonical() == given.text))
+    }
+
+    fn is_same_when_inlined(&self, version: &Version, candidate: &Candidate) -> bool {
+        let stored = &version.definition;
+        if stored.format != Format::Avro || stored.references.is_empty() || !candidate.definition.references.is_empty()
+        {
+            return false;
+        }
+        self.state.parse_inlined(stored).is_ok_and(|inlined| inlined.normalized() == candidate.schema.normalized())
     }
 
     pub(super) fn look_up(&self, subject: &str) -> Outcome {
         let versions = self.existing(subject, self.request.flag("deleted")?)?;
         let candidate = self.candidate(subject)?;
-        let found = versions.into_iter().rfind(|version| self.is_same(version, &candidate));
+        let found = self.find_same(versions, &candidate);
         reply(self.describe(found.ok_or_else(|| Code::SchemaNotFound.with("Schema not found"))?)?)
     }
 
     /// A schema that the subject has already is no change, so serializers keep working in every mode.
     pub(super) fn register(&self, subject: &str) -> Outcome {
-        let candidate = self.candidate(subject)?;
+        let mut candidate = self.candidate(subject)?;
         if let Some(version) = self.registered(subject, &candidate) {
             return reply(self.describe(version)?);
         }
         let is_import = self.check_mode(subject, &candidate)?;
         if !is_import {
+            self.check_new_schema(subject, &candidate.schema)?;
             self.check_references(&candidate.definition)?;
             self.check_compatible(subject, &candidate.schema)?;
+            if candidate.definition.metadata.is_none() {
+                Arc::make_mut(&mut candidate.definition).metadata = self.inherited_metadata(subject);
+            }
         }
         let number = self.choose_number(subject, candidate.number, is_import)?;
         let id = self.choose_id(&candidate)?;
         let guid = self.choose_guid(&candidate)?;
         let Candidate { definition, is_deleted, .. } = candidate;
         let subject = subject.to_owned();
-        let version = Version { subject, number, id, guid, definition, is_canonical: true, is_deleted };
+        // With metadata, a reader of the topic cannot distinguish the record from one of Confluent's.
+        let is_canonical = definition.metadata.is_none();
+        let version = Version { subject, number, id, guid, definition, is_canonical, is_deleted };
         let described = self.describe(&version)?;
         let record = Record::Version(version);
         let (key, value) = record.encode();
@@ -117,13 +150,27 @@ impl<'a> Call<'a> {
     }
 
     fn registered(&self, subject: &str, candidate: &Candidate) -> Option<&'a Version> {
-        self.state.versions(subject, true).into_iter().rfind(|version| {
+        let mut versions = self.state.versions(subject, true);
+        versions.retain(|version| {
             version.is_deleted == candidate.is_deleted
                 && candidate.id.is_none_or(|id| id == version.id)
                 && candidate.guid.is_none_or(|guid| guid == version.guid)
                 && candidate.number.is_none_or(|number| number == version.number)
-                && self.is_same(version, candidate)
-        })
+        });
+        self.find_same(versions, candidate)
+    }
+
+    /// Source: Confluent's `maybeSetMetadataRuleSet`.
+    fn inherited_metadata(&self, subject: &str) -> Option<SchemaMetadata> {
+        let latest = self.state.versions(subject, false).pop()?;
+        latest.definition.metadata.as_ref()?.inheritable()
+    }
+
+    pub(super) fn check_new_schema(&self, subject: &str, schema: &Schema) -> Result<(), ApiError> {
+        if self.state.config(&Some(subject.to_owned())).validate_new_schemas == Some(false) {
+            return Ok(());
+        }
+        schema.check_namespaces().map_err(ApiError::invalid_schema)
     }
 
     /// Returns whether this is an import.

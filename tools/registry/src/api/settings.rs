@@ -14,6 +14,8 @@ struct ConfigBody {
     compatibility: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     normalize: Option<bool>,
+    #[serde(rename = "validateNewSchemas", skip_serializing_if = "Option::is_none")]
+    validate_new_schemas: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -52,9 +54,14 @@ impl Call<'_> {
     }
 
     pub(super) fn set_config(&self, scope: Scope) -> Outcome {
-        let body: ConfigBody = self.request.body(&["compatibility", "compatibilityLevel", "normalize"])?;
+        let body: ConfigBody =
+            self.request.body(&["compatibility", "compatibilityLevel", "normalize", "validateNewSchemas"])?;
         let level = body.compatibility.as_deref().map(|it| named(it, Code::InvalidLevel, "compatibility level"));
-        let given = Config { normalize: body.normalize, level: level.transpose()? };
+        let given = Config {
+            normalize: body.normalize,
+            validate_new_schemas: body.validate_new_schemas,
+            level: level.transpose()?,
+        };
         self.check_writable(&scope)?;
         let config = given.or(self.state.own_config(&scope).unwrap_or_default());
         change(json!(body), vec![Record::Config(scope, Some(config))])

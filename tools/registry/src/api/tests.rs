@@ -277,3 +277,48 @@ fn parameters_and_fields_are_ignored_unless_they_ask_for_missing_feature() {
     assert_eq!(registry.send("PUT /config", json!({"validateFields": false})), json!({}));
     assert_eq!(registry.send("PUT /config", json!({"validateFields": true})), 422);
 }
+
+#[test]
+fn metadata_is_stored_and_inherited_and_not_needed_for_lookup() {
+    let mut registry = Fixture::default();
+    let numbered = json!({"properties": {"confluent:version": "1", "owner": "billing"}});
+    let owned = json!({"properties": {"owner": "billing"}});
+    assert_eq!(registry.register("a", with(avro("int"), json!({"metadata": numbered}))), 1);
+    assert_eq!(registry.call("GET /schemas/ids/1")["metadata"], numbered);
+    assert_eq!(registry.register("a", with(avro("int"), json!({"metadata": owned}))), 1);
+    assert_eq!(registry.send("POST /subjects/a", avro("int"))["id"], 1);
+
+    assert_eq!(registry.register("a", avro("long")), 2);
+    assert_eq!(registry.call("GET /schemas/ids/2")["metadata"], owned);
+    assert_eq!(registry.register("a", with(avro("long"), json!({"metadata": {"tags": null}}))), 3);
+    assert_eq!(registry.call("DELETE /subjects/a"), json!([1, 2, 3]));
+}
+
+#[test]
+fn lookup_finds_avro_schema_whose_references_are_inlined() {
+    let mut registry = Fixture::default();
+    let id = |size: u32| json!({"type": "fixed", "name": "Id", "namespace": "common", "size": size});
+    let order = |first: Value| {
+        let fields = json!([{"name": "id", "type": first}, {"name": "parent", "type": "common.Id"}]);
+        json!({"schema": json!({"type": "record", "name": "Order", "namespace": "shop", "fields": fields}).to_string()})
+    };
+    let references = json!({"references": [{"name": "common.Id", "subject": "id", "version": 1}]});
+    registry.register("id", json!({"schema": id(4).to_string()}));
+    assert_eq!(registry.register("order", with(order(json!("common.Id")), references)), 2);
+
+    assert_eq!(registry.send("POST /subjects/order", order(id(4)))["id"], 2);
+    assert_eq!(registry.register("order", order(id(4))), 2);
+    assert_eq!(registry.send("POST /subjects/order", order(id(8))), 40403);
+    assert_eq!(registry.call("GET /schemas/ids/2/schema?format=resolved"), order(id(4))["schema"]);
+}
+
+#[test]
+fn invalid_avro_namespace_needs_import_or_disabled_validation() {
+    let mut registry = Fixture::default();
+    let body = json!({"schema": r#"{"type":"record","name":"R","namespace":"my-db.sales","fields":[]}"#});
+    assert_eq!(registry.register("a", body.clone()), 42201);
+    registry.send("PUT /config/a", json!({"validateNewSchemas": false}));
+    assert_eq!(registry.register("a", body.clone()), 1);
+    registry.send("PUT /mode/b", json!({"mode": "IMPORT"}));
+    assert_eq!(registry.register("b", with(body, json!({"id": 1}))), 1);
+}

@@ -10,25 +10,41 @@ use crate::{References, Texts, check_identifier, check_name_length, parse_json, 
 
 pub(crate) fn parse(text: &str, references: &References) -> Result<(AvroSchema, Texts)> {
     let document = parse_json(text.as_bytes())?;
+    let documents = parse_documents(references)?;
+    let (_, normalized) = Parser::new(&Budget::new(), Form::Normalized, &documents).run(&document)?;
+    let (schema, canonical) = Parser::new(&Budget::new(), Form::Canonical, &documents).run(&document)?;
+    Ok((schema, Texts { canonical, normalized, serialized: None }))
+}
+
+/// Returns a text that needs no references.
+pub(crate) fn inline(text: &str, references: &References) -> Result<String> {
+    let document = parse_json(text.as_bytes())?;
+    let documents = parse_documents(references)?;
+    let (_, inlined) = Parser::new(&Budget::new(), Form::Inlined, &documents).run(&document)?;
+    Ok(inlined)
+}
+
+fn parse_documents<'a>(references: &References<'a>) -> Result<SortedMap<&'a str, Value>> {
     let mut documents = SortedMap::new();
     for (&name, text) in references {
         documents.insert(name, parse_json(text.as_bytes()).map_err(|failure| failure.in_reference(name))?);
     }
-    let run = |normalize| {
-        let budget = &Budget::new();
-        let (types, ids, definitions, local) = Default::default();
-        Parser { budget, normalize, references: &documents, types, ids, definitions, local, in_reference: true }
-            .run(&document)
-    };
-    let (_, normalized) = run(true)?;
-    let (schema, canonical) = run(false)?;
-    Ok((schema, Texts { canonical, normalized, serialized: None }))
+    Ok(documents)
+}
+
+/// Which text to print.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Canonical,
+    /// Aliases and attributes are sorted, as by Confluent's `AvroSchemaUtils.toNormalizedString`.
+    Normalized,
+    /// Each type of a reference is defined at its first use.
+    Inlined,
 }
 
 struct Parser<'a> {
     budget: &'a Budget,
-    /// Whether to sort aliases and attributes, as Confluent's `AvroSchemaUtils.toNormalizedString` does.
-    normalize: bool,
+    form: Form,
     references: &'a SortedMap<&'a str, Value>,
     types: Vec<Type>,
     ids: SortedMap<String, TypeId>,
@@ -41,6 +57,19 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
+    fn new(budget: &'a Budget, form: Form, references: &'a SortedMap<&'a str, Value>) -> Self {
+        Self {
+            budget,
+            form,
+            references,
+            types: Vec::new(),
+            ids: SortedMap::new(),
+            definitions: SortedMap::new(),
+            local: SortedSet::new(),
+            in_reference: true,
+        }
+    }
+
     fn run(mut self, document: &'a Value) -> Result<(AvroSchema, String)> {
         for (name, reference) in self.references {
             self.parse(reference, "").map_err(|failure| failure.in_reference(name))?;
@@ -113,8 +142,16 @@ impl<'a> Parser<'a> {
         } else if !known(&full) && !self.in_reference {
             fail!("unknown type `{name}`: define it before its first use, or add a reference to it");
         }
-        let printed = if shadowed { relative(&full, namespace) } else { full.clone() };
-        Ok((self.id_of(&full), printed.into()))
+        let id = self.id_of(&full);
+        if self.form == Form::Inlined
+            && !self.in_reference
+            && !self.local.contains(&id)
+            && let Some(json) = self.definitions.remove(&id)
+        {
+            return self.named_definition(full, json, namespace);
+        }
+        let printed = if shadowed { relative(&full, namespace) } else { full };
+        Ok((id, printed.into()))
     }
 
     fn union(&mut self, branches: &'a [Value], namespace: &str) -> Result<(TypeId, Value)> {
@@ -137,6 +174,10 @@ impl<'a> Parser<'a> {
 
     fn definition(&mut self, json: &'a Value, enclosing: &str) -> Result<(TypeId, Value)> {
         let name = self.full_name(string(json, "name")?, json["namespace"].as_str().unwrap_or(enclosing))?;
+        self.named_definition(name, json, enclosing)
+    }
+
+    fn named_definition(&mut self, name: String, json: &'a Value, enclosing: &str) -> Result<(TypeId, Value)> {
         let (namespace, short) = split_name(&name);
         check_identifier(short)?;
         let id = self.id_of(&name);
@@ -215,12 +256,12 @@ impl<'a> Parser<'a> {
     fn distinct(&self, mut aliases: Vec<String>) -> Vec<String> {
         let mut seen = SortedSet::new();
         aliases.retain(|alias| seen.insert(alias.clone()));
-        if self.normalize { seen.into_iter().collect() } else { aliases }
+        if self.form == Form::Normalized { seen.into_iter().collect() } else { aliases }
     }
 
     fn attribute(&self, value: &Value) -> Value {
         let mut value = value.clone();
-        if self.normalize {
+        if self.form == Form::Normalized {
             value.sort_all_objects();
         }
         value
@@ -229,7 +270,7 @@ impl<'a> Parser<'a> {
     fn copy_attributes(&self, json: &Value, reserved: &[&str], printed: &mut Value) {
         let attributes = json.as_object().into_iter().flatten().filter(|(key, _)| !reserved.contains(&key.as_str()));
         let mut attributes: Map<_, _> = attributes.map(|(key, value)| (key.clone(), self.attribute(value))).collect();
-        if self.normalize {
+        if self.form == Form::Normalized {
             attributes.sort_keys();
         }
         for (key, value) in attributes {
