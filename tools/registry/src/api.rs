@@ -18,7 +18,7 @@ use crate::{
     record::Record,
     state::RegistryState,
 };
-use request::{scope, subject};
+use request::{scope, subject, unqualified};
 use schemas::Format;
 use serde_json::{Value, json};
 
@@ -76,7 +76,7 @@ pub(crate) fn identify(cluster_id: &str) -> Reply {
 
 pub(crate) fn decide(state: &RegistryState, request: &ApiRequest) -> Outcome {
     request.check_parameters()?;
-    state.check_complete()?;
+    check_complete(state, &request.path())?;
     let call = Call { state, request };
     let mut decision = match (request.method(), request.path().as_slice()) {
         ("GET" | "POST", []) => reply(json!({})),
@@ -116,6 +116,17 @@ pub(crate) fn decide(state: &RegistryState, request: &ApiRequest) -> Outcome {
     }?;
     decision.records.retain(|record| !state.reflects(record));
     Ok(decision)
+}
+
+/// Fails if the subject or the settings in a path have a record that cannot be applied, which may hold a rule.
+fn check_complete(state: &RegistryState, path: &[&str]) -> Result<(), ApiError> {
+    if let ["compatibility" | "config" | "mode", ..] = path {
+        state.check_complete(None)?;
+    }
+    if let ["subjects" | "config" | "mode", name, ..] | ["compatibility", "subjects", name, ..] = path {
+        state.check_complete(Some(unqualified(name)?))?;
+    }
+    Ok(())
 }
 
 fn reply(value: Value) -> Outcome {

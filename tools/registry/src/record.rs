@@ -4,6 +4,7 @@
 //! does not have are of the type `NOOP`, which it skips.
 
 use crate::{
+    TOPIC,
     error::{ApiError, Code},
     metadata::SchemaMetadata,
 };
@@ -225,8 +226,41 @@ impl LogEntry {
                 return Ok(Self::DeleteSubject(subject, stored::<StoredDeletion>(value, &["version"])?.version));
             }
             ("CLEAR_SUBJECT", scope, ..) => return Ok(Self::ClearSubject(scope)),
+            // Such a record, for example of a context or an encryption key, serves only calls that gregor refuses.
+            (_, None, ..) => return Ok(Self::Nothing),
             _ => return Err(ApiError::unsupported(format!("this key of the type {keytype}"))),
         }))
+    }
+}
+
+/// What is known of a record that [`LogEntry::decode`] rejects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct UnusableRecord {
+    /// The response to a request that depends on it.
+    pub(crate) error: ApiError,
+    pub(crate) scope: Scope,
+    /// The id, if it is a version in the default context. Every other context has ids of its own.
+    pub(crate) id: Option<i32>,
+    pub(crate) is_deleted: bool,
+}
+
+impl UnusableRecord {
+    pub(crate) fn new(key: &[u8], value: &[u8], reason: &str) -> Self {
+        let subject = serde_json::from_slice::<StoredKey>(key).ok().and_then(|key| key.subject);
+        // The settings of these contexts apply to all subjects.
+        let scope = subject.filter(|subject| !matches!(subject.as_str(), ":.:" | ":.__GLOBAL:"));
+        let is_in_default_context = scope.as_ref().is_some_and(|subject| !subject.starts_with(":."));
+        let version = serde_json::from_slice::<StoredVersion>(value).ok().filter(|_| is_in_default_context);
+
+        let key = String::from_utf8_lossy(key);
+        let message =
+            format!("Cannot apply the record {key} of {TOPIC}: {reason}. Produce a corrected one with its key");
+        Self {
+            error: Code::Store.with(message),
+            scope,
+            id: version.as_ref().map(|version| version.id),
+            is_deleted: version.is_some_and(|version| version.deleted),
+        }
     }
 }
 

@@ -1,9 +1,8 @@
 //! Pure. The subjects, versions and settings that result from the records of `_schemas`.
 
 use crate::{
-    TOPIC,
-    error::{ApiError, Code},
-    record::{CompatibilityLevel, Config, Definition, LogEntry, Mode, Record, Scope, UsedId, Version},
+    error::ApiError,
+    record::{CompatibilityLevel, Config, Definition, LogEntry, Mode, Record, Scope, UnusableRecord, UsedId, Version},
 };
 use client::Uuid;
 use collections::{SortedMap, SortedSet};
@@ -18,8 +17,8 @@ pub(crate) struct RegistryState {
     modes: SortedMap<Scope, Mode>,
     used_ids: SortedMap<i32, UsedId>,
     id_max: i32,
-    /// The keys whose latest record cannot be applied, with the reason.
-    unreadable: SortedMap<Vec<u8>, String>,
+    /// The keys whose latest record cannot be applied.
+    unusable: SortedMap<Vec<u8>, UnusableRecord>,
 }
 
 impl RegistryState {
@@ -30,7 +29,7 @@ impl RegistryState {
 
     /// Applies a record of the topic.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
-        self.unreadable.remove(key);
+        self.unusable.remove(key);
         match LogEntry::decode(key, value) {
             Ok(LogEntry::Change(record)) => self.apply(record),
             Ok(LogEntry::DeleteSubject(subject, last)) => {
@@ -43,7 +42,15 @@ impl RegistryState {
                 self.versions.retain(|_, it| !it.is_deleted || scope.as_ref().is_some_and(|name| *name != it.subject));
             }
             Ok(LogEntry::Nothing) => {}
-            Err(error) => drop(self.unreadable.insert(key.to_vec(), error.message)),
+            Err(error) => {
+                // It replaces the earlier record with its key, as it does after compaction.
+                if let Ok(LogEntry::Change(tombstone)) = LogEntry::decode(key, None) {
+                    self.apply(tombstone);
+                }
+                let record = UnusableRecord::new(key, value.unwrap_or_default(), &error.message);
+                self.id_max = self.id_max.max(record.id.unwrap_or(0));
+                self.unusable.insert(key.to_vec(), record);
+            }
         }
     }
 
@@ -74,11 +81,20 @@ impl RegistryState {
         }
     }
 
-    /// Fails if the state lacks a record, which may hold an id or a rule.
-    pub(crate) fn check_complete(&self) -> Result<(), ApiError> {
-        let Some((key, reason)) = self.unreadable.first_key_value() else { return Ok(()) };
-        let key = String::from_utf8_lossy(key);
-        Err(Code::Store.with(format!("Cannot apply the record {key} of {TOPIC}: {reason}. A tombstone removes it")))
+    pub(crate) fn unusable_records(&self) -> impl Iterator<Item = &UnusableRecord> {
+        self.unusable.values()
+    }
+
+    /// Fails if the state lacks a record of this subject, or with `None` one of the default settings.
+    pub(crate) fn check_complete(&self, subject: Option<&str>) -> Result<(), ApiError> {
+        let missing = self.unusable_records().find(|record| record.scope.as_deref() == subject);
+        missing.map_or(Ok(()), |record| Err(record.error.clone()))
+    }
+
+    /// Fails if the state lacks a version with this id.
+    pub(crate) fn check_id_usable(&self, id: i32) -> Result<(), ApiError> {
+        let missing = self.unusable_records().find(|record| record.id == Some(id));
+        missing.map_or(Ok(()), |record| Err(record.error.clone()))
     }
 
     /// Returns the versions by subject and number, with the soft deleted ones.
@@ -161,6 +177,9 @@ impl RegistryState {
             let subject = &reference.subject;
             let number = reference.version;
             let format = definition.format;
+            if self.version(subject, number).is_none() {
+                self.check_complete(Some(subject.as_str()))?;
+            }
             let target =
                 self.version(subject, number).filter(|it| it.definition.format == format).ok_or_else(|| {
                     ApiError::invalid_schema(format!(

@@ -10,7 +10,7 @@ use crate::{
     record::{Version, merged},
 };
 use client::Uuid;
-use collections::SortedSet;
+use collections::{SortedMap, SortedSet};
 use schemas::Format;
 use serde_json::{Value, json};
 
@@ -75,7 +75,10 @@ impl<'a> Call<'a> {
     }
 
     fn uses_of_id(&self, text: &str) -> Result<Vec<&'a Version>, ApiError> {
-        let id = text.parse().ok();
+        let id = text.parse::<i32>().ok();
+        if let Some(id) = id {
+            self.state.check_id_usable(id)?;
+        }
         self.uses(text, |version| Some(version.id) == id)
     }
 
@@ -126,17 +129,30 @@ impl<'a> Call<'a> {
     }
 
     /// Confluent's Python client sends the prefix as `subject`.
-    fn versions_with_prefix(&self) -> Result<Vec<&'a Version>, ApiError> {
-        let prefix = unqualified(self.request.text("subjectPrefix").or(self.request.text("subject")).unwrap_or(""))?;
-        Ok(self.state.all_versions().filter(|version| version.subject.starts_with(prefix)).collect())
+    fn prefix(&self) -> Result<&str, ApiError> {
+        unqualified(self.request.text("subjectPrefix").or(self.request.text("subject")).unwrap_or(""))
     }
 
+    /// A subject with an unusable version is listed too, so that a request for it shows the reason.
     pub(super) fn list_subjects(&self) -> Outcome {
-        let versions = self.versions_with_prefix()?;
+        let mut is_deleted_by_subject: SortedMap<&str, bool> = SortedMap::new();
+        for version in self.state.all_versions() {
+            *is_deleted_by_subject.entry(version.subject.as_str()).or_insert(true) &= version.is_deleted;
+        }
+        for record in self.state.unusable_records().filter(|record| record.id.is_some()) {
+            if let Some(subject) = record.scope.as_deref() {
+                *is_deleted_by_subject.entry(subject).or_insert(true) &= record.is_deleted;
+            }
+        }
+
+        let prefix = self.prefix()?;
         let is_listed = self.deletion_filter()?;
-        let subjects = versions.chunk_by(|one, other| one.subject == other.subject);
-        let listed = subjects.filter(|versions| is_listed(versions.iter().all(|version| version.is_deleted)));
-        let names = listed.map(|versions| json!(versions[0].subject)).collect();
+        let mut names = Vec::new();
+        for (subject, is_deleted) in is_deleted_by_subject {
+            if subject.starts_with(prefix) && is_listed(is_deleted) {
+                names.push(json!(subject));
+            }
+        }
         self.request.page(names)
     }
 
@@ -147,7 +163,14 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn list_schemas(&self) -> Outcome {
-        let mut versions = self.versions_with_prefix()?;
+        let prefix = self.prefix()?;
+        let mut versions: Vec<&Version> = self.state.all_versions().collect();
+        versions.retain(|version| version.subject.starts_with(prefix));
+        // An older version of such a subject would pass for its latest.
+        let incomplete: SortedSet<&str> =
+            self.state.unusable_records().filter_map(|record| record.scope.as_deref()).collect();
+        versions.retain(|version| !incomplete.contains(&version.subject.as_str()));
+
         let is_listed = self.deletion_filter()?;
         versions.retain(|version| is_listed(version.is_deleted));
         if self.request.flag("latestOnly")? {

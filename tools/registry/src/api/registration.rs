@@ -72,6 +72,7 @@ impl<'a> Call<'a> {
         for reference in &mut references {
             reference.subject = request::subject(&reference.subject)?.to_owned();
             if reference.version == -1 {
+                self.state.check_complete(Some(reference.subject.as_str()))?;
                 reference.version = self.state.versions(&reference.subject, false).last().map_or(-1, |it| it.number);
             }
         }
@@ -228,6 +229,7 @@ impl<'a> Call<'a> {
         let id = candidate.id.or_else(|| Some(self.twin(candidate)?.id)).or(self.state.id_max().checked_add(1));
         let id =
             id.ok_or_else(|| Code::NotPermitted.with("An import has taken the highest id: only imports remain"))?;
+        self.state.check_id_usable(id)?;
         if self.is_taken(&candidate.definition, |other, _| other == id) {
             let message = format!("Overwrite new schema with id {id} is not permitted: it belongs to another schema");
             return Err(Code::NotPermitted.with(message));

@@ -25,6 +25,7 @@ struct ModeBody {
 
 impl Call<'_> {
     pub(super) fn check_writable(&self, scope: &Scope) -> Result<(), ApiError> {
+        self.state.check_complete(None)?;
         let name = scope.as_ref().map_or("The registry".to_owned(), |subject| format!("Subject {subject}"));
         match self.state.mode(scope) {
             Mode::Readwrite | Mode::Import => Ok(()),

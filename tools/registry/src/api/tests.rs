@@ -248,9 +248,28 @@ fn records_of_confluent_are_served_unless_they_need_missing_feature() {
     registry.append(&key("b"), Some(with(avro("long"), json!({"id": 7}))));
     assert_eq!(registry.call("GET /schemas/ids/7"), 50001);
     registry.append(&key("b"), Some(with(avro("long"), json!({"id": 8, "ruleSet": rules()}))));
-    assert_eq!(registry.call("GET /subjects"), 50001);
-    registry.append(&key("b"), None);
-    assert_eq!(registry.call("GET /subjects"), json!([]));
+    registry.append(&key(":.other:a"), Some(with(avro("long"), json!({"id": 7}))));
+    assert_eq!(registry.call("GET /subjects"), json!(["b"]));
+    assert_eq!(registry.call("GET /subjects/b/versions/latest"), 50001);
+    assert_eq!(registry.call("GET /schemas/ids/8"), 50001);
+    assert_eq!(registry.call("GET /schemas/ids/7/schema"), " \"int\"");
+    assert_eq!(registry.register("b", avro("long")), 50001);
+    assert_eq!(registry.register("c", avro("long")), 9);
+    registry.send("PUT /mode/d", json!({"mode": "IMPORT"}));
+    assert_eq!(registry.register("d", with(avro("string"), json!({"id": 8}))), 50001);
+
+    registry.append(&key("b"), Some(with(avro("long"), json!({"id": 8}))));
+    assert_eq!(registry.call("GET /subjects/b/versions/latest")["id"], 8);
+}
+
+#[test]
+fn unusable_default_settings_stop_changes_and_verdicts_but_no_reads() {
+    let mut registry = Fixture::default();
+    registry.register("a", avro("int"));
+    registry.append(r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, Some(json!({"defaultRuleSet": rules()})));
+    assert_eq!(registry.register("a", avro("int")), 1);
+    assert_eq!(registry.register("a", avro("long")), 50001);
+    assert_eq!(registry.send("POST /compatibility/subjects/a/versions", avro("long")), 50001);
 }
 
 #[test]
