@@ -1,5 +1,7 @@
 # A single node in combined mode (broker and controller), for clients on the Docker host. Start it with:
 #   docker compose -f packaging/compose/single.yml up
+# The schema registry is at http://127.0.0.1:8081, and this prints the address of the console:
+#   docker exec broker cat /tmp/gregor-console.url
 services:
   broker:
     image: ${IMAGE:-gregor}
@@ -8,6 +10,8 @@ services:
     ports:
       - "9092:9092"
       - "127.0.0.1:9644:9644"
+      - "127.0.0.1:9642:9642"
+      - "127.0.0.1:8081:8081"
     volumes:
       - data:/var/lib/kafka/data
     environment:
@@ -26,5 +30,7 @@ services:
       KAFKA_SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR: 1
       KAFKA_SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR: 1
       KAFKA_LOG_DIRS: "/var/lib/kafka/data"
+      GREGOR_CONSOLE_LISTENER: "0.0.0.0:9642"
+      GREGOR_SCHEMA_REGISTRY_LISTENER: "0.0.0.0:8081"
 volumes:
   data:

@@ -1,5 +1,7 @@
 # Three nodes in combined mode (broker and controller), for clients on the Docker host. Start them with:
 #   docker compose -f packaging/compose/three.yml up
+# The schema registry is at http://127.0.0.1:8081, and this prints the address of the console:
+#   docker exec broker-1 cat /tmp/gregor-console.url
 # By default, topics have three replicas, and acks=all requires at least two in-sync replicas.
 x-node: &node
   image: ${IMAGE:-gregor}
@@ -21,6 +23,8 @@ services:
     ports:
       - "9092:9092"
       - "127.0.0.1:9644:9644"
+      - "127.0.0.1:9642:9642"
+      - "127.0.0.1:8081:8081"
     volumes:
       - data-1:/var/lib/kafka/data
     environment:
@@ -28,6 +32,8 @@ services:
       KAFKA_NODE_ID: 1
       KAFKA_LISTENERS: "PLAINTEXT_HOST://:9092,PLAINTEXT://:19092,CONTROLLER://:29093"
       KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT_HOST://localhost:9092,PLAINTEXT://broker-1:19092"
+      GREGOR_CONSOLE_LISTENER: "0.0.0.0:9642"
+      GREGOR_SCHEMA_REGISTRY_LISTENER: "0.0.0.0:8081"
   broker-2:
     <<: *node
     hostname: broker-2

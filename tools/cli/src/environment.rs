@@ -50,6 +50,15 @@ pub fn variable(property: &str) -> String {
     format!("{PREFIX}{}", property.to_uppercase().replace('_', "__").replace('-', "___").replace('.', "_"))
 }
 
+/// The variable with the `IP:PORT` at which a container serves the console.
+pub const CONSOLE_LISTENER: &str = "GREGOR_CONSOLE_LISTENER";
+/// The variable with the `IP:PORT` at which a container serves the schema registry.
+pub const REGISTRY_LISTENER: &str = "GREGOR_SCHEMA_REGISTRY_LISTENER";
+/// The variable that names the file with the password of that registry.
+pub const REGISTRY_PASSWORD_FILE: &str = "GREGOR_SCHEMA_REGISTRY_PASSWORD_FILE";
+/// The `GREGOR_*` variables that only `gregor server --container` reads.
+pub const CONTAINER_VARIABLES: &[&str] = &[CONSOLE_LISTENER, REGISTRY_LISTENER, REGISTRY_PASSWORD_FILE];
+
 /// The `GREGOR_*` variables that the program or the repository's scripts read.
 const OWN_VARIABLES: &[&str] = &[
     "GREGOR_BLESS",
@@ -64,7 +73,7 @@ const OWN_VARIABLES: &[&str] = &[
     supervisor::LISTEN_VARIABLE,
 ];
 
-/// Returns whether this is a `GREGOR_*` variable that has no effect.
+/// Returns whether this is a `GREGOR_*` variable that has no effect outside a container.
 pub fn is_unused(variable: &str) -> bool {
     variable.starts_with("GREGOR_") && !OWN_VARIABLES.contains(&variable)
 }

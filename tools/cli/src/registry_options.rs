@@ -9,7 +9,7 @@ use std::{path::PathBuf, sync::Arc};
 use supervisor::LocalCluster;
 
 // Not a doc comment, which clap would show as the description of each command that has this option.
-#[derive(clap::Args)]
+#[derive(Default, clap::Args)]
 pub struct RegistryOption {
     /// Schema registry for Avro, Protobuf and JSON Schema (default: schema.registry.url in --command-config,
     /// SCHEMA_REGISTRY_URL, the cluster's own if it is on this host)

@@ -4,6 +4,8 @@
 //!   so one to any page but the overview needs a confirmation.
 //! - Any user of the host can connect. If the console holds credentials, it therefore requires a random token, as the
 //!   password of basic authentication (RFC 7617). A browser would send a cookie to other users' ports too.
+//! - Beyond the loopback interface, as in a container, it always requires the token. `Host` must still name loopback, as
+//!   it does through a published or forwarded port.
 //! - GET changes nothing, so a read-only console refuses every other method.
 
 use crate::ConsoleOptions;
@@ -17,7 +19,7 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, html};
 use runtime::http::origin::{foreign_header, is_from_other_site};
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 const USER: &str = "gregor";
 const LOGIN_PATH: &str = "/login";
@@ -51,15 +53,13 @@ enum Verdict {
 }
 
 impl AccessPolicy {
-    pub(crate) fn new(port: u16, options: &ConsoleOptions) -> Self {
+    pub(crate) fn new(address: SocketAddr, options: &ConsoleOptions) -> Self {
         let has_registry_login = matches!(&options.registry, RegistryLocation::Named(registry) if registry.has_login());
+        let has_credentials = options.client.connection.security.is_some() || has_registry_login;
+        let needs_token = has_credentials || !address.ip().is_loopback();
         // A cryptographic generator, seeded by the operating system.
         let random = || (0..3).map(|_| format!("{:016x}", runtime::rand::next())).collect();
-        Self {
-            port,
-            token: (options.client.connection.security.is_some() || has_registry_login).then(random),
-            is_read_only: options.is_read_only,
-        }
+        Self { port: address.port(), token: needs_token.then(random), is_read_only: options.is_read_only }
     }
 
     /// Returns the address for the user. One with a token avoids `localhost`, where another user could listen on IPv6.

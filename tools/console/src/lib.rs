@@ -107,7 +107,7 @@ struct Console {
     reading: Arc<AsyncMutex<()>>,
 }
 
-/// Listens on the loopback interface, the only one on which a console is served. Port 0 is any free port.
+/// Listens on the loopback interface. Port 0 is any free port.
 ///
 /// # Errors
 /// The port is in use.
@@ -119,7 +119,7 @@ pub async fn listen(port: u16) -> io::Result<Listener> {
 ///
 /// It sends the cluster nothing before its first visit.
 pub fn serve(listener: Listener, options: ConsoleOptions, stop: Shutdown) -> String {
-    let policy = access::AccessPolicy::new(listener.local_address().port(), &options);
+    let policy = access::AccessPolicy::new(listener.local_address(), &options);
     let url = policy.url();
     let options = Arc::new(options);
     let console = Console {

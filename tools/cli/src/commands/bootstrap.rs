@@ -43,6 +43,12 @@ pub struct BootstrapArgs {
 }
 
 impl BootstrapArgs {
+    /// Returns the options of a command line that has none of them.
+    pub(super) fn from_environment() -> Self {
+        let bootstrap = std::env::var(OWN_VARIABLE).ok().filter(|servers| !servers.is_empty());
+        Self { bootstrap, command_config: None, wait: None }
+    }
+
     /// Returns whether an option or `GREGOR_BOOTSTRAP` names a cluster.
     pub fn names_cluster(&self) -> bool {
         self.bootstrap.is_some() || self.command_config.is_some()

@@ -79,7 +79,7 @@ async fn listen_near(preferred: u16) -> std::io::Result<Listener> {
 
 /// The commands that the console shows always name their cluster. In another terminal, a profile or a variable could
 /// select another one.
-fn options(target: ClusterTarget, registry: RegistryLocation) -> ConsoleOptions {
+pub(super) fn options(target: ClusterTarget, registry: RegistryLocation) -> ConsoleOptions {
     let mut command_arguments = vec!["-b".to_owned(), target.options.bootstrap.join(",")];
     if let Some(file) = target.client_file {
         let file = std::path::absolute(&file).unwrap_or(file);

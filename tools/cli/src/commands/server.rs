@@ -3,6 +3,7 @@
 //! The process exits when its last log directory or the controller's metadata directory fails. If the cause is a full
 //! disk, the node instead restarts once space is available.
 
+mod companions;
 pub mod container;
 mod initial_topics;
 mod loading;
@@ -20,6 +21,7 @@ use crate::{
 use metadata::config::{Properties, UnknownKey, broker_keys, keys::KeyTreatment};
 use runtime::{
     disk::Disk,
+    sync::shutdown,
     task::{self, block_on_real},
     time,
 };
@@ -77,7 +79,7 @@ impl ServerArgs {
         }
         let has_zookeeper = zookeeper.is_some();
         let topics = zookeeper.and_then(|broker| broker.topics);
-        log_unused_config(&properties, has_zookeeper);
+        log_unused_config(&properties, has_zookeeper, self.container);
         let node = node_process::configure(&properties)?;
         if self.container {
             container::warn(node.config());
@@ -85,8 +87,10 @@ impl ServerArgs {
         let directories = node.config().directories();
         let served = block_on_real(async {
             let signals = NodeSignals::install()?;
+            let (_trigger, stop) = shutdown();
             if self.container {
                 container::format(&node, has_zookeeper).await?;
+                companions::serve(&properties, stop).await?;
             }
             let create_topics = async {
                 let Some(topics) = &topics else { return Ok(()) };
@@ -169,7 +173,7 @@ fn restart_when_space_is_available(
 
 /// Logs each configured key that is unknown, has no effect or behaves differently than in Kafka, and each unused
 /// `GREGOR_*` variable.
-fn log_unused_config(properties: &Properties, has_zookeeper: bool) {
+fn log_unused_config(properties: &Properties, has_zookeeper: bool, is_container: bool) {
     for key in properties.without_effect() {
         let name = properties.variable(key.name).unwrap_or(key.name);
         match key.treatment {
@@ -194,7 +198,11 @@ fn log_unused_config(properties: &Properties, has_zookeeper: bool) {
     }
     let cluster_ids = environment::CLUSTER_ID_VARIABLES.iter().copied().map(String::from);
     let cluster_ids = cluster_ids.filter(|name| has_zookeeper && std::env::var_os(name).is_some());
-    for variable in unused_variables().into_iter().chain(cluster_ids) {
+    let mut unused = unused_variables();
+    if is_container {
+        unused.retain(|name| !environment::CONTAINER_VARIABLES.contains(&name.as_str()));
+    }
+    for variable in unused.into_iter().chain(cluster_ids) {
         let suggestion = environment::replacement(&variable);
         tracing::warn!(
             variable = variable.as_str(),

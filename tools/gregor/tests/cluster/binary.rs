@@ -410,10 +410,12 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
     command.args(["--log", "info", "server", "--container"]).env_clear().envs(variables);
     command.env("GREGOR_LOG_FORMAT", "json").env("KAFKA_GREGOR_HTTP_LISTENER", "").stderr(std::process::Stdio::piped());
+    command.env("GREGOR_CONSOLE_LISTENER", "0.0.0.0:0").env("GREGOR_SCHEMA_REGISTRY_LISTENER", "127.0.0.1:0");
+    command.env("TMPDIR", folder.0.path());
     let mut node = NodeProcess(command.spawn().expect("the binary runs"));
-    let lines = BufReader::new(node.0.stderr.take().expect("stderr is piped")).lines();
+    let mut lines = BufReader::new(node.0.stderr.take().expect("stderr is piped")).lines();
     let mut seen = Vec::new();
-    for line in lines {
+    for line in lines.by_ref() {
         let line = line.expect("text");
         let object: serde_json::Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
         assert!(object["timestamp"].is_string() && object["level"].is_string(), "{line}");
@@ -425,6 +427,26 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     let formatted = std::fs::read_to_string(folder.path("data/meta.properties")).expect("the directory is formatted");
     assert!(formatted.contains("cluster.id=4L6g3nShT-eMCtK--X86sw"), "{formatted}");
     assert!(seen.last().is_some_and(|message| message.contains("node 1 is ready")), "{seen:?}");
+
+    let registry = seen.iter().find_map(|message| message.strip_prefix("schema registry listens on "));
+    assert_eq!(http_status(registry.expect("the registry is announced"), "/subjects", "localhost"), "200");
+
+    let url = std::fs::read_to_string(folder.path("gregor-console.url")).expect("the address is written");
+    let (credentials, rest) = url.split_once('@').expect("the address has a token");
+    let token = credentials.trim_start_matches("http://gregor:");
+    let console = rest.trim_end_matches("/login\n");
+    assert_eq!(http_status(console, "/", "localhost"), "401");
+    assert_eq!(http_status(console, "/", "example.com"), "403");
+    assert!(seen.iter().all(|message| !message.contains(token)), "{seen:?}");
+}
+
+fn http_status(address: &str, path: &str, host: &str) -> String {
+    use std::io::{Read, Write};
+    let mut stream = std::net::TcpStream::connect(address).expect("the port is open");
+    write!(stream, "GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n").expect("the request is sent");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("the response is text");
+    response.split(' ').nth(1).unwrap_or_default().to_owned()
 }
 
 #[test]

@@ -145,7 +145,9 @@ pub fn local_address(properties: &Properties) -> Option<String> {
     let inter_broker = given(properties, broker_keys::INTER_BROKER_LISTENER_NAME.name()).unwrap_or("PLAINTEXT");
     let listeners =
         properties.list(broker_keys::LISTENERS).into_iter().filter_map(|listener| listener.split_once("://"));
-    let open = listeners.filter(|(name, _)| is_plaintext(name));
+    let controllers = properties.list(broker_keys::CONTROLLER_LISTENER_NAMES);
+    let is_controller = |name: &str| controllers.iter().any(|controller| controller.eq_ignore_ascii_case(name));
+    let open = listeners.filter(|(name, _)| is_plaintext(name) && !is_controller(name));
     let (_, address) = open.min_by_key(|(name, _)| !name.eq_ignore_ascii_case(inter_broker))?;
     Some(match address.rsplit_once(':')? {
         ("" | "0.0.0.0", port) => format!("127.0.0.1:{port}"),
