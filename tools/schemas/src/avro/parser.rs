@@ -174,6 +174,10 @@ impl<'a> Parser<'a> {
 
     fn definition(&mut self, json: &'a Value, enclosing: &str) -> Result<(TypeId, Value)> {
         let name = self.full_name(string(json, "name")?, json["namespace"].as_str().unwrap_or(enclosing))?;
+        // A type that is nested in a reference is defined at its first use too, which may have come before.
+        if self.form == Form::Inlined && !self.in_reference && self.ids.contains_key(&name) {
+            return self.mention(&relative(&name, enclosing), enclosing);
+        }
         self.named_definition(name, json, enclosing)
     }
 

@@ -147,3 +147,18 @@ fn short_input_cannot_cause_unbounded_work() {
     assert_error(doubling.decode(&framed(&[])), "too large");
     assert_error(doubling.example(), "too large");
 }
+
+#[test]
+fn inlining_defines_nested_type_of_reference_at_its_first_use() {
+    let inner = record("Inner", &[]);
+    let outer = record("Outer", &[("inner", inner.clone())]);
+    let references = [reference("Outer", &outer)];
+    let root = |first: Value, second: Value| record("Root", &[("a", first), ("b", second)]);
+    for (written, expected) in [
+        (root(json!("Outer"), json!("Inner")), root(outer, json!("Inner"))),
+        (root(json!("Inner"), json!("Outer")), root(inner, record("Outer", &[("inner", json!("Inner"))]))),
+    ] {
+        let inlined = Schema::parse_inlined_avro(&written.to_string(), &references).unwrap();
+        assert_eq!(inlined.canonical(), avro(expected).canonical());
+    }
+}
