@@ -166,7 +166,10 @@ fn warn_about_unused(properties: &Properties) {
             (None, None) => eprintln!("gregor: {key}: unknown configuration key"),
         }
     }
-    for variable in server::unused_variables() {
+    let mut unused = server::unused_variables();
+    // The configuration may be that of a container.
+    unused.retain(|name| !environment::CONTAINER_VARIABLES.contains(&name.as_str()));
+    for variable in unused {
         let advice = environment::replacement(&variable).map(|suggestion| format!("; did you mean {suggestion}?"));
         eprintln!("gregor: {variable}: environment variable has no effect{}", advice.unwrap_or_default());
     }
