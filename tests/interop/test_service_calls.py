@@ -139,6 +139,33 @@ def test_fixed_twin_passes(sim, twins, request, record_property):
     record_property("covered", document["covered"])
 
 
+@pytest.mark.parametrize(
+    ("error", "pause", "code", "message"),
+    [
+        ("NOT_ENOUGH_REPLICAS", "inf", FAILED, "still refused its input"),
+        ("NOT_ENOUGH_REPLICAS", 25, 0, None),
+        ("TOPIC_AUTHORIZATION_FAILED", "inf", 0, "gregor restarted it"),
+    ],
+    ids=["never", "slowly", "by_restart"],
+)
+def test_api_must_recover(sim, error, pause, code, message):
+    (sim.directory / "api.toml").write_text(f"""
+        title = "One write fails"
+        duration = "30s"
+        topic = [{{ name = "out" }}]
+        timeline = [{{ when = "requests(Produce) >= 2", fault = "reject-request", api = "Produce", error = "{error}" }}]
+        [[workload]]
+        kind = "service"
+        command = {json.dumps(python("fragile_api", pause))}
+        input_url = "http://localhost:{{port}}"
+        records = 12
+        output = ["out"]
+        expected = {{ out = 1 }}
+    """)
+    stdout, _ = sim.run("run", "api.toml", "--seeds", 1, "-o", "json", exits=(code,))
+    assert message in stdout if message else not json.loads(stdout)["results"][0]["service"].get("warnings")
+
+
 def test_service_that_bypasses_the_proxy_is_refused(sim):
     _, stderr = sim.run("sweep", *TOPICS, "--database", "localhost:1", "--", *python("relay"), exits=(UNUSABLE,))
     assert "give it {database}" in stderr

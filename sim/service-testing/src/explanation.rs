@@ -30,6 +30,8 @@ pub struct Evidence<'a> {
     pub journal: &'a Journal,
     pub observation: &'a Observation,
     pub comparison: &'a Comparison,
+    /// An instance that has stalled by refusing its input.
+    pub unrecovered: Option<usize>,
     /// The start of the timeline.
     pub began_at: Duration,
     pub now: Duration,
@@ -182,6 +184,15 @@ impl Evidence<'_> {
 
     fn describe_stall(&self) -> (String, String, Option<&str>) {
         let journal = self.journal;
+        if let Some(instance) = self.unrecovered {
+            let refusals = journal.latest_refusals(instance);
+            let last = &journal.submissions[refusals[0]];
+            let waited = last.ended_at.saturating_sub(journal.faults_end_at()).as_secs();
+            let first = refusals.last().copied().map(String::as_str);
+            let records = format!("Service {instance} refused {}. The last got {}.", listed(refusals), last.response);
+            return (format!("it still refused its input {waited} s after the last fault"), records, first);
+        }
+
         let waited = (self.now - self.journal.progressed_at).as_secs();
         let unprocessed = self.comparison.unprocessed.iter().map(|mismatch| &mismatch.id);
         let undelivered = journal.ids.iter().filter(|id| journal.chances(id) == 0 && !journal.has_passed(id));

@@ -268,6 +268,7 @@ impl ExternalService for Harness {
 impl State {
     /// Gives the service time to react to the start or the end of a fault.
     fn disturb(&mut self) {
+        self.journal.disturbed_at = now();
         self.journal.progress(now());
         if self.progress == ServiceProgress::Idle {
             self.progress = ServiceProgress::Busy;

@@ -283,6 +283,8 @@ pub struct Journal {
     pub grace: Duration,
     /// The end of the latest outage. The service need make no progress before that.
     pub outage_ends_at: Duration,
+    /// When a fault last began or ended, or gregor last restarted a process.
+    pub disturbed_at: Duration,
     /// The groups to which gregor has given offsets.
     pub groups_with_offsets: SortedSet<String>,
     pub share_groups: SortedSet<String>,

@@ -195,7 +195,7 @@ impl Shared {
     }
 
     /// Notes whether a request is overdue, and returns how long the service may make no progress.
-    fn stall_timeout(&self) -> Duration {
+    pub(super) fn stall_timeout(&self) -> Duration {
         let State { requests, journal, .. } = &mut *self.state.lock();
         let oldest = requests.iter().find(|(_, request)| request.strong_count() > 0);
         if oldest.is_some_and(|(sent_at, _)| now() >= *sent_at + oracle::OVERDUE_AFTER) {
@@ -250,13 +250,16 @@ impl Shared {
             return unusable(self.why_empty(state, observation, topic), "");
         }
         let inputs = comparison.fates(journal, observation);
-        let is_at_rest = is_at_rest && inputs.count(Fate::Unread) == 0;
+        let unrecovered = journal
+            .unrecovered_instance(oracle::stall_timeout(scenario, journal))
+            .filter(|instance| !state.may_stop.contains(&journal.process_of(*instance)));
+        let is_at_rest = is_at_rest && inputs.count(Fate::Unread) == 0 && unrecovered.is_none();
         let other =
             if !is_at_rest { Some(Breach::Stalled) } else { observation.tool_failure.as_ref().map(|_| Breach::Check) };
         let breach = comparison.breach(scenario, journal).or(other);
         let began_at = state.began_at.unwrap_or_default();
         let evidence =
-            Evidence { service: &self.service, journal, observation, comparison: &comparison, began_at, now: now() };
+            Evidence { service: &self.service, journal, observation, comparison: &comparison, unrecovered, began_at, now: now() };
         let explanation = breach.map(|breach| evidence.explain(breach, &inputs));
         let failure = breach.zip(explanation.as_ref()).map(|(breach, explanation)| RunFailure {
             kind: FailureKind::Service,
@@ -363,8 +366,8 @@ impl Shared {
                     .into(),
             ),
             (
-                journal.ids.last().is_some_and(|id| journal.is_unacknowledged(id)),
-                "the service may not have recovered, because it did not acknowledge its last input".into(),
+                journal.refusing_instances().next().is_some(),
+                "a fault met the last requests, so no input was left to show that the service recovers".into(),
             ),
             (ordered && has_own_records, "the order of records without ids is not checked".into()),
             (

@@ -4,7 +4,7 @@
 use super::{
     Shared, State, command_input,
     feeder::{BATCH_RECORDS_MIN, BATCHES_MAX, await_faults},
-    http_input,
+    http_input, now,
 };
 use crate::input::{self, InputRecord};
 use runtime::time;
@@ -15,6 +15,9 @@ const SEND_WAIT: Duration = Duration::from_secs(2);
 const BATCH_PAUSE: Duration = Duration::from_millis(100);
 /// Keeps a short failure from using up the input.
 const FAILURE_PAUSE: Duration = Duration::from_millis(300);
+/// How many inputs are kept for an instance that refuses them: one for when it has had time to recover, one for after its
+/// restart, and one for when the new process has had time too.
+const RECOVERY_INPUTS: usize = 3;
 
 pub async fn run(shared: Arc<Shared>) {
     let records = input::generate(&shared.scenario).concat();
@@ -26,6 +29,10 @@ pub async fn run(shared: Arc<Shared>) {
             await_faults(&shared).await;
         }
         for record in *batch {
+            let remaining = records.len() - shared.state.lock().journal.submissions.len();
+            if remaining <= RECOVERY_INPUTS * shared.service.clients as usize {
+                allow_recovery(&shared).await;
+            }
             let submission = match shared.service.input_url {
                 Some(_) => http_input::submit(&shared, record).await,
                 None => command_input::submit(&shared, record).await,
@@ -38,6 +45,28 @@ pub async fn run(shared: Arc<Shared>) {
         }
         time::timeout(SEND_WAIT, shared.until(|state| is_sent(state, batch).then_some(()))).await.ok();
         time::sleep(BATCH_PAUSE).await;
+    }
+}
+
+/// Gives an instance that refuses its input as much time as one that makes no progress. If it has had that time, and an
+/// error allows it to stop, restarts it.
+async fn allow_recovery(shared: &Shared) {
+    if shared.state.lock().journal.refusing_instances().next().is_none() {
+        return;
+    }
+    let timeout = shared.stall_timeout();
+    if shared.update(|state| state.journal.unrecovered_instance(timeout).is_some() && shared.restart_stopped(state)) {
+        return;
+    }
+
+    loop {
+        let faults_end_at = shared.state.lock().journal.faults_end_at();
+        if now() >= faults_end_at + shared.stall_timeout() {
+            return;
+        }
+        // Without input, the service can make no progress of its own.
+        shared.state.lock().journal.progress(now());
+        time::sleep(FAILURE_PAUSE).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Pure. Input that is submitted one record at a time, such as HTTP requests. An acknowledgement takes the place of a
 //! commit: the sender will not repeat that input, so it must reach the output.
 
-use super::{Journal, Process};
+use super::{EntryKind, Journal, Process};
 use collections::SortedSet;
 use scenario::Peer;
 use std::time::Duration;
@@ -43,6 +43,35 @@ impl Journal {
         self.submissions.get(id).is_some_and(|submission| !submission.is_acknowledged)
     }
 
+    /// Returns the inputs that an instance has refused since it last acknowledged one, from the latest.
+    pub fn latest_refusals(&self, instance: usize) -> Vec<&String> {
+        // Ids grow in the order of the input.
+        let own = self.submissions.iter().rev().filter(|(_, submission)| submission.process.instance == instance);
+        own.take_while(|(_, submission)| !submission.is_acknowledged).map(|(id, _)| id).collect()
+    }
+
+    /// Returns the instances that should be working, and have refused their latest input.
+    pub fn refusing_instances(&self) -> impl Iterator<Item = usize> {
+        let remaining = self.instances.iter().filter(|(_, status)| !status.is_finished);
+        remaining.map(|(instance, _)| *instance).filter(|instance| !self.latest_refusals(*instance).is_empty())
+    }
+
+    /// Returns the time from which no fault has affected the service. During an outage, that is in the future.
+    pub fn faults_end_at(&self) -> Duration {
+        let last_hit = self.entries.iter().rfind(|entry| matches!(entry.what, EntryKind::Hit(..)));
+        self.disturbed_at.max(self.outage_ends_at).max(last_hit.map_or(Duration::ZERO, |entry| entry.at))
+    }
+
+    /// Returns an instance that still refuses its input, although it has had `timeout` to recover. One refusal does not
+    /// show that: it may be how the instance learns that a connection is dead.
+    pub fn unrecovered_instance(&self, timeout: Duration) -> Option<usize> {
+        self.refusing_instances().find(|instance| {
+            let refusals = self.latest_refusals(*instance);
+            let (sent_at, _) = self.deliveries[refusals[0]];
+            refusals.len() > 1 && sent_at >= self.faults_end_at() + timeout
+        })
+    }
+
     /// Returns the acknowledged inputs that have been in no Produce request or webhook call yet, as in an outbox.
     pub fn unsent_submissions(&self) -> impl Iterator<Item = &String> {
         let mut sent: SortedSet<&String> = self.produced.iter().map(|(_, id)| id).collect();
@@ -55,6 +84,37 @@ impl Journal {
         match self.submissions.get(id) {
             Some(submission) => Some(submission.ended_at),
             None => self.commit_of(id).map(|commit| commit.at),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input;
+
+    #[test]
+    fn instance_is_unrecovered_when_it_refuses_again_after_the_timeout() {
+        // Each submission is its second, its instance, and whether it is acknowledged.
+        for (submissions, unrecovered) in [
+            (&[(1, 1, false), (45, 1, false)][..], Some(1)),
+            (&[(1, 1, false), (44, 1, false)], None),
+            (&[(1, 1, true), (45, 1, false)], None),
+            (&[(1, 1, false), (45, 1, false), (46, 1, true)], None),
+            (&[(1, 2, false), (2, 1, true), (45, 2, false), (46, 1, true)], Some(2)),
+        ] {
+            let mut journal = Journal { outage_ends_at: Duration::from_secs(10), ..Journal::default() };
+            journal.start(Duration::ZERO, 1);
+            journal.start(Duration::ZERO, 2);
+            for (number, &(second, instance, is_acknowledged)) in (1..).zip(submissions) {
+                let id = input::id(number);
+                let ended_at = Duration::from_secs(second);
+                let process = journal.process_of(instance);
+                journal.begin_submission(ended_at, &id);
+                journal.end_submission(&id, Submission { process, ended_at, is_acknowledged, response: String::new() });
+            }
+
+            assert_eq!(journal.unrecovered_instance(Duration::from_secs(35)), unrecovered, "{submissions:?}");
         }
     }
 }
