@@ -455,7 +455,7 @@ impl Comparison {
             Some(window.max(SETTLES_WITHIN))
         } else if has_tool_failed || !self.lost.is_empty() {
             let window = if may_wait_for_lease(scenario, journal) { window.max(LEASE_WAIT) } else { window };
-            Some(window + self.lost.first().map_or(Duration::ZERO, |lost| journal.next_backoff(&lost.id)))
+            Some(window + self.next_backoff(journal))
         } else if self.breach(scenario, journal).is_some() {
             Some(QUIET_MIN)
         } else if !could_break_promise_later(scenario, journal) {
@@ -466,6 +466,17 @@ impl Comparison {
         } else {
             Some(window)
         }
+    }
+
+    /// Returns how long a service must have been quiet before a restart, if a missing output may be in its outbox. This
+    /// does not wait for leases: the process may renew them until it ends, so that wait must follow the restart.
+    pub fn quiet_before_restart(&self, scenario: &Scenario, journal: &Journal) -> Option<Duration> {
+        let window = scenario.expect.settles_within.map_or(SETTLES_WITHIN, |limit| limit.0);
+        (journal.may_have_outbox() && !self.lost.is_empty()).then(|| window + self.next_backoff(journal))
+    }
+
+    fn next_backoff(&self, journal: &Journal) -> Duration {
+        self.lost.first().map_or(Duration::ZERO, |lost| journal.next_backoff(&lost.id))
     }
 
     fn has_uncommitted_output(&self, journal: &Journal) -> bool {

@@ -38,6 +38,8 @@ const LAST_RUNS_TIME: Duration = Duration::from_secs(120);
 const SEEDS: u64 = 20;
 /// How often a failed run is repeated to measure its rate.
 const REPEATS: usize = 4;
+/// A slow run is repeated less often, so that its repetitions take about this long at most.
+const REPEATS_TIME: Duration = Duration::from_secs(60);
 
 /// How long a search goes on.
 pub struct SearchLimits {
@@ -138,7 +140,8 @@ pub async fn run(
         on_event(SearchEvent::Found(&search.report.borrow().runs[*index]));
     }
     if ending != SearchEnding::Interrupted {
-        until_limit(Box::pin(search.measure_rates(failures).map(|done| done.map(|()| ending)))).await?;
+        let repeating = search.measure_rates(failures, started_at + limit);
+        until_limit(Box::pin(repeating.map(|done| done.map(|()| ending)))).await?;
     }
     Ok((search.report.into_inner(), ending))
 }
@@ -307,18 +310,22 @@ impl Search<'_> {
         }
     }
 
-    /// Repeats these runs, and counts how often each fails in the same way.
-    async fn measure_rates(&self, failures: Vec<usize>) -> Result<(), BatchError> {
+    /// Repeats these runs, and counts how often each fails in the same way. Skips one that would pass the deadline.
+    async fn measure_rates(&self, failures: Vec<usize>, deadline: time::Instant) -> Result<(), BatchError> {
         let jobs = self.jobs.get().unwrap_or(2 * task::parallelism());
         for index in failures {
-            let (scenario, failure) = {
+            let (scenario, failure, took) = {
                 let run = &self.report.borrow().runs[index];
-                (run.scenario.clone(), run.done.outcome.failure.clone())
+                (run.scenario.clone(), run.done.outcome.failure.clone(), run.took)
             };
             let Some(failure) = failure.filter(|failure| failure.kind == FailureKind::Service) else { continue };
+            if time::now() + took > deadline {
+                continue;
+            }
+
             self.notify(SearchEvent::Doing(&format!("repeating the run that shows '{}'", failure.name)));
-            // Each stall takes its timeout.
-            let count = if failure.name == STALLED { jobs.min(REPEATS) } else { REPEATS };
+            let rounds = (REPEATS_TIME.div_duration_f64(took).round() as usize).max(1);
+            let count = rounds.saturating_mul(jobs).min(REPEATS);
             let repeats = futures_util::stream::iter(0..count).map(|_| self.runner.run(&scenario, None, false));
             let mut repeats = repeats.buffer_unordered(jobs);
             while let Some(JobResult { outcome, .. }) = repeats.next().await.transpose()? {

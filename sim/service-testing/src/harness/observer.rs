@@ -140,17 +140,14 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
         if has_stalled && quiet.is_some() && state.journal.forget_groups_without_commits() {
             continue;
         }
-        let is_final =
-            state.journal.active_at == active_at && quiet.zip(needed).is_some_and(|(quiet, needed)| quiet >= needed);
+        let still_quiet = quiet.filter(|_| state.journal.active_at == active_at);
+        let has_waited = |wait: Option<Duration>| still_quiet.zip(wait).is_some_and(|(quiet, wait)| quiet >= wait);
         // An outbox keeps its records although its relay has stopped, which an error may allow.
-        if is_final
-            && state.journal.may_have_outbox()
-            && !comparison.lost.is_empty()
-            && shared.restart_stopped(&mut state)
-        {
+        let before_restart = needed.and(comparison.quiet_before_restart(&shared.scenario, &state.journal));
+        if has_waited(before_restart) && shared.restart_stopped(&mut state) {
             continue;
         }
-        if is_final || has_stalled {
+        if has_waited(needed) || has_stalled {
             let is_at_rest = quiet.is_some() && (needed.is_some() || comparison.unprocessed.is_empty());
             return shared.judge(
                 &state,
@@ -358,7 +355,7 @@ impl Shared {
             ),
             (
                 journal.restarted_at.is_some(),
-                "the service stopped working after its error without exiting, so gregor restarted it".into(),
+                "the service neither made progress nor exited after its error, so gregor restarted it".into(),
             ),
             (
                 observation.has_opaque_output,
