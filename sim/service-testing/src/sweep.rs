@@ -160,9 +160,12 @@ impl Search<'_> {
     }
 
     async fn run(&self, scenario: Scenario, limits: &SearchLimits) -> Result<SearchEnding, BatchError> {
+        let started_at = time::now();
         let Some(Baseline { all, alone }) = Box::pin(self.measure(scenario)).await? else {
             return Ok(SearchEnding::Failed);
         };
+        self.report.borrow_mut().baseline_time = started_at.elapsed();
+
         let SearchOptions { aborts_input, outage, .. } = *self.options;
         let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, aborts_input, outage });
         let enumerated = planner.enumerate(&alone);

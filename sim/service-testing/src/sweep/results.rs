@@ -18,6 +18,8 @@ use std::{path::PathBuf, time::Duration};
 
 /// A cluster that has lost this much time against the wall clock may itself have made the service's requests time out.
 const LAG_SECONDS_MAX: f64 = 10.0;
+/// How much longer the later runs of a search take than its first. The outages are among them.
+const LATER_RUNS_FACTOR: u32 = 2;
 
 /// Why a search has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,6 +150,8 @@ pub struct ServiceSearchReport {
     kinds: SortedMap<String, (Stage, bool)>,
     /// The number of combinations that the user has asked for.
     seeds: usize,
+    /// How long the runs without faults have taken.
+    pub(super) baseline_time: Duration,
     /// The APIs whose requests get faults.
     pub apis: Vec<String>,
     /// How long a run waits for a late output.
@@ -274,8 +278,18 @@ impl ServiceSearchReport {
         all
     }
 
-    /// Returns why the search does not pass, apart from the runs that have failed.
-    pub fn problems(&self, ending: SearchEnding) -> Vec<String> {
+    /// Says which time limit would leave room for this many further runs, at the pace of those that have finished.
+    fn advise_limit(&self, took: Duration, further_runs: usize) -> String {
+        let finished = self.runs.iter().filter(|run| run.stage.is_some()).count();
+        let Some(pace) = took.saturating_sub(self.baseline_time).checked_div(finished as u32) else {
+            return "raise --for, or remove it".into();
+        };
+        let needed = took + pace * LATER_RUNS_FACTOR * further_runs as u32;
+        format!("raise --for to about {}m, or remove it", needed.as_secs() / 60 + 1)
+    }
+
+    /// Returns why a search that `took` this long does not pass, apart from the runs that have failed.
+    pub fn problems(&self, ending: SearchEnding, took: Duration) -> Vec<String> {
         if ending == SearchEnding::Interrupted {
             return vec!["the search was interrupted".into()];
         }
@@ -289,21 +303,24 @@ impl ServiceSearchReport {
         let problem = match Vec::from_iter(untried)[..] {
             [] if !self.kinds.is_empty() && !self.unfinished.is_empty() => {
                 format!(
-                    "{} not ended at the time limit: raise --for",
+                    "{} not ended at the time limit: raise --for, or remove it",
                     counted_as(self.unfinished.len(), "run had", "runs had")
                 )
             }
             [] if ending == SearchEnding::TimeLimit && combinations < self.seeds && !self.kinds.is_empty() => {
-                format!("only {combinations} of the {} seeds have run: raise --for", self.seeds)
+                format!("only {combinations} of the {} seeds have run: raise --for, or remove it", self.seeds)
             }
             [] if self.conclusive().count() > 0 => return Vec::new(),
             [] if ending == SearchEnding::TimeLimit => {
-                "the time ended during the runs without faults: raise --for".into()
+                "the time ended during the runs without faults: raise --for, or remove it".into()
             }
             [] => "no fault has fired".into(),
             ref all @ [first, ..] => {
                 let count = counted_as(all.len(), "kind of fault was", "kinds of fault were");
-                let why = why_not(first).map_or(": raise --for".into(), |why| format!(", because {why}"));
+                let why = match why_not(first) {
+                    Some(why) => format!(", because {why}"),
+                    None => format!(": {}", self.advise_limit(took, all.len())),
+                };
                 format!("{count} not tried, such as '{first}'{why}")
             }
         };
@@ -326,8 +343,8 @@ mod tests {
         }
     }
 
-    /// Returns whether a search passes that has planned `kill` and `late`, and has run these plans, fired or not.
-    fn passes(runs: &[(&str, bool)]) -> bool {
+    /// Returns the report of a search that has planned `kill` and `late`, and has run these plans, fired or not.
+    fn report(runs: &[(&str, bool)]) -> ServiceSearchReport {
         let kinds = [("kill".into(), (Stage::Process, false)), ("late".into(), (Stage::Requests, true))].into();
         let run = |(kind, has_fired): &(&str, bool)| {
             let summary = ServiceSummary { inconclusive: (!has_fired).then(String::new), ..ServiceSummary::default() };
@@ -337,9 +354,20 @@ mod tests {
                 JobResult { job: SimJob { source: String::new(), seed: 0, mutant: None }, outcome, other_hash: None };
             SearchedRun::new(0, (Scenario::default(), Some(&plan(kind, false))), done, None, Duration::ZERO)
         };
-        let report =
-            ServiceSearchReport { kinds, runs: runs.iter().map(run).collect(), ..ServiceSearchReport::default() };
-        report.problems(SearchEnding::Complete).is_empty()
+        ServiceSearchReport { kinds, runs: runs.iter().map(run).collect(), ..ServiceSearchReport::default() }
+    }
+
+    fn passes(runs: &[(&str, bool)]) -> bool {
+        report(runs).problems(SearchEnding::Complete, Duration::ZERO).is_empty()
+    }
+
+    #[test]
+    fn search_estimates_its_time_when_it_is_cut_off() {
+        let report = ServiceSearchReport { baseline_time: Duration::from_secs(70), ..report(&[("kill", true)]) };
+        assert_eq!(
+            report.problems(SearchEnding::TimeLimit, Duration::from_secs(120)),
+            ["1 kind of fault was not tried, such as 'late': raise --for to about 4m, or remove it"]
+        );
     }
 
     #[test]

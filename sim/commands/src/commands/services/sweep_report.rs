@@ -178,7 +178,7 @@ pub fn finish(
     let mut report = BatchReport::new("sweep", &selected, search.runs.iter().map(|run| run.done.clone()).collect());
     report.seconds = took.as_secs_f64();
     report.repeated = if batch.twice { report.runs.len() } else { 0 };
-    report.problems = search.problems(ending);
+    report.problems = search.problems(ending, took);
     let grounds = (!search.apis.is_empty()).then(|| grounds(&search, ending));
     let verdict = verdict(&search, &report.problems, took);
     let covered = Vec::from_iter(grounds.iter().chain([&verdict]).cloned()).join(" ");
