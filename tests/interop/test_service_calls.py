@@ -166,6 +166,21 @@ def test_api_must_recover(sim, error, pause, code, message):
     assert message in stdout if message else not json.loads(stdout)["results"][0]["service"].get("warnings")
 
 
+def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
+    twins = CASES["failed_insert"]
+    server = [word.replace("postgres://", "postgres://test:sesame@") for word in postgres]
+    prints_url = ["sh", "-c", 'echo $GREGOR_DATABASE; exec "$@"', "sh", *twins.faulty]
+    document = sim.search([*twins.options, *server, "--settles-within", "3s"], prints_url, exits=(FAILED,))
+    folder = sim.directory / document["failures"][0]["folder"]
+    assert "sesame" not in json.dumps(document)
+    assert [path.name for path in folder.iterdir() if b"sesame" in path.read_bytes()] == []
+    sim.assert_replays(folder)
+
+    assert "set GREGOR_DATABASE_PASSWORD" in "".join(sim.run("run", folder, exits=(UNUSABLE,)))
+    monkeypatch.setenv("GREGOR_DATABASE_PASSWORD", "sesame")
+    sim.run("run", folder, exits=(FAILED,))
+
+
 def test_service_that_bypasses_the_proxy_is_refused(sim):
     _, stderr = sim.run("sweep", *TOPICS, "--database", "localhost:1", "--", *python("relay"), exits=(UNUSABLE,))
     assert "give it {database}" in stderr

@@ -137,7 +137,7 @@ impl Host {
         let mut processes = Processes::new(service, (&ports, registry_url), files, reported)?;
         processes.define("PORT", "{port}", http_input.ports.iter().map(u16::to_string).collect());
         processes.define("WEBHOOK_URL", "{webhook}", webhook.urls.clone());
-        database::define_addresses(service, &database_ports, &mut processes);
+        sockets.or_fail(database::define_addresses(service, &database_ports, &mut processes));
         let processes = Arc::new(processes);
         tasks.extend(webhook.serve(&sockets, &processes.directory));
         for port in database_ports {

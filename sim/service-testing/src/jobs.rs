@@ -1,6 +1,6 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
-use crate::{Recording, oracle};
+use crate::{Recording, oracle, password};
 use collections::SortedSet;
 use protocol::wording::counted;
 use runtime::{disk::Disk, task::block_on_real};
@@ -148,6 +148,7 @@ pub fn run_here(
     if is_unusable(&outcome) || !(records || (outcome.failure.is_some() && folder.is_some())) {
         return Ok(outcome);
     }
+    password::hide_in_addresses(scenario);
     let options = RunOptions { record: folder.is_some(), ..RunOptions::default() };
     let replayed = crate::replay(scenario, job.seed, recording.clone(), options);
     outcome.recorded = replayed.recorded;

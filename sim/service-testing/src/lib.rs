@@ -27,6 +27,7 @@ pub mod minimize;
 mod obstacle;
 mod oracle;
 mod overlap;
+mod password;
 mod record_schemas;
 mod run;
 pub mod search;

@@ -57,9 +57,9 @@ impl Evidence<'_> {
                  transaction was aborted.",
             ),
             Breach::Check => uncured(self.why_check_failed()),
-            Breach::Stalled if self.unrecovered.is_some() => {
-                uncured("The service has not recovered from an error. It may keep using a client that has failed for good.")
-            }
+            Breach::Stalled if self.unrecovered.is_some() => uncured(
+                "The service has not recovered from an error. It may keep using a client that has failed for good.",
+            ),
             Breach::Stalled => uncured(self.why_stalled()),
         }
     }

@@ -255,8 +255,15 @@ impl Shared {
             if !is_at_rest { Some(Breach::Stalled) } else { observation.tool_failure.as_ref().map(|_| Breach::Check) };
         let breach = comparison.breach(scenario, journal).or(other);
         let began_at = state.began_at.unwrap_or_default();
-        let evidence =
-            Evidence { service: &self.service, journal, observation, comparison: &comparison, unrecovered, began_at, now: now() };
+        let evidence = Evidence {
+            service: &self.service,
+            journal,
+            observation,
+            comparison: &comparison,
+            unrecovered,
+            began_at,
+            now: now(),
+        };
         let explanation = breach.map(|breach| evidence.explain(breach, &inputs));
         let failure = breach.zip(explanation.as_ref()).map(|(breach, explanation)| RunFailure {
             kind: FailureKind::Service,

@@ -5,6 +5,7 @@ use super::{LOOPBACK, REQUEST_OVERHEAD, Sockets, accept, fixed_port, processes::
 use crate::{
     database::Conversation,
     gateway::{DatabaseMessage, HostEvent, TOOLS},
+    password::{self, Password},
 };
 use bytes::BytesMut;
 use runtime::{
@@ -50,8 +51,9 @@ pub async fn listen(scenario: &Scenario) -> Result<Vec<DatabasePort>, String> {
     Ok(ports)
 }
 
-/// Gives each instance the addresses of its proxies, and the tools those of the servers themselves.
-pub fn define_addresses(service: &Workload, ports: &[DatabasePort], processes: &mut Processes) {
+/// Gives each instance the addresses of its proxies, and the tools those of the servers themselves. The error says what
+/// to do instead.
+pub fn define_addresses(service: &Workload, ports: &[DatabasePort], processes: &mut Processes) -> Result<(), String> {
     for (database, server) in service.database_addresses().iter().enumerate() {
         let mut addresses = vec![server.at(&server.host, server.port)];
         let mut numbers = vec![server.port.to_string()];
@@ -59,7 +61,7 @@ pub fn define_addresses(service: &Workload, ports: &[DatabasePort], processes: &
             let is_own =
                 |port: &&DatabasePort| port.database == database && port.instance.is_none_or(|own| own == instance);
             // The run has already failed if a port could not be opened.
-            let Some(port) = ports.iter().find(is_own) else { return };
+            let Some(port) = ports.iter().find(is_own) else { return Ok(()) };
             let number = port.listener.local_address().port();
             addresses.push(server.at(LOOPBACK, number));
             numbers.push(number.to_string());
@@ -67,8 +69,26 @@ pub fn define_addresses(service: &Workload, ports: &[DatabasePort], processes: &
 
         let name = Peer::Database(database).to_string().to_lowercase();
         let variable = format!("GREGOR_{}", name.to_uppercase());
+        for address in &mut addresses {
+            *address = with_password(address, &format!("{variable}_PASSWORD"))?;
+        }
+        if let Some(password) = Password::in_address(&addresses[TOOLS]) {
+            processes.passwords.push(password);
+        }
         processes.define_with_tools(&variable, &format!("{{{name}}}"), &addresses);
         processes.define_with_tools(&format!("{variable}_PORT"), &format!("{{{name}_port}}"), &numbers);
+    }
+    Ok(())
+}
+
+/// Puts the value of an environment variable in place of the placeholder of a password, if the address has one.
+fn with_password(address: &str, variable: &str) -> Result<String, String> {
+    if !address.contains(password::PLACEHOLDER) {
+        return Ok(address.to_owned());
+    }
+    match std::env::var(variable) {
+        Ok(value) => Ok(address.replace(password::PLACEHOLDER, &value)),
+        Err(_) => Err(format!("the address of its database lacks the password: set {variable}")),
     }
 }
 

@@ -3,7 +3,10 @@
 //! An instance is a process with all that it starts, as a container is. When its first process ends, so do the others.
 
 use super::{CUT, LOOPBACK, output::OutputTail, run_number::RunNumber, tls};
-use crate::gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult};
+use crate::{
+    gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult},
+    password::Password,
+};
 use collections::SortedMap;
 use runtime::{
     sync::{Lock, LockRank, mpsc},
@@ -40,6 +43,8 @@ pub struct Processes {
     run: RunNumber,
     has_tls: bool,
     settings: Vec<InstanceSetting>,
+    /// They are hidden in all output, because a process may print the URL of its database.
+    pub passwords: Vec<Password>,
     /// The input of a service that reads no topic.
     input: Option<PathBuf>,
     /// What the tools and each instance have printed.
@@ -86,6 +91,7 @@ impl Processes {
             run: RunNumber::take()?,
             has_tls: authority.is_some(),
             settings: Vec::new(),
+            passwords: Vec::new(),
             input: input.map(|lines| fs::write(&path, lines).map(|()| path)).transpose()?,
             output: ports.iter().map(|_| OutputTail::new(OUTPUT_BYTES_MAX)).collect(),
             events,
@@ -264,14 +270,22 @@ impl Processes {
                 true => {
                     HostEvent::Failed(format!("'{name}' has printed {} MiB: let it print less", OUTPUT_BYTES_MAX >> 20))
                 }
-                false => HostEvent::Ran(ToolResult { exit, stdout: stdout.text(), stderr: stderr.text() }),
+                false => HostEvent::Ran(ToolResult {
+                    exit,
+                    stdout: this.hide_passwords(stdout.text()),
+                    stderr: this.hide_passwords(stderr.text()),
+                }),
             });
         })
     }
 
+    fn hide_passwords(&self, output: String) -> String {
+        self.passwords.iter().fold(output, |text, password| password.hide_in(&text))
+    }
+
     /// Returns the last lines that each instance has printed so far.
     pub fn latest_output(&self) -> impl Iterator<Item = String> {
-        self.output[TOOLS + 1..].iter().map(|tail| tail.latest())
+        self.output[TOOLS + 1..].iter().map(|tail| self.hide_passwords(tail.latest()))
     }
 
     /// Kills all processes, and returns what each instance has printed.
@@ -282,7 +296,11 @@ impl Processes {
             true => format!("{CUT} only the last {} MiB are kept ---\n{}", OUTPUT_BYTES_MAX >> 20, tail.text()),
             false => tail.text(),
         };
-        self.output[TOOLS + 1..].iter().inspect(|tail| tail.await_end()).map(text).collect()
+        self.output[TOOLS + 1..]
+            .iter()
+            .inspect(|tail| tail.await_end())
+            .map(|tail| self.hide_passwords(text(tail)))
+            .collect()
     }
 }
 
