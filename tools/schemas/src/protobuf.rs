@@ -14,7 +14,7 @@ mod unresolved;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
@@ -85,8 +85,12 @@ fn load(text: &str, references: &References, budget: &Budget) -> Result<LoadedFi
 pub(crate) fn imports(text: &str) -> Result<Vec<String>> {
     let (file, _) = read(ROOT, text, &Budget::new())?;
     let mut names = file.dependency;
-    names.retain(|name| GoogleFileResolver::new().open_file(name).is_err() && built_in::text(name).is_none());
+    names.retain(|name| !is_built_in(name));
     Ok(names)
+}
+
+fn is_built_in(import: &str) -> bool {
+    built_in::text(import).is_some() || GoogleFileResolver::new().open_file(import).is_ok()
 }
 
 /// No statement of a `.proto` file is base64: it has a `;` or a `{`.
@@ -94,9 +98,9 @@ fn binary(text: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(text.trim()).ok()
 }
 
-/// The unresolved descriptor of a file, and its bytes, which also have the custom options. It drops the source
-/// locations, which `prost-reflect` would search once for each option and each error.
-fn read(name: &str, text: &str, budget: &Budget) -> Result<(FileDescriptorProto, Vec<u8>)> {
+/// The unresolved descriptor of a file, and for a binary one its bytes, which also have the custom options. It drops the
+/// source locations, which `prost-reflect` would search once for each option and each error.
+fn read(name: &str, text: &str, budget: &Budget) -> Result<(FileDescriptorProto, Option<Vec<u8>>)> {
     if text.trim().is_empty() {
         fail!("the schema is empty");
     }
@@ -107,8 +111,7 @@ fn read(name: &str, text: &str, budget: &Budget) -> Result<(FileDescriptorProto,
         let file = File::from_source(name, text).map_err(located)?;
         let mut file = FileDescriptorProto { source_code_info: None, ..file.into() };
         move_generated_entries_last(&mut file.message_type);
-        let encoded = file.encode_to_vec();
-        return Ok((file, encoded));
+        return Ok((file, None));
     };
     let invalid = |failure: Failure| {
         Failure::new(format!("expected a .proto file or a FileDescriptorProto in base64: {}", failure.of_schema()))
@@ -117,7 +120,7 @@ fn read(name: &str, text: &str, budget: &Budget) -> Result<(FileDescriptorProto,
     file.clear_field_by_name("source_code_info");
     file.set_field_by_name("name", Value::String(name.to_owned()));
     guard::check_options_are_interpreted(&file)?;
-    Ok((file.transcode_to().map_err(Failure::new)?, file.encode_to_vec()))
+    Ok((file.transcode_to().map_err(Failure::new)?, Some(file.encode_to_vec())))
 }
 
 /// Whether the parser has generated this message for a `map<>` field. It leaves the options of a text uninterpreted.
@@ -144,9 +147,18 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    fn load(&mut self, mut file: FileDescriptorProto, mut encoded: Vec<u8>) -> Result<UndefinedOptions> {
+    fn load(&mut self, mut file: FileDescriptorProto, encoded: Option<Vec<u8>>) -> Result<UndefinedOptions> {
         let _level = self.budget.descend()?;
         guard::check_file(&file, self.budget)?;
+
+        // A binary descriptor needs all its imports, which have the names of its custom options.
+        let mut unknown: SortedSet<String> = SortedSet::new();
+        if encoded.is_none() {
+            unknown = file.dependency.iter().cloned().collect();
+            unknown.retain(|name| !self.references.contains_key(name.as_str()) && !is_built_in(name));
+            unresolved::remove_imports(&mut file, &unknown);
+        }
+
         let mut paths = 1;
         self.public_paths.insert(file.name().to_owned(), paths);
         for (index, import) in (0..).zip(&file.dependency) {
@@ -159,10 +171,7 @@ impl Loader<'_> {
         self.public_paths.insert(file.name().to_owned(), paths);
 
         let unresolved = unresolved::extract(&mut file, &self.pool, self.budget)?;
-        if !unresolved.options.is_empty() {
-            // Only a text has such options. A descriptor would lose its custom ones here.
-            encoded = file.encode_to_vec();
-        }
+        let mut encoded = encoded.unwrap_or_else(|| file.encode_to_vec());
         for import in unresolved.imports {
             self.import(&import)?;
             self.budget.spend(self.public_paths[&import])?;
@@ -170,7 +179,10 @@ impl Loader<'_> {
             let addition = FileDescriptorProto { dependency: vec![import], ..FileDescriptorProto::default() };
             encoded.extend(addition.encode_to_vec());
         }
-        self.pool.decode_file_descriptor_proto(encoded.as_slice()).map_err(Failure::new)?;
+        self.pool.decode_file_descriptor_proto(encoded.as_slice()).map_err(|error| match unknown.first() {
+            Some(_) => Failure::new(format!("{error}: add a reference for {}", listed(&unknown))),
+            None => Failure::new(error),
+        })?;
         Ok(unresolved.options)
     }
 
@@ -185,7 +197,7 @@ impl Loader<'_> {
         // The JSON forms of the well-known types depend on their fields, so no reference replaces them.
         if let Ok(file) = GoogleFileResolver::new().open_file(name) {
             let descriptor = file.file_descriptor_proto();
-            return self.load(descriptor.clone(), descriptor.encode_to_vec()).map(drop);
+            return self.load(descriptor.clone(), None).map(drop);
         }
         let Some(text) = self.references.get(name).map(|&text| text.to_owned()).or_else(|| built_in::text(name)) else {
             fail!("the import `{name}` is unknown: add a reference with this name");

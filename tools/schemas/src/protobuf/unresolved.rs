@@ -1,7 +1,11 @@
 //! Pure. The names that a file uses without importing them, which `protoc` rejects and Confluent's registry accepts.
 //!
 //! A type or an option of a built-in file needs no import: Kafka Connect's converter relies on that. A custom option
-//! without any definition cannot affect a record, so it stays in the text and is left out of the descriptor.
+//! without any definition cannot affect a record, so it stays in the text and is left out of the descriptor. So is
+//! an import without a reference.
+//!
+//! The name of an option or of a built-in type is tried in every enclosing scope. `protoc` stops at the first scope that
+//! has its first part, and so misses `confluent.field_meta` from within the package `io.confluent`.
 
 use collections::{SortedMap, SortedSet};
 use prost_reflect::prost_types::{
@@ -36,6 +40,21 @@ pub(super) fn extract(file: &mut FileDescriptorProto, pool: &DescriptorPool, bud
         search.found.imports.remove(import);
     }
     Ok(search.found)
+}
+
+/// Removes the imports with these names.
+pub(super) fn remove_imports(file: &mut FileDescriptorProto, names: &SortedSet<String>) {
+    let public: SortedSet<i32> = file.public_dependency.drain(..).collect();
+    file.weak_dependency.clear();
+    for (index, name) in (0_i32..).zip(std::mem::take(&mut file.dependency)) {
+        if names.contains(&name) {
+            continue;
+        }
+        if public.contains(&index) {
+            file.public_dependency.push(file.dependency.len() as i32);
+        }
+        file.dependency.push(name);
+    }
 }
 
 fn declare(
@@ -96,8 +115,8 @@ impl Search<'_> {
             }
             for method in &mut service.method {
                 let name = qualified(&scope, method.name());
-                self.type_name(&scope, method.input_type())?;
-                self.type_name(&scope, method.output_type())?;
+                self.type_name(&scope, &mut method.input_type)?;
+                self.type_name(&scope, &mut method.output_type)?;
                 if let Some(options) = &mut method.options {
                     self.options(&name, &mut options.uninterpreted_option)?;
                 }
@@ -131,8 +150,8 @@ impl Search<'_> {
 
     fn field(&mut self, scope: &str, field: &mut FieldDescriptorProto) -> Result<()> {
         let name = qualified(scope, field.name());
-        self.type_name(scope, field.type_name())?;
-        self.type_name(scope, field.extendee())?;
+        self.type_name(scope, &mut field.type_name)?;
+        self.type_name(scope, &mut field.extendee)?;
         if let Some(options) = &mut field.options {
             self.options(&name, &mut options.uninterpreted_option)?;
         }
@@ -155,9 +174,10 @@ impl Search<'_> {
     }
 
     /// An undefined type is left to `prost-reflect`, which reports it.
-    fn type_name(&mut self, scope: &str, name: &str) -> Result<()> {
+    fn type_name(&mut self, scope: &str, written: &mut Option<String>) -> Result<()> {
+        let name = written.as_deref().unwrap_or_default();
         if built_in::path_of(name).is_some() {
-            self.resolve(scope, name)?;
+            *written = self.resolve(scope, name)?;
         }
         Ok(())
     }
@@ -165,11 +185,15 @@ impl Search<'_> {
     fn options(&mut self, owner: &str, options: &mut Vec<UninterpretedOption>) -> Result<()> {
         for option in std::mem::take(options) {
             let mut is_defined = true;
-            for part in option.name.iter().filter(|part| part.is_extension) {
-                is_defined &= self.resolve(owner, &part.name_part)?;
+            let mut resolved = option.clone();
+            for part in resolved.name.iter_mut().filter(|part| part.is_extension) {
+                match self.resolve(owner, &part.name_part)? {
+                    Some(full_name) => part.name_part = full_name,
+                    None => is_defined = false,
+                }
             }
             if is_defined {
-                options.push(option);
+                options.push(resolved);
             } else {
                 self.found.options.entry(owner.to_owned()).or_default().push(option);
             }
@@ -177,8 +201,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns whether `name` has a definition in `scope` or around it, and notes the import of a built-in one.
-    fn resolve(&mut self, scope: &str, name: &str) -> Result<bool> {
+    /// Returns the full name, with a leading dot, that `name` has in `scope`, and notes the import of a built-in one.
+    fn resolve(&mut self, scope: &str, name: &str) -> Result<Option<String>> {
         let path = built_in::path_of(name);
         let mut scope = if name.starts_with('.') { "" } else { scope };
         loop {
@@ -187,7 +211,7 @@ impl Search<'_> {
             // The pool may have the built-in file only because another file imports it.
             let other_file = declaring_file(self.pool, &full_name).filter(|file| Some(file.name()) != path.as_deref());
             if other_file.is_some() || self.declared.contains(&full_name) {
-                return Ok(true);
+                return Ok(Some(format!(".{full_name}")));
             }
             if scope.is_empty() {
                 break;
@@ -195,8 +219,8 @@ impl Search<'_> {
             scope = scope.rsplit_once('.').map_or("", |(outer, _)| outer);
         }
 
-        let Some(path) = path else { return Ok(false) };
+        let Some(path) = path else { return Ok(None) };
         self.found.imports.insert(path);
-        Ok(true)
+        Ok(Some(format!(".{}", name.trim_start_matches('.'))))
     }
 }

@@ -175,7 +175,7 @@ fn parse_rejects_what_the_library_cannot_take() {
                   extend google.protobuf.FileOptions { optional M m = 5000; } option (m)";
     for (text, error) in [
         ("message M {\n int32 }", "line 2:"),
-        ("import 'Cargo.toml';", "add a reference"),
+        ("import 'Cargo.toml'; message M { optional N n = 1; }", "add a reference"),
         ("import 'loop';", "imports itself"),
         ("message M { extensions 1, 2 to 3 [a = 1]; }", "one statement for each range"),
         (&format!("extend /**/ {} {{}}", "a".repeat(2000)), "a name has more than"),
@@ -246,4 +246,22 @@ fn option_without_definition_stays_in_text() {
     assert_eq!(schema.canonical().matches("(my.").count(), 8, "{schema:?}");
     assert!(schema.canonical().contains("option (my.b).c = -1;"), "{schema:?}");
     assert_round_trip(&schema, &json!({"n": 1}));
+}
+
+#[test]
+fn built_in_names_resolve_when_package_has_their_first_part() {
+    let text = "syntax = 'proto3'; package io.confluent.google; import 'confluent/meta.proto';
+                message M { google.protobuf.Timestamp at = 1 [(confluent.field_meta).tags = 'PII']; }";
+    assert!(parse(Format::Protobuf, text, &[]).canonical().contains("PII"));
+}
+
+#[test]
+fn import_needs_no_reference_when_only_options_use_it() {
+    let text = "syntax = 'proto3'; import 'validate/validate.proto'; import public 'google/protobuf/any.proto';
+                message M { string id = 1 [(validate.rules).string.uuid = true]; }";
+    let schema = parse(Format::Protobuf, text, &[]);
+    assert!(schema.canonical().contains("validate/validate.proto"));
+
+    let descriptor = parse(Format::Protobuf, schema.serialized().unwrap(), &[]);
+    assert!(descriptor.canonical().contains(r#"import public "google/protobuf/any.proto""#));
 }
