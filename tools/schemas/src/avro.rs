@@ -3,6 +3,7 @@
 //! The crate `apache-avro` does not fit a registry: its parser drops the attributes of primitive types, which belong to a
 //! schema's identity, and copies a type for each of its aliases, so that a short schema can take gigabytes.
 
+mod comments;
 mod compatibility;
 mod decimal;
 mod decode;
@@ -10,15 +11,15 @@ mod encode;
 mod example;
 mod parser;
 mod time;
+mod validation;
 
 use collections::{SortedMap, SortedSet};
 use serde_json::Value;
 
+pub(crate) use self::comments::parse_document;
 use self::decimal::Decimal;
 pub(crate) use self::parser::{inline, parse};
 pub(crate) use self::time::TimeForm;
-use crate::check_identifier;
-use crate::error::Result;
 
 /// An index into [`AvroSchema::types`].
 type TypeId = usize;
@@ -88,15 +89,6 @@ impl AvroSchema {
     pub fn name(&self) -> Option<&str> {
         let root = &self.types[self.root];
         root.is_named().then_some(root.name.as_str())
-    }
-
-    pub fn check_namespaces(&self) -> Result<()> {
-        for named in self.types.iter().filter(|declared| declared.is_named()) {
-            for part in named.name.split('.') {
-                check_identifier(part).map_err(|failure| failure.in_field(&named.name))?;
-            }
-        }
-        Ok(())
     }
 
     /// Reads `value` as `{"branch": inner}`, Avro's JSON encoding of a union. Returns the position of the branch.

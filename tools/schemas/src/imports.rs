@@ -4,7 +4,7 @@ use collections::SortedSet;
 use serde_json::Value;
 
 use crate::error::Failure;
-use crate::{Error, Format, parse_json, protobuf, qualified};
+use crate::{Error, Format, avro, parse_json, protobuf, qualified};
 
 const AVRO_PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
@@ -15,11 +15,10 @@ const AVRO_PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "
 /// # Errors
 /// The text has a syntax error.
 pub fn imports(format: Format, text: &str) -> Result<Vec<String>, Error> {
-    let document = || parse_json(text.as_bytes()).map_err(Failure::of_schema);
     let mut found = Imports::default();
     match format {
-        Format::Avro => found.visit_avro(&document()?, ""),
-        Format::Json => found.visit_json(&document()?),
+        Format::Avro => found.visit_avro(&avro::parse_document(text).map_err(Failure::of_schema)?, ""),
+        Format::Json => found.visit_json(&parse_json(text.as_bytes()).map_err(Failure::of_schema)?),
         Format::Protobuf => return protobuf::imports(text).map_err(Failure::of_schema),
     }
     Ok(found.names)

@@ -131,11 +131,11 @@ impl Schema {
         Schema::parse(Format::Avro, &inlined, &[])
     }
 
-    /// Fails if a part of an Avro namespace is not a valid name. Confluent's registry refuses that only in a new schema,
-    /// so existing records may have one.
-    pub fn check_namespaces(&self) -> Result<(), Error> {
+    /// Fails if an Avro name or default is invalid. Confluent's registry refuses that only in a new schema, so existing
+    /// records may have one.
+    pub fn validate(&self) -> Result<(), Error> {
         match &*self.parsed {
-            Parsed::Avro(schema) => schema.check_namespaces().map_err(Failure::of_schema),
+            Parsed::Avro(schema) => schema.validate().map_err(Failure::of_schema),
             Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
         }
     }

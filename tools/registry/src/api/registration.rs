@@ -171,7 +171,8 @@ impl<'a> Call<'a> {
         if self.state.config(&Some(subject.to_owned())).validate_new_schemas == Some(false) {
             return Ok(());
         }
-        schema.check_namespaces().map_err(ApiError::invalid_schema)
+        let advice = "Correct it, or set validateNewSchemas to false in /config";
+        schema.validate().map_err(|error| ApiError::invalid_schema(format!("{error}. {advice}")))
     }
 
     /// Returns whether this is an import.

@@ -3,13 +3,13 @@
 use collections::{SortedMap, SortedSet};
 use serde_json::{Map, Value, json};
 
-use super::{AvroSchema, Decimal, Field, Logical, Names, Shape, Type, TypeId, split_name};
+use super::{AvroSchema, Decimal, Field, Logical, Names, Shape, Type, TypeId, parse_document, split_name};
 use crate::budget::Budget;
 use crate::error::{Failure, Result, fail};
-use crate::{References, Texts, check_identifier, check_name_length, parse_json, qualified};
+use crate::{References, Texts, check_name_length, qualified};
 
 pub(crate) fn parse(text: &str, references: &References) -> Result<(AvroSchema, Texts)> {
-    let document = parse_json(text.as_bytes())?;
+    let document = parse_document(text)?;
     let documents = parse_documents(references)?;
     let (_, normalized) = Parser::new(&Budget::new(), Form::Normalized, &documents).run(&document)?;
     let (schema, canonical) = Parser::new(&Budget::new(), Form::Canonical, &documents).run(&document)?;
@@ -18,7 +18,7 @@ pub(crate) fn parse(text: &str, references: &References) -> Result<(AvroSchema, 
 
 /// Returns a text that needs no references.
 pub(crate) fn inline(text: &str, references: &References) -> Result<String> {
-    let document = parse_json(text.as_bytes())?;
+    let document = parse_document(text)?;
     let documents = parse_documents(references)?;
     let (_, inlined) = Parser::new(&Budget::new(), Form::Inlined, &documents).run(&document)?;
     Ok(inlined)
@@ -27,7 +27,7 @@ pub(crate) fn inline(text: &str, references: &References) -> Result<String> {
 fn parse_documents<'a>(references: &References<'a>) -> Result<SortedMap<&'a str, Value>> {
     let mut documents = SortedMap::new();
     for (&name, text) in references {
-        documents.insert(name, parse_json(text.as_bytes()).map_err(|failure| failure.in_reference(name))?);
+        documents.insert(name, parse_document(text).map_err(|failure| failure.in_reference(name))?);
     }
     Ok(documents)
 }
@@ -183,7 +183,9 @@ impl<'a> Parser<'a> {
 
     fn named_definition(&mut self, name: String, json: &'a Value, enclosing: &str) -> Result<(TypeId, Value)> {
         let (namespace, short) = split_name(&name);
-        check_identifier(short)?;
+        if short.is_empty() {
+            fail!("the `name` of a type is empty");
+        }
         let id = self.id_of(&name);
         let earlier = self.definitions.insert(id, json);
         if primitive(&name).is_some() || !self.local.insert(id) {
@@ -240,9 +242,16 @@ impl<'a> Parser<'a> {
         let type_id;
         (type_id, printed["type"]) = self.parse(declared, namespace)?;
         copy_string(json, "doc", &mut printed);
-        let default = json.get("default").cloned();
+        let mut default = json.get("default").cloned();
         if let Some(default) = &default {
             printed["default"] = self.attribute(default);
+        }
+        // Java's parser takes such a number in quotes too.
+        if matches!(self.types[type_id].shape, Shape::Float | Shape::Double)
+            && let Some(Ok(number)) = json["default"].as_str().map(str::parse::<f64>)
+            && number.is_finite()
+        {
+            default = Some(Value::from(number));
         }
         match json.get("order").map(|order| order.as_str().unwrap_or_default().to_lowercase()).as_deref() {
             None | Some("ascending") => {}
@@ -290,7 +299,7 @@ const FIELD_KEYS: &[&str] = &["name", "type", "doc", "default", "order", "aliase
 
 impl Names {
     fn push(&mut self, name: &str) -> Result<()> {
-        check_identifier(name)?;
+        check_name_length(name)?;
         if self.positions.insert(name.to_owned(), self.list.len()).is_some() {
             fail!("the name `{name}` is declared twice");
         }

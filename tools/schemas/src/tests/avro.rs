@@ -41,7 +41,7 @@ fn parse_rejects_invalid_schemas() {
         (record("R", &[("a", json!("integer"))]), "at `a`: unknown type `integer`"),
         (record("R", &[("a", json!("int")), ("a", json!("int"))]), "declared twice"),
         (record("R", &[("a", record("R", &[]))]), "defined twice"),
-        (record("a-b", &[]), "not a valid name"),
+        (record("a.", &[]), "is empty"),
         (json!(["int", "int"]), "twice"),
         (json!({"type": "enum", "name": "E", "symbols": ["A"], "default": "B"}), "`default`"),
         (nest(120, json!("int"), |items| json!({"type": "array", "items": items})), "too deeply"),
@@ -161,4 +161,32 @@ fn inlining_defines_nested_type_of_reference_at_its_first_use() {
         let inlined = Schema::parse_inlined_avro(&written.to_string(), &references).unwrap();
         assert_eq!(inlined.canonical(), avro(expected).canonical());
     }
+}
+
+#[test]
+fn validation_refuses_names_and_defaults_that_parser_accepts() {
+    assert_error(avro(record("a-b", &[])).validate(), "not a valid name");
+    assert_error(avro(record("R", &[("größe", json!("int"))])).validate(), "not a valid name");
+
+    for (declared, default, is_valid) in [
+        (json!("string"), json!(null), false),
+        (json!("int"), json!("0"), false),
+        (json!("double"), json!("0.5"), true),
+        (json!(["string", "null"]), json!(null), true),
+        (json!(["null", "long"]), json!("null"), false),
+        (json!({"type": "array", "items": "int"}), json!([1.5]), false),
+        (json!({"type": "fixed", "name": "F", "size": 4}), json!(""), true),
+        (record("S", &[("b", json!("int"))]), json!({}), false),
+        (json!("R"), json!({}), false),
+    ] {
+        let schema = with(record("R", &[("a", declared)]), "/fields/0", "default", default);
+        assert_eq!(avro(&schema).validate().is_ok(), is_valid, "{schema}");
+    }
+}
+
+#[test]
+fn parser_skips_comments_outside_strings() {
+    let schema = avro(r#"/* " é */ {"type": "int", "see": "\"http://a"} // end"#);
+    assert_eq!(schema.canonical(), r#"{"type":"int","see":"\"http://a"}"#);
+    assert_error(Schema::parse(Format::Avro, "/*\n*/ \"int\" /*", &[]), "line 2");
 }
