@@ -94,7 +94,7 @@ pub(crate) fn decide(state: &RegistryState, request: &ApiRequest) -> Outcome {
         ("GET", ["subjects"]) => call.list_subjects(),
         ("POST", ["subjects", name]) => call.look_up(subject(name)?),
         ("DELETE", ["subjects", name]) => call.delete_subject(subject(name)?),
-        ("GET", ["subjects", _, "metadata"]) => Err(ApiError::unsupported("the search by metadata")),
+        ("GET", ["subjects", name, "metadata"]) => call.find_by_metadata(subject(name)?),
         ("GET", ["subjects", name, "versions"]) => call.list_versions(subject(name)?),
         ("POST", ["subjects", name, "versions"]) => call.register(subject(name)?),
         ("GET", ["subjects", name, "versions", at]) => call.get_version(subject(name)?, at),

@@ -44,6 +44,17 @@ impl SchemaMetadata {
         stored == Some(self) || stored.and_then(Self::inheritable).unwrap_or_default() == *self
     }
 
+    pub(crate) fn property(&self, name: &str) -> Option<&str> {
+        self.properties.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn overridden_by(mut self, mut other: Self) -> Self {
+        self.tags.extend(other.tags);
+        self.properties.extend(other.properties);
+        self.sensitive.append(&mut other.sensitive);
+        self
+    }
+
     /// Returns the part that also applies to the next version, unless that is empty.
     pub(crate) fn inheritable(&self) -> Option<Self> {
         let mut rest = self.clone();

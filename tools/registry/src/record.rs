@@ -10,14 +10,30 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use client::Uuid;
-use collections::SortedMap;
 use schemas::Format;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
 /// The most bytes of a key and its value, so that their batch is within Kafka's default `max.message.bytes`.
 pub(crate) const RECORD_BYTES_MAX: usize = 1_000_000;
+
+/// The fields of a request or a record with which Confluent's registry would change data, schemas or verdicts.
+const UNSUPPORTED_FIELDS: &[&str] = &[
+    "alias",
+    "compatibilityGroup",
+    "compatibilityPolicy",
+    "defaultRuleSet",
+    "overrideRuleSet",
+    "propagateSchemaTags",
+    "ruleSet",
+    "ruleset",
+    "schemaTagsToAdd",
+    "schemaTagsToRemove",
+    "validateFields",
+];
+/// Confluent's registry takes these numbers and flags in quotes too.
+const QUOTABLE_FIELDS: &[&str] = &["id", "normalize", "validateFields", "validateNewSchemas", "version"];
 
 /// The subject to which a setting applies, or `None` for the default of all subjects.
 pub(crate) type Scope = Option<String>;
@@ -50,7 +66,7 @@ pub(crate) enum Mode {
 }
 
 /// The configuration of a [`Scope`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Config {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) normalize: Option<bool>,
@@ -58,6 +74,10 @@ pub(crate) struct Config {
     pub(crate) validate_new_schemas: Option<bool>,
     #[serde(rename = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
     pub(crate) level: Option<CompatibilityLevel>,
+    #[serde(rename = "defaultMetadata", skip_serializing_if = "Option::is_none")]
+    pub(crate) default_metadata: Option<Box<SchemaMetadata>>,
+    #[serde(rename = "overrideMetadata", skip_serializing_if = "Option::is_none")]
+    pub(crate) override_metadata: Option<Box<SchemaMetadata>>,
 }
 
 impl Config {
@@ -66,7 +86,15 @@ impl Config {
             normalize: self.normalize.or(fallback.normalize),
             validate_new_schemas: self.validate_new_schemas.or(fallback.validate_new_schemas),
             level: self.level.or(fallback.level),
+            default_metadata: self.default_metadata.or(fallback.default_metadata),
+            override_metadata: self.override_metadata.or(fallback.override_metadata),
         }
+    }
+
+    /// Returns the metadata that a new version gets if it has `own`.
+    pub(crate) fn complete_metadata(&self, own: Option<&SchemaMetadata>) -> Option<SchemaMetadata> {
+        let layers = [self.default_metadata.as_deref(), own, self.override_metadata.as_deref()];
+        layers.into_iter().flatten().cloned().reduce(SchemaMetadata::overridden_by)
     }
 }
 
@@ -150,6 +178,12 @@ pub(crate) enum LogEntry {
 }
 
 impl Record {
+    /// Returns the number of bytes in its key and its value.
+    pub(crate) fn size(&self) -> usize {
+        let (key, value) = self.encode();
+        key.len() + value.map_or(0, |value| value.len())
+    }
+
     /// Returns the key and the value. Compaction compares the bytes of keys, so their fields have Confluent's order.
     pub(crate) fn encode(&self) -> (String, Option<String>) {
         let of_version =
@@ -165,7 +199,7 @@ impl Record {
             }
             Self::VersionTombstone(subject, number) => (of_version(subject, number), None),
             Self::Config(scope, config) => {
-                (of_scope("CONFIG", scope), config.map(|config| merged(json!({"subject": scope}), json!(config))))
+                (of_scope("CONFIG", scope), config.as_ref().map(|config| merged(json!({"subject": scope}), json!(config))))
             }
             Self::Mode(scope, mode) => (of_scope("MODE", scope), mode.map(|it| json!({"subject": scope, "mode": it}))),
             Self::UsedId(id, used) => (json!({"keytype": "NOOP", "magic": 0, "usedId": id}), Some(json!(used))),
@@ -213,17 +247,14 @@ impl LogEntry {
         Ok(Self::Change(match (keytype.as_str(), subject, version.or(used_id), value) {
             ("SCHEMA", Some(subject), Some(number), None) => Record::VersionTombstone(subject, number),
             ("SCHEMA", Some(subject), Some(number), Some(value)) => decode_version(subject, number, value)?,
-            ("CONFIG", scope, _, value) => {
-                let fields = ["compatibilityLevel", "normalize", "validateNewSchemas"];
-                Record::Config(scope, value.map(|config| stored(config, &fields)).transpose()?)
-            }
+            ("CONFIG", scope, _, value) => Record::Config(scope, value.map(parse_object::<Config>).transpose()?),
             ("MODE", scope, _, value) => {
-                Record::Mode(scope, value.map(|it| stored::<StoredMode>(it, &["mode"])).transpose()?.map(|it| it.mode))
+                Record::Mode(scope, value.map(parse_object::<StoredMode>).transpose()?.map(|stored| stored.mode))
             }
-            ("NOOP", _, Some(id), Some(value)) => Record::UsedId(id, stored(value, &["guid", "schemaType", "hash"])?),
+            ("NOOP", _, Some(id), Some(value)) => Record::UsedId(id, parse_object(value)?),
             ("NOOP", ..) | (.., None) => return Ok(Self::Nothing),
             ("DELETE_SUBJECT", Some(subject), _, Some(value)) => {
-                return Ok(Self::DeleteSubject(subject, stored::<StoredDeletion>(value, &["version"])?.version));
+                return Ok(Self::DeleteSubject(subject, parse_object::<StoredDeletion>(value)?.version));
             }
             ("CLEAR_SUBJECT", scope, ..) => return Ok(Self::ClearSubject(scope)),
             // Such a record, for example of a context or an encryption key, serves only calls that gregor refuses.
@@ -265,9 +296,8 @@ impl UnusableRecord {
 }
 
 fn decode_version(subject: String, number: i32, value: &[u8]) -> Result<Record, ApiError> {
-    let fields = ["version", "id", "guid", "md5", "schemaType", "references", "metadata", "schema", "deleted"];
-    let StoredVersion { id, md5, deleted } = stored(value, &fields)?;
-    let definition: Arc<Definition> = Arc::new(stored(value, &fields)?);
+    let StoredVersion { id, md5, deleted } = parse_object(value)?;
+    let definition: Arc<Definition> = Arc::new(parse_object(value)?);
     // Confluent stores the hash only along with metadata.
     let guid = md5.and_then(|md5| Uuid::from_slice(&STANDARD.decode(md5).ok()?).ok());
     let is_canonical = guid.is_some() && definition.metadata.is_none();
@@ -275,18 +305,25 @@ fn decode_version(subject: String, number: i32, value: &[u8]) -> Result<Record, 
     Ok(Record::Version(Version { subject, number, id, guid, definition, is_canonical, is_deleted: deleted }))
 }
 
-fn stored<T: DeserializeOwned>(value: &[u8], fields: &[&str]) -> Result<T, ApiError> {
-    parse_object(value, &[fields, &["subject", "offset", "ts"]].concat())
-}
+/// Parses a JSON object. It ignores unknown fields, as Confluent's registry does, but none that needs a missing feature.
+pub(crate) fn parse_object<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    let malformed = |error: serde_json::Error| Code::BadRequest.with(format!("Malformed JSON object: {error}"));
+    let mut given: Map<String, Value> = serde_json::from_slice(bytes).map_err(malformed)?;
+    given.retain(|_, value| !value.is_null());
 
-/// Parses a JSON object. A field that is not among `fields` must ask for nothing, because it would have no effect.
-pub(crate) fn parse_object<T: DeserializeOwned>(bytes: &[u8], fields: &[&str]) -> Result<T, ApiError> {
-    let malformed = |error| Code::BadRequest.with(format!("Malformed JSON object: {error}"));
-    let given: SortedMap<String, Value> = serde_json::from_slice(bytes).map_err(malformed)?;
-    match given.iter().find(|(name, value)| !fields.contains(&name.as_str()) && !asks_for_nothing(value)) {
-        Some((name, _)) => Err(ApiError::unsupported(format!("the field '{name}'"))),
-        None => serde_json::from_slice(bytes).map_err(malformed),
+    for (name, value) in &mut given {
+        let name = name.as_str();
+        if QUOTABLE_FIELDS.contains(&name)
+            && let Some(Ok(unquoted)) = value.as_str().map(str::parse::<Value>)
+        {
+            *value = unquoted;
+        }
+        let is_default = asks_for_nothing(value) || (name == "compatibilityPolicy" && *value == "STRICT");
+        if UNSUPPORTED_FIELDS.contains(&name) && !is_default {
+            return Err(ApiError::unsupported(format!("the field '{name}'")));
+        }
     }
+    serde_json::from_value(Value::Object(given)).map_err(malformed)
 }
 
 fn asks_for_nothing(value: &Value) -> bool {

@@ -140,7 +140,7 @@ impl RegistryState {
     }
 
     pub(crate) fn own_config(&self, scope: &Scope) -> Option<Config> {
-        self.configs.get(scope).copied()
+        self.configs.get(scope).cloned()
     }
 
     /// Returns the configuration in effect, which always has a level.

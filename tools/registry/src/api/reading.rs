@@ -48,12 +48,12 @@ impl<'a> Call<'a> {
             (Some("serialized"), Format::Protobuf) => {
                 described["schema"] = self.state.parse(definition)?.serialized().into();
             }
-            (None | Some("default" | "serialized"), _) => {}
-            (Some("resolved"), _) if definition.references.is_empty() => {}
-            (Some("resolved"), Format::Avro) => {
+            (Some("resolved"), Format::Avro) if !definition.references.is_empty() => {
                 described["schema"] = self.state.parse_inlined(definition)?.canonical().into();
             }
-            (Some(other), _) => return Err(ApiError::unsupported(format!("format={other}"))),
+            (Some("ignore_extensions"), Format::Protobuf) => return Err(ApiError::unsupported("format=ignore_extensions")),
+            // Confluent's registry ignores a format that the schema's type does not have.
+            _ => {}
         }
         Ok(described)
     }
@@ -101,6 +101,19 @@ impl<'a> Call<'a> {
 
     pub(super) fn get_version(&self, subject: &str, at: &str) -> Outcome {
         reply(self.describe(self.find(subject, at, self.request.flag("deleted")?)?)?)
+    }
+
+    /// Replies with the latest version that has each `key` as a property, with the `value` in the same position.
+    pub(super) fn find_by_metadata(&self, subject: &str) -> Outcome {
+        let wanted: Vec<(&str, &str)> = self.request.texts("key").into_iter().zip(self.request.texts("value")).collect();
+        for version in self.existing(subject, self.request.flag("deleted")?)?.into_iter().rev() {
+            if let Some(metadata) = &version.definition.metadata
+                && wanted.iter().all(|&(key, value)| metadata.property(key) == Some(value))
+            {
+                return reply(self.describe(version)?);
+            }
+        }
+        Err(Code::SchemaNotFound.with("Schema not found"))
     }
 
     pub(super) fn list_ids(&self, guid: &str) -> Outcome {
@@ -159,7 +172,9 @@ impl<'a> Call<'a> {
     pub(super) fn list_versions(&self, subject: &str) -> Outcome {
         let is_listed = self.deletion_filter()?;
         let listed = self.existing(subject, is_listed(true))?.into_iter().filter(|it| is_listed(it.is_deleted));
-        self.request.page(listed.map(|version| json!(version.number)).collect())
+        let negates = self.request.flag("deletedAsNegative")?;
+        let numbers = listed.map(|version| if negates && version.is_deleted { version.number.saturating_neg() } else { version.number });
+        self.request.page(numbers.map(Value::from).collect())
     }
 
     pub(super) fn list_schemas(&self) -> Outcome {

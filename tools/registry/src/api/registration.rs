@@ -38,10 +38,17 @@ pub(super) struct Candidate {
 
 impl<'a> Call<'a> {
     pub(super) fn candidate(&self, subject: &str) -> Result<Candidate, ApiError> {
-        // A body may be a version as a registry has returned it.
-        let fields =
-            ["schema", "schemaType", "references", "metadata", "id", "guid", "version", "deleted", "subject", "ts"];
-        let body: SchemaBody = self.request.body(&fields)?;
+        let mut body: SchemaBody = self.request.body()?;
+        // Source: Confluent's `maybePopulateFromPrevious`.
+        if body.metadata.is_some()
+            && body.schema.as_deref().is_none_or(|text| text.trim().is_empty())
+            && let Some(latest) = self.state.versions(subject, false).pop()
+        {
+            body.schema = Some(latest.definition.text.clone());
+            body.schema_type = Some(latest.definition.format.to_string());
+            body.references = Some(latest.definition.references.clone());
+        }
+
         let text = body.schema.ok_or_else(|| ApiError::invalid_schema("write it as a string in the field 'schema'"))?;
         let format = body.schema_type.filter(|name| !name.is_empty()).map_or(Ok(Format::Avro), |name| name.parse());
         let references = self.pin(body.references.unwrap_or_default())?;
@@ -81,9 +88,13 @@ impl<'a> Call<'a> {
 
     /// Returns the latest of `versions` that has the candidate's schema, and prefers one with the same references. A
     /// serializer knows no metadata, so a candidate without any matches all. Source: Confluent's `ParsedSchema.canLookup`.
-    fn find_same(&self, mut versions: Vec<&'a Version>, candidate: &Candidate) -> Option<&'a Version> {
+    fn find_same(&self, subject: &str, mut versions: Vec<&'a Version>, candidate: &Candidate) -> Option<&'a Version> {
         if let Some(metadata) = &candidate.definition.metadata {
-            versions.retain(|version| metadata.matches(version.definition.metadata.as_ref()));
+            let completed = self.state.config(&Some(subject.to_owned())).complete_metadata(Some(metadata)).unwrap_or_default();
+            versions.retain(|version| {
+                let stored = version.definition.metadata.as_ref();
+                metadata.matches(stored) || completed.matches(stored)
+            });
         }
         versions.retain(|version| version.definition.format == candidate.definition.format);
 
@@ -113,7 +124,7 @@ impl<'a> Call<'a> {
     pub(super) fn look_up(&self, subject: &str) -> Outcome {
         let versions = self.existing(subject, self.request.flag("deleted")?)?;
         let candidate = self.candidate(subject)?;
-        let found = self.find_same(versions, &candidate);
+        let found = self.find_same(subject, versions, &candidate);
         reply(self.describe(found.ok_or_else(|| Code::SchemaNotFound.with("Schema not found"))?)?)
     }
 
@@ -128,9 +139,9 @@ impl<'a> Call<'a> {
             self.check_new_schema(subject, &candidate.schema)?;
             self.check_references(&candidate.definition)?;
             self.check_compatible(subject, &candidate.schema)?;
-            if candidate.definition.metadata.is_none() {
-                Arc::make_mut(&mut candidate.definition).metadata = self.inherited_metadata(subject);
-            }
+            let own = candidate.definition.metadata.clone().or_else(|| self.inherited_metadata(subject));
+            let config = self.state.config(&Some(subject.to_owned()));
+            Arc::make_mut(&mut candidate.definition).metadata = config.complete_metadata(own.as_ref());
         }
         let number = self.choose_number(subject, candidate.number, is_import)?;
         let id = self.choose_id(&candidate)?;
@@ -142,8 +153,7 @@ impl<'a> Call<'a> {
         let version = Version { subject, number, id, guid, definition, is_canonical, is_deleted };
         let described = self.describe(&version)?;
         let record = Record::Version(version);
-        let (key, value) = record.encode();
-        if key.len() + value.map_or(0, |value| value.len()) > RECORD_BYTES_MAX {
+        if record.size() > RECORD_BYTES_MAX {
             let message = format!("The schema needs more than {RECORD_BYTES_MAX} bytes: split it with references");
             return Err(Code::SchemaTooLarge.with(message));
         }
@@ -158,7 +168,7 @@ impl<'a> Call<'a> {
                 && candidate.guid.is_none_or(|guid| guid == version.guid)
                 && candidate.number.is_none_or(|number| number == version.number)
         });
-        self.find_same(versions, candidate)
+        self.find_same(subject, versions, candidate)
     }
 
     /// Source: Confluent's `maybeSetMetadataRuleSet`.

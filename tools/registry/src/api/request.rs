@@ -6,7 +6,6 @@ use crate::{
     record::{Scope, parse_object},
 };
 use bytes::Bytes;
-use collections::SortedMap;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -14,7 +13,6 @@ use serde_json::Value;
 /// The parameters with which Confluent's registry would do or return something else than gregor's.
 const UNSUPPORTED_PARAMETERS: &[&str] = &[
     "associationType",
-    "deletedAsNegative",
     "dryRun",
     "findTags",
     "lifecycle",
@@ -28,7 +26,7 @@ const UNSUPPORTED_PARAMETERS: &[&str] = &[
 pub(crate) struct ApiRequest {
     method: String,
     path: Vec<String>,
-    parameters: SortedMap<String, String>,
+    parameters: Vec<(String, String)>,
     body: Bytes,
 }
 
@@ -37,7 +35,7 @@ impl ApiRequest {
         let decode = |segment| percent_decode_str(segment).decode_utf8().map(String::from);
         let path: Result<Vec<_>, _> = path.trim_matches('/').split_terminator('/').map(decode).collect();
         let path = path.map_err(|_| Code::BadRequest.with("The path is not UTF-8"))?;
-        let parameters = form_urlencoded::parse(query.as_bytes()).into_owned().filter(|(_, value)| !value.is_empty());
+        let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
         let method = if method == "HEAD" { "GET" } else { method }.to_owned();
         Ok(Self { method, path, parameters: parameters.collect(), body })
     }
@@ -54,7 +52,7 @@ impl ApiRequest {
     /// Confluent's registry: some clients send the same ones with every request.
     pub(super) fn check_parameters(&self) -> Result<(), ApiError> {
         let is_registration = self.method == "POST" && matches!(self.path().as_slice(), ["subjects", _, "versions"]);
-        for name in self.parameters.keys() {
+        for (name, _) in &self.parameters {
             let is_missing = UNSUPPORTED_PARAMETERS.contains(&name.as_str()) || (is_registration && name == "force");
             if is_missing && self.flag(name) != Ok(false) {
                 return Err(ApiError::unsupported(format!("the parameter '{name}' in this call")));
@@ -64,7 +62,12 @@ impl ApiRequest {
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.parameters.get(name).map(String::as_str)
+        self.texts(name).into_iter().rfind(|value| !value.is_empty())
+    }
+
+    /// Returns each value of a parameter that can be repeated.
+    pub(super) fn texts(&self, name: &str) -> Vec<&str> {
+        self.parameters.iter().filter(|(given, _)| given == name).map(|(_, value)| value.as_str()).collect()
     }
 
     pub(super) fn flag(&self, name: &str) -> Result<bool, ApiError> {
@@ -89,8 +92,8 @@ impl ApiRequest {
         Ok(items.into_iter().skip(offset).take(limit).collect())
     }
 
-    pub(super) fn body<T: DeserializeOwned>(&self, fields: &[&str]) -> Result<T, ApiError> {
-        parse_object(&self.body, fields)
+    pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        parse_object(&self.body)
     }
 }
 

@@ -3,7 +3,8 @@
 use super::{Call, Outcome, change, reply};
 use crate::{
     error::{ApiError, Code},
-    record::{Config, Mode, Record, Scope},
+    metadata::SchemaMetadata,
+    record::{Config, Mode, RECORD_BYTES_MAX, Record, Scope},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::json;
@@ -16,6 +17,10 @@ struct ConfigBody {
     normalize: Option<bool>,
     #[serde(rename = "validateNewSchemas", skip_serializing_if = "Option::is_none")]
     validate_new_schemas: Option<bool>,
+    #[serde(rename = "defaultMetadata", skip_serializing_if = "Option::is_none")]
+    default_metadata: Option<SchemaMetadata>,
+    #[serde(rename = "overrideMetadata", skip_serializing_if = "Option::is_none")]
+    override_metadata: Option<SchemaMetadata>,
 }
 
 #[derive(Deserialize)]
@@ -55,17 +60,22 @@ impl Call<'_> {
     }
 
     pub(super) fn set_config(&self, scope: Scope) -> Outcome {
-        let body: ConfigBody =
-            self.request.body(&["compatibility", "compatibilityLevel", "normalize", "validateNewSchemas"])?;
+        let body: ConfigBody = self.request.body()?;
         let level = body.compatibility.as_deref().map(|it| named(it, Code::InvalidLevel, "compatibility level"));
         let given = Config {
             normalize: body.normalize,
             validate_new_schemas: body.validate_new_schemas,
             level: level.transpose()?,
+            default_metadata: body.default_metadata.clone().map(Box::new),
+            override_metadata: body.override_metadata.clone().map(Box::new),
         };
         self.check_writable(&scope)?;
         let config = given.or(self.state.own_config(&scope).unwrap_or_default());
-        change(json!(body), vec![Record::Config(scope, Some(config))])
+        let record = Record::Config(scope, Some(config));
+        if record.size() > RECORD_BYTES_MAX {
+            return Err(Code::BadRequest.with(format!("A configuration can have at most {RECORD_BYTES_MAX} bytes")));
+        }
+        change(json!(body), vec![record])
     }
 
     pub(super) fn delete_config(&self, scope: Scope) -> Outcome {
@@ -80,7 +90,7 @@ impl Call<'_> {
     }
 
     pub(super) fn set_mode(&self, scope: Scope) -> Outcome {
-        let body: ModeBody = self.request.body(&["mode"])?;
+        let body: ModeBody = self.request.body()?;
         let mode: Mode = named(&body.mode.unwrap_or_default(), Code::InvalidMode, "mode")?;
         let mut visible = self.state.all_versions().filter(|version| !version.is_deleted);
         let has_versions = visible.any(|version| scope.as_ref().is_none_or(|subject| *subject == version.subject));

@@ -341,3 +341,31 @@ fn invalid_avro_namespace_needs_import_or_disabled_validation() {
     registry.send("PUT /mode/b", json!({"mode": "IMPORT"}));
     assert_eq!(registry.register("b", with(body, json!({"id": 1}))), 1);
 }
+
+#[test]
+fn unknown_fields_and_formats_are_ignored_and_flags_may_be_quoted() {
+    let mut registry = Fixture::default();
+    assert_eq!(registry.register("a", with(avro("int"), json!({"name": "a", "version": "1"}))), 1);
+    assert_eq!(registry.call("GET /schemas/ids/1/schema?format=pretty"), r#""int""#);
+    let config = json!({"normalize": "true", "validateRules": true, "compatibilityPolicy": "STRICT"});
+    assert_eq!(registry.send("PUT /config", config), json!({"normalize": true}));
+    assert_eq!(registry.send("PUT /config", json!({"compatibilityPolicy": "LENIENT"})), 422);
+}
+
+#[test]
+fn search_finds_latest_version_with_own_and_configured_metadata() {
+    let mut registry = Fixture::default();
+    let major = |number: &str| json!({"metadata": {"properties": {"major": number}}});
+    registry.send("PUT /config", json!({"defaultMetadata": {"properties": {"major": "1", "team": "none"}}}));
+    registry.send("PUT /config/a", json!({"overrideMetadata": {"properties": {"team": "billing"}}}));
+    assert_eq!(registry.register("a", major("2")), 42201);
+    for (body, id) in [(avro("int"), 1), (avro("long"), 2), (major("2"), 3), (major("2"), 3)] {
+        assert_eq!(registry.register("a", body), id);
+    }
+
+    assert_eq!(registry.call("GET /subjects/a/metadata?key=major&value=1&key=team&value=billing")["id"], 2);
+    registry.call("DELETE /subjects/a/versions/3");
+    assert_eq!(registry.call("GET /subjects/a/metadata?key=major&value=2"), 40403);
+    assert_eq!(registry.call("GET /subjects/a/metadata?key=major&value=2&deleted=true")["schema"], r#""long""#);
+    assert_eq!(registry.call("GET /subjects/a/versions?deleted=true&deletedAsNegative=true"), json!([1, 2, -3]));
+}
