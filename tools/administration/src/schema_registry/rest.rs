@@ -31,6 +31,9 @@ pub enum RegistryError {
     /// The registry cannot be used at present, so a call about another schema would fail too.
     #[error("{0}")]
     Unavailable(String),
+    /// The registry cannot use what it has stored. A call about another schema may succeed.
+    #[error("{0}")]
+    Storage(String),
     /// The subject, the version or the id does not exist.
     #[error("the schema registry has no {0}")]
     NotFound(String),
@@ -165,6 +168,7 @@ fn refusal(url: &str, status: u16, body: &[u8], what: &str) -> RegistryError {
         // 40404 and 40406 are for a subject and a version that are soft-deleted.
         (404, 40_401..=40_404 | 40_406) => RegistryError::NotFound(what.to_owned()),
         (404, _) | (_, 0) => unavailable(format!("responds with HTTP {status}: check its URL")),
+        (500, 50_001) => RegistryError::Storage(format!("the schema registry at {url} has failed: {message}")),
         (429 | 500.., _) => unavailable(format!("has failed: {message}")),
         _ => RegistryError::Invalid(format!("the schema registry refuses the {what}: {message}")),
     }
@@ -256,7 +260,7 @@ impl RegistryClient {
                 }
             };
             match result {
-                Err(error @ RegistryError::Unavailable(_)) => failure = Some(error),
+                Err(error @ (RegistryError::Unavailable(_) | RegistryError::Storage(_))) => failure = Some(error),
                 result => return result,
             }
         }
@@ -484,6 +488,7 @@ mod tests {
     fn subject_is_missing_only_if_registry_says_so() {
         let of = |body: &str| refusal("http://h", 404, body.as_bytes(), "subject 'a'");
         assert!(matches!(of(r#"{"error_code":40401,"message":""}"#), RegistryError::NotFound(_)));
+        assert!(matches!(refusal("http://h", 500, br#"{"error_code":50001,"message":""}"#, ""), RegistryError::Storage(_)));
         for body in ["<html>", r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#] {
             assert!(matches!(of(body), RegistryError::Unavailable(_)), "{body}");
         }

@@ -8,7 +8,7 @@ use crate::{
     session::Session,
 };
 use administration::schema_registry::{
-    RegistryClient, RegistryLocation, SchemaFiles, SchemaProposal, SubjectVersion, VersionDiff, format_of, if_found,
+    RegistryClient, RegistryError, RegistryLocation, SchemaFiles, SchemaProposal, SubjectVersion, VersionDiff, format_of,
 };
 use collections::SortedMap;
 use runtime::task::block_on_real;
@@ -121,7 +121,7 @@ impl SchemaArgs {
 impl Command {
     fn run(self, registry: &RegistryClient, format: OutputFormat) -> Result<(), CliError> {
         match self {
-            Self::List { subject: None } => list(&latest_versions(registry)?, format),
+            Self::List { subject: None } => list_subjects(registry, format),
             Self::List { subject: Some(subject) } => {
                 let mut versions = Vec::new();
                 for number in registry.versions(&subject)? {
@@ -178,7 +178,8 @@ fn read(path: &Path) -> Result<Option<String>, String> {
     properties::read_text(path).map(Some).map_err(|error| error.message)
 }
 
-fn latest_versions(registry: &RegistryClient) -> Result<Vec<SubjectVersion>, CliError> {
+/// A subject that cannot be read is reported after the others.
+fn list_subjects(registry: &RegistryClient, format: OutputFormat) -> Result<(), CliError> {
     let subjects = registry.subjects()?;
     // This call only saves requests: a registry may lack it, or cut its list short.
     let listed = registry.latest_versions().unwrap_or_default();
@@ -186,14 +187,18 @@ fn latest_versions(registry: &RegistryClient) -> Result<Vec<SubjectVersion>, Cli
         listed.into_iter().map(|version| (version.subject.clone(), version)).collect();
 
     let mut versions = Vec::new();
+    let mut failures = Vec::new();
     for subject in subjects {
-        if let Some(version) = listed.remove(&subject) {
-            versions.push(version);
-        } else if let Some(version) = if_found(registry.version(&subject, None))? {
-            versions.push(version);
+        match listed.remove(&subject).map_or_else(|| registry.version(&subject, None), Ok) {
+            Ok(version) => versions.push(version),
+            Err(RegistryError::NotFound(_)) => {}
+            Err(RegistryError::Storage(why) | RegistryError::Invalid(why)) => failures.push(CliError::new(why)),
+            Err(RegistryError::Unavailable(why)) => return Err(CliError::new(why)),
         }
     }
-    Ok(versions)
+
+    list(&versions, format)?;
+    output::report_failures(failures)
 }
 
 fn list(versions: &[SubjectVersion], format: OutputFormat) -> Result<(), CliError> {
