@@ -31,5 +31,5 @@ pub async fn serve(scenario: &Scenario, sockets: &Arc<Sockets>, stop: Shutdown) 
 fn register_input(scenario: &Scenario, url: &str) -> Result<Vec<i32>, String> {
     let schemas = record_schemas::input_schemas(scenario)?;
     let registry = RegistryClient::new(url, &[])?;
-    schemas.iter().map(|(subject, schema)| Ok(registry.register(subject, schema, &[])?)).collect()
+    schemas.iter().map(|(subject, schema)| Ok(registry.register(subject, schema)?)).collect()
 }

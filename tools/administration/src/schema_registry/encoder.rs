@@ -68,12 +68,12 @@ impl SchemaChoice {
         match self {
             Self::File(schema) if schema.format() == Format::Protobuf => {
                 // Readers look up a message's position in the registry's text, which may be normalized.
-                let id = registry.register(subject, schema, &[])?;
+                let id = registry.register(subject, schema)?;
                 let (stored, _) = registry.resolve(&registry.by_id(id)?)?;
                 Ok(SchemaEncoder { id, schema: select(stored, schema.name())? })
             }
             Self::File(schema) => {
-                Ok(SchemaEncoder { id: registry.register(subject, schema, &[])?, schema: schema.clone() })
+                Ok(SchemaEncoder { id: registry.register(subject, schema)?, schema: schema.clone() })
             }
             Self::Registered(name) => {
                 let (name, message) = split_message(name);

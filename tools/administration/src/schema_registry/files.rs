@@ -143,7 +143,7 @@ impl Loader<'_> {
             let advice = "write --import-path DIR or --reference NAME=SUBJECT";
             format!("{path}: {error} (found no file for {}: {advice})", missing.join(", "))
         })?;
-        Ok(ProposedSchema { subject: subject.to_owned(), schema, references, imports, texts })
+        Ok(ProposedSchema { subject: subject.to_owned(), schema, text: file.text.clone(), references, imports, texts })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Checks and registers a schema together with the files that it imports.
 //!
 //! A check changes nothing. A registry can judge only a schema whose imports it has, so one with a new or changed
-//! import is compared here, at the subject's compatibility level.
+//! import is compared here, at the subject's compatibility level. An Avro schema is sent with its imports inlined instead.
 
-use super::{RegistryClient, RegistryError, SchemaReference, if_found};
+use super::{RegistryClient, RegistryError, SchemaReference, if_found, rest::SchemaRequest};
 use schemas::{Format, Reference, Schema};
 use std::fmt;
 
@@ -16,6 +16,8 @@ pub struct SchemaProposal {
 pub(super) struct ProposedSchema {
     pub(super) subject: String,
     pub(super) schema: Schema,
+    /// As the user wrote it. Another registry may take gregor's canonical text for a different schema.
+    pub(super) text: String,
     /// The imports that the user has chosen from the registry.
     pub(super) references: Vec<SchemaReference>,
     pub(super) imports: Vec<FileImport>,
@@ -47,9 +49,11 @@ impl fmt::Display for SchemaVerdict {
         let subject = &self.subject;
         match self.version {
             Some(version) => write!(f, "the schema is already version {version} of {subject}"),
+            None if !self.incompatibilities.is_empty() => {
+                write!(f, "the schema is incompatible with {subject}: {}", self.incompatibilities.join("; "))
+            }
             None if self.is_new_subject => write!(f, "the schema would be the first of {subject}"),
-            None if self.incompatibilities.is_empty() => write!(f, "the schema is compatible with {subject}"),
-            None => write!(f, "the schema is incompatible with {subject}: {}", self.incompatibilities.join("; ")),
+            None => write!(f, "the schema is compatible with {subject}"),
         }
     }
 }
@@ -89,7 +93,7 @@ impl SchemaProposal {
     ) -> Result<Self, RegistryError> {
         let texts = registry.referenced_texts(&references)?;
         let schema = Schema::parse(format, text, &texts)?;
-        let proposed = ProposedSchema { subject: subject.to_owned(), schema, references, imports: Vec::new(), texts };
+        let proposed = ProposedSchema { subject: subject.to_owned(), schema, text: text.to_owned(), references, imports: Vec::new(), texts };
         Ok(Self { schemas: vec![proposed] })
     }
 
@@ -118,15 +122,15 @@ impl SchemaProposal {
 
         let mut registrations = Vec::new();
         for (index, proposed) in self.schemas.iter().enumerate() {
-            let ProposedSchema { subject, schema, .. } = proposed;
+            let subject = &proposed.subject;
             let references = proposed.all_references(&verdicts).expect("the imports were registered first");
             let is_new = verdicts[index].version.is_none();
             if is_new {
-                registry.register(subject, schema, &references)?;
+                registry.register_text(subject, proposed.request(&references))?;
             }
 
             // Older registries respond to a registration with only the id.
-            let stored = registry.look_up(subject, schema, &references)?;
+            let stored = registry.look_up(subject, proposed.request(&references))?;
             verdicts[index].version = Some(stored.version);
             registrations.push(SchemaRegistration {
                 subject: subject.clone(),
@@ -140,6 +144,10 @@ impl SchemaProposal {
 }
 
 impl ProposedSchema {
+    fn request<'a>(&'a self, references: &'a [SchemaReference]) -> SchemaRequest<'a> {
+        SchemaRequest { format: self.schema.format(), text: &self.text, references }
+    }
+
     /// Returns `None` if an import is not registered yet.
     fn all_references(&self, earlier: &[SchemaVerdict]) -> Option<Vec<SchemaReference>> {
         let mut references = self.references.clone();
@@ -152,26 +160,33 @@ impl ProposedSchema {
     }
 
     fn check(&self, registry: &RegistryClient, earlier: &[SchemaVerdict]) -> Result<SchemaVerdict, RegistryError> {
-        let Self { subject, schema, .. } = self;
+        let subject = &self.subject;
         let versions = if_found(registry.versions(subject))?.unwrap_or_default();
-        let mut verdict = SchemaVerdict {
-            subject: subject.clone(),
-            is_new_subject: versions.is_empty(),
-            version: None,
-            incompatibilities: Vec::new(),
-        };
-        if verdict.is_new_subject {
-            return Ok(verdict);
+        let references = self.all_references(earlier);
+        let mut version = None;
+        if !versions.is_empty()
+            && let Some(references) = &references
+        {
+            version = if_found(registry.look_up(subject, self.request(references)))?.map(|stored| stored.version);
         }
 
-        match self.all_references(earlier) {
-            Some(references) => match if_found(registry.look_up(subject, schema, &references))? {
-                Some(stored) => verdict.version = Some(stored.version),
-                None => verdict.incompatibilities = registry.incompatibilities(subject, schema, &references)?,
-            },
-            None => verdict.incompatibilities = self.compare(registry, &versions)?,
-        }
-        Ok(verdict)
+        // A new subject can refuse a schema too, as invalid.
+        let reasons = match &references {
+            Some(_) if version.is_some() => Ok(Vec::new()),
+            Some(references) => registry.incompatibilities(subject, self.request(references)),
+            None if self.schema.format() == Format::Avro => {
+                let inlined = Schema::parse_inlined_avro(&self.text, &self.texts)?;
+                registry.incompatibilities(subject, SchemaRequest::without_references(&inlined))
+            }
+            None if versions.is_empty() => Ok(Vec::new()),
+            None => self.compare(registry, &versions),
+        };
+        let incompatibilities = match reasons {
+            // Older registries check nothing for a new subject.
+            Err(RegistryError::NotFound(_)) if versions.is_empty() => Vec::new(),
+            reasons => reasons?,
+        };
+        Ok(SchemaVerdict { subject: subject.clone(), is_new_subject: versions.is_empty(), version, incompatibilities })
     }
 
     /// Returns the reasons against the latest of the versions with which the schema is incompatible.

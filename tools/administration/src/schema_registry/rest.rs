@@ -131,8 +131,20 @@ fn versions_path(subject: &str) -> String {
     format!("{}/versions", subject_path(subject))
 }
 
-fn schema_body(schema: &Schema, references: &[SchemaReference]) -> Value {
-    json!({ "schemaType": schema.format(), "schema": schema.canonical(), "references": references })
+/// A schema as a request has it.
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct SchemaRequest<'a> {
+    #[serde(rename = "schemaType")]
+    pub(super) format: Format,
+    #[serde(rename = "schema")]
+    pub(super) text: &'a str,
+    pub(super) references: &'a [SchemaReference],
+}
+
+impl<'a> SchemaRequest<'a> {
+    pub(super) fn without_references(schema: &'a Schema) -> Self {
+        Self { format: schema.format(), text: schema.canonical(), references: &[] }
+    }
 }
 
 /// Turns the error for something that does not exist into `None`.
@@ -342,17 +354,20 @@ impl RegistryClient {
     }
 
     /// Adds a schema to a subject, unless it is there already, and returns its id.
-    pub fn register(
+    pub fn register(&self, subject: &str, schema: &Schema) -> Result<i32, RegistryError> {
+        self.register_text(subject, SchemaRequest::without_references(schema))
+    }
+
+    pub(super) fn register_text(
         &self,
         subject: &str,
-        schema: &Schema,
-        references: &[SchemaReference],
+        schema: SchemaRequest<'_>,
     ) -> Result<i32, RegistryError> {
         #[derive(Deserialize)]
         struct Registered {
             id: i32,
         }
-        let registered: Registered = self.post(&versions_path(subject), &schema_body(schema, references), subject)?;
+        let registered: Registered = self.post(&versions_path(subject), &json!(schema), subject)?;
         Ok(registered.id)
     }
 
@@ -360,18 +375,16 @@ impl RegistryClient {
     pub(super) fn look_up(
         &self,
         subject: &str,
-        schema: &Schema,
-        references: &[SchemaReference],
+        schema: SchemaRequest<'_>,
     ) -> Result<SubjectVersion, RegistryError> {
-        self.post(&subject_path(subject), &schema_body(schema, references), subject)
+        self.post(&subject_path(subject), &json!(schema), subject)
     }
 
     /// Returns why the registry would refuse a schema as the next version of a subject: nothing if it is compatible.
     pub(super) fn incompatibilities(
         &self,
         subject: &str,
-        schema: &Schema,
-        references: &[SchemaReference],
+        schema: SchemaRequest<'_>,
     ) -> Result<Vec<String>, RegistryError> {
         #[derive(Deserialize)]
         struct Verdict {
@@ -380,7 +393,7 @@ impl RegistryClient {
             messages: Vec<String>,
         }
         let path = format!("/compatibility{}?verbose=true", versions_path(subject));
-        let verdict: Verdict = self.post(&path, &schema_body(schema, references), subject)?;
+        let verdict: Verdict = self.post(&path, &json!(schema), subject)?;
 
         if verdict.is_compatible {
             return Ok(Vec::new());
@@ -398,6 +411,10 @@ impl RegistryClient {
     /// There is no such version, or another schema refers to it.
     pub fn delete(&self, subject: &str, version: Option<i32>, is_permanent: bool) -> Result<String, RegistryError> {
         let (path, what) = match version {
+            // A registry takes -1 for the latest, which can be another version in each of the two requests.
+            Some(number @ ..=0) => {
+                return Err(RegistryError::Invalid(format!("invalid version {number}: write a number from 1")));
+            }
             Some(number) => {
                 (format!("{}/{number}", versions_path(subject)), format!("version {number} of '{subject}'"))
             }
