@@ -24,6 +24,14 @@ pub fn imports(format: Format, text: &str) -> Result<Vec<String>, Error> {
     Ok(found.names)
 }
 
+/// Returns the full name of the outermost type of an Avro text, whose imports may be unknown.
+pub fn avro_name(text: &str) -> Option<String> {
+    let document = avro::parse_document(text).ok()?;
+    let name = document["name"].as_str()?;
+    let (namespace, name) = name.rsplit_once('.').unwrap_or((document["namespace"].as_str().unwrap_or_default(), name));
+    Some(qualified(namespace, name))
+}
+
 #[derive(Default)]
 struct Imports {
     names: Vec<String>,

@@ -28,7 +28,7 @@ use crate::budget::Budget;
 pub use crate::comparison::Incompatibility;
 pub use crate::error::Error;
 use crate::error::{Failure, Result, fail};
-pub use crate::imports::imports;
+pub use crate::imports::{avro_name, imports};
 pub use crate::wire::schema_id;
 
 /// The longest text of one schema, in bytes.

@@ -1,7 +1,8 @@
 //! Finds the files that a schema imports, directly or not.
 //!
 //! The subject of an imported file is the name by which it is imported, as with Confluent's
-//! `DefaultReferenceSubjectNameStrategy`. An import without a file is an error only if the schema needs it.
+//! `DefaultReferenceSubjectNameStrategy`. A Protobuf import must have a file. An Avro name or a `$ref` may instead be
+//! defined within another one.
 
 use super::{
     RegistryClient, SchemaProposal, SchemaReference,
@@ -19,12 +20,15 @@ pub struct SchemaFiles<'a> {
     pub root: &'a Path,
     /// The directories to search for imports, besides those of the importing file and of the root.
     pub import_paths: &'a [PathBuf],
+    /// The files that may define an Avro type, whatever they are called.
+    pub avro_files: &'a [PathBuf],
     /// The imports that come from the registry instead of a file.
     pub references: &'a [SchemaReference],
     /// Returns the text of a file, or `None` if there is no such file.
     pub read: fn(&Path) -> Result<Option<String>, String>,
 }
 
+#[derive(Clone)]
 struct SourceFile {
     path: PathBuf,
     text: String,
@@ -37,14 +41,27 @@ impl SchemaFiles<'_> {
     /// A file is missing or invalid, files import each other, or two different files would share a subject.
     pub fn load(&self, registry: &RegistryClient, subject: &str) -> Result<SchemaProposal, String> {
         let text = (self.read)(self.root)?.ok_or_else(|| format!("there is no file {}", self.root.display()))?;
-        let mut loader = Loader { files: self, registry, started: SortedMap::new(), schemas: Vec::new() };
+        let avro_types = self.avro_types()?;
+        let mut loader = Loader { files: self, registry, avro_types, started: SortedMap::new(), schemas: Vec::new() };
         loader.load(subject, &SourceFile { path: self.root.to_owned(), text })?;
         Ok(SchemaProposal { schemas: loader.schemas })
     }
 
+    fn avro_types(&self) -> Result<SortedMap<String, Vec<SourceFile>>, String> {
+        let mut types: SortedMap<String, Vec<SourceFile>> = SortedMap::new();
+        for path in self.avro_files {
+            if let Some(text) = (self.read)(path)?
+                && let Some(name) = schemas::avro_name(&text)
+            {
+                types.entry(name).or_default().push(SourceFile { path: path.clone(), text });
+            }
+        }
+        Ok(types)
+    }
+
     fn find(&self, name: &str, importer: &Path) -> Result<Option<SourceFile>, String> {
         let mut folders: Vec<&Path> = Vec::new();
-        // A `$ref` is relative to its file, and the other names are relative to the top of a source tree.
+        // A `$ref` is relative to its file, and a Protobuf import is relative to the top of a source tree.
         if self.format == Format::Json {
             folders.extend(importer.parent());
         }
@@ -66,28 +83,42 @@ impl SchemaFiles<'_> {
 
 /// Returns what the file of an import may be called, the most specific name first.
 fn file_names(format: Format, name: &str) -> Vec<String> {
-    match format {
-        Format::Avro => {
-            let short = name.rsplit('.').next().unwrap_or(name);
-            let stems = [name.to_owned(), name.replace('.', "/"), short.to_owned(), short.to_lowercase()];
-            stems.iter().map(|stem| format!("{stem}.avsc")).collect()
-        }
-        Format::Json if name.contains("://") || name.starts_with('/') => {
-            vec![name.rsplit('/').next().unwrap_or(name).to_owned()]
-        }
-        Format::Json | Format::Protobuf => vec![name.to_owned()],
+    if format != Format::Json {
+        return vec![name.to_owned()];
     }
+
+    // A URL may have any number of leading directories that the files lack, and may omit the extension.
+    let mut paths = vec![name];
+    if name.contains("://") || name.starts_with('/') {
+        paths = name.match_indices('/').map(|(at, _)| name[at..].trim_start_matches('/')).collect();
+    }
+    paths.into_iter().flat_map(|path| [path.to_owned(), format!("{path}.json")]).collect()
 }
 
 struct Loader<'a> {
     files: &'a SchemaFiles<'a>,
     registry: &'a RegistryClient,
+    /// The files that define each full name.
+    avro_types: SortedMap<String, Vec<SourceFile>>,
     /// The text of each subject, also of those whose imports are still being loaded.
     started: SortedMap<String, String>,
     schemas: Vec<ProposedSchema>,
 }
 
 impl Loader<'_> {
+    fn find(&self, name: &str, importer: &Path) -> Result<Option<SourceFile>, String> {
+        if self.files.format != Format::Avro {
+            return self.files.find(name, importer);
+        }
+
+        let Some((first, rest)) = self.avro_types.get(name).and_then(|files| files.split_first()) else { return Ok(None) };
+        if let Some(other) = rest.iter().find(|other| other.text != first.text) {
+            let both = format!("{} and {}", first.path.display(), other.path.display());
+            return Err(format!("{both} both define {name}: register one, and write --reference {name}=SUBJECT"));
+        }
+        Ok(Some(first.clone()))
+    }
+
     /// Adds a file after its imports, unless it is there already. Returns its index in `schemas`.
     fn load(&mut self, subject: &str, file: &SourceFile) -> Result<usize, String> {
         let path = file.path.display();
@@ -121,7 +152,7 @@ impl Loader<'_> {
         let mut missing = Vec::new();
         for name in names {
             // A `$ref` may name its own document.
-            let found = self.files.find(&name, &file.path)?.filter(|imported| imported.text != file.text);
+            let found = self.find(&name, &file.path)?.filter(|imported| imported.text != file.text);
             let Some(imported) = found else {
                 missing.push(name);
                 continue;
@@ -136,12 +167,12 @@ impl Loader<'_> {
             imports.push(FileImport { name, index });
         }
 
+        let advice = format!("found no file for {}: write --import-path DIR or --reference NAME=SUBJECT", missing.join(", "));
+        if self.files.format == Format::Protobuf && !missing.is_empty() {
+            return Err(format!("{path}: {advice}"));
+        }
         let schema = Schema::parse(self.files.format, &file.text, &texts).map_err(|error| {
-            if missing.is_empty() {
-                return format!("{path}: {error}");
-            }
-            let advice = "write --import-path DIR or --reference NAME=SUBJECT";
-            format!("{path}: {error} (found no file for {}: {advice})", missing.join(", "))
+            if missing.is_empty() { format!("{path}: {error}") } else { format!("{path}: {error} ({advice})") }
         })?;
         Ok(ProposedSchema { subject: subject.to_owned(), schema, text: file.text.clone(), references, imports, texts })
     }
@@ -151,12 +182,16 @@ impl Loader<'_> {
 mod tests {
     use super::*;
 
-    const FILES: [(&str, &str); 8] = [
+    const FILES: [(&str, &str); 12] = [
         ("a.proto", "import 'b.proto'; import 'c.proto';"),
         ("b.proto", "import 'c.proto';"),
         ("lib/c.proto", "message C {}"),
         ("ids.avsc", r#"{"type": "array", "items": "shop.Id"}"#),
-        ("id.avsc", r#"{"type": "fixed", "name": "shop.Id", "size": 4}"#),
+        ("identifier.avsc", r#"{"type": "fixed", "name": "shop.Id", "size": 4}"#),
+        ("shop.Id.avsc", r#"{"type": "fixed", "name": "other.Id", "size": 4}"#),
+        ("d.proto", "import 'lost.proto';"),
+        ("url.json", r#"{"$ref": "https://example.com/v1/common/price"}"#),
+        ("lib/common/price.json", "{}"),
         ("x.json", r#"{"items": {"$ref": "y.json"}}"#),
         ("y.json", r#"{"items": {"$ref": "x.json"}}"#),
         ("z.json", r#"{"$ref": "lost.json"}"#),
@@ -169,7 +204,8 @@ mod tests {
     fn subjects(format: Format, root: &str) -> Result<Vec<String>, String> {
         let registry = RegistryClient::new("http://127.0.0.1:1", &[])?;
         let import_paths = [PathBuf::from("lib")];
-        let files = SchemaFiles { format, root: Path::new(root), import_paths: &import_paths, references: &[], read };
+        let avro_files = FILES.map(|(name, _)| PathBuf::from(name));
+        let files = SchemaFiles { format, root: Path::new(root), import_paths: &import_paths, avro_files: &avro_files, references: &[], read };
         let proposal = files.load(&registry, "root")?;
         Ok(proposal.schemas.into_iter().map(|schema| schema.subject).collect())
     }
@@ -178,11 +214,13 @@ mod tests {
     fn loader_lists_each_file_once_after_its_imports() {
         assert_eq!(subjects(Format::Protobuf, "a.proto").unwrap(), ["c.proto", "b.proto", "root"]);
         assert_eq!(subjects(Format::Avro, "ids.avsc").unwrap(), ["shop.Id", "root"]);
+        assert_eq!(subjects(Format::Json, "url.json").unwrap(), ["https://example.com/v1/common/price", "root"]);
     }
 
     #[test]
     fn loader_refuses_cycle_and_missing_file() {
         assert!(subjects(Format::Json, "x.json").unwrap_err().contains("leads back to it"));
         assert!(subjects(Format::Json, "z.json").unwrap_err().contains("found no file for lost.json"));
+        assert!(subjects(Format::Protobuf, "d.proto").unwrap_err().contains("found no file for lost.proto"));
     }
 }

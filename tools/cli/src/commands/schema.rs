@@ -165,17 +165,53 @@ impl FileArgs {
             references.push(registry.reference(text)?);
         }
 
+        let avro_files = if is_avro(&self.file) { self.avro_files()? } else { Vec::new() };
         let files =
-            SchemaFiles { format, root: &self.file, import_paths: &self.import_paths, references: &references, read };
+            SchemaFiles { format, root: &self.file, import_paths: &self.import_paths, avro_files: &avro_files, references: &references, read };
         files.load(registry, &self.subject).map_err(CliError::new)
     }
+
+    /// Returns the Avro files beside the named one, and at any depth in the import paths.
+    fn avro_files(&self) -> Result<Vec<PathBuf>, CliError> {
+        let own_folder = self.file.parent().filter(|folder| folder.is_dir()).unwrap_or(Path::new("."));
+        let mut paths = entries(own_folder)?;
+        let mut folders = self.import_paths.clone();
+        while let Some(folder) = folders.pop() {
+            for path in entries(&folder)? {
+                if path.is_dir() && !path.is_symlink() {
+                    folders.push(path);
+                } else {
+                    paths.push(path);
+                }
+            }
+        }
+
+        paths.retain(|path| is_avro(path));
+        paths.sort();
+        Ok(paths)
+    }
+}
+
+fn is_avro(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "avsc")
+}
+
+fn entries(folder: &Path) -> Result<Vec<PathBuf>, CliError> {
+    let failed = |error: std::io::Error| CliError::new(format!("cannot list {}: {error}", folder.display()));
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(folder).map_err(failed)? {
+        paths.push(entry.map_err(failed)?.path());
+    }
+    Ok(paths)
 }
 
 fn read(path: &Path) -> Result<Option<String>, String> {
     if !path.is_file() {
         return Ok(None);
     }
-    properties::read_text(path).map(Some).map_err(|error| error.message)
+    let text = properties::read_text(path).map_err(|error| error.message)?;
+    // Editors on Windows write a byte order mark.
+    Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
 }
 
 /// A subject that cannot be read is reported after the others.
