@@ -277,6 +277,7 @@ def test_console_registers_compares_and_deletes_schemas(start, visit):
 
     console.section("Messages")
     console.search(topic="events")
+    expect(console.records).to_contain_text("1970-01-01 00:00:00.001")
     console.records.locator("summary").click()
     expect(console.records.locator("pre:visible")).to_contain_text("1970-01-01 00:00:00.001")
     console.audit("schema-times")

@@ -224,7 +224,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     let mut is_first = true;
     loop {
         let next = scan.next().await;
-        let summarize = |record: &_| record::summary(&scan.decoder.decode(record), query, scan.is_transactional).0;
+        let summarize = |record: &_| record::summary(record, &mut scan.decoder, query, scan.is_transactional).0;
         if let Some((cursor, batch)) = next.as_ref().filter(|(_, batch)| !batch.is_empty())
             && ranking.offer(*cursor, scan.round, batch, summarize)
         {

@@ -31,16 +31,19 @@ const TEXT_BYTES_MAX: usize = 2 << 20;
 const HEX_BYTES_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 100;
 
-/// Returns the record's line, which opens to its details.
-pub(super) fn summary(decoded: &DecodedRecord<'_>, query: &SearchQuery, is_transactional: bool) -> Markup {
-    let record = decoded.stored;
+/// Returns the record's line, which opens to its details. A search shows the text that it has matched, so its times are
+/// numbers.
+pub(super) fn summary(record: &ConsumerRecord, decoder: &mut RecordDecoder, query: &SearchQuery, is_transactional: bool) -> Markup {
+    let decoded = decoder.decode(record);
     let partition = record.partition.to_string();
     let offset = record.offset.to_string();
     let address = url("/record", &[("topic", &record.topic), ("partition", &partition), ("offset", &offset)]);
-    let part = |part| {
+    let mut part = |part: RecordPart| {
+        let with_times = if query.filter.is_none() { decoder.with_times(&decoded, part) } else { None };
+        let shown = with_times.map(Bytes::from).or_else(|| decoded.shown(part));
         html! {
             @if let Decoding::Failed(_) = decoded.part(part).1 { (badge(Tone::Warning, "Not decoded")) " " }
-            (excerpt(decoded.shown(part).as_ref(), query.filter.as_ref()))
+            (excerpt(shown.as_ref(), query.filter.as_ref()))
         }
     };
     html! {
