@@ -198,9 +198,10 @@ impl Record {
                 (of_version(subject, number), Some(merged(head, json!(**definition))))
             }
             Self::VersionTombstone(subject, number) => (of_version(subject, number), None),
-            Self::Config(scope, config) => {
-                (of_scope("CONFIG", scope), config.as_ref().map(|config| merged(json!({"subject": scope}), json!(config))))
-            }
+            Self::Config(scope, config) => (
+                of_scope("CONFIG", scope),
+                config.as_ref().map(|config| merged(json!({"subject": scope}), json!(config))),
+            ),
             Self::Mode(scope, mode) => (of_scope("MODE", scope), mode.map(|it| json!({"subject": scope, "mode": it}))),
             Self::UsedId(id, used) => (json!({"keytype": "NOOP", "magic": 0, "usedId": id}), Some(json!(used))),
         };

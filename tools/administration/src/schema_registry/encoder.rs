@@ -72,9 +72,7 @@ impl SchemaChoice {
                 let (stored, _) = registry.resolve(&registry.by_id(id)?)?;
                 Ok(SchemaEncoder { id, schema: select(stored, schema.name())? })
             }
-            Self::File(schema) => {
-                Ok(SchemaEncoder { id: registry.register(subject, schema)?, schema: schema.clone() })
-            }
+            Self::File(schema) => Ok(SchemaEncoder { id: registry.register(subject, schema)?, schema: schema.clone() }),
             Self::Registered(name) => {
                 let (name, message) = split_message(name);
                 let found = name.parse().map_or_else(|_| registry.version(name, None), |id| registry.by_id(id))?;

@@ -111,7 +111,9 @@ impl Loader<'_> {
             return self.files.find(name, importer);
         }
 
-        let Some((first, rest)) = self.avro_types.get(name).and_then(|files| files.split_first()) else { return Ok(None) };
+        let Some((first, rest)) = self.avro_types.get(name).and_then(|files| files.split_first()) else {
+            return Ok(None);
+        };
         if let Some(other) = rest.iter().find(|other| other.text != first.text) {
             let both = format!("{} and {}", first.path.display(), other.path.display());
             return Err(format!("{both} both define {name}: register one, and write --reference {name}=SUBJECT"));
@@ -167,7 +169,8 @@ impl Loader<'_> {
             imports.push(FileImport { name, index });
         }
 
-        let advice = format!("found no file for {}: write --import-path DIR or --reference NAME=SUBJECT", missing.join(", "));
+        let advice =
+            format!("found no file for {}: write --import-path DIR or --reference NAME=SUBJECT", missing.join(", "));
         if self.files.format == Format::Protobuf && !missing.is_empty() {
             return Err(format!("{path}: {advice}"));
         }
@@ -205,7 +208,14 @@ mod tests {
         let registry = RegistryClient::new("http://127.0.0.1:1", &[])?;
         let import_paths = [PathBuf::from("lib")];
         let avro_files = FILES.map(|(name, _)| PathBuf::from(name));
-        let files = SchemaFiles { format, root: Path::new(root), import_paths: &import_paths, avro_files: &avro_files, references: &[], read };
+        let files = SchemaFiles {
+            format,
+            root: Path::new(root),
+            import_paths: &import_paths,
+            avro_files: &avro_files,
+            references: &[],
+            read,
+        };
         let proposal = files.load(&registry, "root")?;
         Ok(proposal.schemas.into_iter().map(|schema| schema.subject).collect())
     }

@@ -93,7 +93,14 @@ impl SchemaProposal {
     ) -> Result<Self, RegistryError> {
         let texts = registry.referenced_texts(&references)?;
         let schema = Schema::parse(format, text, &texts)?;
-        let proposed = ProposedSchema { subject: subject.to_owned(), schema, text: text.to_owned(), references, imports: Vec::new(), texts };
+        let proposed = ProposedSchema {
+            subject: subject.to_owned(),
+            schema,
+            text: text.to_owned(),
+            references,
+            imports: Vec::new(),
+            texts,
+        };
         Ok(Self { schemas: vec![proposed] })
     }
 

@@ -358,11 +358,7 @@ impl RegistryClient {
         self.register_text(subject, SchemaRequest::without_references(schema))
     }
 
-    pub(super) fn register_text(
-        &self,
-        subject: &str,
-        schema: SchemaRequest<'_>,
-    ) -> Result<i32, RegistryError> {
+    pub(super) fn register_text(&self, subject: &str, schema: SchemaRequest<'_>) -> Result<i32, RegistryError> {
         #[derive(Deserialize)]
         struct Registered {
             id: i32,
@@ -372,11 +368,7 @@ impl RegistryClient {
     }
 
     /// Returns the version of a subject that has this schema.
-    pub(super) fn look_up(
-        &self,
-        subject: &str,
-        schema: SchemaRequest<'_>,
-    ) -> Result<SubjectVersion, RegistryError> {
+    pub(super) fn look_up(&self, subject: &str, schema: SchemaRequest<'_>) -> Result<SubjectVersion, RegistryError> {
         self.post(&subject_path(subject), &json!(schema), subject)
     }
 
@@ -505,7 +497,10 @@ mod tests {
     fn subject_is_missing_only_if_registry_says_so() {
         let of = |body: &str| refusal("http://h", 404, body.as_bytes(), "subject 'a'");
         assert!(matches!(of(r#"{"error_code":40401,"message":""}"#), RegistryError::NotFound(_)));
-        assert!(matches!(refusal("http://h", 500, br#"{"error_code":50001,"message":""}"#, ""), RegistryError::Storage(_)));
+        assert!(matches!(
+            refusal("http://h", 500, br#"{"error_code":50001,"message":""}"#, ""),
+            RegistryError::Storage(_)
+        ));
         for body in ["<html>", r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#] {
             assert!(matches!(of(body), RegistryError::Unavailable(_)), "{body}");
         }

@@ -8,7 +8,8 @@ use crate::{
     session::Session,
 };
 use administration::schema_registry::{
-    RegistryClient, RegistryError, RegistryLocation, SchemaFiles, SchemaProposal, SubjectVersion, VersionDiff, format_of,
+    RegistryClient, RegistryError, RegistryLocation, SchemaFiles, SchemaProposal, SubjectVersion, VersionDiff,
+    format_of,
 };
 use collections::SortedMap;
 use runtime::task::block_on_real;
@@ -166,8 +167,14 @@ impl FileArgs {
         }
 
         let avro_files = if is_avro(&self.file) { self.avro_files()? } else { Vec::new() };
-        let files =
-            SchemaFiles { format, root: &self.file, import_paths: &self.import_paths, avro_files: &avro_files, references: &references, read };
+        let files = SchemaFiles {
+            format,
+            root: &self.file,
+            import_paths: &self.import_paths,
+            avro_files: &avro_files,
+            references: &references,
+            read,
+        };
         files.load(registry, &self.subject).map_err(CliError::new)
     }
 

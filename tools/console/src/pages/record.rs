@@ -33,7 +33,12 @@ const HEADERS_MAX: usize = 100;
 
 /// Returns the record's line, which opens to its details. A search shows the text that it has matched, so its times are
 /// numbers.
-pub(super) fn summary(record: &ConsumerRecord, decoder: &mut RecordDecoder, query: &SearchQuery, is_transactional: bool) -> Markup {
+pub(super) fn summary(
+    record: &ConsumerRecord,
+    decoder: &mut RecordDecoder,
+    query: &SearchQuery,
+    is_transactional: bool,
+) -> Markup {
     let decoded = decoder.decode(record);
     let partition = record.partition.to_string();
     let offset = record.offset.to_string();

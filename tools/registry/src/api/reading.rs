@@ -51,7 +51,9 @@ impl<'a> Call<'a> {
             (Some("resolved"), Format::Avro) if !definition.references.is_empty() => {
                 described["schema"] = self.state.parse_inlined(definition)?.canonical().into();
             }
-            (Some("ignore_extensions"), Format::Protobuf) => return Err(ApiError::unsupported("format=ignore_extensions")),
+            (Some("ignore_extensions"), Format::Protobuf) => {
+                return Err(ApiError::unsupported("format=ignore_extensions"));
+            }
             // Confluent's registry ignores a format that the schema's type does not have.
             _ => {}
         }
@@ -105,7 +107,8 @@ impl<'a> Call<'a> {
 
     /// Replies with the latest version that has each `key` as a property, with the `value` in the same position.
     pub(super) fn find_by_metadata(&self, subject: &str) -> Outcome {
-        let wanted: Vec<(&str, &str)> = self.request.texts("key").into_iter().zip(self.request.texts("value")).collect();
+        let wanted: Vec<(&str, &str)> =
+            self.request.texts("key").into_iter().zip(self.request.texts("value")).collect();
         for version in self.existing(subject, self.request.flag("deleted")?)?.into_iter().rev() {
             if let Some(metadata) = &version.definition.metadata
                 && wanted.iter().all(|&(key, value)| metadata.property(key) == Some(value))
@@ -171,10 +174,16 @@ impl<'a> Call<'a> {
 
     pub(super) fn list_versions(&self, subject: &str) -> Outcome {
         let is_listed = self.deletion_filter()?;
-        let listed = self.existing(subject, is_listed(true))?.into_iter().filter(|it| is_listed(it.is_deleted));
         let negates = self.request.flag("deletedAsNegative")?;
-        let numbers = listed.map(|version| if negates && version.is_deleted { version.number.saturating_neg() } else { version.number });
-        self.request.page(numbers.map(Value::from).collect())
+        let mut numbers = Vec::new();
+        for version in self.existing(subject, negates || is_listed(true))? {
+            if negates && version.is_deleted {
+                numbers.push(json!(version.number.saturating_neg()));
+            } else if negates || is_listed(version.is_deleted) {
+                numbers.push(json!(version.number));
+            }
+        }
+        self.request.page(numbers)
     }
 
     pub(super) fn list_schemas(&self) -> Outcome {

@@ -90,7 +90,8 @@ impl<'a> Call<'a> {
     /// serializer knows no metadata, so a candidate without any matches all. Source: Confluent's `ParsedSchema.canLookup`.
     fn find_same(&self, subject: &str, mut versions: Vec<&'a Version>, candidate: &Candidate) -> Option<&'a Version> {
         if let Some(metadata) = &candidate.definition.metadata {
-            let completed = self.state.config(&Some(subject.to_owned())).complete_metadata(Some(metadata)).unwrap_or_default();
+            let completed =
+                self.state.config(&Some(subject.to_owned())).complete_metadata(Some(metadata)).unwrap_or_default();
             versions.retain(|version| {
                 let stored = version.definition.metadata.as_ref();
                 metadata.matches(stored) || completed.matches(stored)

@@ -11,15 +11,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// The parameters with which Confluent's registry would do or return something else than gregor's.
-const UNSUPPORTED_PARAMETERS: &[&str] = &[
-    "associationType",
-    "dryRun",
-    "findTags",
-    "lifecycle",
-    "recursive",
-    "resourceType",
-    "ruleType",
-];
+const UNSUPPORTED_PARAMETERS: &[&str] =
+    &["associationType", "dryRun", "findTags", "lifecycle", "recursive", "resourceType", "ruleType"];
 
 /// A request whose path and query are decoded.
 #[derive(Debug)]

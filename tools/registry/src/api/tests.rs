@@ -367,5 +367,5 @@ fn search_finds_latest_version_with_own_and_configured_metadata() {
     registry.call("DELETE /subjects/a/versions/3");
     assert_eq!(registry.call("GET /subjects/a/metadata?key=major&value=2"), 40403);
     assert_eq!(registry.call("GET /subjects/a/metadata?key=major&value=2&deleted=true")["schema"], r#""long""#);
-    assert_eq!(registry.call("GET /subjects/a/versions?deleted=true&deletedAsNegative=true"), json!([1, 2, -3]));
+    assert_eq!(registry.call("GET /subjects/a/versions?deletedAsNegative=true"), json!([1, 2, -3]));
 }

@@ -46,7 +46,9 @@ impl AvroSchema {
         match (&self.types[id].shape, value) {
             (Shape::Int, _) => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
             (Shape::Long, _) => value.is_i64(),
-            (Shape::Float | Shape::Double, Value::String(text)) => matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity"),
+            (Shape::Float | Shape::Double, Value::String(text)) => {
+                matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity")
+            }
             (Shape::Array(item), Value::Array(items)) => items.iter().all(|value| admits(*item, value)),
             (Shape::Map(item), Value::Object(entries)) => entries.values().all(|value| admits(*item, value)),
             (Shape::Union(branches), _) => branches.iter().any(|branch| admits(*branch, value)),
