@@ -1,23 +1,44 @@
-//! Record batches of format version 2, without compression, and the Produce requests that carry them.
+//! Record batches of format version 2, and the Produce requests that carry them.
 
 use crate::wire::{self, Decode, Encode};
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
-use std::{ops::Range, time::SystemTime};
+use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+use std::{io::Write, iter, ops::Range, time::SystemTime};
 
 /// The fields of a batch's header, by position.
 pub const BASE_OFFSET: Range<usize> = 0..8;
 const LENGTH: Range<usize> = 8..12;
 pub const LEADER_EPOCH: Range<usize> = 12..16;
 const CRC: Range<usize> = 17..21;
+const ATTRIBUTES: Range<usize> = 21..23;
 const LAST_OFFSET_DELTA: Range<usize> = 23..27;
+const PRODUCER_ID: Range<usize> = 43..51;
+const PRODUCER_EPOCH: Range<usize> = 51..53;
+const BASE_SEQUENCE: Range<usize> = 53..57;
 const HEADER_BYTES: usize = 61;
+/// The attributes of a batch that is compressed with lz4.
+const LZ4: i16 = 3;
 
 /// The `acks` that waits for all replicas in the ISR.
 pub const ACKS_ALL: i16 = -1;
 
-/// Encodes a batch of records without keys.
+/// What InitProducerId gives an idempotent producer.
+#[derive(Clone, Copy)]
+pub struct ProducerIdentity {
+    pub id: i64,
+    pub epoch: i16,
+}
+
+/// Encodes a batch of equal records.
 pub fn encode(records: usize, value_bytes: usize) -> Vec<u8> {
+    let value: Vec<u8> = (b'a'..=b'z').cycle().take(value_bytes).collect();
+    encode_values(&vec![value; records])
+}
+
+/// Encodes a batch without keys, compression or a producer id.
+pub fn encode_values(values: &[Vec<u8>]) -> Vec<u8> {
+    let records = values.len();
     let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
     let mut batch = Vec::new();
     batch.put_i64(0); // base_offset
@@ -33,22 +54,46 @@ pub fn encode(records: usize, value_bytes: usize) -> Vec<u8> {
     batch.put_i16(-1); // producer_epoch
     batch.put_i32(-1); // base_sequence
     batch.put_length(records);
-    for offset_delta in 0..records {
+    for (offset_delta, value) in values.iter().enumerate() {
         let mut record = vec![0]; // attributes
         put_varint(&mut record, 0); // timestamp_delta
         put_varint(&mut record, offset_delta as i64);
         put_varint(&mut record, -1); // key length
-        put_varint(&mut record, value_bytes as i64);
-        record.extend((b'a'..=b'z').cycle().take(value_bytes));
+        put_varint(&mut record, value.len() as i64);
+        record.extend(value);
         put_varint(&mut record, 0); // number of headers
         put_varint(&mut batch, record.len() as i64);
         batch.extend(record);
     }
+    seal(&mut batch);
+    batch
+}
+
+/// Returns the batch with its records compressed with lz4, in blocks of the size that Kafka's producer uses.
+pub fn compress(batch: &[u8]) -> Result<Vec<u8>> {
+    let (header, records) = batch.split_at(HEADER_BYTES);
+    let mut encoder = FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max64KB), header.to_vec());
+    encoder.write_all(records)?;
+    let mut compressed = encoder.finish()?;
+    compressed[ATTRIBUTES].copy_from_slice(&LZ4.to_be_bytes());
+    seal(&mut compressed);
+    Ok(compressed)
+}
+
+/// Makes the batch one of an idempotent producer.
+pub fn set_producer(batch: &mut [u8], producer: ProducerIdentity, base_sequence: i32) {
+    batch[PRODUCER_ID].copy_from_slice(&producer.id.to_be_bytes());
+    batch[PRODUCER_EPOCH].copy_from_slice(&producer.epoch.to_be_bytes());
+    batch[BASE_SEQUENCE].copy_from_slice(&base_sequence.to_be_bytes());
+    seal(batch);
+}
+
+/// Fills in the length and the CRC.
+fn seal(batch: &mut [u8]) {
     let length = (batch.len() - LENGTH.end) as i32;
-    let crc = checksum(&batch);
+    let crc = checksum(batch);
     batch[LENGTH].copy_from_slice(&length.to_be_bytes());
     batch[CRC].copy_from_slice(&crc);
-    batch
 }
 
 fn put_varint(buffer: &mut Vec<u8>, value: i64) {
@@ -78,15 +123,27 @@ pub fn offset_count(batch: &[u8]) -> i64 {
     i64::from((&batch[LAST_OFFSET_DELTA]).get_i32()) + 1
 }
 
-/// Returns the offset after the last whole batch. A fetch response may end with a part of another.
-pub fn next_offset(mut batches: &[u8]) -> Option<i64> {
-    let mut next = None;
-    while batches.len() >= HEADER_BYTES {
-        let size = LENGTH.end + (&batches[LENGTH]).get_u32() as usize;
-        let Some(batch) = batches.split_off(..size.max(HEADER_BYTES)) else { break };
-        next = Some((&batch[BASE_OFFSET]).get_i64() + offset_count(batch));
-    }
-    next
+/// Returns the offset of a batch's first record.
+pub fn base_offset(batch: &[u8]) -> i64 {
+    (&batch[BASE_OFFSET]).get_i64()
+}
+
+/// Returns the sequence number of a batch's first record, or -1 if its producer is not idempotent.
+pub fn base_sequence(batch: &[u8]) -> i32 {
+    (&batch[BASE_SEQUENCE]).get_i32()
+}
+
+/// Returns the whole batches. A fetch response may end with a part of another.
+pub fn split(mut batches: &[u8]) -> impl Iterator<Item = &[u8]> {
+    iter::from_fn(move || {
+        let size = LENGTH.end + batches.get(LENGTH)?.get_u32() as usize;
+        batches.split_off(..size.max(HEADER_BYTES))
+    })
+}
+
+/// Returns the offset after the last whole batch.
+pub fn next_offset(batches: &[u8]) -> Option<i64> {
+    split(batches).last().map(|batch| base_offset(batch) + offset_count(batch))
 }
 
 /// Returns a Produce request with the same batch for each of the partitions.
@@ -111,6 +168,15 @@ pub fn read_produce_response(mut response: &[u8], mut on_result: impl FnMut(i32,
         on_result(response.try_get_i32()?, response.try_get_i16()?);
         response.get_slice(24)?; // base_offset, log_append_time_ms, log_start_offset
     }
+    Ok(())
+}
+
+/// Fails unless the Produce response for one partition reports success.
+pub fn check_acknowledged(response: &[u8]) -> Result<()> {
+    let mut error = None;
+    read_produce_response(response, |_, code| error = Some(code))?;
+    let code = error.context("a Produce response has no partition")?;
+    ensure!(code == 0, "Produce returned error code {code}");
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 use crate::{
     admin::Admin,
     target::{SetupArgs, Target},
+    tls::TlsSetup,
     usage, waiting,
     wire::Connection,
 };
@@ -26,8 +27,6 @@ use tempfile::TempDir;
 /// The `node.id` of a node. The first is 1.
 pub type NodeId = i32;
 
-/// The longest wait. It must outlast the creation of 150,000 replicas on a slow disk.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(900);
 /// The interval between the lines that explain a long wait.
 const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -37,10 +36,13 @@ pub struct Cluster {
     // The nodes are dropped before their directory.
     nodes: Vec<Node>,
     directory: TempDir,
+    tls: Option<TlsSetup>,
+    wait_timeout: Duration,
 }
 
 struct Node {
     address: SocketAddr,
+    tls_address: SocketAddr,
     properties: PathBuf,
     log_directories: Vec<PathBuf>,
     log: PathBuf,
@@ -76,16 +78,31 @@ impl Cluster {
     /// Starts a new cluster and waits for its brokers. `purpose` names its logs, and `settings` are lines of
     /// properties.
     pub fn start(setup: &SetupArgs, target: &Target, size: usize, purpose: &str, settings: &str) -> Result<Self> {
+        Self::start_with(setup, target, size, purpose, settings, false)
+    }
+
+    /// Like [`Self::start`]. With `has_tls`, each broker has a second listener, `SSL`.
+    pub fn start_with(
+        setup: &SetupArgs,
+        target: &Target,
+        size: usize,
+        purpose: &str,
+        settings: &str,
+        has_tls: bool,
+    ) -> Result<Self> {
         let logs = setup.output.join("logs");
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
         let directory = TempDir::with_prefix_in("data-", fs::canonicalize(&setup.output)?)?;
-        let addresses = free_addresses(2 * size)?;
-        let (brokers, controllers) = addresses.split_at(size);
+        let tls = has_tls.then(|| TlsSetup::create(directory.path())).transpose()?;
+        let addresses = free_addresses(3 * size)?;
+        let (controllers, brokers) = addresses.split_at(size);
         let voters: Vec<String> = (1..).zip(controllers).map(|(id, address)| format!("{id}@{address}")).collect();
+
         let mut nodes = Vec::new();
-        for (id, (address, controller)) in (1..).zip(brokers.iter().zip(controllers)) {
+        for (id, (broker, controller)) in (1..).zip(brokers.chunks(2).zip(controllers)) {
             let node = Node {
-                address: *address,
+                address: broker[0],
+                tls_address: broker[1],
                 properties: directory.path().join(format!("node-{id}.properties")),
                 log_directories: (1..=target.log_directories)
                     .map(|nth| directory.path().join(format!("node-{id}-{nth}")))
@@ -94,17 +111,24 @@ impl Cluster {
                 process: Mutex::default(),
             };
             let log_directories: Vec<_> = node.log_directories.iter().map(|it| it.display().to_string()).collect();
+            let mut listeners = format!("PLAINTEXT://{}", node.address);
+            if has_tls {
+                listeners += &format!(",SSL://{}", node.tls_address);
+            }
             let properties = [
                 "process.roles=broker,controller".to_owned(),
                 format!("node.id={id}"),
-                format!("listeners=PLAINTEXT://{address},CONTROLLER://{controller}"),
-                format!("advertised.listeners=PLAINTEXT://{address}"),
+                format!("listeners={listeners},CONTROLLER://{controller}"),
+                format!("advertised.listeners={listeners}"),
                 "controller.listener.names=CONTROLLER".to_owned(),
                 format!("controller.quorum.voters={}", voters.join(",")),
                 format!("log.dirs={}", log_directories.join(",")),
                 format!("default.replication.factor={size}"),
                 format!("min.insync.replicas={}", size / 2 + 1),
                 "auto.create.topics.enable=false".to_owned(),
+                // Kafka has no default for the controller listener once another one has TLS.
+                "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT".to_owned(),
+                tls.as_ref().map(|tls| tls.properties.clone()).unwrap_or_default(),
                 settings.to_owned(),
                 setup.overrides.join("\n"),
             ];
@@ -116,7 +140,9 @@ impl Cluster {
             target.program.format(&node.properties)?;
             nodes.push(node);
         }
-        let cluster = Self { target: target.clone(), nodes, directory };
+
+        let wait_timeout = Duration::from_secs(setup.timeout);
+        let cluster = Self { target: target.clone(), nodes, directory, tls, wait_timeout };
         cluster.ids().try_for_each(|id| cluster.start_node(id))?;
         cluster.ids().try_for_each(|node| Admin { cluster: &cluster, node }.wait_for_brokers())?;
         Ok(cluster)
@@ -154,6 +180,20 @@ impl Cluster {
         Connection::open(self.node(id).address)
     }
 
+    /// Like [`Self::connect`], to the node's TLS listener.
+    pub fn connect_with_tls(&self, id: NodeId) -> Result<Connection> {
+        let tls = self.tls.as_ref().context("the cluster has no TLS listener")?;
+        if !self.ids().contains(&id) {
+            bail!("there is no node {id}");
+        }
+        Connection::open_with_tls(self.node(id).tls_address, tls.client.clone())
+    }
+
+    /// Returns the ports at which one broker can reach another.
+    pub fn broker_ports(&self) -> impl Iterator<Item = u16> {
+        self.nodes.iter().flat_map(|node| [node.address.port(), node.tls_address.port()])
+    }
+
     /// Returns the log directories of a node.
     pub fn log_directories(&self, id: NodeId) -> &[PathBuf] {
         &self.node(id).log_directories
@@ -163,7 +203,8 @@ impl Cluster {
     pub fn start_node(&self, id: NodeId) -> Result<()> {
         let node = self.node(id);
         let log = File::options().append(true).open(&node.log)?;
-        let mut command = self.target.program.server(&node.properties, node.address, &node.log_directories[0])?;
+        let brokers: Vec<SocketAddr> = self.nodes.iter().map(|node| node.address).collect();
+        let mut command = self.target.program.server(&node.properties, id, &brokers, &node.log_directories[0])?;
         *node.process() = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         Ok(())
     }
@@ -189,13 +230,19 @@ impl Cluster {
         self.node(id).process().as_ref().map(Child::id)
     }
 
-    fn pids(&self) -> impl Iterator<Item = u32> {
+    /// Returns the process ids of the running nodes.
+    pub fn pids(&self) -> impl Iterator<Item = u32> {
         self.ids().filter_map(|id| self.pid(id))
     }
 
     /// Returns the CPU seconds of all running nodes together.
     pub fn cpu_seconds(&self) -> Result<f64> {
         Ok(self.pids().map(usage::cpu_time).sum::<Result<Duration>>()?.as_secs_f64())
+    }
+
+    /// Returns the ids of the compiler threads of all JVMs. Only Kafka has any.
+    pub fn compiler_threads(&self) -> Result<Vec<u32>> {
+        Ok(self.pids().map(usage::compiler_threads).collect::<Result<Vec<_>>>()?.concat())
     }
 
     /// Returns the memory of all running nodes together.
@@ -226,7 +273,7 @@ impl Cluster {
             self.check_running()?;
             let name = &self.target.name;
             let waited = started_at.elapsed();
-            if waited > WAIT_TIMEOUT {
+            if waited > self.wait_timeout {
                 return Err(error.context(format!("{name}: timed out waiting for {what}")));
             }
             if waited > next_notice {

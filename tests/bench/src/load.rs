@@ -1,28 +1,17 @@
 //! The load generator. It encodes its requests once and never decodes a record, so that it measures the broker rather
 //! than itself. Each connection has a thread, and sends its next request when a response arrives.
 
-use crate::{
-    batch,
-    cluster::Cluster,
-    waiting,
-    wire::{self, Connection, Decode},
-};
-use anyhow::{Context, Result, ensure};
-use bytes::{Buf, BufMut};
+use crate::{batch, cluster::Cluster, fetcher::Fetcher, waiting, wire::Connection};
+use anyhow::{Result, ensure};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::atomic::{AtomicI64, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
-/// The defaults of Kafka's consumer: `fetch.max.bytes`, `max.partition.fetch.bytes` and `fetch.max.wait.ms`.
-pub const FETCH_BYTES_MAX: i32 = 50 << 20;
-const PARTITION_BYTES_MAX: i32 = 1 << 20;
-const FETCH_WAIT_MS: i32 = 500;
-
 /// What producers send. A request has one batch for one partition.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub struct Traffic {
     pub partitions: usize,
     pub value_bytes: usize,
@@ -37,7 +26,8 @@ pub struct Traffic {
 #[derive(Default)]
 pub struct Completed {
     pub records: u64,
-    /// For each request, the time from before its first byte is sent until its response is read.
+    /// For each request, the time from before its first byte is sent until its response is read. At a fixed rate,
+    /// the time from when each record was due until a consumer has it.
     pub latencies: Vec<Duration>,
 }
 
@@ -103,10 +93,7 @@ fn produce(mut connection: Connection, requests: &[Vec<u8>], traffic: Traffic, b
             connection.send(requests.next().expect("a connection has a partition"))?;
         }
         let Some(sent_at) = in_flight.pop_front() else { return Ok(completed) };
-        let mut error = None;
-        batch::read_produce_response(connection.receive()?, |_, code| error = Some(code))?;
-        let code = error.context("a Produce response has no partition")?;
-        ensure!(code == 0, "Produce returned error code {code}");
+        batch::check_acknowledged(connection.receive()?)?;
         completed.latencies.push(sent_at.elapsed());
         completed.records += traffic.batch_records as u64;
     }
@@ -118,64 +105,19 @@ pub fn consumers<'a>(cluster: &Cluster, topic: &'a str) -> Result<Vec<Client<'a>
     let mut clients: Vec<Client<'a>> = Vec::new();
     for (leader, partitions) in cluster.admin().leaders(topic)? {
         let records = partitions.iter().map(|partition| ends[partition] as u64).sum();
-        let connection = cluster.connect(leader)?;
-        clients.push(Box::new(move || consume(connection, topic, &partitions, records)));
+        let fetcher = Fetcher::new(cluster.connect(leader)?, topic, &partitions);
+        clients.push(Box::new(move || consume(fetcher, records)));
     }
     Ok(clients)
 }
 
-fn consume(mut connection: Connection, topic: &str, partitions: &[i32], records: u64) -> Result<Completed> {
-    let mut positions: BTreeMap<i32, i64> = partitions.iter().map(|partition| (*partition, 0)).collect();
-    let mut completed = Completed::default();
-    while completed.records < records {
-        let request = fetch_request(topic, &positions);
+fn consume(mut fetcher: Fetcher<'_>, records: u64) -> Result<Completed> {
+    let mut latencies = Vec::new();
+    while fetcher.records() < records {
         let sent_at = Instant::now();
-        read_fetch_response(connection.call(&request)?, &mut positions)?;
-        completed.latencies.push(sent_at.elapsed());
-        let read = positions.values().sum::<i64>() as u64;
-        ensure!(read > completed.records, "Fetch returned nothing after {read} of {records} records");
-        completed.records = read;
+        let batches = fetcher.fetch()?.len();
+        latencies.push(sent_at.elapsed());
+        ensure!(batches > 0, "Fetch returned nothing after {} of {records} records", fetcher.records());
     }
-    Ok(completed)
-}
-
-fn fetch_request(topic: &str, positions: &BTreeMap<i32, i64>) -> Vec<u8> {
-    wire::request(wire::FETCH, |body| {
-        body.put_i32(-1); // replica_id
-        body.put_i32(FETCH_WAIT_MS);
-        body.put_i32(1); // min_bytes
-        body.put_i32(FETCH_BYTES_MAX);
-        body.put_i8(0); // isolation_level
-        body.put_i32(0); // session_id
-        body.put_i32(-1); // session_epoch: no session
-        wire::put_only_topic(body, topic, positions.len());
-        for (partition, offset) in positions {
-            body.put_i32(*partition);
-            body.put_i32(-1); // current_leader_epoch
-            body.put_i64(*offset);
-            body.put_i64(-1); // log_start_offset
-            body.put_i32(PARTITION_BYTES_MAX);
-        }
-        body.put_i32(0); // forgotten_topics_data
-        body.put_i16(0); // rack_id
-    })
-}
-
-/// Moves each position past the batches in the response.
-fn read_fetch_response(mut response: &[u8], positions: &mut BTreeMap<i32, i64>) -> Result<()> {
-    response.get_slice(4)?; // throttle_time_ms
-    wire::check_error_code(&mut response)?;
-    response.get_slice(4)?; // session_id
-    for _ in 0..response.get_only_topic()?.1 {
-        let partition = response.try_get_i32()?;
-        wire::check_error_code(&mut response)?;
-        response.get_slice(24)?; // high_watermark, last_stable_offset, log_start_offset
-        response.skip_array(16)?; // aborted_transactions
-        response.get_slice(4)?; // preferred_read_replica
-        let size = response.get_length()?;
-        if let Some(next) = batch::next_offset(response.get_slice(size)?) {
-            positions.insert(partition, next);
-        }
-    }
-    Ok(())
+    Ok(Completed { records, latencies })
 }

@@ -5,15 +5,20 @@ mod batch;
 mod chart;
 mod cluster;
 mod compare;
+mod counters;
+mod fetcher;
 mod ideal;
 mod load;
 mod partitions;
+mod production;
+mod publish;
 mod report;
 mod scale;
 mod share;
 mod soak;
 mod statistics;
 mod target;
+mod tls;
 mod usage;
 mod waiting;
 mod wire;
@@ -34,9 +39,11 @@ enum Command {
     Scale(scale::ScaleArgs),
     /// Check that three nodes lose and leak nothing under transactions, groups, compaction, topic churn and kills
     Soak(soak::SoakArgs),
+    /// Copy the tables and charts of finished runs into the documentation
+    Publish(publish::PublishArgs),
     /// Run the broker `ideal`
     #[command(hide = true)]
-    Ideal { address: SocketAddr, directory: PathBuf },
+    Ideal { id: cluster::NodeId, directory: PathBuf, addresses: Vec<SocketAddr> },
 }
 
 fn main() -> ExitCode {
@@ -45,7 +52,8 @@ fn main() -> ExitCode {
         Command::Partitions(args) => prepare().and_then(|()| args.run()),
         Command::Scale(args) => args.run(),
         Command::Soak(args) => prepare().and_then(|()| args.run()),
-        Command::Ideal { address, directory } => ideal::serve(address, &directory),
+        Command::Publish(args) => args.run(),
+        Command::Ideal { id, directory, addresses } => ideal::serve(id, &addresses, &directory),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -6,7 +6,7 @@ use crate::{
     cluster::{Cluster, NodeId},
     report::{Report, table},
     statistics::{rounded, with_commas},
-    target::{Program, SetupArgs, Target, parse_scale},
+    target::{Program, SetupArgs, Target},
     usage,
     waiting::{self, progress},
 };
@@ -21,10 +21,8 @@ use std::{
 
 const NODES: usize = 3;
 const TOPIC_PARTITIONS_MAX: usize = 1_000;
-/// The time for background work to end, and then the time over which idle CPU is averaged, both times `--scale`.
-/// The second includes one checkpoint of the recovery points.
-const SETTLING_TIME: Duration = Duration::from_secs(10);
-const IDLE_TIME: Duration = Duration::from_secs(60);
+/// The longest time that background work gets to end before idle CPU is measured.
+const SETTLING_TIME_MAX: Duration = Duration::from_secs(10);
 
 const METHOD: &str = "Each figure is from one run on three nodes. Every partition has three replicas and a record. \
     Creation lasts until every partition has acknowledged that record with acks=all, which needs no sync to disk. \
@@ -43,9 +41,9 @@ pub struct PartitionsArgs {
     /// The numbers of partitions
     #[arg(long, value_name = "COUNT,..", value_delimiter = ',', default_value = "100,1000,10000,50000")]
     counts: Vec<NonZeroUsize>,
-    /// Multiply the time for which the nodes are idle by this
-    #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
-    scale: f64,
+    /// The time over which idle CPU is averaged; a minute includes one checkpoint of the recovery points
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    idle: u64,
 }
 
 /// The results for one number of partitions on one target.
@@ -93,16 +91,23 @@ pub fn create(cluster: &Cluster, prefix: &str, partitions: usize) -> Result<Vec<
 }
 
 /// Leaves the clusters alone, and returns for each the percentage of a core that its average node uses.
-pub fn idle_cpu(clusters: &[Cluster], scale: f64) -> Result<Vec<f64>> {
-    progress(format!("leaving the nodes idle for {:.0} s", (SETTLING_TIME + IDLE_TIME).as_secs_f64() * scale));
-    waiting::sleep(SETTLING_TIME.mul_f64(scale))?;
-    let before = clusters.iter().map(Cluster::cpu_seconds).collect::<Result<Vec<_>>>()?;
-    let seconds = timed(|| waiting::sleep(IDLE_TIME.mul_f64(scale)))?;
+pub fn idle_cpu(clusters: &[Cluster], time: Duration) -> Result<Vec<f64>> {
+    let settling_time = SETTLING_TIME_MAX.min(time / 2);
+    progress(format!("leaving the nodes idle for {} s", (settling_time + time).as_secs()));
+    waiting::sleep(settling_time)?;
+
+    let before = clusters.iter().map(cpu_seconds_without_compilers).collect::<Result<Vec<_>>>()?;
+    let seconds = timed(|| waiting::sleep(time))?;
     let percent = |(cluster, before): (&Cluster, f64)| {
         cluster.check_running()?;
-        Ok(100.0 * (cluster.cpu_seconds()? - before) / seconds / cluster.size() as f64)
+        Ok(100.0 * (cpu_seconds_without_compilers(cluster)? - before) / seconds / cluster.size() as f64)
     };
     clusters.iter().zip(before).map(percent).collect()
+}
+
+fn cpu_seconds_without_compilers(cluster: &Cluster) -> Result<f64> {
+    let compilers = usage::thread_cpu_seconds(&cluster.compiler_threads()?)?;
+    Ok(cluster.cpu_seconds()? - compilers)
 }
 
 fn timed(action: impl FnOnce() -> Result<()>) -> Result<f64> {
@@ -125,22 +130,30 @@ fn fail_over(cluster: &Cluster, victim: NodeId, topics: &[String]) -> Result<f64
 }
 
 impl PartitionsArgs {
-    /// Measures each number of partitions and writes the report. After an error, it has the completed numbers.
+    /// Measures each number of partitions and rewrites the report after each. The first error ends the run.
     pub fn run(&self) -> Result<()> {
         let targets = self.setup.targets(&self.targets)?;
-        ensure!(targets.iter().all(|it| it.program != Program::Ideal), "ideal has only one node: leave it out");
+        ensure!(targets.iter().all(|it| it.program != Program::Ideal), "ideal has no failover: leave it out");
         let mut results = Vec::new();
-        let outcome = ascending(&self.counts).into_iter().try_for_each(|partitions| {
-            targets.iter().try_for_each(|target| self.measure(target, partitions).map(|costs| results.push(costs)))
-        });
+        let outcome = self.measure_all(&targets, &mut results);
         if !results.is_empty() {
-            let mut report = report(results, &targets)?;
+            let mut report = report(&results, &targets)?;
             if let Err(error) = &outcome {
                 report.blocks.insert(0, format!("**The run is incomplete: {error:#}.**"));
             }
             report.write(&self.setup, &targets)?;
         }
         outcome
+    }
+
+    fn measure_all(&self, targets: &[Target], results: &mut Vec<Costs>) -> Result<()> {
+        for partitions in ascending(&self.counts) {
+            for target in targets {
+                results.push(self.measure(target, partitions)?);
+                report(results, targets)?.save(&self.setup, targets)?;
+            }
+        }
+        Ok(())
     }
 
     fn measure(&self, target: &Target, partitions: usize) -> Result<Costs> {
@@ -150,7 +163,8 @@ impl PartitionsArgs {
         let empty_bytes = cluster.memory_bytes()? as f64;
         let mut topics = Vec::new();
         let creation_seconds = timed(|| create(&cluster, "many", partitions).map(|created| topics = created))?;
-        let idle_percent_of_core = idle_cpu(slice::from_ref(&cluster), self.scale)?[0];
+        let idle_time = Duration::from_secs(self.idle);
+        let idle_percent_of_core = idle_cpu(slice::from_ref(&cluster), idle_time)?[0];
         let bytes = cluster.memory_bytes()? as f64;
 
         let victim = admin_beside(&cluster, cluster.admin().active_controller()?).node;
@@ -164,7 +178,7 @@ impl PartitionsArgs {
             topics.iter().try_for_each(|topic| admin.wait_until_in_sync(topic))
         })?;
 
-        waiting::sleep(SETTLING_TIME.mul_f64(self.scale))?;
+        waiting::sleep(SETTLING_TIME_MAX.min(idle_time / 6))?;
         let controller = admin.active_controller()?;
         say(&format!("killing node {controller}, the active controller"));
         let controller_failover_seconds = fail_over(&cluster, controller, &topics)?;
@@ -183,7 +197,7 @@ impl PartitionsArgs {
     }
 }
 
-fn report(results: Vec<Costs>, targets: &[Target]) -> Result<Report<Vec<Costs>>> {
+fn report<'a>(results: &'a [Costs], targets: &[Target]) -> Result<Report<&'a [Costs]>> {
     let counts: BTreeSet<usize> = results.iter().map(|costs| costs.partitions).collect();
     let position = |partitions: usize| (partitions as f64).log10();
     let mut rows = Vec::new();

@@ -20,9 +20,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The properties with which one node can host the internal topics of share groups.
-pub const SETTINGS: &str = "offsets.topic.replication.factor=1\nshare.coordinator.state.topic.replication.factor=1\n\
-    share.coordinator.state.topic.min.isr=1";
 const MEMBERS: usize = 8;
 /// The default of `group.share.heartbeat.interval.ms`.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! The programs that can be measured, how to run each, and the options that the commands share.
 
-use crate::waiting::progress;
+use crate::{cluster::NodeId, waiting::progress};
 use anyhow::{Context, Result, bail, ensure};
 use std::{
     env,
@@ -29,6 +29,9 @@ pub struct SetupArgs {
     /// Directory for the results and the nodes' logs, and for their data while they run
     #[arg(long, value_name = "DIR", default_value = "target/bench/results")]
     pub output: PathBuf,
+    /// The longest time to wait for one step of a cluster, such as the creation of a topic
+    #[arg(long, value_name = "SECONDS", default_value_t = 900)]
+    pub timeout: u64,
 }
 
 fn parse_property(text: &str) -> Result<String, &'static str> {
@@ -123,17 +126,19 @@ impl Program {
         first_line(command.args([tool, "format", "--cluster-id", CLUSTER_ID, "--config"]).arg(properties)).map(drop)
     }
 
-    /// Returns the command that runs a node. `ideal` takes its address and its directory in place of the properties.
-    pub fn server(&self, properties: &Path, address: SocketAddr, data: &Path) -> Result<Command> {
+    /// Returns the command that runs a node. `ideal` takes the other arguments in place of the properties.
+    pub fn server(&self, properties: &Path, id: NodeId, brokers: &[SocketAddr], data: &Path) -> Result<Command> {
         let mut command;
         match self {
             Self::Ideal => {
                 command = Command::new(env::current_exe()?);
-                command.arg("ideal").arg(address.to_string()).arg(data);
+                command.arg("ideal").arg(id.to_string()).arg(data).args(brokers.iter().map(SocketAddr::to_string));
             }
             Self::Kafka => {
                 command = Command::new("java");
                 command.args(JAVA_OPTIONS.split_whitespace()).arg("-Dlog4j2.level=WARN");
+                // The CPU time of a compiler thread is only known while it lives.
+                command.arg("-XX:-UseDynamicNumberOfCompilerThreads");
                 command.arg("-cp").arg(kafka_libraries().join("*")).arg("kafka.Kafka").arg(properties);
             }
             Self::Gregor(file) => {
@@ -161,8 +166,13 @@ fn kafka_libraries() -> PathBuf {
 
 /// Runs a command, and returns the first line of its output.
 fn first_line(command: &mut Command) -> Result<String> {
+    Ok(output_of(command)?.lines().next().unwrap_or_default().to_owned())
+}
+
+/// Runs a command, and returns its output. If it fails, the error has its message.
+pub fn output_of(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.output().with_context(|| format!("cannot run {program}"))?;
     ensure!(output.status.success(), "{program} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().to_owned())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -12,6 +12,29 @@ pub fn cpu_time(pid: u32) -> Result<Duration> {
     Ok(clock_getcpuclockid(Pid::from_raw(pid as i32))?.now()?.into())
 }
 
+/// Returns the ids of the threads with which a JVM compiles code.
+pub fn compiler_threads(pid: u32) -> Result<Vec<u32>> {
+    let mut threads = Vec::new();
+    for entry in fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
+        // A thread may have ended meanwhile. Linux cuts a name off after 15 bytes.
+        let name = fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
+        if name.contains("CompilerThre") {
+            threads.push(entry.file_name().to_string_lossy().parse()?);
+        }
+    }
+    Ok(threads)
+}
+
+/// Returns the CPU seconds of some running threads together.
+pub fn thread_cpu_seconds(threads: &[u32]) -> Result<f64> {
+    let mut nanoseconds = 0;
+    for thread in threads {
+        let statistics = fs::read_to_string(format!("/proc/{thread}/schedstat"))?;
+        nanoseconds += statistics.split(' ').next().unwrap_or_default().parse::<u64>()?;
+    }
+    Ok(nanoseconds as f64 / 1e9)
+}
+
 /// Returns the CPU seconds of all processes, and those that a hypervisor has given to other machines.
 pub fn machine_cpu_seconds() -> Result<f64> {
     const USER_NICE_SYSTEM_STEAL: [usize; 4] = [1, 2, 3, 8];

@@ -2,9 +2,11 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::{
     io::{BufReader, Read, Write},
     net::{SocketAddr, TcpStream},
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,9 +17,16 @@ pub const PRODUCE: Api = (0, 7);
 pub const FETCH: Api = (1, 11);
 pub const LIST_OFFSETS: Api = (2, 1);
 pub const METADATA: Api = (3, 4);
+pub const OFFSET_COMMIT: Api = (8, 5);
 pub const FIND_COORDINATOR: Api = (10, 0);
+pub const JOIN_GROUP: Api = (11, 3);
+pub const HEARTBEAT: Api = (12, 0);
+pub const LEAVE_GROUP: Api = (13, 0);
+pub const SYNC_GROUP: Api = (14, 0);
+pub const API_VERSIONS: Api = (18, 0);
 pub const CREATE_TOPICS: Api = (19, 4);
 pub const DELETE_TOPICS: Api = (20, 3);
+pub const INIT_PRODUCER_ID: Api = (22, 1);
 pub const DESCRIBE_QUORUM: Api = (55, 0);
 pub const SHARE_GROUP_HEARTBEAT: Api = (76, 1);
 pub const SHARE_FETCH: Api = (78, 1);
@@ -122,25 +131,54 @@ pub fn read_frame<'a>(stream: &mut impl Read, buffer: &'a mut Vec<u8>) -> std::i
     Ok(&buffer[..size])
 }
 
+/// A socket, with or without TLS.
+trait Stream: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Stream for T {}
+
+fn connect(address: SocketAddr) -> Result<TcpStream> {
+    let stream = TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
+    Ok(stream)
+}
+
 /// A client's blocking connection to a broker.
 pub struct Connection {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Box<dyn Stream>>,
     buffer: Vec<u8>,
 }
 
 impl Connection {
+    fn new(stream: Box<dyn Stream>) -> Self {
+        Self { stream: BufReader::new(stream), buffer: Vec::new() }
+    }
+
     /// Connects to a broker.
     pub fn open(address: SocketAddr) -> Result<Self> {
-        let stream = TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-        stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
-        Ok(Self { stream: BufReader::new(stream), buffer: Vec::new() })
+        Ok(Self::new(Box::new(connect(address)?)))
+    }
+
+    /// Connects for requests that may wait for any length of time.
+    pub fn open_without_timeout(address: SocketAddr) -> Result<Self> {
+        let stream = connect(address)?;
+        stream.set_read_timeout(None)?;
+        Ok(Self::new(Box::new(stream)))
+    }
+
+    /// Connects with TLS, and sends a first request so that the handshake is not part of a measurement.
+    pub fn open_with_tls(address: SocketAddr, config: Arc<ClientConfig>) -> Result<Self> {
+        let session = ClientConnection::new(config, address.ip().into())?;
+        let mut connection = Self::new(Box::new(StreamOwned::new(session, connect(address)?)));
+        connection.call(&request(API_VERSIONS, |_| {}))?;
+        Ok(connection)
     }
 
     /// Sends the frame of a request.
     pub fn send(&mut self, request: &[u8]) -> Result<()> {
-        self.stream.get_mut().write_all(request).context("cannot send a request")
+        let stream = self.stream.get_mut();
+        stream.write_all(request).and_then(|()| stream.flush()).context("cannot send a request")
     }
 
     /// Returns the next response, from behind its correlation id.

@@ -1,13 +1,21 @@
 //! Warms a cluster up with the cases that it will be measured on.
 //!
 //! The JVM compiles Kafka's code while it runs, which on two cores takes minutes and multiplies its rate. Kafka
-//! therefore repeats the cases until their rates are level. A native program runs them once.
+//! therefore repeats the cases until their rates are level and its compilers are nearly idle. A native program runs them
+//! once, briefly.
 
-use super::cases::Case;
-use crate::{cluster::Cluster, statistics::median, target::Program, waiting::progress};
+use super::{
+    cases::Load,
+    contender::{Contender, Failures},
+    measurement,
+};
+use crate::{statistics::median, target::Program, waiting::progress};
 use anyhow::Result;
 use serde::Serialize;
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 /// The rates of the latest window are compared with those of the window before. A window has at least this much time,
 /// and at least this many passes over the cases.
@@ -17,13 +25,16 @@ const WINDOW_PASSES: usize = 3;
 /// second.
 const MEAN_GAIN_MAX: f64 = 0.05;
 const CASE_GAIN_MAX: f64 = 0.20;
+/// While the compilers use more cores than this, a level rate may still rise later.
+const COMPILER_CORES_MAX: f64 = 0.1;
+/// The length of a native program's runs, relative to a measurement.
+const NATIVE_SCALE: f64 = 0.2;
 
 /// The warm-up of a Kafka cluster.
 #[derive(Serialize)]
 pub struct WarmUp {
     pub target: String,
     pub nodes: usize,
-    pub is_shared: bool,
     pub seconds: u64,
     pub is_level: bool,
     passes: Vec<Pass>,
@@ -33,7 +44,9 @@ pub struct WarmUp {
 #[derive(Serialize)]
 struct Pass {
     seconds: f64,
-    records_per_second: Vec<f64>,
+    compiler_cores: f64,
+    /// The records per second of each case, or per CPU second if its rate is fixed.
+    rates: BTreeMap<&'static str, f64>,
 }
 
 /// Returns the criterion, for the report.
@@ -47,29 +60,54 @@ pub fn criterion() -> String {
     )
 }
 
-/// Warms a cluster up. If it is Kafka, no pass starts after `limit`, and the outcome is returned.
-pub fn run(cluster: &Cluster, cases: &[&Case], scale: f64, limit: Duration) -> Result<Option<WarmUp>> {
-    let pass = || -> Result<Pass> {
-        let started_at = Instant::now();
-        let rates = cases.iter().map(|case| Ok(case.measure(cluster, scale)?.records_per_second));
-        Ok(Pass { records_per_second: rates.collect::<Result<_>>()?, seconds: started_at.elapsed().as_secs_f64() })
-    };
-    let started_at = Instant::now();
-    let mut passes = vec![pass()?];
-    if cluster.target.program != Program::Kafka {
+/// Warms a cluster up. If it is Kafka, the outcome is returned, and no further pass starts that would end after `limit`.
+pub fn run(
+    contender: &mut Contender<'_>,
+    scale: f64,
+    limit: Duration,
+    failures: &mut Failures,
+) -> Result<Option<WarmUp>> {
+    if contender.cluster.target.program != Program::Kafka {
+        run_pass(contender, scale * NATIVE_SCALE, failures)?;
         return Ok(None);
     }
-    let target = cluster.target.name.clone();
-    while !is_level(&passes) && started_at.elapsed() < limit {
-        passes.push(pass()?);
+
+    let target = contender.cluster.target.name.clone();
+    let started_at = Instant::now();
+    let mut passes = Vec::new();
+    loop {
+        let pass = run_pass(contender, scale, failures)?;
+        if pass.rates.is_empty() {
+            return Ok(None);
+        }
+        let has_time = started_at.elapsed() + Duration::from_secs_f64(pass.seconds) < limit;
+        let cores = pass.compiler_cores;
+        passes.push(pass);
+
         let gain = geometric_mean(&ratios(&passes[passes.len() - 1..], &passes[..1]));
-        progress(format!("warming {target} up: pass {} has {gain:.2} times the rate of the first", passes.len()));
+        progress(format!("warming {target} up: {gain:.2} times the first rate, {cores:.2} cores compile"));
+        if !has_time || (is_level(&passes) && cores <= COMPILER_CORES_MAX) {
+            break;
+        }
     }
+
     let is_level = is_level(&passes);
     let seconds = started_at.elapsed().as_secs();
     progress(format!("the rate of {target} is {} after {seconds} s", if is_level { "level" } else { "NOT level" }));
-    let is_shared = cases.iter().any(|case| case.is_shared());
-    Ok(Some(WarmUp { target, nodes: cluster.size(), is_shared, seconds, is_level, passes }))
+    Ok(Some(WarmUp { target, nodes: contender.cluster.size(), seconds, is_level, passes }))
+}
+
+fn run_pass(contender: &mut Contender<'_>, scale: f64, failures: &mut Failures) -> Result<Pass> {
+    let started_at = Instant::now();
+    let mut rates = BTreeMap::new();
+    let mut runs = Vec::new();
+    for case in contender.cases.clone() {
+        let Some(run) = contender.run(case, scale, false, failures)? else { continue };
+        let rate = if case.load == Load::Production { 1e6 / run.cpu_us_per_record } else { run.records_per_second };
+        rates.insert(case.name, rate);
+        runs.push(run);
+    }
+    Ok(Pass { seconds: started_at.elapsed().as_secs_f64(), compiler_cores: measurement::compiler_cores(&runs), rates })
 }
 
 fn is_level(passes: &[Pass]) -> bool {
@@ -87,10 +125,10 @@ fn split_last_window(passes: &[Pass]) -> Option<(&[Pass], &[Pass])> {
     })
 }
 
-/// Returns, for each case, the median rate in `later` divided by that in `earlier`.
+/// Returns, for each case that has not failed, the median rate in `later` divided by that in `earlier`.
 fn ratios(later: &[Pass], earlier: &[Pass]) -> Vec<f64> {
-    let rate = |passes: &[Pass], case: usize| median(passes.iter().map(|pass| pass.records_per_second[case]));
-    (0..later[0].records_per_second.len()).map(|case| rate(later, case) / rate(earlier, case)).collect()
+    let rate = |passes: &[Pass], case: &str| median(passes.iter().map(|pass| pass.rates[case]));
+    later[later.len() - 1].rates.keys().map(|case| rate(later, case) / rate(earlier, case)).collect()
 }
 
 fn geometric_mean(values: &[f64]) -> f64 {
@@ -103,7 +141,8 @@ mod tests {
 
     /// Returns passes of 5 s, in which each case has the rates of one function of the time.
     fn passes(seconds: u32, cases: &[fn(f64) -> f64]) -> Vec<Pass> {
-        let pass = |at| Pass { seconds: 5.0, records_per_second: cases.iter().map(|rate| rate(at)).collect() };
+        let rates = |at| ["first", "second"].into_iter().zip(cases.iter().map(|rate| rate(at))).collect();
+        let pass = |at| Pass { seconds: 5.0, compiler_cores: 0.0, rates: rates(at) };
         (0..seconds).step_by(5).map(f64::from).map(pass).collect()
     }
 

@@ -5,7 +5,7 @@
 
 use crate::{
     batch,
-    load::FETCH_BYTES_MAX,
+    fetcher::FETCH_BYTES_MAX,
     wire::{self, Connection, Decode, Encode},
 };
 use anyhow::{Result, bail, ensure};

@@ -1,0 +1,65 @@
+//! `publish`: copies reports and their charts into the documentation, so that no figure is typed by hand.
+
+use anyhow::{Context, Result};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The options of `publish`.
+#[derive(clap::Args)]
+pub struct PublishArgs {
+    /// The reports to copy
+    #[arg(required = true, value_parser = ["compare", "partitions"])]
+    reports: Vec<String>,
+    /// The directory to which they were written
+    #[arg(long, value_name = "DIR", default_value = "target/bench/results")]
+    from: PathBuf,
+    /// The page; the charts go to the directory that has its name
+    #[arg(long, value_name = "FILE", default_value = "docs/performance.md")]
+    page: PathBuf,
+}
+
+impl PublishArgs {
+    /// Replaces each report's part of the page, and its chart.
+    pub fn run(&self) -> Result<()> {
+        for name in &self.reports {
+            let report = read(&self.from.join(name).with_extension("md"))?;
+            let chart = read(&self.from.join(name).with_extension("svg"))?;
+            let page = with_report(&read(&self.page)?, name, &report)?;
+            write(&self.page.with_extension("").join(name).with_extension("svg"), &chart)?;
+            write(&self.page, &page)?;
+        }
+        Ok(())
+    }
+}
+
+fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+fn write(path: &Path, text: &str) -> Result<()> {
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Returns the page with a report between its two markers, without the title and with the headings one level lower.
+fn with_report(page: &str, name: &str, report: &str) -> Result<String> {
+    let begin = format!("<!-- begin {name} -->");
+    let end = format!("<!-- end {name} -->");
+    let (before, rest) = page.split_once(&begin).with_context(|| format!("the page needs the line {begin}"))?;
+    let (_, after) = rest.split_once(&end).with_context(|| format!("the page needs the line {end}"))?;
+    let (_title, body) = report.split_once('\n').context("the report is empty")?;
+    let body = body.replace("\n#", "\n##");
+    Ok(format!("{before}{begin}\n{body}\n{end}{after}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn report_replaces_only_its_part_of_page() {
+        let page = with_report("a\n<!-- begin x -->\nold\n<!-- end x -->\nb", "x", "# Title\n\n## Rate\n").unwrap();
+        assert_eq!(page, "a\n<!-- begin x -->\n\n### Rate\n\n<!-- end x -->\nb");
+    }
+}
