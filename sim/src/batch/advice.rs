@@ -2,11 +2,11 @@
 
 use super::{
     BatchError,
-    runner::{self, ScenarioRunner},
+    runner::{self, CachingRunner},
 };
 use crate::{
     run::{FailureKind, RunOutcome},
-    search::driver::{self, JobProgress},
+    search::driver,
 };
 use history::outcomes::{OutcomeName, Outcomes};
 use scenario::{
@@ -110,7 +110,7 @@ impl AdviceCase {
 /// Returns the runs of each change of each case.
 async fn run_changes(
     cases: &[AdviceCase],
-    parallel: usize,
+    runner: &mut CachingRunner,
     on_progress: &dyn Fn(usize, usize),
 ) -> Result<Vec<Vec<Vec<RunOutcome>>>, BatchError> {
     let mut groups = Vec::new();
@@ -121,8 +121,8 @@ async fn run_changes(
     }
     let total = groups.iter().map(Vec::len).sum();
     let mut all = Vec::new();
-    let show = |progress: &JobProgress| on_progress(progress.done, total);
-    ScenarioRunner { parallel, mutant: None }.run_groups(&groups, &show, &mut |runs| all.push(runs)).await?;
+    let show = |done: usize| on_progress(done, total);
+    runner.run_groups(&groups, &show, &mut |runs| all.push(runs)).await?;
     let mut all = all.into_iter();
     Ok(cases.iter().map(|case| all.by_ref().take(case.changes.len()).collect()).collect())
 }
@@ -134,17 +134,17 @@ async fn run_changes(
 /// A process cannot be started, or a temporary file cannot be written.
 pub async fn try_changes(
     cases: &[AdviceCase],
-    parallel: usize,
+    runner: &mut CachingRunner,
     on_progress: &dyn Fn(usize, usize),
 ) -> Result<Vec<Vec<Trial>>, BatchError> {
     let mut all = Vec::new();
-    for (case, runs) in cases.iter().zip(run_changes(cases, parallel, on_progress).await?) {
+    for (case, runs) in cases.iter().zip(run_changes(cases, runner, on_progress).await?) {
         all.push(Vec::from_iter(case.changes.iter().zip(&runs).map(|(change, runs)| case.judge(change, runs))));
     }
     for index in 0..FURTHER_SEEDS_MAX {
         let further =
             Vec::from_iter(cases.iter().zip(&all).map(|(case, trials)| case.with_further_seed(index, trials)));
-        let runs = run_changes(&further, parallel, on_progress).await?;
+        let runs = run_changes(&further, runner, on_progress).await?;
         for ((case, trials), runs) in further.into_iter().zip(&mut all).zip(runs) {
             case.repeat(trials, &runs);
         }

@@ -5,12 +5,12 @@ use super::{
     BatchError,
     advice::{self, AdviceCase},
     folder,
-    runner::{self, ScenarioRunner},
+    runner::{self, CachingRunner},
 };
 use crate::{
     built_in, loading,
     run::{FailureKind, Finding, RunOutcome},
-    search::driver::{self, JobProgress},
+    search::driver,
 };
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
@@ -146,16 +146,16 @@ fn stands_for(earlier: &StandardFailure, later: &StandardFailure) -> bool {
         && earlier.scenario.is_ok() == later.scenario.is_ok()
 }
 
-/// Runs each failure that applies with each seed. Calls `on_progress` after each run, and `on_ready` with each failure,
-/// in order, as soon as it has run.
+/// Runs each failure that applies with each seed. Calls `on_progress` with the number of finished runs, and `on_ready`
+/// with each failure, in order, as soon as it has run.
 ///
 /// # Errors
 /// A process cannot be started, or a temporary file cannot be written.
 pub async fn run(
     mut failures: Vec<StandardFailure>,
     seeds: &[u64],
-    parallel: usize,
-    on_progress: &dyn Fn(&JobProgress),
+    runner: &mut CachingRunner,
+    on_progress: &dyn Fn(usize),
     on_ready: &dyn Fn(&CheckedFailure),
 ) -> Result<Vec<CheckedFailure>, BatchError> {
     for scenario in failures.iter_mut().flat_map(|failure| &mut failure.scenario) {
@@ -178,7 +178,7 @@ pub async fn run(
         on_ready(&row);
         rows.push(row);
     };
-    ScenarioRunner { parallel, mutant: None }.run_groups(&groups, on_progress, &mut add).await?;
+    runner.run_groups(&groups, on_progress, &mut add).await?;
     Ok(rows)
 }
 

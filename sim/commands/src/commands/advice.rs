@@ -8,15 +8,18 @@ use protocol::wording::{comma_list, plural};
 use runtime::task::block_on_real;
 use serde_json::{Value, json};
 use sim::{
-    batch::advice::{self, AdviceCase},
+    batch::{
+        advice::{self, AdviceCase},
+        runner::CachingRunner,
+    },
     scenario::advice::{OutcomeShift, Trial, confirmed},
 };
 
 /// Returns the trials of each case.
-pub fn try_changes(cases: &[AdviceCase], parallel: usize) -> Result<Vec<Vec<Trial>>, CliError> {
+pub fn try_changes(cases: &[AdviceCase], runner: &mut CachingRunner) -> Result<Vec<Vec<Trial>>, CliError> {
     let line = Progress::start("trying changes");
     let show = |done, total| line.set(format!("{done} of {total} runs of this round done"));
-    block_on_real(advice::try_changes(cases, parallel, &show)).map_err(cli_error)
+    block_on_real(advice::try_changes(cases, runner, &show)).map_err(cli_error)
 }
 
 /// A line of advice, and the lines that belong below it.

@@ -15,7 +15,7 @@ use collections::SortedMap;
 use runtime::{task::block_on_real, time};
 use service_testing::jobs;
 use sim::{
-    batch::{advice::AdviceCase, folder, selection::SelectedScenario},
+    batch::{advice::AdviceCase, folder, runner::CachingRunner, selection::SelectedScenario},
     run::FailureKind,
     search::{
         coverage::{Coverage, MIN_RUNS, StateGrowth},
@@ -235,7 +235,8 @@ impl BatchArgs {
             eprintln!("note: changes are tried only for the first {ADVISED_MAX} failures: run the others alone");
             cases.truncate(ADVISED_MAX);
         }
-        for (job, trials) in jobs.iter().zip(advice::try_changes(&cases, parallel(self.jobs))?) {
+        let mut runner = CachingRunner::new(parallel(self.jobs));
+        for (job, trials) in jobs.iter().zip(advice::try_changes(&cases, &mut runner)?) {
             report.runs.iter_mut().find(|run| run.done.job == *job).expect("the job has run").trials = trials;
         }
         Ok(())

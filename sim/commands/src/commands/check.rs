@@ -36,6 +36,7 @@ use sim::{
     batch::{
         check::{self, CheckedFailure},
         folder,
+        runner::CachingRunner,
     },
     loading,
     scenario::{
@@ -248,7 +249,8 @@ impl CheckArgs {
         for name in self.only.iter().filter(|name| failures.iter().all(|failure| failure.name != name.as_str())) {
             eprint!("{}", results::notes(&[format!("{name} does not apply to these settings, and does not run")]));
         }
-        let rows = self.execute(plan, failures)?;
+        let mut runner = CachingRunner::new(super::parallel(self.jobs));
+        let rows = self.execute(plan, failures, &mut runner)?;
         for line in report::footnotes(&rows) {
             self.print(&results::wrap(&line, ""));
         }
@@ -256,10 +258,10 @@ impl CheckArgs {
             row.keep_failed_scenario().map_err(cli_error)?;
         }
 
-        let trials = self.try_changes(plan, &rows)?;
+        let trials = self.try_changes(plan, &rows, &mut runner)?;
         let changes = Vec::from_iter(most_helpful(&trials).into_iter().take(BEST_CHANGES_MAX));
         let cross_checks = check::cross_checks(&rows, &trials, &changes);
-        let further = advice::try_changes(&cross_checks, super::parallel(self.jobs))?;
+        let further = advice::try_changes(&cross_checks, &mut runner)?;
         let best = Vec::from_iter(changes.iter().map(|change| BestChange::of(change, &rows, [&trials, &further])));
         self.print(&report::best_text(&best));
         self.print(&report::caveats_text(&rows, self.verbose));
@@ -364,7 +366,12 @@ impl CheckArgs {
         }
     }
 
-    fn execute(&self, plan: &CheckPlan, failures: Vec<StandardFailure>) -> Result<Vec<CheckedFailure>, CliError> {
+    fn execute(
+        &self,
+        plan: &CheckPlan,
+        failures: Vec<StandardFailure>,
+        runner: &mut CachingRunner,
+    ) -> Result<Vec<CheckedFailure>, CliError> {
         if failures.is_empty() {
             return Ok(Vec::new());
         }
@@ -374,13 +381,18 @@ impl CheckArgs {
         let counter = RunCounter::start("check", Some(total), None);
         self.print(&format!("\n{}", table.heading()));
         // A missed expectation is the very result that the user is after.
-        let show = |progress: &JobProgress| counter.update(&JobProgress { failed: 0, ..*progress }, None);
+        let show = |done: usize| counter.update(&JobProgress { done, failed: 0 }, None);
         let print = |row: &CheckedFailure| counter.line.suspend(|| self.print(&table.row(row).unwrap_or_default()));
-        block_on_real(check::run(failures, &seeds, super::parallel(self.jobs), &show, &print)).map_err(cli_error)
+        block_on_real(check::run(failures, &seeds, runner, &show, &print)).map_err(cli_error)
     }
 
     /// Tries the changes that may help, and prints the explanation of each failure with those that did.
-    fn try_changes(&self, plan: &CheckPlan, rows: &[CheckedFailure]) -> Result<Vec<Vec<Trial>>, CliError> {
+    fn try_changes(
+        &self,
+        plan: &CheckPlan,
+        rows: &[CheckedFailure],
+        runner: &mut CachingRunner,
+    ) -> Result<Vec<Vec<Trial>>, CliError> {
         let cases: Vec<_> = if self.no_advice {
             rows.iter().map(|row| row.advice_case_for(Vec::new())).collect()
         } else if self.thorough {
@@ -388,7 +400,7 @@ impl CheckArgs {
         } else {
             shortfalls::advice_cases(plan, rows)
         };
-        let trials = advice::try_changes(&cases, super::parallel(self.jobs))?;
+        let trials = advice::try_changes(&cases, runner)?;
         let sections =
             trials.iter().enumerate().filter_map(|(index, trials)| FailureSection::of(plan, rows, index, trials));
         for section in sections {

@@ -20,6 +20,7 @@ use sim::{
     batch::{
         advice::AdviceCase,
         check::{self, CheckedFailure},
+        runner::CachingRunner,
     },
     scenario::{advice::most_helpful, standard::StandardFailure},
     search::driver::JobProgress,
@@ -46,19 +47,20 @@ pub struct ProposedChange<'a> {
 impl CheckArgs {
     /// Judges a change, and prints the result.
     pub(super) fn gate(&self, change: &ProposedChange<'_>) -> Result<(CheckStatus, Page), CliError> {
-        let (mut old, mut new) = self.run_both(change)?;
+        let mut runner = CachingRunner::new(parallel(self.jobs));
+        let (mut old, mut new) = self.run_both(change, &mut runner)?;
         let suspects = comparison::differences(&old, &new);
-        self.repeat(&mut new, suspects.iter().map(|suspect| suspect.row).collect())?;
-        self.repeat(&mut old, suspects.iter().filter_map(|suspect| suspect.old_row).collect())?;
+        self.repeat(&mut new, suspects.iter().map(|suspect| suspect.row).collect(), &mut runner)?;
+        self.repeat(&mut old, suspects.iter().filter_map(|suspect| suspect.old_row).collect(), &mut runner)?;
         let mut report = GateReport::new(change, &old, &new);
         if !self.only.is_empty() {
             report.verdict.headline += " (with only the selected failures)";
         }
 
         let advised = if self.no_advice { &[] } else { &report.worse[..] };
-        let trials = advice::try_changes(&advice_cases(&new.rows, advised, self.thorough), parallel(self.jobs))?;
+        let trials = advice::try_changes(&advice_cases(&new.rows, advised, self.thorough), &mut runner)?;
         let cures = Vec::from_iter(most_helpful(&trials).into_iter().take(BEST_CHANGES_MAX));
-        let further = advice::try_changes(&check::cross_checks(&new.rows, &trials, &cures), parallel(self.jobs))?;
+        let further = advice::try_changes(&check::cross_checks(&new.rows, &trials, &cures), &mut runner)?;
         let best = cures.iter().map(|cure| BestChange::of(cure, &new.rows, [&trials, &further])).collect();
 
         let summary = self.summary(change.new);
@@ -73,8 +75,12 @@ impl CheckArgs {
         Ok((report.verdict.status, page))
     }
 
-    /// Returns the old side and the new one. A scenario that both have runs once.
-    fn run_both<'a>(&self, change: &ProposedChange<'a>) -> Result<(Side<'a>, Side<'a>), CliError> {
+    /// Returns the old side and the new one.
+    fn run_both<'a>(
+        &self,
+        change: &ProposedChange<'a>,
+        runner: &mut CachingRunner,
+    ) -> Result<(Side<'a>, Side<'a>), CliError> {
         let mut old_failures = self.failures(change.old, change.new.fault_lengths())?;
         let mut new_failures = change.rehearsal.runs.clone();
         new_failures.extend(self.failures(change.new, change.old.fault_lengths())?);
@@ -88,50 +94,37 @@ impl CheckArgs {
             }
         }
 
-        let twin = |old: &StandardFailure| {
-            new_failures.iter().position(|new| new.name == old.name && new.scenario == old.scenario)
-        };
-
-        let new_rows = self.run_quietly("check", new_failures.clone(), 1..=self.seeds)?;
-        let differing = old_failures.iter().filter(|failure| twin(failure).is_none()).cloned().collect();
-        let mut own_rows = self.run_quietly("baseline", differing, 1..=self.seeds)?.into_iter();
-        let mut old_rows = Vec::new();
-        for failure in old_failures {
-            old_rows.push(match twin(&failure) {
-                Some(row) => CheckedFailure { failure, runs: new_rows[row].runs.clone() },
-                None => own_rows.next().expect("each failure has a row"),
-            });
-        }
+        let new_rows = run_quietly("check", new_failures, 1..=self.seeds, runner)?;
+        let old_rows = run_quietly("baseline", old_failures, 1..=self.seeds, runner)?;
 
         let old = Side { plan: change.old, rows: old_rows, repeats: SortedMap::new() };
         let new = Side { plan: change.new, rows: new_rows, repeats: SortedMap::new() };
         Ok((old, new))
     }
 
-    fn repeat(&self, side: &mut Side<'_>, rows: SortedSet<usize>) -> Result<(), CliError> {
+    fn repeat(&self, side: &mut Side<'_>, rows: SortedSet<usize>, runner: &mut CachingRunner) -> Result<(), CliError> {
         let failures = rows.iter().map(|row| side.rows[*row].failure.clone()).collect();
-        let repeats = self.run_quietly("further seeds", failures, self.seeds + 1..=self.seeds + FURTHER_SEEDS)?;
+        let repeats = run_quietly("further seeds", failures, self.seeds + 1..=self.seeds + FURTHER_SEEDS, runner)?;
         side.repeats = rows.into_iter().zip(repeats).collect();
         Ok(())
     }
+}
 
-    fn run_quietly(
-        &self,
-        label: &'static str,
-        failures: Vec<StandardFailure>,
-        seeds: RangeInclusive<u64>,
-    ) -> Result<Vec<CheckedFailure>, CliError> {
-        let seeds: Vec<u64> = seeds.collect();
-        let total = failures.iter().filter(|failure| failure.scenario.is_ok()).count() * seeds.len();
-        let counter = RunCounter::start(label, Some(total), None);
-        let show = |progress: &JobProgress| counter.update(&JobProgress { failed: 0, ..*progress }, None);
-        let rows =
-            block_on_real(check::run(failures, &seeds, parallel(self.jobs), &show, &|_| ())).map_err(cli_error)?;
-        for row in &rows {
-            row.keep_failed_scenario().map_err(cli_error)?;
-        }
-        Ok(rows)
+fn run_quietly(
+    label: &'static str,
+    failures: Vec<StandardFailure>,
+    seeds: RangeInclusive<u64>,
+    runner: &mut CachingRunner,
+) -> Result<Vec<CheckedFailure>, CliError> {
+    let seeds: Vec<u64> = seeds.collect();
+    let total = failures.iter().filter(|failure| failure.scenario.is_ok()).count() * seeds.len();
+    let counter = RunCounter::start(label, Some(total), None);
+    let show = |done: usize| counter.update(&JobProgress { done, failed: 0 }, None);
+    let rows = block_on_real(check::run(failures, &seeds, runner, &show, &|_| ())).map_err(cli_error)?;
+    for row in &rows {
+        row.keep_failed_scenario().map_err(cli_error)?;
     }
+    Ok(rows)
 }
 
 /// Returns the incidents that can happen to every topic and application of a plan.
