@@ -11,6 +11,7 @@
 //!
 //! A synchronous operation that does wait for the device blocks only its own task, and `disk/health.rs` detects it.
 
+mod fresh;
 mod health;
 mod holds;
 mod lock;

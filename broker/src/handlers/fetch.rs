@@ -337,7 +337,8 @@ impl Fetch {
                 time::sleep(BUSY_PAUSE).await;
             }
             let is_woken = time::timeout_at(self.deadline, self.woken_or_released(&wait, &busy)).await.is_ok();
-            if is_woken && self.follower.is_some() {
+            // EXPERIMENT
+            if is_woken && self.follower.is_some() && !runtime::experiment('y') {
                 // Produce requests that have already arrived then share this response.
                 task::yield_now().await;
             }

@@ -208,10 +208,16 @@ impl RealReadHalf {
     }
 }
 
+// EXPERIMENT
+fn factor() -> u64 {
+    (if crate::experiment('c') { 4 } else { 1 }) * (if crate::experiment('d') { 4 } else { 1 })
+}
+
 /// Reads a small range from the page cache into the start of `unused`. Returns `None` if the range is large, does not
 /// fit, or cannot be read at once.
 fn copy_if_small<'a>(slice: &FileSlice, unused: &mut &'a mut [u8]) -> Option<&'a [u8]> {
-    let copy = (slice.length <= COPIED_SLICE_BYTES_MAX).then(|| unused.split_off_mut(..slice.length as usize))??;
+    let copy = (slice.length <= COPIED_SLICE_BYTES_MAX * factor())
+        .then(|| unused.split_off_mut(..slice.length as usize))??;
     crate::disk::cached_only(|| slice.file.read_exact_at(copy, slice.position)).ok()?.ok()?;
     Some(copy)
 }
@@ -219,11 +225,18 @@ fn copy_if_small<'a>(slice: &FileSlice, unused: &mut &'a mut [u8]) -> Option<&'a
 impl RealWriteHalf {
     pub(super) async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         let copied_bytes = body.iter().filter(|slice| matches!(slice, BodySlice::File(_))).map(BodySlice::len);
-        let copied_bytes = copied_bytes.filter(|length| *length <= COPIED_SLICE_BYTES_MAX).sum::<u64>();
-        let mut copies = vec![0; copied_bytes.min(COPIED_BYTES_MAX) as usize];
+        let copied_bytes = copied_bytes.filter(|length| *length <= COPIED_SLICE_BYTES_MAX * factor()).sum::<u64>();
+        let mut copies = vec![0; copied_bytes.min(COPIED_BYTES_MAX * factor()) as usize];
         let mut unused = &mut copies[..];
         let mut memory = VecDeque::with_capacity(IO_SLICES_MAX.min(body.len() + 1));
         memory.push_back(header);
+        // EXPERIMENT
+        #[cfg(target_os = "linux")]
+        let is_corked =
+            crate::experiment('k') && body.iter().any(|slice| slice.len() > COPIED_SLICE_BYTES_MAX * factor());
+        if is_corked {
+            rustix::net::sockopt::set_tcp_cork(&*self.0, true)?;
+        }
         for slice in body {
             match slice {
                 BodySlice::Bytes(bytes) => memory.push_back(bytes),
@@ -238,7 +251,11 @@ impl RealWriteHalf {
                 },
             }
         }
-        self.send_memory(&mut memory, false).await
+        self.send_memory(&mut memory, false).await?;
+        if is_corked {
+            rustix::net::sockopt::set_tcp_cork(&*self.0, false)?;
+        }
+        Ok(())
     }
 
     /// Sends all queued buffers. `more` sets `MSG_MORE`, which holds back a final short packet until the following file

@@ -4,13 +4,13 @@
 //! also block for ever. Tokio's `block_in_place` puts the worker's run queue where another thread can take it, and asks
 //! the blocking pool of the current runtime for that thread, which costs a context switch too. [`may_block`] therefore
 //! makes another runtime the current one, whose only pool thread, the *standby*, is busy watching the caller. The
-//! requests just queue up there. Once the standby sees the same call in progress twice, it gets to them and becomes the
+//! requests just queue up there. Once the standby finds that a call has lasted a while, it gets to them and becomes the
 //! worker. The blocked thread finishes its own task's poll, and ends.
 //!
 //! If tokio chose the pool differently, each call would hand off at once, which is slower but as safe.
 
 use super::isolation::Successor;
-use crate::{fatal::PanicGuard, lock, sync::SemaphorePermit};
+use crate::{fatal::PanicGuard, lock, sync::SemaphorePermit, time};
 use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,
@@ -25,10 +25,12 @@ use std::{
 };
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// The interval at which a standby looks at its worker. A call delays other tasks by at most two intervals.
-const WATCH_INTERVAL: Duration = Duration::from_millis(5);
+/// The interval at which a standby looks at its worker. A call delays other tasks by at most this long.
+const WATCH_INTERVAL: Duration = Duration::from_millis(10);
+/// The age from which a call is handed off when the standby sees it.
+const BLOCKED_AFTER: Duration = Duration::from_millis(5);
 /// The number of intervals without a call after which a standby ends, so that an idle node does not wake up.
-const IDLE_INTERVALS_MAX: u32 = 200;
+const IDLE_INTERVALS_MAX: u32 = 100;
 /// The number of calls after which a standby is replaced, which frees their queued requests.
 const CALLS_MAX: u64 = 4_096;
 /// How long [`run_in_order`] waits for one job, at least.
@@ -61,6 +63,8 @@ struct Standby {
 struct WatchedCalls {
     /// The number of times that a call began or ended: odd during a call.
     edges: AtomicU64,
+    /// When the last call began, in nanoseconds of [`time::now`].
+    began_at: AtomicU64,
     /// Whether the standby has stopped watching, or should.
     is_over: AtomicBool,
     /// What the worker keeps, during a call.
@@ -105,19 +109,33 @@ impl Drop for Standby {
 }
 
 impl WatchedCalls {
-    /// Returns when a call has lasted for an interval, or the standby is no longer needed.
+    /// Returns when a call has blocked, or the standby is no longer needed.
     fn watch(&self) {
         let mut unchanged = 0;
+        let mut call_age = Duration::ZERO;
         while unchanged < IDLE_INTERVALS_MAX && !self.is_over.load(SeqCst) {
             let before = self.edges.load(SeqCst);
-            thread::sleep(WATCH_INTERVAL);
+            // EXPERIMENT
+            thread::sleep(if crate::experiment('s') { WATCH_INTERVAL - call_age } else { BLOCKED_AFTER });
             unchanged = if self.edges.load(SeqCst) == before { unchanged + 1 } else { 0 };
-            if unchanged > 0 && before % 2 == 1 {
+            call_age = self.call_age();
+            if call_age >= BLOCKED_AFTER {
                 break;
             }
         }
         self.is_over.store(true, SeqCst);
         drop(self.take_kept());
+    }
+
+    /// Returns the age of the call in progress, or zero.
+    fn call_age(&self) -> Duration {
+        // The clock comes first, so that a preemption of this thread does not count.
+        let now = time::now();
+        if self.edges.load(SeqCst) % 2 == 1 {
+            now - time::Instant::from_nanos(self.began_at.load(SeqCst))
+        } else {
+            Duration::ZERO
+        }
     }
 
     fn take_kept(&self) -> KeptUnlessBlocked {
@@ -178,6 +196,7 @@ pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
     if standby.watched.is_over.load(SeqCst) {
         drop(standby.watched.take_kept());
     }
+    standby.watched.began_at.store(time::now().as_nanos(), SeqCst);
     standby.watched.edges.fetch_add(1, SeqCst);
     let output = {
         let _standby_pool = standby.pool.as_ref().map(Runtime::enter);
@@ -257,7 +276,6 @@ mod tests {
     use crate::{
         sync::oneshot,
         task::{block_on_real, parallelism, spawn},
-        time,
     };
 
     #[test]

@@ -24,7 +24,7 @@ fn block_during_turn() {
 fn blocked_call_gives_up_its_turn_when_standby_has_just_noticed_previous_call() {
     explore(TimePasses::AtAnyStep, || {
         task::mark_worker();
-        task::may_block(|| thread::sleep(millis(5)));
+        task::may_block(|| thread::sleep(millis(10)));
         block_during_turn();
     });
 }
@@ -55,7 +55,7 @@ fn movable_task_goes_on_whether_its_work_returns_or_blocks() {
         let (finish, finished) = oneshot::channel();
         let movable = async {
             // This call returns just as the standby looks at it, so either thread may get the task.
-            let slow = async { task::may_block(|| thread::sleep(millis(5))) };
+            let slow = async { task::may_block(|| thread::sleep(millis(10))) };
             assert_eq!(task::isolate(slow, std::future::pending()).await, Some(()));
 
             let (release, released) = oneshot::channel::<()>();
