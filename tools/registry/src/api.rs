@@ -75,7 +75,10 @@ pub(crate) fn identify(cluster_id: &str) -> Reply {
 }
 
 pub(crate) fn decide(state: &RegistryState, request: &ApiRequest) -> Outcome {
-    request.check_parameters()?;
+    // An unknown call has the status 404 whatever its parameters are.
+    if dependency(request) != Dependency::Nothing {
+        request.check_parameters()?;
+    }
     check_complete(state, &request.path())?;
     let call = Call { state, request };
     let mut decision = match (request.method(), request.path().as_slice()) {

@@ -229,6 +229,7 @@ fn missing_features_and_bad_input_are_refused() {
         ("PUT /config", json!({"alias": "b"}), 422),
         ("PUT /config", json!({"compatibility": "SOME"}), 42203),
         ("PUT /mode", json!({"mode": "FORWARD"}), 42204),
+        ("GET /associations/resources/-/orders?resourceType=topic&associationType=value", Value::Null, 404),
         ("GET /exporters", Value::Null, 404),
     ] {
         assert_eq!(registry.send(call, body), code, "{call}");
