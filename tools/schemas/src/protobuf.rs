@@ -156,6 +156,7 @@ impl Loader<'_> {
         if encoded.is_none() {
             unknown = file.dependency.iter().cloned().collect();
             unknown.retain(|name| !self.references.contains_key(name.as_str()) && !is_built_in(name));
+            self.budget.spend(unknown.len() * file.dependency.len())?;
             unresolved::remove_imports(&mut file, &unknown);
         }
 
