@@ -273,6 +273,7 @@ def test_console_registers_compares_and_deletes_schemas(start, visit):
     console.button("Produce")
     console.confirm("--value-schema=events-value", "at offset 0")
     console.button("Delete subject")
+    console.audit("schema-delete")
     console.confirm("gregor schema delete events-value", "Deleted subject")
 
     console.section("Messages")
@@ -281,3 +282,19 @@ def test_console_registers_compares_and_deletes_schemas(start, visit):
     console.records.locator("summary").click()
     expect(console.records.locator("pre:visible")).to_contain_text("1970-01-01 00:00:00.001")
     console.audit("schema-times")
+
+
+def test_console_registers_schema_with_imported_file(start, visit, work):
+    (work / "price.proto").write_text('syntax = "proto3"; message Price { int32 cents = 1; }')
+    text = 'syntax = "proto3"; import "shop/price.proto"; message Order { Price price = 1; }'
+    console = visit(start("-n", 1).url)
+    console.section("Schemas")
+    console.button("Register a schema")
+    console.fill(subject="orders-value", format="PROTOBUF", schema=text)
+    expect(console.dialog).to_contain_text("found no file for shop/price.proto")
+
+    console.dialog.locator("[type=file]").set_input_files(work / "price.proto")
+    expect(console.dialog).to_contain_text("would be the first of shop/price.proto")
+    console.audit("schema-imports")
+    console.confirm("--import-path=DIR", "Registered version 1 of orders-value, with id 2")
+    expect(console.row("shop/price.proto")).to_be_visible()

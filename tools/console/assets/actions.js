@@ -8,10 +8,10 @@ const running = new Set();
 let previews = 0;
 
 const isHtml = (response) => response.headers.get("content-type")?.includes("html");
+const failure = (text) => ({ ok: false, html: element("div", "notice bad", text).outerHTML });
 
 // Returns whether a request succeeded, and the HTML of its result or its error.
 async function call(address, options) {
-  const failure = (text) => ({ ok: false, html: element("div", "notice bad", text).outerHTML });
   try {
     const response = await fetch(address, options);
     const text = await response.text();
@@ -21,8 +21,16 @@ async function call(address, options) {
   }
 }
 
-function post(address, form) {
-  return call(address, { method: "POST", body: form && new URLSearchParams(new FormData(form)) });
+async function post(address, form) {
+  const body = form && new URLSearchParams(new FormData(form));
+  for (const file of form?.querySelector("[type=file]")?.files ?? []) {
+    try {
+      body.set(`file:${file.name}`, await file.text());
+    } catch {
+      return failure(`${file.name} has changed or is gone: choose it again.`);
+    }
+  }
+  return call(address, { method: "POST", body });
 }
 
 // Shows a message instead of the previous one. An error stays until it is closed.

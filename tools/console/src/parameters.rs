@@ -27,6 +27,11 @@ impl Parameters {
         self.0.get(name).map_or("", String::as_str)
     }
 
+    /// Returns the text of each file that the user has chosen in a dialog, by its name.
+    pub(crate) fn files(&self) -> SortedMap<String, String> {
+        self.0.iter().filter_map(|(field, text)| Some((field.strip_prefix("file:")?.to_owned(), text.clone()))).collect()
+    }
+
     /// Returns whether a checkbox is checked.
     pub(crate) fn has(&self, name: &str) -> bool {
         !self.text(name).is_empty()

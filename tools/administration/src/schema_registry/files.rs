@@ -25,7 +25,9 @@ pub struct SchemaFiles<'a> {
     /// The imports that come from the registry instead of a file.
     pub references: &'a [SchemaReference],
     /// Returns the text of a file, or `None` if there is no such file.
-    pub read: fn(&Path) -> Result<Option<String>, String>,
+    pub read: &'a dyn Fn(&Path) -> Result<Option<String>, String>,
+    /// What the user can do about an import without a file.
+    pub advice: &'a str,
 }
 
 #[derive(Clone)]
@@ -116,7 +118,7 @@ impl Loader<'_> {
         };
         if let Some(other) = rest.iter().find(|other| other.text != first.text) {
             let both = format!("{} and {}", first.path.display(), other.path.display());
-            return Err(format!("{both} both define {name}: register one, and write --reference {name}=SUBJECT"));
+            return Err(format!("{both} both define {name}: register one, and name its subject as a reference"));
         }
         Ok(Some(first.clone()))
     }
@@ -169,8 +171,7 @@ impl Loader<'_> {
             imports.push(FileImport { name, index });
         }
 
-        let advice =
-            format!("found no file for {}: write --import-path DIR or --reference NAME=SUBJECT", missing.join(", "));
+        let advice = format!("found no file for {}: {}", missing.join(", "), self.files.advice);
         if self.files.format == Format::Protobuf && !missing.is_empty() {
             return Err(format!("{path}: {advice}"));
         }
@@ -214,7 +215,8 @@ mod tests {
             import_paths: &import_paths,
             avro_files: &avro_files,
             references: &[],
-            read,
+            read: &read,
+            advice: "add it",
         };
         let proposal = files.load(&registry, "root")?;
         Ok(proposal.schemas.into_iter().map(|schema| schema.subject).collect())

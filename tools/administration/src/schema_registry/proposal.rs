@@ -80,30 +80,6 @@ impl fmt::Display for SchemaRegistration {
 }
 
 impl SchemaProposal {
-    /// Proposes one schema, whose imports are all in the registry.
-    ///
-    /// # Errors
-    /// The schema is invalid, or a reference cannot be fetched.
-    pub fn of_text(
-        registry: &RegistryClient,
-        subject: &str,
-        format: Format,
-        text: &str,
-        references: Vec<SchemaReference>,
-    ) -> Result<Self, RegistryError> {
-        let texts = registry.referenced_texts(&references)?;
-        let schema = Schema::parse(format, text, &texts)?;
-        let proposed = ProposedSchema {
-            subject: subject.to_owned(),
-            schema,
-            text: text.to_owned(),
-            references,
-            imports: Vec::new(),
-            texts,
-        };
-        Ok(Self { schemas: vec![proposed] })
-    }
-
     /// Returns a verdict for each schema, the imports first.
     ///
     /// # Errors

@@ -173,7 +173,8 @@ impl FileArgs {
             import_paths: &self.import_paths,
             avro_files: &avro_files,
             references: &references,
-            read,
+            read: &read,
+            advice: "write --import-path DIR or --reference NAME=SUBJECT",
         };
         files.load(registry, &self.subject).map_err(CliError::new)
     }

@@ -10,11 +10,16 @@ use crate::{
     parameters::{Parameters, url},
     snapshot::ClusterSnapshot,
 };
-use administration::schema_registry::{RegistryClient, RegistryError, SchemaProposal};
+use administration::schema_registry::{RegistryClient, RegistryError, SchemaFiles, SchemaProposal};
+use collections::SortedMap;
 use futures_util::future::BoxFuture;
 use maud::{Markup, html};
 use runtime::task;
 use schemas::Format;
+use std::path::{Path, PathBuf};
+
+/// What an error calls the text in the dialog, in the place of a file name.
+const ROOT_NAME: &str = "the schema";
 
 pub(super) static KINDS: [ActionKind; 2] = [
     ActionKind { name: "register-schema", form: register_form, parse: parse_register },
@@ -45,6 +50,8 @@ struct Register {
     format: Format,
     text: String,
     references: Vec<String>,
+    /// The text of each chosen file. A browser reveals its name, but not its directory.
+    files: SortedMap<String, String>,
 }
 
 /// The form for an existing subject starts with the version that the user was looking at.
@@ -76,8 +83,9 @@ fn schema_fields(chosen: Format, text: &str, references: &[String]) -> Markup {
                 }
             }
         }))
-        (field("Schema", html! { textarea name="schema" rows="12" required spellcheck="false" { (text) } }))
-        (field("Imports, one NAME=SUBJECT or NAME=SUBJECT:VERSION in each line", html! {
+        (field("Schema", html! { textarea name="schema" rows="10" required spellcheck="false" { (text) } }))
+        (field("Files that it imports", html! { input type="file" multiple accept=".avsc,.proto,.json"; }))
+        (field("References to registered schemas, one NAME=SUBJECT[:VERSION] in each line", html! {
             textarea name="references" rows="2" spellcheck="false" { (references.join("\n")) }
         }))
     }
@@ -90,6 +98,7 @@ fn parse_register(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Act
         format: given.text("format").parse::<Format>().map_err(|error| error.to_string())?,
         text: given.text("schema").to_owned(),
         references: references.map(str::to_owned).collect(),
+        files: given.files(),
     }))
 }
 
@@ -99,7 +108,24 @@ impl Register {
         for text in &self.references {
             references.push(registry.reference(text)?);
         }
-        SchemaProposal::of_text(registry, &self.subject, self.format, &self.text, references)
+
+        let paths: Vec<PathBuf> = self.files.keys().map(PathBuf::from).collect();
+        let read = |path: &Path| -> Result<Option<String>, String> { Ok(self.text_of(path).cloned()) };
+        let files = SchemaFiles {
+            format: self.format,
+            root: Path::new(ROOT_NAME),
+            import_paths: &[],
+            avro_files: &paths,
+            references: &references,
+            read: &read,
+            advice: "choose it above, or add a reference",
+        };
+        files.load(registry, &self.subject).map_err(RegistryError::Invalid)
+    }
+
+    fn text_of(&self, path: &Path) -> Option<&String> {
+        let name = path.file_name()?.to_str()?;
+        if name == ROOT_NAME { Some(&self.text) } else { self.files.get(name) }
     }
 }
 
@@ -111,6 +137,9 @@ impl Action for Register {
             Format::Json => "FILE.json",
         };
         let mut options: Vec<String> = self.references.iter().map(|text| format!("--reference={text}")).collect();
+        if !self.files.is_empty() {
+            options.push("--import-path=DIR".to_owned());
+        }
         options.extend(console.options.registry_argument());
         format!("{} {file}", command(console, "schema register", &self.subject, &options))
     }
@@ -119,11 +148,10 @@ impl Action for Register {
         Box::pin(async move {
             let action = self.clone();
             let verdicts = with_registry(console, move |registry| action.proposal(registry)?.check(registry)).await?;
-            let verdict = verdicts.last().expect("a proposal has a schema");
-            if !verdict.incompatibilities.is_empty() {
-                return Err(verdict.to_string());
+            if let Some(refused) = verdicts.iter().find(|verdict| !verdict.incompatibilities.is_empty()) {
+                return Err(refused.to_string());
             }
-            Ok(html! { p.note { (sentence(&verdict.to_string())) } })
+            Ok(html! { div { @for verdict in &verdicts { p.note { (sentence(&verdict.to_string())) } } } })
         })
     }
 
