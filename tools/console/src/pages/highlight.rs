@@ -19,7 +19,8 @@ pub(super) fn diff(text: &str) -> Markup {
         Some('@') => Some("muted"),
         _ => None,
     };
-    block(text.split_inclusive('\n').map(|line| (line, class(line))).collect())
+    // The first two lines name the versions, as the card's title does.
+    block(text.split_inclusive('\n').skip(2).map(|line| (line, class(line))).collect())
 }
 
 /// A piece of text, and its class in the style sheet.

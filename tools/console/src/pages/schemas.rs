@@ -169,9 +169,10 @@ fn compare(visit: &Visit, registry: &RegistryClient, shown: i32, versions: &[i32
     let links = html! {
         @if !others.is_empty() {
             p.note {
-                "Compare with"
-                @for other in &others {
-                    " · " a href=(visit.given.url("/schema", &[("from", &other.to_string())])) { "version " (other) }
+                "Compare with "
+                @for (index, other) in others.iter().enumerate() {
+                    @if index > 0 { " · " }
+                    a href=(visit.given.url("/schema", &[("from", &other.to_string())])) { "version " (other) }
                 }
             }
         }
