@@ -29,7 +29,10 @@ impl Parameters {
 
     /// Returns the text of each file that the user has chosen in a dialog, by its name.
     pub(crate) fn files(&self) -> SortedMap<String, String> {
-        self.0.iter().filter_map(|(field, text)| Some((field.strip_prefix("file:")?.to_owned(), text.clone()))).collect()
+        self.0
+            .iter()
+            .filter_map(|(field, text)| Some((field.strip_prefix("file:")?.to_owned(), text.clone())))
+            .collect()
     }
 
     /// Returns whether a checkbox is checked.
