@@ -16,10 +16,10 @@ class Orders(BaseHTTPRequestHandler):
         with psycopg.connect(os.environ["DATABASE_URL"]) as database:
             database.execute("INSERT INTO orders VALUES (%(id)s, %(item)s)", order)
 
-        results = []
-        producer.produce("orders", json.dumps(order), on_delivery=lambda error, _: results.append(error))
+        delivered = []
+        producer.produce("orders", json.dumps(order), on_delivery=lambda error, _: delivered.append(error is None))
         producer.flush(10)
-        self.send_response(201 if results == [None] else 503)
+        self.send_response(201 if any(delivered) else 503)
         self.end_headers()
 
 

@@ -11,10 +11,10 @@ producer = Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"],
 class Signups(BaseHTTPRequestHandler):
     def do_POST(self):
         signup = self.rfile.read(int(self.headers["Content-Length"]))
-        results = []
-        producer.produce("signups", signup, on_delivery=lambda error, _: results.append(error))
+        delivered = []
+        producer.produce("signups", signup, on_delivery=lambda error, _: delivered.append(error is None))
         producer.flush(10)
-        self.send_response(201 if results == [None] else 503)
+        self.send_response(201 if any(delivered) else 503)
         self.end_headers()
 
 

@@ -15,13 +15,13 @@ class Api(BaseHTTPRequestHandler):
 
     def do_POST(self):
         value = self.rfile.read(int(self.headers["Content-Length"]))
-        results = []
+        delivered = []
         if time.monotonic() >= Api.refuses_until:
-            producer.produce("out", value, on_delivery=lambda error, _: results.append(error))
+            producer.produce("out", value, on_delivery=lambda error, _: delivered.append(error is None))
             producer.flush()
-            if results != [None]:
+            if not any(delivered):
                 Api.refuses_until = time.monotonic() + float(sys.argv[1])
-        self.send_response(201 if results == [None] else 503)
+        self.send_response(201 if any(delivered) else 503)
         self.end_headers()
 
 

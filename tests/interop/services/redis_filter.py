@@ -13,10 +13,10 @@ seen = Redis.from_url(os.environ["GREGOR_DATABASE"])
 
 
 def send(value):
-    results = []
-    producer.produce("out", value, on_delivery=lambda error, _: results.append(error))
+    delivered = []
+    producer.produce("out", value, on_delivery=lambda error, _: delivered.append(error is None))
     producer.flush()
-    if results != [None]:
+    if not any(delivered):
         sys.exit(f"cannot send: {results}")
 
 
