@@ -157,7 +157,8 @@ consumer = KafkaConsumer("in", bootstrap_servers="localhost:{port}", auto_offset
 
 def test_port_in_use_is_an_error(sim, port):
     with socket.create_server(("127.0.0.1", port)):
-        assert f"port {port} is in use" in refusal(sim, ["--port", port], RELAY)[0]
+        assert f"port {port} is in use" in refusal(sim, ["--port", port, "--setup", "touch reset"], RELAY)[0]
+    assert not (sim.directory / "reset").exists()
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])

@@ -92,6 +92,8 @@ struct Sockets {
     last_id: AtomicU64,
     request_bytes: AtomicUsize,
     has_served_instance: AtomicBool,
+    /// Whether a part of the host could not be set up, which ends the run.
+    is_incomplete: AtomicBool,
     tls: Option<ServiceTls>,
     logins: Logins,
 }
@@ -114,6 +116,7 @@ impl Host {
             last_id: AtomicU64::new(0),
             request_bytes: AtomicUsize::new(0),
             has_served_instance: AtomicBool::new(false),
+            is_incomplete: AtomicBool::new(false),
             tls: service.tls.then(ServiceTls::new).transpose()?,
             logins: Logins::new(service),
         });
@@ -146,16 +149,20 @@ impl Host {
         }
         match service.port {
             None => tasks.push(task::spawn("port-watch", fixed_port::watch_output(sockets.clone(), processes.clone()))),
-            Some(port) => match fixed_port::listen(port, scenario).await {
-                Ok(listeners) => tasks.extend(listeners.into_iter().map(|listener| {
+            Some(port) => {
+                let listeners = sockets.or_fail(fixed_port::listen(port, scenario).await);
+                for listener in listeners {
                     let counts = (service.clients as usize, scenario.cluster.brokers);
                     let serving = fixed_port::serve(sockets.clone(), listener, processes.directory.clone(), counts);
-                    task::spawn("gateway-acceptor", serving)
-                })),
-                Err(why) => sockets.report(HostEvent::Failed(why)),
-            },
+                    tasks.push(task::spawn("gateway-acceptor", serving));
+                }
+            }
         }
-        tasks.push(task::spawn("host-commands", execute(commanded, sockets, processes.clone(), http_input)));
+
+        // The setup command deletes data. It must not run without its address, or while another run has the ports.
+        if !sockets.is_incomplete.load(Relaxed) {
+            tasks.push(task::spawn("host-commands", execute(commanded, sockets, processes.clone(), http_input)));
+        }
         Ok((Self { processes, tasks, registry }, HostLink { ports, commands, events }))
     }
 
@@ -232,6 +239,7 @@ impl Sockets {
     /// Ends the run if a part of the host cannot be set up, and returns that part without any ports.
     fn or_fail<T: Default>(&self, part: Result<T, String>) -> T {
         part.unwrap_or_else(|why| {
+            self.is_incomplete.store(true, Relaxed);
             self.report(HostEvent::Failed(why));
             T::default()
         })
