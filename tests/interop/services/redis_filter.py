@@ -17,7 +17,7 @@ def send(value):
     producer.produce("out", value, on_delivery=lambda error, _: delivered.append(error is None))
     producer.flush()
     if not any(delivered):
-        sys.exit(f"cannot send: {results}")
+        sys.exit(f"cannot send {value}")
 
 
 consumer.subscribe(["in"])
