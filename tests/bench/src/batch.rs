@@ -1,7 +1,7 @@
 //! Record batches of format version 2, and the Produce requests that carry them.
 
 use crate::wire::{self, Decode, Encode};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 use std::{io::Write, iter, ops::Range, time::SystemTime};
@@ -171,12 +171,12 @@ pub fn read_produce_response(mut response: &[u8], mut on_result: impl FnMut(i32,
     Ok(())
 }
 
-/// Fails unless the Produce response for one partition reports success.
+/// Fails unless each partition of a Produce response reports success.
 pub fn check_acknowledged(response: &[u8]) -> Result<()> {
-    let mut error = None;
-    read_produce_response(response, |_, code| error = Some(code))?;
-    let code = error.context("a Produce response has no partition")?;
-    ensure!(code == 0, "Produce returned error code {code}");
+    let mut codes = Vec::new();
+    read_produce_response(response, |_, code| codes.push(code))?;
+    ensure!(!codes.is_empty(), "a Produce response has no partition");
+    ensure!(codes.iter().all(|code| *code == 0), "Produce returned the error codes {codes:?}");
     Ok(())
 }
 

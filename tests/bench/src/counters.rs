@@ -1,5 +1,5 @@
-//! Counts the system calls, context switches and replica fetches of a cluster. The kernel does the counting, so it is the
-//! same for every target. It slows each system call down, so a run that counts is not timed.
+//! Counts the system calls, context switches and replica fetches of a cluster. The kernel does the counting, so it is
+//! the same for every target. It slows each system call down, so a run that counts is not timed.
 
 use crate::{cluster::Cluster, target::output_of};
 use anyhow::{Context, Result, bail};
@@ -40,9 +40,10 @@ impl<'a> Counters<'a> {
     /// Starts to count.
     pub fn start(cluster: &'a Cluster) -> Result<Self> {
         let pids: Vec<u32> = cluster.pids().collect();
+        let fetches_before = replica_fetches(cluster)?;
         // perf fails if a thread ends while it attaches.
         let perf = cluster.wait_for("perf", || Perf::attach(&pids))?;
-        Ok(Self { cluster, perf, fetches_before: replica_fetches(cluster)? })
+        Ok(Self { cluster, perf, fetches_before })
     }
 
     /// Stops counting, and divides the counts by the number of records.

@@ -1,5 +1,5 @@
-//! A consumer's fetches from one leader, with the defaults of Kafka's consumer. They use a fetch session (KIP-227) if the
-//! broker grants one.
+//! A consumer's fetches from one leader, with the defaults of Kafka's consumer. They use a fetch session (KIP-227) if
+//! the broker grants one.
 
 use crate::{
     batch,

@@ -2,8 +2,8 @@
 //!
 //! Each connection has a blocking thread. Produce checks the CRC of a batch, gives it an offset and appends it to a
 //! file with one system call. Fetch uses `sendfile`, and never waits. There is no validation of records and no
-//! recovery, and only the requests of the load generator are understood. The nodes lead the partitions in turn, and each
-//! follows all others.
+//! recovery, and only the requests of the load generator are understood. The nodes lead the partitions in turn, and
+//! each follows all others.
 
 mod replication;
 

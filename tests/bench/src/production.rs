@@ -1,8 +1,8 @@
 //! A load as services produce it: a fixed rate, TLS, lz4, idempotent producers and two consumer groups.
 //!
 //! The batches are numbered, and go to the partitions in turn. So a consumer knows from a record's partition and offset
-//! when it was due. Latency counts from that time, not from when the record was sent: a broker that stalls its producers
-//! does not hide the records that wait for it (coordinated omission).
+//! when it was due. Latency counts from that time, not from when the record was sent: a broker that stalls its
+//! producers does not hide the records that wait for it (coordinated omission).
 
 mod group;
 
@@ -26,16 +26,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The rate of all producers together.
+pub const RECORDS_PER_SECOND: usize = 10_000;
 /// A multiple of the producers, so that each partition has one of them.
 pub const PARTITIONS: usize = 12;
 const PRODUCERS: usize = 2;
 const GROUPS: usize = 2;
 const VALUE_BYTES: usize = 1024;
-/// The defaults of `linger.ms` and `max.in.flight.requests.per.connection`.
-const LINGER: Duration = Duration::from_millis(5);
+/// Twice the default of `linger.ms`, so that three JVMs on two cores have CPU time to spare.
+const LINGER: Duration = Duration::from_millis(10);
+/// The default of `max.in.flight.requests.per.connection`.
 const IN_FLIGHT: usize = 5;
-/// The records that a producer collects while it lingers. All producers together send 10,000 a second.
-const BATCH_RECORDS: usize = 25;
+/// The records that a producer collects while it lingers.
+const BATCH_RECORDS: usize = RECORDS_PER_SECOND / PRODUCERS * LINGER.as_millis() as usize / 1000;
 /// The interval of heartbeats and commits. It is shorter than their defaults, so that a short run has some.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -112,7 +115,7 @@ impl<'a> ProductionLoad<'a> {
                 let mut fetcher = Fetcher::new(cluster.connect_with_tls(*leader)?, self.topic, partitions);
                 // This opens the session, and reads the records from before the run.
                 fetcher.fetch()?;
-                let records = partitions.len() * self.batches_per_partition * BATCH_RECORDS;
+                let records = self.records_in(partitions);
                 clients.push(Box::new(move || self.consume(fetcher, records, positions)));
             }
         }
@@ -127,6 +130,10 @@ impl<'a> ProductionLoad<'a> {
             }
         }
         Ok(clients)
+    }
+
+    fn records_in(&self, partitions: &[i32]) -> usize {
+        partitions.len() * self.batches_per_partition * BATCH_RECORDS
     }
 
     /// Returns the time since the first client has started.
@@ -144,13 +151,20 @@ impl<'a> ProductionLoad<'a> {
         for turn in 0..self.batches_per_partition {
             let sequence = turn * BATCH_RECORDS;
             batch::set_producer(&mut batch, producer, sequence as i32);
-            for partition in partitions {
-                let request = batch::produce_request(self.topic, &[*partition], batch::ACKS_ALL, &batch);
+            let closes_at = |partition: i32| due(partition as usize, sequence + BATCH_RECORDS - 1);
+
+            let mut unsent = partitions;
+            while let Some(next) = unsent.first() {
                 if sent >= IN_FLIGHT {
                     batch::check_acknowledged(connection.receive()?)?;
                 }
-                self.sleep_until(due(*partition as usize, sequence + BATCH_RECORDS - 1))?;
-                connection.send(&request)?;
+                self.sleep_until(closes_at(*next))?;
+
+                // Like Kafka's producer, one that is late sends the batches of several partitions in one request.
+                let now = self.elapsed();
+                let (ready, later) = unsent.split_at(unsent.partition_point(|partition| closes_at(*partition) <= now));
+                connection.send(&batch::produce_request(self.topic, ready, batch::ACKS_ALL, &batch))?;
+                unsent = later;
                 sent += 1;
             }
         }
@@ -158,7 +172,7 @@ impl<'a> ProductionLoad<'a> {
         for _ in 0..sent.min(IN_FLIGHT) {
             batch::check_acknowledged(connection.receive()?)?;
         }
-        Ok(Completed { records: (sent * BATCH_RECORDS) as u64, latencies: Vec::new() })
+        Ok(Completed { records: self.records_in(partitions) as u64, latencies: Vec::new() })
     }
 
     fn consume(&self, mut fetcher: Fetcher<'_>, records: usize, positions: &[AtomicI64]) -> Result<Completed> {

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     chart::{Chart, Panel, Plot, Section},
     counters::Counts,
+    production,
     report::{Report, table},
     statistics::{median, quantile, rounded, with_commas},
     target::{Program, Target},
@@ -17,11 +18,13 @@ use crate::{
 use anyhow::Result;
 
 const LATENCY_NOTE: &str = "Under the production load, latency lasts from when a record was due until a consumer has \
-    it, and includes up to 5 ms in the producer's batch. Elsewhere it is that of a request to a saturated broker.";
+    it, and includes up to 10 ms in the producer's batch. Elsewhere it is that of a request to a saturated broker.";
 const COUNTS_NOTE: &str = "These are the counts of all nodes for 1,000 records, from a run that was not timed.";
 /// The number of cores that other work may use before the report warns of it. That includes the targets that wait for
 /// their turn.
 const OTHER_CORES_MAX: f64 = 0.25;
+/// The share of a fixed rate below which a target has not kept up.
+const RATE_SHARE_MIN: f64 = 0.95;
 /// The factor by which a target must be better to count as ahead.
 const LEAD_MIN: f64 = 1.05;
 
@@ -271,6 +274,14 @@ impl Summary<'_> {
         }
         if let Some(error) = &self.comparison.counting_error {
             warnings.push(format!("Counting system calls needs `ss`, `perf` and the right to trace: {error}"));
+        }
+        let rate_min = production::RECORDS_PER_SECOND as f64 * RATE_SHARE_MIN;
+        for case in CASES.iter().filter(|case| case.load == Load::Production) {
+            for target in self.targets {
+                if self.median(case, target, RATE).is_some_and(|rate| rate < rate_min) {
+                    warnings.push(format!("{} did not keep up with the production load", target.name));
+                }
+            }
         }
         let other_cores = self.other_cores();
         if other_cores > OTHER_CORES_MAX {

@@ -1,8 +1,8 @@
 //! Warms a cluster up with the cases that it will be measured on.
 //!
 //! The JVM compiles Kafka's code while it runs, which on two cores takes minutes and multiplies its rate. Kafka
-//! therefore repeats the cases until their rates are level and its compilers are nearly idle. A native program runs them
-//! once, briefly.
+//! therefore repeats the cases until their rates are level and its compilers are nearly idle. A native program runs
+//! them once, briefly.
 
 use super::{
     cases::Load,
@@ -60,7 +60,8 @@ pub fn criterion() -> String {
     )
 }
 
-/// Warms a cluster up. If it is Kafka, the outcome is returned, and no further pass starts that would end after `limit`.
+/// Warms a cluster up. If it is Kafka, the outcome is returned, and no further pass starts that would end after
+/// `limit`.
 pub fn run(
     contender: &mut Contender<'_>,
     scale: f64,

@@ -1,8 +1,8 @@
 //! The replication of `ideal`. A follower fetches the requests that have changed the leader, and repeats them. Its next
 //! fetch confirms them, and the last confirmation sends the response to the client.
 //!
-//! So a write takes one round trip to each follower, which it shares with all others that wait. The leader sends it from
-//! the buffer into which it was received, and sends no high watermark. No follower ever leaves the ISR.
+//! So a write takes one round trip to each follower, which it shares with all others that wait. The leader sends it
+//! from the buffer into which it was received, and sends no high watermark. No follower ever leaves the ISR.
 
 use super::NOT_POISONED;
 use crate::wire;
