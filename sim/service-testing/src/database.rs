@@ -61,8 +61,8 @@ enum Parsed {
 enum Protocol {
     #[default]
     Undetected,
-    Postgres(postgres::Session),
-    Mysql(mysql::Session),
+    Postgres(postgres::PostgresSession),
+    Mysql(mysql::MysqlSession),
     Redis,
     Unknown,
 }
@@ -100,7 +100,7 @@ impl Conversation {
         if matches!(self.protocol, Protocol::Undetected) {
             self.protocol = match bytes.first()? {
                 b'*' => Protocol::Redis,
-                0 => Protocol::Postgres(postgres::Session::default()),
+                0 => Protocol::Postgres(postgres::PostgresSession::default()),
                 _ => Protocol::Unknown,
             };
         }
@@ -138,7 +138,7 @@ impl Conversation {
     /// Reads the server's next bytes. The error is right only if they are the first after a request.
     pub fn read_response(&mut self, bytes: &[u8]) -> DatabaseResponse {
         if matches!(self.protocol, Protocol::Undetected) {
-            self.protocol = mysql::Session::from_greeting(bytes).map_or(Protocol::Unknown, Protocol::Mysql);
+            self.protocol = mysql::MysqlSession::from_greeting(bytes).map_or(Protocol::Unknown, Protocol::Mysql);
         }
         let error = match &mut self.protocol {
             Protocol::Postgres(_) => postgres::error_in(bytes),

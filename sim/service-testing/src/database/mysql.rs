@@ -16,7 +16,7 @@ const ERR_PACKET: u8 = 0xff;
 
 /// What a client has set up on its connection.
 #[derive(Default)]
-pub(super) struct Session {
+pub(super) struct MysqlSession {
     has_sent_capabilities: bool,
     /// The statement whose id the next response has.
     preparing: Option<Vec<Statement>>,
@@ -34,7 +34,7 @@ fn leading_u32(bytes: &[u8]) -> u32 {
     bytes.first_chunk().map_or(0, |chunk| u32::from_le_bytes(*chunk))
 }
 
-impl Session {
+impl MysqlSession {
     /// Returns a session if a server's first bytes are those of MySQL.
     pub(super) fn from_greeting(bytes: &[u8]) -> Option<Self> {
         matches!(first_packet(bytes)?, (0, [PROTOCOL_VERSION, ..])).then(Self::default)

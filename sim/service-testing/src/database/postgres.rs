@@ -9,7 +9,7 @@ const NEGOTIATION: u16 = 1234;
 
 /// What a client has set up on its connection.
 #[derive(Default)]
-pub(super) struct Session {
+pub(super) struct PostgresSession {
     has_started: bool,
     prepared: SortedMap<Vec<u8>, Vec<Statement>>,
     /// The statements of the portal that was bound last.
@@ -23,7 +23,7 @@ fn first_message(bytes: &[u8]) -> Option<(u8, &[u8], usize)> {
     Some((*kind, rest.get(4..length)?, length + 1))
 }
 
-impl Session {
+impl PostgresSession {
     pub(super) fn parse(&mut self, bytes: &[u8]) -> Parsed {
         if !self.has_started {
             return self.parse_startup(bytes);
