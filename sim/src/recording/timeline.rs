@@ -150,5 +150,8 @@ impl Timeline {
 }
 
 fn list(brokers: &SortedSet<BrokerId>) -> String {
+    if brokers.is_empty() {
+        return "none".to_owned();
+    }
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
