@@ -36,7 +36,7 @@ pub(super) const READ_BYTES_MAX: usize = 1 << 20;
 thread_local! {
     /// The empty read buffer of the last connection that went idle on this thread, reused by the next connection that
     /// has data.
-    static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
+    pub(super) static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
 }
 
 #[derive(Debug)]
@@ -185,7 +185,7 @@ impl RealReadHalf {
 
     /// A read that does not fill the buffer has drained the socket, so the next one waits for the kernel's notification.
     /// That saves a system call, and keeps a peer that responds at once from getting ahead of the other connections.
-    fn try_read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<usize> {
+    pub(super) fn try_read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<usize> {
         let room = bytes_max.min(buffer.capacity() - buffer.len());
         let mut short = None;
         let read = self.0.try_io(Interest::READABLE, || match self.0.try_read_buf(&mut buffer.limit(room))? {

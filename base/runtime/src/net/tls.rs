@@ -2,10 +2,10 @@
 
 use super::{
     BodySlice,
-    real::{READ_BYTES, READ_BYTES_MAX, RealReadHalf, RealWriteHalf},
+    real::{READ_BYTES, READ_BYTES_MAX, RealReadHalf, RealWriteHalf, SPARE_BUFFER},
 };
 use crate::disk::{DiskWork, FileSlice};
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use rustls::{
     ClientConfig, ServerConfig,
     pki_types::{CertificateDer, ServerName},
@@ -40,6 +40,8 @@ pub(super) struct TlsWriteHalf(Arc<Session>);
 struct Socket {
     read: RealReadHalf,
     write: RealWriteHalf,
+    /// Bytes that rustls has not taken yet. It asks for 4 KiB at a time, which is too little for a system call.
+    received: BytesMut,
     /// The wait for the task's next time slice. Records without data, such as key updates, cost work but never complete
     /// a read of the session, so the socket itself must yield.
     yielding: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -51,7 +53,7 @@ pub(super) async fn accept(
     config: Arc<ServerConfig>,
 ) -> io::Result<(TlsReadHalf, TlsWriteHalf, Option<CertificateDer<'static>>)> {
     let socket = read.0.clone();
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), Socket { read, write, yielding: None }).await?;
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), Socket::new(read, write)).await?;
     // The key exchange and the signature cost as much as hundreds of requests, and any peer can cause them.
     crate::task::yield_to_cheap_work().await;
     let stream = hello.into_stream(config).await?;
@@ -68,7 +70,7 @@ pub(super) async fn connect(
     let name =
         ServerName::try_from(host.to_owned()).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
     let socket = read.0.clone();
-    Ok(split(TlsConnector::from(config).connect(name, Socket { read, write, yielding: None }).await?.into(), socket))
+    Ok(split(TlsConnector::from(config).connect(name, Socket::new(read, write)).await?.into(), socket))
 }
 
 fn split(stream: TlsStream<Socket>, socket: Arc<TcpStream>) -> (TlsReadHalf, TlsWriteHalf) {
@@ -216,6 +218,28 @@ impl Drop for TlsWriteHalf {
     }
 }
 
+impl Socket {
+    fn new(read: RealReadHalf, write: RealWriteHalf) -> Self {
+        Self { read, write, received: BytesMut::new(), yielding: None }
+    }
+
+    /// Fills `received`, which stays empty at the end of the stream. An idle connection holds no buffer.
+    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            ready!(self.read.0.poll_read_ready(context))?;
+            let mut buffer = SPARE_BUFFER.take();
+            buffer.reserve(READ_BYTES);
+            match self.read.try_read(&mut buffer, READ_BYTES) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => SPARE_BUFFER.set(buffer),
+                result => {
+                    self.received = buffer;
+                    return Poll::Ready(result.map(drop));
+                }
+            }
+        }
+    }
+}
+
 impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -229,14 +253,17 @@ impl AsyncRead for Socket {
             ready!(yielding.as_mut().poll(context));
             self.yielding = None;
         }
-        let socket = &self.read.0;
-        loop {
-            ready!(socket.poll_read_ready(context))?;
-            match socket.try_read(buffer.initialize_unfilled()) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                result => return Poll::Ready(result.map(|count| buffer.advance(count))),
-            }
+        if self.received.is_empty() {
+            ready!(self.poll_receive(context))?;
         }
+
+        let count = buffer.remaining().min(self.received.len());
+        buffer.put_slice(&self.received[..count]);
+        self.received.advance(count);
+        if self.received.is_empty() {
+            SPARE_BUFFER.set(std::mem::take(&mut self.received));
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -289,7 +316,7 @@ mod tests {
             let listener = RealListener::bind("127.0.0.1:0").await.unwrap();
             let (_read, mut peer) = real::connect(&listener.local_address().to_string()).await.unwrap();
             let (read, write, _) = listener.accept().await.unwrap();
-            let mut socket = Socket { read, write, yielding: None };
+            let mut socket = Socket::new(read, write);
             peer.send(&[1, 2], &[]).await.unwrap();
             assert_eq!(socket.read_u8().await.unwrap(), 1);
 
