@@ -48,7 +48,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use storage::Checkpoint;
 
-/// The limit on concurrent log creations, and on concurrent leader epoch syncs. Each one blocks a thread on the disk.
+/// The limit on concurrent syncs for elections, and for retention. Each one blocks a thread on the disk.
 const DISK_CONCURRENCY: usize = 64;
 
 /// A command for the replica fetchers.
@@ -176,6 +176,8 @@ pub struct ReplicaManager {
     replicas: Lock<ReplicaMap>,
     /// Held while metadata is applied to a replica and its fetcher, so that an older update cannot follow a newer one.
     apply_lock: Lock<()>,
+    /// The new replicas that wait for `apply_lock`.
+    adoptions: task::Batcher<creation::CreatedReplica, ()>,
     /// Notified when a replica has become leader or has failed to.
     election_ended: Arc<Notify>,
     fetcher_commands: mpsc::UnboundedSender<FetcherCommand>,

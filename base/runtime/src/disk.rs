@@ -12,6 +12,7 @@
 //! A synchronous operation that does wait for the device blocks only its own task, and `disk/health.rs` detects it.
 
 mod fresh;
+mod file_system_sync;
 mod health;
 mod holds;
 mod lock;
@@ -19,6 +20,7 @@ mod page_cache;
 mod pinning;
 mod private;
 mod real;
+mod shared_syncs;
 
 pub(crate) use health::DiskHealth;
 #[cfg(feature = "simulation")]
@@ -88,9 +90,11 @@ enum Handle {
 /// A kind of blocking work. A disk limits the threads of each kind separately, so that one kind cannot starve another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskWork {
-    /// Syncs, and the creation of files that are synced next.
+    /// Syncs, and changes of files that are synced next.
     Sync,
-    /// Path lookups and free space checks.
+    /// The creation of directories and empty files. It runs in batches on one thread.
+    Create,
+    /// Path lookups and free space checks. They run in batches on one thread.
     Lookup,
     /// Reads of bounded size that a client waits for.
     Read,
@@ -174,7 +178,7 @@ impl Disk {
                 disk.wait_while_hung().await?;
                 match kind {
                     // A simulated disk runs this work inline, without a thread pool delay.
-                    DiskWork::Sync | DiskWork::Lookup => Ok(work()),
+                    DiskWork::Sync | DiskWork::Create | DiskWork::Lookup => Ok(work()),
                     _ => crate::task::blocking(|| simulated::as_if_cached(work)).await,
                 }
             }

@@ -2,7 +2,7 @@
 //!
 //! These functions keep expensive work from delaying cheap requests. None has an effect in a simulation.
 //!
-//! - [`paced`] starts jobs one per processor at a time. The broker creates new logs through it, in one queue for all
+//! - [`paced`] runs about a thousand jobs at a time. The broker creates new logs through it, in one queue for all
 //!   log directories.
 //! - [`yield_to_cheap_work`] makes expensive steps on the async threads take turns: TLS handshakes, a consumer's
 //!   CRC checks beyond 128 KiB, and reads of large requests while a server holds 8 MiB of requests.
@@ -17,6 +17,7 @@
 //! requests without such an operation checks [`is_time_slice_expired`]. A task that does neither occupies its own
 //! thread, but keeps the others from the sockets and timers for at most 100 ms.
 
+mod batcher;
 mod hand_off;
 mod idle_workers;
 mod isolation;
@@ -38,6 +39,7 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
 };
 
+pub use batcher::Batcher;
 pub use hand_off::{BlockingJob, may_block, run_in_order, will_block};
 pub use isolation::{BoxedFuture, isolate, run_isolated_work, spawn_movable};
 pub use local_queue::queue_locally;
@@ -204,15 +206,16 @@ pub async fn in_long_steps<F: Future + Unpin>(mut work: F) -> F::Output {
     }
 }
 
-/// The maximum time for which a [`paced`] job holds its permit. A slower job is waiting for a device and needs no
-/// processor.
-const PACED_HOLD_MAX: std::time::Duration = std::time::Duration::from_millis(3);
+/// The number of [`paced`] jobs that run at a time: enough to fill the batches of a [`Batcher`].
+const PACED_JOBS_MAX: usize = 1_024;
+/// The maximum time for which a [`paced`] job holds its permit. A slower job may be waiting for a hung disk.
+const PACED_HOLD_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Runs one of many similar jobs that use blocking threads. Jobs start in FIFO order, one per processor at a time,
-/// because hundreds of runnable threads would starve the async threads. A slow job releases its permit after a few
-/// milliseconds. Jobs are not paced in a simulation, which does not model CPU time.
+/// Runs one of many similar jobs. Jobs start in FIFO order, a limited number at a time, because a request would
+/// otherwise queue behind all of them. A slow job releases its permit after a second. Jobs are not paced in a
+/// simulation, which does not model CPU time.
 pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
-    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(parallelism()));
+    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(PACED_JOBS_MAX));
     #[cfg(feature = "simulation")]
     if crate::simulation::current_process().is_some() {
         return job.await;

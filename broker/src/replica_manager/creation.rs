@@ -32,6 +32,13 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(10);
 /// The amortized number of replicas recounted per directory choice. It determines how often the counts are rebuilt.
 const COUNTED_PER_CHOICE: usize = 64;
 
+/// A replica whose log was just created.
+pub(super) struct CreatedReplica {
+    partition: Arc<Partition>,
+    /// The id of the creation attempt.
+    creation: u64,
+}
+
 impl ReplicaManager {
     /// Creates a replica's log and applies its role from the latest metadata. Deletes the log if the replica is no
     /// longer assigned to this broker.
@@ -76,7 +83,8 @@ impl ReplicaManager {
                 let partition = Partition::new(tp, topic, dir_index, log, None, self.context.clone());
                 // This blocks while a large metadata change is being applied.
                 let partitions = self.clone();
-                let adopted = task::blocking(move || partitions.adopt(partition, creation)).await;
+                let replica = CreatedReplica { partition, creation };
+                let adopted = self.adoptions.run(replica, move |replicas| partitions.adopt_all(replicas)).await;
                 adopted.expect("the task neither panics nor is dropped while the broker runs");
             }
             None => {
@@ -131,24 +139,33 @@ impl ReplicaManager {
         });
     }
 
-    /// Registers a replica whose log was just created, or deletes it if it is no longer needed. Applies the current
-    /// role and configuration under the ordering lock, because the replica missed earlier images and later ones must
-    /// not overtake this one.
-    fn adopt(self: &Arc<Self>, partition: Arc<Partition>, creation: u64) {
+    /// Adopts replicas under the ordering lock, because they missed earlier images and later ones must not overtake the
+    /// current one. Returns an entry for each.
+    fn adopt_all(self: &Arc<Self>, replicas: Vec<CreatedReplica>) -> Vec<()> {
+        let adopted = vec![(); replicas.len()];
+        let mut jobs: Vec<task::BlockingJob> = Vec::new();
+        for replica in replicas {
+            let this = self.clone();
+            jobs.push(Box::new(move || this.adopt(&replica.partition, replica.creation)));
+        }
+
         let _guard = self.apply_lock.lock();
-        let this = self.clone();
-        task::run_in_order(vec![Box::new(move || {
-            if !this.register(&partition, creation) {
-                return;
+        task::run_in_order(jobs);
+        adopted
+    }
+
+    /// Registers a new replica and applies its current role and configuration, or deletes it if it is no longer needed.
+    fn adopt(self: &Arc<Self>, partition: &Arc<Partition>, creation: u64) {
+        if !self.register(partition, creation) {
+            return;
+        }
+        self.correct_assignment(&self.context.image.get(), partition);
+        self.update_or_defer(partition.id(), |image| {
+            self.configure(image, partition);
+            if let Some(state) = image.partition(partition.id()) {
+                self.update(partition, state, None);
             }
-            this.correct_assignment(&this.context.image.get(), &partition);
-            this.update_or_defer(partition.id(), |image| {
-                this.configure(image, &partition);
-                if let Some(state) = image.partition(partition.id()) {
-                    this.update(&partition, state, None);
-                }
-            });
-        })]);
+        });
     }
 
     /// Adds the replica to the map if this creation is still current, and otherwise deletes it. Returns whether it was

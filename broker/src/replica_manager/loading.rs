@@ -38,11 +38,15 @@ use runtime::{mutated, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
+use storage::log::DirectorySync;
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
 /// (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
 const METADATA_LOG: &str = "__cluster_metadata";
+/// After a crash, this many logs or more have their directories synced together. Fewer gain nothing from that, because
+/// one can sync while another loads.
+pub(super) const SHARED_SYNC_LOGS_MIN: usize = 128;
 
 /// The broker identity and configuration that [`ReplicaManager::load`] takes.
 #[derive(Clone, Debug)]
@@ -203,6 +207,7 @@ impl ReplicaManager {
             unusable: offline,
             replicas: Lock::new(LockRank::ReplicaMap, ReplicaMap { unclaimed, ..ReplicaMap::default() }),
             apply_lock: Lock::new(LockRank::MetadataUpdate, ()),
+            adoptions: task::Batcher::default(),
             election_ended: Arc::default(),
             fetcher_commands,
             moves: Lock::new(LockRank::ReplicaMoves, Moves { interrupted, ..Moves::default() }),
@@ -318,6 +323,7 @@ async fn open_directory(
         topic_ids: topic_ids::read(&disk)?,
         ..Checkpoints::default()
     };
+    let creations = Semaphore::new(disk.commit_concurrency());
     let directory = LogDirectory {
         disk,
         id,
@@ -325,7 +331,7 @@ async fn open_directory(
         has_stale_checkpoint: AtomicBool::new(false),
         strays: AtomicUsize::new(0),
         checkpoints: AsyncMutex::new(checkpoints),
-        creations: Semaphore::new(super::DISK_CONCURRENCY),
+        creations,
         elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
         _lock: lock,
     };
@@ -355,7 +361,10 @@ async fn load_logs(
     let mut loading = Vec::new();
     directory::finish_replacements(disk).await?;
     topic_ids::restore(disk, &checkpoints.topic_ids).await?;
-    for (name, kind) in directory::list(disk)? {
+    let subdirectories = directory::list(disk)?;
+    let shares_sync = opened.shutdown.is_none() && subdirectories.len() >= SHARED_SYNC_LOGS_MIN;
+    let directory_sync = if shares_sync { DirectorySync::ByCaller } else { DirectorySync::ByRecovery };
+    for (name, kind) in subdirectories {
         match kind {
             SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
             SubdirectoryKind::Log { topic, partition } => {
@@ -370,7 +379,7 @@ async fn load_logs(
                 loading.push(async move {
                     let path = name.clone();
                     let opened = task::spawn("log-loading", async move {
-                        let log = open_log(&defaults, &disk, &path, recovery, (start, cleaned)).await?;
+                        let log = open_log(&defaults, &disk, &path, recovery, directory_sync, (start, cleaned)).await?;
                         Ok(Partition::new(log.topic_partition(), topic.into(), number, log, high_watermark, context))
                     });
                     let opened = opened
@@ -397,13 +406,20 @@ async fn load_logs(
             Err((name, cause)) => corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, &name, &cause).await),
         }
     }
+
+    let local_logs: Vec<_> = found.iter().filter(|partition| partition.directory() == number).collect();
+    if shares_sync {
+        let names: Vec<String> =
+            local_logs.iter().map(|partition| lock(partition).log().directory().to_owned()).collect();
+        disk.sync_directories(names).await.map_err(|error| LogError::io("sync", disk.root(), error))?;
+    }
+
     // From now on, a power loss can tear any segment of a new log, which must not count as damage.
     if !opened.has_recovery_points
         && let Err(error) = checkpoints.recovery_points.write(disk, RECOVERY_POINT_COPY).await
     {
         tracing::warn!(%error, "failed to create the checkpoint of the recovery points");
     }
-    let local_logs: Vec<_> = found.iter().filter(|partition| partition.directory() == number).collect();
     lower_high_watermarks(disk, &mut checkpoints.high_watermarks, &local_logs).await;
     // Counted last, because log recovery adds some.
     let strays = directory::list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray);
@@ -567,12 +583,13 @@ async fn open_log(
     disk: &Disk,
     name: &str,
     recovery: RecoveryMode,
+    directory_sync: DirectorySync,
     (start, cleaned): (Option<Offset>, Option<Offset>),
 ) -> Result<Log, LogError> {
     let start_state = (recovery, start.unwrap_or(Offset::ZERO));
     // A compacted log has offset gaps, whether this broker or Kafka compacted it.
     let opened = LogConfig { compacts: defaults.compacts || cleaned.is_some(), ..defaults.clone() };
-    let mut log = Log::open_from(disk, name, opened, start_state, wall_now()).await?;
+    let mut log = Log::open_with(disk, name, opened, start_state, directory_sync, wall_now()).await?;
     log.set_config(defaults.clone());
     if let Some(cleaned) = cleaned {
         log.set_first_dirty_offset(cleaned);

@@ -64,6 +64,15 @@ pub enum RecoveryMode {
     UnknownRecoveryPoint,
 }
 
+/// Who syncs a log's directory after an unclean shutdown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirectorySync {
+    /// The directory is durable once the log is open.
+    ByRecovery,
+    /// The caller must sync the directory before it uses the log.
+    ByCaller,
+}
+
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogAppendInfo {
@@ -133,10 +142,26 @@ impl Log {
         disk: &Disk,
         directory: &str,
         config: LogConfig,
-        (recovery, log_start_offset): (RecoveryMode, Offset),
+        start_state: (RecoveryMode, Offset),
         now: WallMillis,
     ) -> Result<Self, LogError> {
-        let mut log = recovery::open(disk, directory, config, (recovery, log_start_offset), now).await?;
+        Self::open_with(disk, directory, config, start_state, DirectorySync::ByRecovery, now).await
+    }
+
+    /// Like [`Self::open_from`], for a caller that may sync the directories of many logs together.
+    ///
+    /// # Errors
+    /// See [`Self::open_from`].
+    pub async fn open_with(
+        disk: &Disk,
+        directory: &str,
+        config: LogConfig,
+        (recovery, log_start_offset): (RecoveryMode, Offset),
+        directory_sync: DirectorySync,
+        now: WallMillis,
+    ) -> Result<Self, LogError> {
+        let mut log =
+            recovery::open(disk, directory, config, (recovery, log_start_offset), directory_sync, now).await?;
         if log_start_offset > log.log_end_offset() {
             log.truncate_fully_and_start_at(log_start_offset)?.await?;
         } else {

@@ -30,7 +30,7 @@ use crate::{
     error::LogError,
     event::LogEvent,
     leader_epochs::LeaderEpochs,
-    log::{Log, RecoveryMode},
+    log::{DirectorySync, Log, RecoveryMode},
     markers::Marker,
     offset_index::OffsetIndex,
     producer_state::ProducerState,
@@ -84,12 +84,15 @@ impl Log {
         let partition = TopicPartition { topic_id, partition };
         let task_disk = disk.clone();
         let name = directory.to_owned();
-        let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&task_disk, &name, now)).await;
+        let created = disk.blocking(DiskWork::Create, move || create_first_segment(&task_disk, &name, now)).await;
         let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
             return Err(LogError::AlreadyExists { directory: directory.to_owned() });
         };
-        write_partition_metadata(disk, directory, partition).await?;
-        disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
+
+        let metadata = partition_metadata::encode(topic_id);
+        let committed = disk.commit_directory(directory, PARTITION_METADATA, metadata.as_bytes()).await;
+        committed.map_err(|error| LogError::io("write", format!("{directory}/{PARTITION_METADATA}"), error))?;
+
         let log = new_log(disk, directory, partition, config, vec![segment]);
         emit_opened(&log, 0);
         Ok(log)
@@ -124,12 +127,13 @@ fn new_log(disk: &Disk, directory: &str, partition: TopicPartition, config: LogC
     }
 }
 
-/// Implements [`Log::open_from`].
+/// Implements [`Log::open_with`].
 pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
     config: LogConfig,
     (recovery, log_start_offset): (RecoveryMode, Offset),
+    directory_sync: DirectorySync,
     now: WallMillis,
 ) -> Result<Log, LogError> {
     let partition = read_partition_metadata(disk, directory)?;
@@ -141,7 +145,14 @@ pub(crate) async fn open(
     let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
     let LoadedLog { log, dir_changed, torn, torn_from, has_lost_start } =
         runtime::task::blocking(loading).await.map_err(failed)??;
-    if dir_changed {
+
+    // A crashed process may have created or deleted files without an fsync of the directory. A power loss could then
+    // lose a new segment with all its flushed records, or restore truncated segments after newer records. That fsync
+    // must also precede any further step of recovery.
+    let has_further_steps =
+        !torn.is_empty() || log.truncated_to.is_some() || has_lost_start || log_start_offset > log.log_start_offset;
+    let is_left_to_caller = directory_sync == DirectorySync::ByCaller && !has_further_steps;
+    if dir_changed || recovery != RecoveryMode::Clean && !is_left_to_caller {
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
     let truncated_bytes = if torn.is_empty() { 0 } else { cut_torn_tail(&log, torn).await? };
@@ -379,15 +390,7 @@ impl LogLoader {
         let has_lost_start = stored.is_none() && bases[0] > Offset::ZERO;
         let mut log = self.take_log(&stored.unwrap_or_default());
         self.restore_derived_state(&mut log, scans_all)?;
-        // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
-        // then lose a new segment with all its flushed records, or restore truncated segments after newer records.
-        Ok(LoadedLog {
-            log,
-            dir_changed: self.dir_changed || !self.is_clean,
-            torn: self.torn,
-            torn_from: self.torn_from,
-            has_lost_start,
-        })
+        Ok(LoadedLog { log, dir_changed: self.dir_changed, torn: self.torn, torn_from: self.torn_from, has_lost_start })
     }
 
     /// Moves the segments into a log that has no producer state yet.

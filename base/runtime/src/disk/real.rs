@@ -2,11 +2,13 @@
 
 use super::fresh::FreshBytes;
 use super::health::{self, DiskHealth};
+use super::shared_syncs::NewFile;
 use super::{DirEntry, DiskWork, OpenMode, parent};
 use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
 use crate::histogram::LatencyHistogram;
 use crate::lock;
-use crate::sync::{AsyncMutex, Semaphore};
+use crate::sync::{AsyncMutex, Semaphore, oneshot};
+use crate::task::{Batcher, BlockingJob};
 use collections::SortedMap;
 use std::{
     fs, io,
@@ -32,7 +34,9 @@ pub(super) struct RealDisk {
     /// Every system call that may wait for the device goes through it.
     pub health: Arc<DiskHealth>,
     sync_threads: Arc<Semaphore>,
-    lookup_threads: Arc<Semaphore>,
+    creations: Batcher<BlockingJob, ()>,
+    pub new_files: Batcher<NewFile, io::Result<()>>,
+    lookups: Batcher<BlockingJob, ()>,
     read_threads: Arc<Semaphore>,
     internal_read_threads: Arc<Semaphore>,
     scan_threads: Arc<Semaphore>,
@@ -88,7 +92,9 @@ impl RealDisk {
             health: DiskHealth::new(),
             // A journaling file system commits all waiting syncs together.
             sync_threads: threads(192),
-            lookup_threads: threads(2),
+            creations: Batcher::default(),
+            new_files: Batcher::default(),
+            lookups: Batcher::default(),
             read_threads: threads(16),
             internal_read_threads: threads(8),
             scan_threads: threads(crate::task::parallelism().div_ceil(2)),
@@ -142,7 +148,8 @@ impl RealDisk {
     ) -> io::Result<T> {
         let (threads, patience) = match kind {
             DiskWork::Sync => (&self.sync_threads, Duration::MAX),
-            DiskWork::Lookup => (&self.lookup_threads, READ_OVERDUE_AFTER),
+            DiskWork::Create => return self.run_in_batch(&self.creations, Duration::MAX, Box::new(work)).await,
+            DiskWork::Lookup => return self.run_in_batch(&self.lookups, READ_OVERDUE_AFTER, Box::new(work)).await,
             DiskWork::Read => (&self.read_threads, READ_OVERDUE_AFTER),
             DiskWork::InternalRead => (&self.internal_read_threads, READ_OVERDUE_AFTER),
             DiskWork::Scan => (&self.scan_threads, READ_OVERDUE_AFTER),
@@ -156,6 +163,25 @@ impl RealDisk {
             })
             .await
         };
+        self.unless_timed_out(run).await
+    }
+
+    async fn run_in_batch<T: Send + 'static>(
+        &self,
+        batcher: &Batcher<BlockingJob, ()>,
+        patience: Duration,
+        work: Box<dyn FnOnce() -> T + Send>,
+    ) -> io::Result<T> {
+        let (sender, output) = oneshot::channel();
+        let job: BlockingJob = Box::new(move || {
+            // The caller may have stopped waiting.
+            let _ = sender.send(health::overdue_after(patience, work));
+        });
+        self.unless_timed_out(batcher.run(job, run_jobs)).await?;
+        output.await.map_err(io::Error::other)
+    }
+
+    pub async fn unless_timed_out<T>(&self, run: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         crate::select! {
             () = self.health.timed_out() => Err(health::timeout_error()),
             output = run => output,
@@ -230,17 +256,37 @@ impl RealDisk {
         let disk = self.clone();
         let replace = move || {
             let _guard = guard;
-            let temporary = format!("{path}.tmp");
-            disk.call_at(&temporary, |temporary| {
-                let file = retry_while_busy(|| fs::File::create(temporary))?;
-                retry_while_busy(|| file.write_all_at(&contents, 0))?;
-                disk.timed_sync(|| file.sync_data())
-            })?;
-            disk.health.record_sync();
-            disk.call_at(&path, |path| descriptors::rename(&disk.resolve(&temporary), path))?;
-            disk.sync_directory(parent(&path))
+            disk.replace(&path, &contents)
         };
         self.run(DiskWork::Sync, replace).await?
+    }
+
+    /// Replaces a file atomically and durably.
+    pub fn replace(&self, path: &str, contents: &[u8]) -> io::Result<()> {
+        self.write_temporary(path, contents, |file| self.timed_sync(|| file.sync_data()))?;
+        self.health.record_sync();
+        self.rename_temporary(path)?;
+        self.sync_directory(parent(path))
+    }
+
+    /// Writes the file that will replace `path`, and passes it to `sync`.
+    pub fn write_temporary(
+        &self,
+        path: &str,
+        contents: &[u8],
+        sync: impl FnOnce(&fs::File) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.call_at(&format!("{path}.tmp"), |temporary| {
+            let file = retry_while_busy(|| fs::File::create(temporary))?;
+            retry_while_busy(|| file.write_all_at(contents, 0))?;
+            sync(&file)
+        })
+    }
+
+    /// Replaces `path` with the file of [`Self::write_temporary`].
+    pub fn rename_temporary(&self, path: &str) -> io::Result<()> {
+        let temporary = self.resolve(&format!("{path}.tmp"));
+        self.call_at(path, |path| descriptors::rename(&temporary, path))
     }
 
     fn replacement_lock(&self, path: &str) -> Arc<AsyncMutex<()>> {
@@ -252,6 +298,14 @@ impl RealDisk {
         replacing.insert(path.to_owned(), Arc::downgrade(&lock));
         lock
     }
+}
+
+fn run_jobs(jobs: Vec<BlockingJob>) -> Vec<()> {
+    let outputs = vec![(); jobs.len()];
+    for job in jobs {
+        job();
+    }
+    outputs
 }
 
 pub(super) struct RealFile {

@@ -17,14 +17,19 @@ fn checksum_line(topic_id: &str) -> String {
     format!("crc32c: {:08x}", crc32c(topic_id.as_bytes()))
 }
 
+/// Returns the contents of the file.
+pub(super) fn encode(topic_id: TopicId) -> String {
+    let topic_id = topic_id.to_string();
+    format!("version: 0\ntopic_id: {topic_id}\n{}", checksum_line(&topic_id))
+}
+
 /// Durably writes the directory's `partition.metadata`.
 pub(crate) async fn write_partition_metadata(
     disk: &Disk,
     directory: &str,
     partition: TopicPartition,
 ) -> Result<(), LogError> {
-    let topic_id = partition.topic_id.to_string();
-    let contents = format!("version: 0\ntopic_id: {topic_id}\n{}", checksum_line(&topic_id));
+    let contents = encode(partition.topic_id);
     let path = format!("{directory}/{PARTITION_METADATA}");
     disk.write_atomically(&path, contents.as_bytes()).await.map_err(|error| LogError::io("write", path, error))
 }
