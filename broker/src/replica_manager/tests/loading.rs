@@ -29,6 +29,29 @@ fn load_leaves_directories_of_others_unchanged() {
 }
 
 #[test]
+fn load_syncs_each_directory_when_many_logs_are_recovered() {
+    run(|| async {
+        let topics = 1..=crate::replica_manager::loading::SHARED_SYNC_LOGS_MIN as u128;
+        let mut fixture = Fixture::registered().await;
+        for topic in topics.clone() {
+            fixture.create_named(topic, &format!("t{topic}"), 1);
+        }
+        let disk = Disk::simulated(fixture.disk.clone());
+        for topic in topics.clone() {
+            fixture.await_leader(topic).await;
+            disk.open(&format!("t{topic}-0/unsynced"), OpenMode::CreateNew).unwrap();
+        }
+
+        fixture.start().await;
+        fixture.disk.power_loss();
+
+        for topic in topics {
+            assert!(disk.exists(&format!("t{topic}-0/unsynced")), "topic {topic}");
+        }
+    });
+}
+
+#[test]
 fn load_lowers_checkpointed_high_watermark_to_log_end() {
     run(|| async {
         let mut fixture = Fixture::registered().await;
