@@ -23,7 +23,8 @@ pub(super) struct FileSystemSync<'a> {
 impl<'a> FileSystemSync<'a> {
     /// Returns `None` unless `syncfs` is known to be as safe as this number of syncs, and cheaper.
     pub fn instead_of(disk: &'a RealDisk, syncs: usize) -> Option<Self> {
-        if syncs < SYNCS_MIN {
+        // EXPERIMENT
+        if syncs < SYNCS_MIN || crate::process::switch('f') {
             return None;
         }
         let release = fs::read_to_string("/proc/sys/kernel/osrelease").ok()?;
