@@ -11,8 +11,8 @@
 //!
 //! A synchronous operation that does wait for the device blocks only its own task, and `disk/health.rs` detects it.
 
-mod fresh;
 mod file_system_sync;
+mod fresh;
 mod health;
 mod holds;
 mod lock;
@@ -219,7 +219,7 @@ impl Disk {
     /// `NotFound` or `AlreadyExists` as described by [`OpenMode`], or any other I/O error.
     pub fn open(&self, path: &str, mode: OpenMode) -> io::Result<File> {
         match &self.0 {
-            Backend::Real(real) => real.open(path, mode, true).map(|file| File::new(Handle::Real(file))),
+            Backend::Real(real) => real.open(path, mode).map(|file| File::new(Handle::Real(file))),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.open(path, mode).map(|file| File::new(Handle::Simulated(file))),
         }
@@ -302,19 +302,14 @@ impl Disk {
     /// # Errors
     /// `NotFound` if the file does not exist.
     pub fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        let file = self.open_to_read(path)?;
-        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-        file.read_exact_at(&mut bytes, 0)?;
-        Ok(bytes)
-    }
-
-    /// Opens an existing file read-only, because this process may not have write permission.
-    fn open_to_read(&self, path: &str) -> io::Result<File> {
         match &self.0 {
-            Backend::Real(real) => real.open(path, OpenMode::Existing, false).map(|file| File::new(Handle::Real(file))),
+            // The file is closed at once, so it needs no entry in the descriptor cache.
+            Backend::Real(real) => real.call_at(path, |path| retry_while_busy(|| fs::read(path))),
             #[cfg(feature = "simulation")]
-            Backend::Simulated(disk) => {
-                disk.open(path, OpenMode::Existing).map(|file| File::new(Handle::Simulated(file)))
+            Backend::Simulated(_) => {
+                let file = self.open(path, OpenMode::Existing)?;
+                let length = file.len()?;
+                FileSlice { file, position: 0, length }.read()
             }
         }
     }

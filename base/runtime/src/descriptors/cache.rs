@@ -36,7 +36,6 @@ pub(crate) struct CachedDescriptor {
     health: Arc<DiskHealth>,
     /// Detects on reopening that another program replaced the file.
     identity: FileIdentity,
-    is_writable: bool,
     /// `None` once the file is removed. Locked during a reopen, a rename and a removal.
     path: Mutex<Option<PathBuf>>,
     descriptor: Mutex<Option<Arc<fs::File>>>,
@@ -63,15 +62,13 @@ impl CachedDescriptor {
         health: &Arc<DiskHealth>,
         path: PathBuf,
         options: &mut fs::OpenOptions,
-        is_writable: bool,
     ) -> io::Result<(Arc<Self>, u64)> {
-        let file = retry_while_busy(|| options.read(true).write(is_writable).open(&path))?;
+        let file = retry_while_busy(|| options.read(true).write(true).open(&path))?;
         let metadata = retry_while_busy(|| file.metadata())?;
         let cached = Arc::new(Self {
             id: tick(),
             health: health.clone(),
             identity: identity(&metadata),
-            is_writable,
             path: Mutex::new(Some(path.clone())),
             descriptor: Mutex::default(),
             last_used: AtomicU64::default(),
@@ -122,7 +119,7 @@ impl CachedDescriptor {
             return Ok(file);
         }
         let path = path.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, RemovedFile))?;
-        let file = retry_while_busy(|| fs::File::options().read(true).write(self.is_writable).open(path))?;
+        let file = retry_while_busy(|| fs::File::options().read(true).write(true).open(path))?;
         let metadata = retry_while_busy(|| file.metadata())?;
         if identity(&metadata) != self.identity {
             return Err(io::Error::new(io::ErrorKind::NotFound, "another program replaced the file"));
@@ -281,7 +278,7 @@ mod tests {
             let path = root.join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, &name[name.len() - 1..]).unwrap();
-            CachedDescriptor::open(&DiskHealth::new(), path, &mut fs::File::options(), true).unwrap().0
+            CachedDescriptor::open(&DiskHealth::new(), path, &mut fs::File::options()).unwrap().0
         });
         let read_and_close = || {
             files.each_ref().map(|file| {

@@ -188,14 +188,14 @@ impl RealDisk {
         }
     }
 
-    pub fn open(self: &Arc<Self>, path: &str, mode: OpenMode, is_writable: bool) -> io::Result<Arc<RealFile>> {
+    pub fn open(self: &Arc<Self>, path: &str, mode: OpenMode) -> io::Result<Arc<RealFile>> {
         let mut options = fs::File::options();
         options.create(mode == OpenMode::Create).create_new(mode == OpenMode::CreateNew);
         let (descriptor, length) = self.call_at(path, |path| {
-            if is_writable && self.root_descriptor.get().is_none() {
+            if self.root_descriptor.get().is_none() {
                 let _ = self.root_descriptor.set(retry_while_busy(|| fs::File::open(self.root.join(".")))?);
             }
-            CachedDescriptor::open(&self.health, path.to_owned(), &mut options, is_writable)
+            CachedDescriptor::open(&self.health, path.to_owned(), &mut options)
         })?;
         Ok(Arc::new(RealFile::new(self.clone(), descriptor, length)))
     }
@@ -481,11 +481,11 @@ mod tests {
         let disk = Arc::new(RealDisk::new(root.path().to_owned()));
         let names =
             |error: &io::Error, name| error.to_string().ends_with(&format!(" at {}", root.path().join(name).display()));
-        let missing = disk.open("missing", OpenMode::Existing, true).err().unwrap();
+        let missing = disk.open("missing", OpenMode::Existing).err().unwrap();
         assert!(missing.kind() == io::ErrorKind::NotFound && names(&missing, "missing"), "{missing}");
-        disk.open("f", OpenMode::Create, true).unwrap();
-        let read_only = disk.open("f", OpenMode::Existing, false).unwrap().write(b"x", None).unwrap_err();
-        assert!(names(&read_only, "f"), "{read_only}");
+        let file = disk.open("f", OpenMode::Create).unwrap();
+        let out_of_range = file.write(b"x", Some(u64::MAX)).unwrap_err();
+        assert!(names(&out_of_range, "f"), "{out_of_range}");
     }
 
     #[cfg(target_os = "linux")]
@@ -493,7 +493,7 @@ mod tests {
     fn file_sync_reports_file_system_error_only_after_dirty_close() {
         let root = tempfile::tempdir().unwrap();
         let disk = Arc::new(RealDisk::new(root.path().to_owned()));
-        let file = disk.open("f", OpenMode::Create, true).unwrap();
+        let file = disk.open("f", OpenMode::Create).unwrap();
         // Simulates a `syncfs` that reported a writeback error.
         let fails = || Err(io::ErrorKind::StorageFull.into());
         assert!(SyncHistory::sync(&disk.syncs, descriptors::tick(), fails).is_err());
