@@ -279,7 +279,9 @@ fn partition_row(visit: &Visit, name: &str, group: &GroupStatus, row: &Partition
             td.name { a href=(topic_url(&tp.topic)) { (tp) } }
             td.name.optional {
                 @match &row.member {
-                    Some(member) => { (member.client_id) small { (member.instance_id.as_deref().unwrap_or(&member.member_id.0)) } },
+                    Some(member) => {
+                        (member.client_id) small { (member.instance_id.as_deref().unwrap_or(&member.member_id.0)) }
+                    },
                     None if row.share.is_some() => (number(sharing())),
                     None => span.muted { "none" },
                 }
