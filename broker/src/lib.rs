@@ -5,6 +5,9 @@
 //! changes to the controller; `replica_manager` applies metadata changes to the replicas, and `lifecycle` manages
 //! registration and heartbeats; `partition` is one replica, and `metadata_cache` holds the cluster metadata.
 
+// To prove a task `Send`, the compiler follows its types from the services down to the queues of a disk.
+#![recursion_limit = "256"]
+
 pub mod config;
 mod controller_addresses;
 pub mod controller_link;
