@@ -54,22 +54,33 @@ impl AccessPolicy {
         match &self.password {
             Some(password) if !is_authorized(text(header::AUTHORIZATION), password) => Err(Code::Unauthorized
                 .with("The registry needs the user gregor and its password: use the whole URL that gregor printed")),
-            None if !self.admits_host(text(header::HOST)) => Err(Code::Forbidden
+            None if !self.admits_host(text(header::HOST), is_browser(headers)) => Err(Code::Forbidden
                 .with("The header Host may name another site: use an IP address, or give the registry a password")),
             _ => Ok(()),
         }
     }
 
-    /// Another machine of the network can claim a private name, so those count only if it could connect anyway.
-    fn admits_host(&self, host: &str) -> bool {
+    /// Another machine of the network can claim a private name, so those count only beyond loopback. They never count
+    /// for a browser, because a container's port may be published on loopback alone.
+    fn admits_host(&self, host: &str, is_browser: bool) -> bool {
         if self.advertised.as_ref().is_some_and(|advertised| advertised.eq_ignore_ascii_case(host)) {
             return true;
         }
         let Ok(authority) = host.parse::<Authority>() else { return false };
+        if host.contains('@') {
+            return false;
+        }
         let name = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
         let is_private = name.rsplit_once('.').is_none_or(|(_, domain)| PRIVATE_DOMAINS.contains(&domain));
-        name == "localhost" || name.parse::<IpAddr>().is_ok() || (is_private && !self.address.ip().is_loopback())
+        let admits_private = !is_browser && !self.address.ip().is_loopback();
+        name == "localhost" || name.parse::<IpAddr>().is_ok() || (is_private && admits_private)
     }
+}
+
+/// Recognizes a browser that reads from a plain HTTP site. Some let a page replace `User-Agent`, but all add
+/// `Accept-Language`. Node's `fetch` adds it too, along with `Sec-Fetch-Mode`, which a page on such a site cannot send.
+fn is_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode")
 }
 
 /// Takes the same time wherever the passwords differ.
@@ -98,6 +109,7 @@ mod tests {
             ("host.docker.internal", [403, 200]),
             ("localhost.example.com", [403, 403]),
             ("example.com.", [403, 403]),
+            ("example.com@localhost", [403, 403]),
             ("", [403, 403]),
         ] {
             assert_eq!(["127.0.0.1:1", "0.0.0.0:1"].map(|at| status(at, None, &[("host", host)])), expected, "{host}");
@@ -105,6 +117,14 @@ mod tests {
         for page in [("origin", "http://localhost:2"), ("origin", "null"), ("sec-fetch-site", "cross-site")] {
             assert_eq!(status("0.0.0.0:1", None, &[("host", "localhost"), page]), 403);
         }
+    }
+
+    #[test]
+    fn policy_refuses_private_name_from_browser() {
+        let language = ("accept-language", "*");
+        assert_eq!(status("0.0.0.0:1", None, &[("host", "printer.local"), language]), 403);
+        assert_eq!(status("0.0.0.0:1", None, &[("host", "localhost"), language]), 200);
+        assert_eq!(status("0.0.0.0:1", None, &[("host", "broker"), language, ("sec-fetch-mode", "cors")]), 200);
     }
 
     #[test]
