@@ -92,9 +92,9 @@ enum Handle {
 pub enum DiskWork {
     /// Syncs, and changes of files that are synced next.
     Sync,
-    /// The creation of directories and empty files. It runs in batches on one thread.
+    /// The creation of directories and empty files.
     Create,
-    /// Path lookups and free space checks. They run in batches on one thread.
+    /// Path lookups and free space checks.
     Lookup,
     /// Reads of bounded size that a client waits for.
     Read,

@@ -30,11 +30,3 @@ pub fn local<T: Any + Default + Send + Sync>() -> Arc<T> {
     }
     crate::lock(&REAL).get()
 }
-
-// EXPERIMENT
-#[doc(hidden)]
-pub fn switch(letter: char) -> bool {
-    static LETTERS: std::sync::LazyLock<String> =
-        std::sync::LazyLock::new(|| std::env::var("READS").unwrap_or_default());
-    LETTERS.contains(letter)
-}

@@ -241,10 +241,7 @@ pub fn block_on_real<F: Future>(future: F) -> F::Output {
 
 fn block_on_boxed<T>(runtime: &mut Builder, future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
     let runtime = runtime.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(hand_off::mark_worker);
-    let runtime = runtime.on_thread_park(|| {
-        turns::on_thread_idle();
-        turns::mark_idle()
-    }); // EXPERIMENT
+    let runtime = runtime.on_thread_park(turns::on_thread_idle);
     let runtime = runtime.enable_all().build().expect("the tokio runtime starts");
     let waking = idle_workers::wake_periodically(runtime.handle());
     let output = runtime.block_on(time_slice::time_sliced(future));

@@ -17,33 +17,12 @@ pub(crate) struct BatchReader {
     /// The file position of the first byte of `bytes`.
     at: u64,
     bytes: Vec<u8>,
-    filled: usize,
-}
-
-// EXPERIMENT
-thread_local! {
-    static SPARE: std::cell::Cell<Vec<u8>> = const { std::cell::Cell::new(Vec::new()) };
-}
-
-impl Drop for BatchReader {
-    fn drop(&mut self) {
-        if runtime::process::switch('b') {
-            SPARE.set(std::mem::take(&mut self.bytes));
-        }
-    }
 }
 
 impl BatchReader {
     /// Creates a reader for the first `size` bytes of `file` that reads `chunk_bytes` bytes at a time.
     pub fn new(file: File, size: u64, chunk_bytes: usize) -> Self {
-        Self {
-            file,
-            size,
-            chunk_bytes,
-            at: 0,
-            filled: 0,
-            bytes: if runtime::process::switch('b') { SPARE.take() } else { Vec::new() },
-        }
+        Self { file, size, chunk_bytes, at: 0, bytes: Vec::new() }
     }
 
     /// Returns the header of the batch at `position`, or the reason why it is invalid.
@@ -96,20 +75,17 @@ impl BatchReader {
 
     /// Buffers at least `length` bytes from `position`. The caller has checked that the file is long enough.
     fn fill(&mut self, position: u64, length: usize) -> io::Result<()> {
-        let is_buffered = position >= self.at && position + length as u64 <= self.at + self.filled as u64;
+        let is_buffered = position >= self.at && position + length as u64 <= self.at + self.bytes.len() as u64;
         if !is_buffered {
             let wanted = (self.size - position).min(length.max(self.chunk_bytes) as u64) as usize;
             // The start of a batch that the last chunk cut off is not read again.
-            let kept = self.bytes[..self.filled].get(position.wrapping_sub(self.at) as usize..).map_or(0, <[u8]>::len);
-            let from = self.filled - kept;
-            self.bytes.copy_within(from..self.filled, 0);
-            if self.bytes.len() < wanted {
-                self.bytes.resize(wanted, 0);
-            }
-            self.filled = wanted;
+            let kept = self.bytes.get(position.wrapping_sub(self.at) as usize..).map_or(0, <[u8]>::len);
+            let from = self.bytes.len() - kept;
+            self.bytes.copy_within(from.., 0);
+            self.bytes.resize(wanted, 0);
             self.at = position;
-            let read = self.file.read_exact_at(&mut self.bytes[kept..wanted], position + kept as u64);
-            read.inspect_err(|_| self.filled = 0)?;
+            let read = self.file.read_exact_at(&mut self.bytes[kept..], position + kept as u64);
+            read.inspect_err(|_| self.bytes.clear())?;
         }
         Ok(())
     }

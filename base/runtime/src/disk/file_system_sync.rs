@@ -6,12 +6,9 @@
 use super::real::RealDisk;
 use std::{fs, io};
 
-/// Fewer syncs than this take little time on their own.
-const SYNCS_MIN: usize = 128;
-/// The dirty data that a device writes in about the time of one sync, in KiB.
-const KIB_PER_SYNC: usize = 512;
-/// The most dirty data that is written at once, in KiB. The syncs of the metadata log may have to wait behind it.
-const DIRTY_KIB_MAX: usize = 512 << 10;
+/// The most data that may be waiting for the device, in KiB. The syncs of the metadata log may queue behind it, for a
+/// second on a slow cloud disk.
+const UNWRITTEN_KIB_MAX: usize = 128 << 10;
 const LINUX_VERSION_MIN: (u32, u32) = (5, 17);
 
 /// Syncs the file system of a disk, and reports every writeback error since its own creation.
@@ -21,18 +18,15 @@ pub(super) struct FileSystemSync<'a> {
 }
 
 impl<'a> FileSystemSync<'a> {
-    /// Returns `None` unless `syncfs` is known to be as safe as this number of syncs, and cheaper.
-    pub fn instead_of(disk: &'a RealDisk, syncs: usize) -> Option<Self> {
-        // EXPERIMENT
-        if syncs < SYNCS_MIN || crate::process::switch('f') {
-            return None;
-        }
+    /// Returns `None` unless `syncfs` is known to be safe and cheap.
+    pub fn if_suitable(disk: &'a RealDisk) -> Option<Self> {
         let release = fs::read_to_string("/proc/sys/kernel/osrelease").ok()?;
         if parse_version(&release)? < LINUX_VERSION_MIN {
             return None;
         }
         let memory = fs::read_to_string("/proc/meminfo").ok()?;
-        if parse_dirty_kib(&memory)? > syncs.saturating_mul(KIB_PER_SYNC).min(DIRTY_KIB_MAX) {
+        let unwritten_kib = parse_kib(&memory, "Dirty:")? + parse_kib(&memory, "Writeback:")?;
+        if unwritten_kib > UNWRITTEN_KIB_MAX {
             return None;
         }
 
@@ -43,11 +37,10 @@ impl<'a> FileSystemSync<'a> {
 
     /// Makes all earlier changes of files and directories durable.
     pub fn sync(&self) -> io::Result<()> {
-        self.disk.call_at("", |_| {
-            sync_file_system(&self.root)?;
-            // On ext4 without a journal, `syncfs` writes the last metadata after it has flushed the device's cache.
-            self.root.sync_all()
-        })
+        self.disk.call_at("", |_| self.disk.timed_sync(|| sync_file_system(&self.root)))?;
+        // On ext4 without a journal, `syncfs` writes the last metadata after it has flushed the device's cache. The probe
+        // flushes it again. An `fsync` of the root would too, but could take an error that a later one must report.
+        self.disk.probe()
     }
 }
 
@@ -74,9 +67,9 @@ fn parse_version(release: &str) -> Option<(u32, u32)> {
     Some((major, minor))
 }
 
-/// Returns the dirty data of all file systems, from the text of `/proc/meminfo`.
-fn parse_dirty_kib(memory: &str) -> Option<usize> {
-    let amount = memory.lines().find_map(|line| line.strip_prefix("Dirty:"))?;
+/// Returns an amount from the text of `/proc/meminfo`.
+fn parse_kib(memory: &str, label: &str) -> Option<usize> {
+    let amount = memory.lines().find_map(|line| line.strip_prefix(label))?;
     amount.strip_suffix("kB")?.trim().parse().ok()
 }
 
@@ -93,7 +86,7 @@ mod tests {
 
     #[test]
     fn dirty_data_is_unknown_without_its_line() {
-        assert_eq!(parse_dirty_kib("MemFree:  7 kB\nDirty:     95532 kB\n"), Some(95_532));
-        assert_eq!(parse_dirty_kib("MemFree:  7 kB\n"), None);
+        assert_eq!(parse_kib("MemFree:  7 kB\nDirty:     95532 kB\n", "Dirty:"), Some(95_532));
+        assert_eq!(parse_kib("MemFree:  7 kB\n", "Dirty:"), None);
     }
 }

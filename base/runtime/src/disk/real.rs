@@ -2,7 +2,7 @@
 
 use super::fresh::FreshBytes;
 use super::health::{self, DiskHealth};
-use super::shared_syncs::NewFile;
+use super::shared_syncs::DirectoryCommits;
 use super::{DirEntry, DiskWork, OpenMode, parent};
 use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
 use crate::histogram::LatencyHistogram;
@@ -24,6 +24,8 @@ use std::{
 
 /// The duration from which a read on one of the disk's threads is overdue.
 const READ_OVERDUE_AFTER: Duration = Duration::from_secs(1);
+/// How long a lookup or a creation waits for its batch, in which another call may be slow or may hang.
+const BATCH_WAIT_MAX: Duration = Duration::from_millis(250);
 /// The file with which the monitor tests a disk. It exists only for a moment.
 const PROBE_FILE: &str = ".probe";
 /// The size of the buffer used to read a range into the page cache.
@@ -35,7 +37,9 @@ pub(super) struct RealDisk {
     pub health: Arc<DiskHealth>,
     sync_threads: Arc<Semaphore>,
     creations: Batcher<BlockingJob, ()>,
-    pub new_files: Batcher<NewFile, io::Result<()>>,
+    creation_threads: Arc<Semaphore>,
+    pub commits: DirectoryCommits,
+    lookup_threads: Arc<Semaphore>,
     lookups: Batcher<BlockingJob, ()>,
     read_threads: Arc<Semaphore>,
     internal_read_threads: Arc<Semaphore>,
@@ -93,7 +97,9 @@ impl RealDisk {
             // A journaling file system commits all waiting syncs together.
             sync_threads: threads(192),
             creations: Batcher::default(),
-            new_files: Batcher::default(),
+            creation_threads: threads(16),
+            commits: DirectoryCommits::default(),
+            lookup_threads: threads(2),
             lookups: Batcher::default(),
             read_threads: threads(16),
             internal_read_threads: threads(8),
@@ -107,7 +113,7 @@ impl RealDisk {
     }
 
     /// Makes one of the system calls that sync, and records its duration.
-    fn timed_sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    pub fn timed_sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let started = crate::time::now();
         let synced = sync();
         self.sync_latency.record(started.elapsed());
@@ -148,8 +154,14 @@ impl RealDisk {
     ) -> io::Result<T> {
         let (threads, patience) = match kind {
             DiskWork::Sync => (&self.sync_threads, Duration::MAX),
-            DiskWork::Create => return self.run_in_batch(&self.creations, Duration::MAX, Box::new(work)).await,
-            DiskWork::Lookup => return self.run_in_batch(&self.lookups, READ_OVERDUE_AFTER, Box::new(work)).await,
+            DiskWork::Create => {
+                return self.run_in_batch(&self.creations, &self.creation_threads, Duration::MAX, Box::new(work)).await;
+            }
+            DiskWork::Lookup => {
+                return self
+                    .run_in_batch(&self.lookups, &self.lookup_threads, READ_OVERDUE_AFTER, Box::new(work))
+                    .await;
+            }
             DiskWork::Read => (&self.read_threads, READ_OVERDUE_AFTER),
             DiskWork::InternalRead => (&self.internal_read_threads, READ_OVERDUE_AFTER),
             DiskWork::Scan => (&self.scan_threads, READ_OVERDUE_AFTER),
@@ -166,9 +178,11 @@ impl RealDisk {
         self.unless_timed_out(run).await
     }
 
+    /// Runs work in a batch, or on one of `threads` if the batch has not started it in time.
     async fn run_in_batch<T: Send + 'static>(
         &self,
         batcher: &Batcher<BlockingJob, ()>,
+        threads: &Arc<Semaphore>,
         patience: Duration,
         work: Box<dyn FnOnce() -> T + Send>,
     ) -> io::Result<T> {
@@ -177,8 +191,26 @@ impl RealDisk {
             // The caller may have stopped waiting.
             let _ = sender.send(health::overdue_after(patience, work));
         });
-        self.unless_timed_out(batcher.run(job, run_jobs)).await?;
-        output.await.map_err(io::Error::other)
+        let job = Arc::new(SharedJob(Mutex::new(Some(job))));
+
+        let batched_job = job.clone();
+        let batched: BlockingJob = Box::new(move || batched_job.run_once());
+        // Whatever becomes of the batch, the job is either started or still available.
+        let _ = tokio::time::timeout(BATCH_WAIT_MAX, batcher.run(batched, run_jobs)).await;
+
+        let threads = threads.clone();
+        let finish = async move {
+            if !job.has_started() {
+                let permit = threads.acquire_owned().await.map_err(io::Error::other)?;
+                let alone = move || {
+                    let _permit = permit;
+                    job.run_once();
+                };
+                crate::task::blocking(alone).await?;
+            }
+            output.await.map_err(io::Error::other)
+        };
+        self.unless_timed_out(finish).await
     }
 
     pub async fn unless_timed_out<T>(&self, run: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -262,7 +294,7 @@ impl RealDisk {
     }
 
     /// Replaces a file atomically and durably.
-    pub fn replace(&self, path: &str, contents: &[u8]) -> io::Result<()> {
+    fn replace(&self, path: &str, contents: &[u8]) -> io::Result<()> {
         self.write_temporary(path, contents, |file| self.timed_sync(|| file.sync_data()))?;
         self.health.record_sync();
         self.rename_temporary(path)?;
@@ -297,6 +329,22 @@ impl RealDisk {
         let lock = replacing.get(path).and_then(Weak::upgrade).unwrap_or_default();
         replacing.insert(path.to_owned(), Arc::downgrade(&lock));
         lock
+    }
+}
+
+/// A job that is run by the first thread to reach it.
+struct SharedJob(Mutex<Option<BlockingJob>>);
+
+impl SharedJob {
+    fn has_started(&self) -> bool {
+        lock(&self.0).is_none()
+    }
+
+    fn run_once(&self) {
+        let job = lock(&self.0).take();
+        if let Some(job) = job {
+            job();
+        }
     }
 }
 
@@ -473,6 +521,20 @@ mod tests {
         assert!(SyncHistory::sync(&history, descriptors::tick(), fails).is_err());
         let repeated = SyncHistory::sync(&history, descriptors::tick(), || Ok(()));
         assert_eq!(repeated.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+
+    #[test]
+    fn lookup_completes_while_earlier_one_hangs() {
+        let disk = RealDisk::new(PathBuf::new());
+        crate::task::block_on_real(async {
+            let (_release, released) = std::sync::mpsc::channel::<()>();
+            crate::select! {
+                _ = disk.run(DiskWork::Lookup, move || released.recv_timeout(Duration::from_secs(60))) => {
+                    panic!("the second lookup waited for the first");
+                }
+                output = disk.run(DiskWork::Lookup, || 7) => assert_eq!(output.unwrap(), 7),
+            }
+        });
     }
 
     #[test]

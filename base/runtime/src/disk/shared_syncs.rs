@@ -1,36 +1,67 @@
 //! Group commit for the directories of many logs, which a broker creates or recovers at the same time.
 //!
-//! A new log needs three syncs in turn: its first file, its directory and the root. Concurrent callers go through these
-//! steps together, so a power loss can leave only what it could leave without the sharing. A step is one `syncfs` if
-//! that is safe and cheaper (`disk/file_system_sync.rs`), and otherwise an `fsync` for each path, on many threads.
+//! A new log needs three syncs in turn: its first file, its directory and the root. If many logs are waiting, a group
+//! writes its files, calls `syncfs`, renames the files and calls it again, so a power loss still leaves each file complete
+//! or missing. Each log makes its own syncs if `syncfs` is unsuitable (`disk/file_system_sync.rs`), or if its group fails
+//! or does not start in time.
 
 use super::file_system_sync::FileSystemSync;
 use super::real::RealDisk;
 use super::{Backend, Disk, DiskWork, health, parent};
+use crate::{sync::Semaphore, task::Batcher};
 use std::{
     io,
     sync::{
-        OnceLock,
-        atomic::{AtomicUsize, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread,
     time::Duration,
 };
 
-/// The limit on concurrent `fsync` calls for one group. A journaling file system commits all waiting syncs together.
+/// The limit on concurrent `fsync` calls for directories. A journaling file system commits all waiting syncs together.
 const THREADS_MAX: usize = 64;
 /// The number of new directories that are worth syncing together.
 const GROUP_SIZE: usize = 1_024;
+/// How long a directory waits for the group before its own, which may hang.
+const GROUP_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// A file for [`Disk::commit_directory`].
-pub(super) struct NewFile {
+/// The calls of [`Disk::commit_directory`] on one disk.
+pub(super) struct DirectoryCommits {
+    /// Each running call holds a clone.
+    running: Arc<()>,
+    /// The output is whether the group has made the file durable.
+    groups: Batcher<Arc<NewFile>, bool>,
+    /// Limits the calls that make their own syncs.
+    alone: Semaphore,
+}
+
+impl Default for DirectoryCommits {
+    fn default() -> Self {
+        Self { running: Arc::new(()), groups: Batcher::default(), alone: Semaphore::new(THREADS_MAX) }
+    }
+}
+
+struct NewFile {
     path: String,
     contents: Vec<u8>,
+    is_claimed: AtomicBool,
+}
+
+impl NewFile {
+    fn new(path: &str, contents: &[u8]) -> Arc<Self> {
+        Arc::new(Self { path: path.to_owned(), contents: contents.to_vec(), is_claimed: AtomicBool::new(false) })
+    }
+
+    /// Returns true only once, so that a group and a caller that has stopped waiting for it never both write the file.
+    fn claim(&self) -> bool {
+        !self.is_claimed.swap(true, Ordering::SeqCst)
+    }
 }
 
 impl Disk {
-    /// Writes a file atomically into a new directory at the root, and makes both durable. Concurrent calls share their
-    /// syncs. No other call may write that file meanwhile.
+    /// Writes a file atomically into a new directory at the root, and makes both durable. Many concurrent calls share
+    /// their syncs. No other call may write that file meanwhile.
     ///
     /// # Errors
     /// Any I/O error. The file is then complete or missing.
@@ -39,17 +70,24 @@ impl Disk {
         let path = format!("{directory}/{file_name}");
         match &self.0 {
             Backend::Real(real) => {
-                let file = NewFile { path, contents: contents.to_vec() };
-                let disk = real.clone();
-                let commit = move |files: Vec<NewFile>| health::overdue_after(Duration::MAX, || disk.commit(&files));
-                real.unless_timed_out(real.new_files.run(file, commit)).await?
+                let running = real.commits.running.clone();
+                if Arc::strong_count(&running) > THREADS_MAX {
+                    let grouped = real.clone().join_group(NewFile::new(&path, contents));
+                    if real.unless_timed_out(grouped).await? {
+                        return Ok(());
+                    }
+                }
+                let _permit = real.commits.alone.acquire().await.map_err(io::Error::other)?;
+                self.commit_alone(&path, contents).await
             }
             #[cfg(feature = "simulation")]
-            Backend::Simulated(_) => {
-                self.write_atomically(&path, contents).await?;
-                self.sync_directory("").await
-            }
+            Backend::Simulated(_) => self.commit_alone(&path, contents).await,
         }
+    }
+
+    async fn commit_alone(&self, path: &str, contents: &[u8]) -> io::Result<()> {
+        self.write_atomically(path, contents).await?;
+        self.sync_directory("").await
     }
 
     /// Returns how many calls of [`Self::commit_directory`] should run at a time. A simulated disk has no `syncfs`.
@@ -79,23 +117,44 @@ impl Disk {
 }
 
 impl RealDisk {
-    fn commit(&self, files: &[NewFile]) -> Vec<io::Result<()>> {
-        // An error may concern one of these files, or none. The second attempt writes each again, so it does not rely
-        // on pages that the kernel may have dropped.
-        if let Some(file_system) = FileSystemSync::instead_of(self, 2 * files.len())
-            && self.commit_together(files, &file_system).is_ok()
-        {
-            return files.iter().map(|_| Ok(())).collect();
+    /// Returns whether a group has made the file durable. If not, no group writes it any more.
+    async fn join_group(self: Arc<Self>, file: Arc<NewFile>) -> io::Result<bool> {
+        let disk = self.clone();
+        let commit = move |files: Vec<Arc<NewFile>>| health::overdue_after(Duration::MAX, || disk.commit_group(&files));
+        let mut committed = Box::pin(self.commits.groups.run(file.clone(), commit));
+        if let Ok(result) = tokio::time::timeout(GROUP_WAIT_MAX, &mut committed).await {
+            return result;
         }
-        self.commit_each(files)
+        if file.claim() {
+            return Ok(false);
+        }
+        committed.await
     }
 
-    fn commit_together(&self, files: &[NewFile], file_system: &FileSystemSync<'_>) -> io::Result<()> {
+    /// Returns for each file whether it is durable. After an error each caller writes its file again, so it gets its
+    /// own error, and does not rely on pages that the kernel may have dropped.
+    fn commit_group(&self, files: &[Arc<NewFile>]) -> Vec<bool> {
+        let mut results = vec![false; files.len()];
+        let Some(file_system) = FileSystemSync::if_suitable(self) else { return results };
+
+        let mut claimed = Vec::new();
+        for (index, file) in files.iter().enumerate() {
+            if file.claim() {
+                results[index] = true;
+                claimed.push(file.clone());
+            }
+        }
+        if self.commit_together(&claimed, &file_system).is_err() {
+            results.fill(false);
+        }
+        results
+    }
+
+    fn commit_together(&self, files: &[Arc<NewFile>], file_system: &FileSystemSync<'_>) -> io::Result<()> {
         for file in files {
             self.write_temporary(&file.path, &file.contents, |_| Ok(()))?;
         }
         file_system.sync()?;
-        self.health.record_sync();
 
         for file in files {
             self.rename_temporary(&file.path)?;
@@ -103,18 +162,10 @@ impl RealDisk {
         file_system.sync()
     }
 
-    fn commit_each(&self, files: &[NewFile]) -> Vec<io::Result<()>> {
-        let mut results = in_parallel(files.len(), &|index| self.replace(&files[index].path, &files[index].contents));
-        if let Err(error) = self.sync_directory("") {
-            results.fill_with(|| Err(io::Error::new(error.kind(), error.to_string())));
-        }
-        results
-    }
-
     fn sync_directories(&self, paths: &[String]) -> io::Result<()> {
         // `syncfs` also reports errors of other files, even from before this process. It does not clear the error of
         // any one file or directory, which its own `fsync` still gets.
-        if let Some(file_system) = FileSystemSync::instead_of(self, paths.len())
+        if let Some(file_system) = FileSystemSync::if_suitable(self)
             && file_system.sync().is_ok()
         {
             return Ok(());
@@ -148,31 +199,36 @@ fn in_parallel(count: usize, sync: &(dyn Fn(usize) -> io::Result<()> + Sync)) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs;
+    use crate::task::{block_on_real, spawn};
 
     /// Commits `count` directories, and checks that only the `missing` one fails.
     fn check_commit(count: usize, missing: Option<usize>) {
         let root = tempfile::tempdir().unwrap();
-        let disk = RealDisk::new(root.path().to_owned());
-        let mut files = Vec::new();
-        for index in 0..count {
-            if Some(index) != missing {
-                fs::create_dir(root.path().join(index.to_string())).unwrap();
-            }
-            files.push(NewFile { path: format!("{index}/id"), contents: index.to_string().into_bytes() });
+        let disk = Disk::real(root.path()).unwrap();
+        for index in (0..count).filter(|index| Some(*index) != missing) {
+            disk.create_directory(&index.to_string()).unwrap();
         }
 
-        let results = disk.commit(&files);
-
-        for (index, file) in files.iter().enumerate() {
-            if Some(index) == missing {
-                assert_eq!(results[index].as_ref().unwrap_err().kind(), io::ErrorKind::NotFound);
-                continue;
+        block_on_real(async {
+            let mut commits = Vec::new();
+            for index in 0..count {
+                let disk = disk.clone();
+                let name = index.to_string();
+                commits.push(spawn("commit", async move { disk.commit_directory(&name, "id", name.as_bytes()).await }));
             }
-            assert!(results[index].is_ok(), "{:?}", results[index]);
-            assert_eq!(fs::read(root.path().join(&file.path)).unwrap(), file.contents);
-            assert_eq!(disk.list(parent(&file.path)).unwrap().len(), 1, "no temporary file is left");
-        }
+
+            for (index, commit) in commits.into_iter().enumerate() {
+                let result = commit.await.unwrap();
+                if Some(index) == missing {
+                    assert_eq!(result.unwrap_err().kind(), io::ErrorKind::NotFound);
+                    continue;
+                }
+                result.unwrap();
+                let name = index.to_string();
+                assert_eq!(disk.read(&format!("{name}/id")).unwrap(), name.as_bytes());
+                assert_eq!(disk.list(&name).unwrap().len(), 1, "no temporary file is left");
+            }
+        });
     }
 
     #[test]
@@ -183,6 +239,6 @@ mod tests {
 
     #[test]
     fn commit_fails_only_for_file_that_has_error() {
-        check_commit(100, Some(70));
+        check_commit(100, Some(90));
     }
 }

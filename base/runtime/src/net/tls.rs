@@ -229,6 +229,10 @@ impl Socket {
             ready!(self.read.0.poll_read_ready(context))?;
             let mut buffer = SPARE_BUFFER.take();
             buffer.reserve(READ_BYTES);
+            // The spare buffer may be the rest of a large request, whose memory a stalled peer must not hold.
+            if buffer.capacity() > 2 * READ_BYTES {
+                buffer = BytesMut::with_capacity(READ_BYTES);
+            }
             match self.read.try_read(&mut buffer, READ_BYTES) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => SPARE_BUFFER.set(buffer),
                 result => {

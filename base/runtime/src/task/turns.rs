@@ -37,12 +37,7 @@ struct ThreadLoad {
     unexpected: Duration,
 }
 
-pub(super) fn mark_idle() {
-    WAS_IDLE.set(true);
-}
-
 thread_local! {
-    static WAS_IDLE: Cell<bool> = const { Cell::new(false) };
     static LOAD: Cell<ThreadLoad> = Cell::default();
     /// Whether the task that this thread polls is heavy.
     static IS_HEAVY: Cell<bool> = const { Cell::new(false) };
@@ -98,10 +93,7 @@ pub(super) fn on_thread_idle() {
 /// waits for one step rather than for one step of each task. Does nothing in a simulation, which does not model CPU
 /// time.
 pub async fn yield_to_cheap_work() {
-    // EXPERIMENT
-    if !(crate::process::switch('t') || crate::process::switch('r') && WAS_IDLE.take()) {
-        take_turn(true).await;
-    }
+    take_turn(true).await;
     IS_IN_EXPENSIVE_STEP.set(true);
 }
 

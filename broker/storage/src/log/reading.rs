@@ -161,11 +161,7 @@ impl LogSlice {
         let corrupt = |position, reason: String| corrupt(&self.stem, position, reason);
         let mut at = self.slice.position;
         let end = self.slice.position + self.slice.length;
-        let mut reader = BatchReader::new(
-            self.slice.file.clone(),
-            end,
-            if runtime::process::switch('c') { 64 << 10 } else { CHECK_BYTES },
-        ); // EXPERIMENT
+        let mut reader = BatchReader::new(self.slice.file.clone(), end, CHECK_BYTES);
         let gap_entries = expected.gap_index.entries(&self.stem, at..end)?;
         let mut offset = self.base_offset;
         // The caller has collected the aborted transactions only up to `next_offset`, which a corrupt header may lower.
