@@ -506,11 +506,6 @@ async fn read_responses(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: Byt
         if shared.state.lock().closed.is_some() {
             return;
         }
-        // EXPERIMENT
-        if runtime::experiment('r') && !buffer.is_empty() {
-            let missing = frames.bytes_needed(&buffer).unwrap_or(0);
-            buffer.reserve(missing.min(4 << 20) + (32 << 10));
-        }
         let taken = runtime::select! {
             () = closing.as_mut() => return,
             taken = read.read(&mut buffer) => taken,

@@ -12,7 +12,6 @@
 //! A synchronous operation that does wait for the device blocks only its own task, and `disk/health.rs` detects it.
 
 mod file_system_sync;
-mod fresh;
 mod health;
 mod holds;
 mod lock;

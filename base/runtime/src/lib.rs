@@ -63,14 +63,6 @@ pub const MUTANT_VARIABLE: Option<&str> = Some(instrumentation::auto::VARIABLE);
 #[cfg(not(feature = "simulation"))]
 pub const MUTANT_VARIABLE: Option<&str> = None;
 
-/// EXPERIMENT
-pub fn experiment(letter: char) -> bool {
-    static ON: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {
-        std::env::var("XW").unwrap_or_default().bytes().fold(0u32, |on, letter| on | (1u32 << (letter % 32)))
-    });
-    *ON & (1u32 << (letter as u32 % 32)) != 0
-}
-
 /// Locks a mutex, even if a thread panicked while holding it.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -21,7 +21,6 @@ mod batcher;
 mod hand_off;
 mod idle_workers;
 mod isolation;
-mod local_queue;
 mod time_slice;
 mod turns;
 
@@ -42,7 +41,6 @@ use tokio::{
 pub use batcher::Batcher;
 pub use hand_off::{BlockingJob, may_block, run_in_order, will_block};
 pub use isolation::{BoxedFuture, isolate, run_isolated_work, spawn_movable};
-pub use local_queue::queue_locally;
 pub(crate) use time_slice::yield_if_time_slice_expired;
 pub use time_slice::{is_time_slice_expired, unconstrained};
 pub use turns::{taking_turns, yield_to_cheap_work};
@@ -241,7 +239,6 @@ pub fn block_on_real<F: Future>(future: F) -> F::Output {
 
 fn block_on_boxed<T>(runtime: &mut Builder, future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
     let runtime = runtime.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(hand_off::mark_worker);
-    let runtime = runtime.on_thread_park(turns::on_thread_idle);
     let runtime = runtime.enable_all().build().expect("the tokio runtime starts");
     let waking = idle_workers::wake_periodically(runtime.handle());
     let output = runtime.block_on(time_slice::time_sliced(future));

@@ -79,13 +79,6 @@ pub fn sleep_until(deadline: Instant) -> Sleep {
     if let Some(process) = crate::simulation::current_process() {
         return Sleep { deadline, kind: SleepKind::Simulated(crate::simulation::Timer::at_local(process, deadline.0)) };
     }
-    // EXPERIMENT
-    if crate::experiment('t') && deadline - now() <= Duration::from_millis(10) {
-        static LAST: std::sync::Mutex<Option<Pin<Box<tokio::time::Sleep>>>> = std::sync::Mutex::new(None);
-        let mut timer = Box::pin(tokio::time::sleep_until(real_deadline(deadline)));
-        let _ = timer.as_mut().poll(&mut Context::from_waker(std::task::Waker::noop()));
-        *crate::lock(&LAST) = Some(timer);
-    }
     Sleep { deadline, kind: SleepKind::Real(Box::pin(tokio::time::sleep_until(real_deadline(deadline)))) }
 }
 

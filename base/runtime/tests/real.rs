@@ -70,7 +70,7 @@ fn send_keeps_order_when_only_some_small_file_slices_are_copied() {
         file.append(&contents).unwrap();
         let mut body = Vec::new();
         let mut position = 0;
-        for length in [1, 5_000, 20_000, 8_192, 300].repeat(20) {
+        for length in [1, 5_000, 35_000, 8_192, 300].repeat(20) {
             body.push(BodySlice::File(FileSlice { file: file.clone(), position, length }));
             position += length;
         }
@@ -99,14 +99,14 @@ fn send_of_pinned_range_fails_only_when_it_was_truncated() {
     let scratch = tempfile::tempdir().unwrap();
     block_on_real(async {
         let file = Disk::real(scratch.path()).unwrap().open("log", OpenMode::CreateNew).unwrap();
-        for (mode, length) in [(PinMode::Copy, 10_000), (PinMode::ZeroCopy, 10_000), (PinMode::ZeroCopy, 10)] {
-            file.write_at(&[1; 12_000], 0).unwrap();
+        for (mode, length) in [(PinMode::Copy, 40_000), (PinMode::ZeroCopy, 40_000), (PinMode::ZeroCopy, 10)] {
+            file.write_at(&[1; 42_000], 0).unwrap();
             let body = [BodySlice::File(FileSlice { file: file.pinned(mode), position: 0, length })];
             let (mut client, mut server) = pair().await;
             file.truncate(length).unwrap();
             server.send(&[], &body).await.unwrap();
             file.truncate(5).unwrap();
-            file.append(&[2; 12_000]).unwrap();
+            file.append(&[2; 42_000]).unwrap();
             assert_eq!(server.send(&[], &body).await.unwrap_err().kind(), ErrorKind::UnexpectedEof);
             drop(server);
             let mut received = BytesMut::new();

@@ -337,8 +337,7 @@ impl Fetch {
                 time::sleep(BUSY_PAUSE).await;
             }
             let is_woken = time::timeout_at(self.deadline, self.woken_or_released(&wait, &busy)).await.is_ok();
-            // EXPERIMENT
-            if is_woken && self.follower.is_some() && !runtime::experiment('y') {
+            if is_woken && self.follower.is_some() {
                 // Produce requests that have already arrived then share this response.
                 task::yield_now().await;
             }

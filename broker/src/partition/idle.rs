@@ -162,9 +162,5 @@ impl Watcher {
     /// Tells the session that it must visit the replica again.
     pub(super) fn report(&self) {
         self.link.changes.add(self.link.tp);
-        // Only on a leader does a fetch wait for this.
-        if matches!(self.condition, IdleCondition::Leader { .. }) {
-            runtime::task::queue_locally();
-        }
     }
 }

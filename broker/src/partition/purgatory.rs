@@ -26,7 +26,7 @@ use crate::event::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use runtime::sync::{Notify, oneshot};
-use runtime::{observe, sometimes, task, time};
+use runtime::{observe, sometimes, time};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -134,7 +134,6 @@ impl Purgatory {
         }
         // The send fails only if the produce is being cancelled.
         let _ = produce.result.send(result);
-        task::queue_locally();
     }
 
     /// Adds a follower fetch that waits for an append. `high_watermark` is the follower's, if the request includes it.
@@ -176,10 +175,6 @@ impl Purgatory {
     /// append. A follower that serves consumers needs a current high watermark (KIP-392) and reports its own in the
     /// fetch (KIP-1166).
     pub(super) fn notify_followers_behind(&mut self, high_watermark: Offset) {
-        // EXPERIMENT
-        if runtime::experiment('h') {
-            return;
-        }
         for (fetch, known) in &mut self.followers {
             if known.take_if(|known| *known < high_watermark).is_some()
                 && let Some(fetch) = fetch.upgrade()
@@ -255,7 +250,6 @@ impl DelayedFetch {
     fn set_flag(&self, flag: u8) {
         if self.flags.fetch_or(flag, Ordering::AcqRel) & flag == 0 {
             self.wakeup.notify_one();
-            task::queue_locally();
         }
     }
 }

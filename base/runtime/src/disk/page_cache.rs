@@ -82,9 +82,6 @@ pub(super) fn read_at(file: &File, buffer: &mut [u8], position: u64) -> io::Resu
 impl FileSlice {
     /// Returns whether the first and last pages of the range are cached, which usually means that the whole range is.
     pub fn seems_cached(&self) -> bool {
-        if either!(&self.file.0, Handle, real => real.is_fresh(self.position), _ => false) {
-            return true;
-        }
         let probes = [self.position, self.position + self.length.saturating_sub(1)];
         let mut probes = probes.into_iter().take(self.length.div_ceil(PAGE_BYTES) as usize);
         probes.all(|probe| cached_only(|| self.file.read_at(&mut [0], probe)).is_ok())

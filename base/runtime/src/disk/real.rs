@@ -1,6 +1,5 @@
 //! The real disk: a directory of the host's file system, its open files, and the threads for its blocking I/O.
 
-use super::fresh::FreshBytes;
 use super::health::{self, DiskHealth};
 use super::shared_syncs::DirectoryCommits;
 use super::{DirEntry, DiskWork, OpenMode, parent};
@@ -364,20 +363,12 @@ pub(super) struct RealFile {
     length: AtomicU64,
     /// Held while the length changes.
     writing: Mutex<()>,
-    fresh: Mutex<FreshBytes>,
     syncs: Mutex<SyncHistory>,
 }
 
 impl RealFile {
     fn new(disk: Arc<RealDisk>, descriptor: Arc<CachedDescriptor>, length: u64) -> Self {
-        Self {
-            disk,
-            descriptor,
-            length: length.into(),
-            writing: Mutex::default(),
-            fresh: Mutex::default(),
-            syncs: Mutex::default(),
-        }
+        Self { disk, descriptor, length: length.into(), writing: Mutex::default(), syncs: Mutex::default() }
     }
 
     /// Makes a call with the descriptor, which is reopened if necessary. An error names the file.
@@ -397,23 +388,11 @@ impl RealFile {
         self.length.load(Ordering::Acquire)
     }
 
-    /// Returns whether the bytes from `position` on are known to be in the page cache, without a system call.
-    pub fn is_fresh(&self, position: u64) -> bool {
-        // EXPERIMENT
-        if !crate::experiment('f') {
-            return false;
-        }
-        lock(&self.fresh).covers(position, crate::time::now()) && self.descriptor.get_if_open().is_some()
-    }
-
     /// Writes at `position`, or appends if it is `None`. Returns the position written.
     pub fn write(&self, data: &[u8], position: Option<u64>) -> io::Result<u64> {
         self.call(|file| {
             let _writing = lock(&self.writing);
             let position = position.unwrap_or_else(|| self.len());
-            if position == self.len() {
-                lock(&self.fresh).on_append(position, crate::time::now());
-            }
             retry_while_busy(|| file.write_all_at(data, position))?;
             self.descriptor.set_dirty(true);
             self.length.fetch_max(position + data.len() as u64, Ordering::AcqRel);
@@ -441,9 +420,7 @@ impl RealFile {
     fn sync_open(&self, file: &fs::File) -> io::Result<()> {
         SyncHistory::sync(&self.syncs, descriptors::tick(), || {
             let was_dirty = self.descriptor.set_dirty(false);
-            let synced = self.disk.timed_sync(|| file.sync_data());
-            lock(&self.fresh).on_sync();
-            synced?;
+            self.disk.timed_sync(|| file.sync_data())?;
             if was_dirty {
                 self.disk.health.record_sync();
             }

@@ -24,10 +24,10 @@ const IO_SLICES_MAX: usize = 64;
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// A file range up to this size is copied, so that it shares one system call and one packet with its neighbours. With
-/// `sendfile` it would take three calls, and wake the peer once more.
-const COPIED_SLICE_BYTES_MAX: u64 = 8 << 10;
+/// `sendfile` the response would take five calls instead of two.
+const COPIED_SLICE_BYTES_MAX: u64 = 32 << 10;
 /// The memory for such copies in one send.
-const COPIED_BYTES_MAX: u64 = 32 << 10;
+const COPIED_BYTES_MAX: u64 = 64 << 10;
 /// The buffer space reserved for one read of a readable connection.
 pub(super) const READ_BYTES: usize = 64 << 10;
 /// The maximum size of one read.
@@ -208,16 +208,10 @@ impl RealReadHalf {
     }
 }
 
-// EXPERIMENT
-fn factor() -> u64 {
-    (if crate::experiment('c') { 4 } else { 1 }) * (if crate::experiment('d') { 4 } else { 1 })
-}
-
 /// Reads a small range from the page cache into the start of `unused`. Returns `None` if the range is large, does not
 /// fit, or cannot be read at once.
 fn copy_if_small<'a>(slice: &FileSlice, unused: &mut &'a mut [u8]) -> Option<&'a [u8]> {
-    let copy = (slice.length <= COPIED_SLICE_BYTES_MAX * factor())
-        .then(|| unused.split_off_mut(..slice.length as usize))??;
+    let copy = (slice.length <= COPIED_SLICE_BYTES_MAX).then(|| unused.split_off_mut(..slice.length as usize))??;
     crate::disk::cached_only(|| slice.file.read_exact_at(copy, slice.position)).ok()?.ok()?;
     Some(copy)
 }
@@ -225,43 +219,40 @@ fn copy_if_small<'a>(slice: &FileSlice, unused: &mut &'a mut [u8]) -> Option<&'a
 impl RealWriteHalf {
     pub(super) async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
         let copied_bytes = body.iter().filter(|slice| matches!(slice, BodySlice::File(_))).map(BodySlice::len);
-        let copied_bytes = copied_bytes.filter(|length| *length <= COPIED_SLICE_BYTES_MAX * factor()).sum::<u64>();
-        let mut copies = vec![0; copied_bytes.min(COPIED_BYTES_MAX * factor()) as usize];
+        let copied_bytes = copied_bytes.filter(|length| *length <= COPIED_SLICE_BYTES_MAX).sum::<u64>();
+        let mut copies = vec![0; copied_bytes.min(COPIED_BYTES_MAX) as usize];
         let mut unused = &mut copies[..];
         let mut memory = VecDeque::with_capacity(IO_SLICES_MAX.min(body.len() + 1));
         memory.push_back(header);
-        // EXPERIMENT
-        #[cfg(target_os = "linux")]
-        let is_corked =
-            crate::experiment('k') && body.iter().any(|slice| slice.len() > COPIED_SLICE_BYTES_MAX * factor());
-        if is_corked {
-            rustix::net::sockopt::set_tcp_cork(&*self.0, true)?;
-        }
+
+        let mut is_corked = false;
         for slice in body {
             match slice {
                 BodySlice::Bytes(bytes) => memory.push_back(bytes),
-                // Skipped, because no data would follow the packet that `MSG_MORE` holds back.
                 BodySlice::File(slice) if slice.length == 0 => {}
                 BodySlice::File(slice) => match copy_if_small(slice, &mut unused) {
                     Some(copy) => memory.push_back(copy),
                     None => {
-                        self.send_memory(&mut memory, true).await?;
+                        if !is_corked {
+                            set_corked(&self.0, true)?;
+                            is_corked = true;
+                        }
+                        self.send_memory(&mut memory).await?;
                         self.send_file(slice).await?;
                     }
                 },
             }
         }
-        self.send_memory(&mut memory, false).await?;
+
+        self.send_memory(&mut memory).await?;
         if is_corked {
-            rustix::net::sockopt::set_tcp_cork(&*self.0, false)?;
+            set_corked(&self.0, false)?;
         }
         Ok(())
     }
 
-    /// Sends all queued buffers. `more` sets `MSG_MORE`, which holds back a final short packet until the following file
-    /// data fills it.
-    async fn send_memory(&self, pieces: &mut VecDeque<&[u8]>, more: bool) -> io::Result<()> {
-        let flags = send_flags(more);
+    /// Sends all queued buffers.
+    async fn send_memory(&self, pieces: &mut VecDeque<&[u8]>) -> io::Result<()> {
         loop {
             while pieces.front().is_some_and(|piece| piece.is_empty()) {
                 pieces.pop_front();
@@ -273,7 +264,7 @@ impl RealWriteHalf {
                 pieces.iter().take(IO_SLICES_MAX).map(|piece| IoSlice::new(piece)).collect();
             let mut sent = self
                 .when_writable(|socket| {
-                    Ok(rustix::net::sendmsg(socket, &gathered, &mut SendAncillaryBuffer::default(), flags)?)
+                    Ok(rustix::net::sendmsg(socket, &gathered, &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
                 })
                 .await?;
             while let Some(piece) = pieces.front_mut().filter(|_| sent > 0) {
@@ -337,7 +328,7 @@ impl RealWriteHalf {
         while position < end {
             let count = (end - position).min(READ_BYTES as u64) as usize;
             slice.file.read_exact_at(&mut buffer[..count], position)?;
-            self.send_memory(&mut VecDeque::from([&buffer[..count]]), false).await?;
+            self.send_memory(&mut VecDeque::from([&buffer[..count]])).await?;
             position += count as u64;
         }
         Ok(())
@@ -377,12 +368,20 @@ impl Drop for RealWriteHalf {
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn send_flags(more: bool) -> SendFlags {
-    if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL }
+const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
+
+/// macOS lacks that flag. A Rust program ignores `SIGPIPE` unless it asks for the signal.
+#[cfg(not(any(target_os = "linux", target_os = "android")))]
+const SEND_FLAGS: SendFlags = SendFlags::empty();
+
+/// A corked socket sends only full packets. Otherwise each `sendfile` would end with a short one, and wake the peer for
+/// a frame that is still incomplete.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+fn set_corked(socket: &TcpStream, is_corked: bool) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
 }
 
-/// macOS has neither flag. A Rust program ignores `SIGPIPE` unless it asks for the signal.
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
-fn send_flags(_more: bool) -> SendFlags {
-    SendFlags::empty()
+fn set_corked(_socket: &TcpStream, _is_corked: bool) -> io::Result<()> {
+    Ok(())
 }

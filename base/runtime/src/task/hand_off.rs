@@ -115,8 +115,7 @@ impl WatchedCalls {
         let mut call_age = Duration::ZERO;
         while unchanged < IDLE_INTERVALS_MAX && !self.is_over.load(SeqCst) {
             let before = self.edges.load(SeqCst);
-            // EXPERIMENT
-            thread::sleep(if crate::experiment('s') { WATCH_INTERVAL - call_age } else { BLOCKED_AFTER });
+            thread::sleep(WATCH_INTERVAL - call_age);
             unchanged = if self.edges.load(SeqCst) == before { unchanged + 1 } else { 0 };
             call_age = self.call_age();
             if call_age >= BLOCKED_AFTER {

@@ -20,11 +20,7 @@ thread_local! {
 }
 
 /// Starts a time slice each time that `task` is polled.
-pub(super) fn time_sliced<F: Future + Unpin>(mut task: F) -> impl Future<Output = F::Output> {
-    let task = poll_fn(move |context| {
-        super::local_queue::begin_poll();
-        Pin::new(&mut task).poll(context)
-    });
+pub(super) fn time_sliced<F: Future + Unpin>(task: F) -> impl Future<Output = F::Output> {
     with_slice(Some(TIME_SLICE), task)
 }
 

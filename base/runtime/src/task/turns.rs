@@ -80,15 +80,6 @@ impl ThreadLoad {
     }
 }
 
-/// Forgets the costly work of a thread that has run out of tasks, because no cheap one is waiting behind it.
-pub(super) fn on_thread_idle() {
-    // EXPERIMENT
-    if !crate::experiment('u') {
-        return;
-    }
-    LOAD.take();
-}
-
 /// Yields between the expensive steps of a task. Such tasks share one permit per processor, so that a cheap request
 /// waits for one step rather than for one step of each task. Does nothing in a simulation, which does not model CPU
 /// time.

@@ -108,7 +108,6 @@ impl Replica {
     pub(super) fn begin_flush(&mut self) {
         if self.activity.begin_flush() {
             task::spawn_critical("log-flush", self.partition().flush(self.log.flush(), self.directory()));
-            task::queue_locally();
         }
     }
 }
