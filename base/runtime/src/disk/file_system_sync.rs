@@ -40,7 +40,11 @@ impl<'a> FileSystemSync<'a> {
         self.disk.call_at("", |_| self.disk.timed_sync(|| sync_file_system(&self.root)))?;
         // On ext4 without a journal, `syncfs` writes the last metadata after it has flushed the device's cache. The probe
         // flushes it again. An `fsync` of the root would too, but could take an error that a later one must report.
-        self.disk.probe()
+        match self.disk.probe() {
+            // The probe needs a free block. Failing for that would fail logs whose files are complete.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => self.disk.sync_directory(""),
+            probed => probed,
+        }
     }
 }
 

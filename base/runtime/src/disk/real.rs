@@ -153,13 +153,15 @@ impl RealDisk {
     ) -> io::Result<T> {
         let (threads, patience) = match kind {
             DiskWork::Sync => (&self.sync_threads, Duration::MAX),
+            // Boxed, because these futures would otherwise enlarge that of every read.
             DiskWork::Create => {
-                return self.run_in_batch(&self.creations, &self.creation_threads, Duration::MAX, Box::new(work)).await;
+                let batched = self.run_in_batch(&self.creations, &self.creation_threads, Duration::MAX, Box::new(work));
+                return Box::pin(batched).await;
             }
             DiskWork::Lookup => {
-                return self
-                    .run_in_batch(&self.lookups, &self.lookup_threads, READ_OVERDUE_AFTER, Box::new(work))
-                    .await;
+                let batched =
+                    self.run_in_batch(&self.lookups, &self.lookup_threads, READ_OVERDUE_AFTER, Box::new(work));
+                return Box::pin(batched).await;
             }
             DiskWork::Read => (&self.read_threads, READ_OVERDUE_AFTER),
             DiskWork::InternalRead => (&self.internal_read_threads, READ_OVERDUE_AFTER),
