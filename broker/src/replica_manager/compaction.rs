@@ -78,7 +78,7 @@ impl ReplicaManager {
             let directory = partition.directory();
             let this = self.clone();
             let compacted = partition.clone();
-            let compaction = async move { this.compact(&compacted).await };
+            let compaction = Box::pin(async move { this.compact(&compacted).await });
             let Some(result) = partition.disk().isolate(Duration::MAX, compaction).await else { return };
             match result {
                 Ok(()) => {}
