@@ -5,7 +5,6 @@ container is a copy of that directory, with its own namespaces for mounts, proce
 """
 
 import itertools
-import json
 import re
 import secrets
 import shlex
@@ -19,6 +18,7 @@ import psutil
 import pytest
 import yaml
 
+from image import Image
 from processes import run
 
 pytestmark = pytest.mark.image
@@ -37,61 +37,11 @@ START = """
 """
 
 
-def copy_program(source, root, target):
-    """Copies a program of this host with its shared libraries."""
-    libraries = re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", source], capture_output=True, text=True).stdout)
-    for path, copy in [(source, target), *zip(libraries, libraries)]:
-        (root / copy[1:]).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(path, root / copy[1:])
-
-
 def wait_until(condition, describe):
     deadline = time.monotonic() + 60
     while not condition():
         assert time.monotonic() < deadline, describe()
         time.sleep(0.2)
-
-
-class Image:
-    """The file system and the settings that the last stage of the Dockerfile results in."""
-
-    def __init__(self, gregor, root):
-        self.root, self.environment, self.volumes = root, {}, []
-        for name in "bin", "sbin", "usr/bin", "usr/sbin", "etc", "proc", "dev", "tmp":
-            (root / name).mkdir(parents=True)
-        (root / "tmp").chmod(0o1777)
-        copy_program(shutil.which("busybox"), root, "/bin/busybox")
-        for applet in set(run("busybox", "--list").split()) - {"busybox"}:
-            (root / "bin" / applet).symlink_to("busybox")
-        stage = (ROOT / "packaging/docker/Dockerfile").read_text().rsplit("\nFROM ", 1)[1]
-        for line in stage.splitlines()[1:]:
-            self.carry_out(gregor, line.split())
-
-    def carry_out(self, gregor, words):
-        match words:
-            case [] | ["#", *_] | ["EXPOSE", *_]:
-                pass
-            case ["RUN", "apk", "add", "--no-cache", program]:
-                copy_program(shutil.which(program), self.root, f"/bin/{program}")
-            case ["RUN", *command]:
-                script = 'mount -t proc proc "$0/proc" && exec chroot "$0" /bin/sh -c "$1"'
-                run("unshare", "--mount", "sh", "-c", script, self.root, " ".join(command))
-            case ["COPY", "--from=build", "/usr/bin/gregor", target]:
-                copy_program(gregor, self.root, target)
-            case ["COPY", source, target]:
-                shutil.copytree(ROOT / source, self.root / target[1:])
-            case ["ENV", *pairs]:
-                self.environment.update(pair.split("=", 1) for pair in pairs)
-            case ["USER", user]:
-                self.user = user
-            case ["VOLUME", path]:
-                self.volumes.append(path)
-            case ["HEALTHCHECK", *rest]:
-                self.health_check = json.loads(" ".join(rest[rest.index("CMD") + 1 :]))
-            case ["CMD", *command]:
-                self.command = json.loads(" ".join(command))
-            case _:
-                pytest.fail(f"this test cannot carry out {words}")
 
 
 class Container:
