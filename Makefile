@@ -141,7 +141,7 @@ check-alerts: ## Check the Prometheus alerting rules and run their tests; needs 
 check-workflows: ## Check the workflows and the scripts of a release; needs actionlint and shellcheck
 	actionlint .github/workflows/*.yml sim/commands/src/commands/init/workflow.yml
 	shellcheck $(addprefix packaging/,archive check gate install packages strip version) testkit/build testkit/node/bin/gregor \
-		sim/with-mutants
+		sim/with-mutants packaging/helm/gregor/files/*.sh
 
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
 	$(CARGO) deny check

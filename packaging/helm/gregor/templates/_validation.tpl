@@ -1,0 +1,56 @@
+{{/* The values that the data on the volumes depends on. */}}
+{{- define "gregor.identity" -}}
+controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . }}
+{{- end }}
+
+{{/* Rejects the mistakes that values.schema.json cannot explain. */}}
+{{- define "gregor.validate" -}}
+{{- $name := include "gregor.name" . -}}
+{{- $brokers := int .Values.replicaCount -}}
+
+{{- if not .Values.image.repository -}}
+{{- fail "gregor has no public image: push the result of `make image` to your registry, and set image.repository" -}}
+{{- end -}}
+
+{{- /* A Service's name has up to 63 characters, and the longest suffix is -schema-registry. */ -}}
+{{- if gt (len $name) 47 -}}
+{{- fail (printf "the name %s has more than 47 characters: set a shorter fullnameOverride" $name) -}}
+{{- end -}}
+
+{{- if lt $brokers (int .Values.controllers) -}}
+{{- fail "replicaCount is less than controllers: raise it, or set controllers=1 for a new cluster" -}}
+{{- end -}}
+
+{{- if and .Values.external.addresses (lt (len .Values.external.addresses) $brokers) -}}
+{{- fail (printf "external.addresses needs a HOST:PORT for each of the %d brokers" $brokers) -}}
+{{- end -}}
+
+{{- if and (ne .Values.tls.clientAuth "none") (not .Values.tls.existingSecret) -}}
+{{- fail "tls.clientAuth needs TLS: set tls.existingSecret" -}}
+{{- end -}}
+
+{{- if and .Values.sasl.superUsers (not .Values.sasl.existingSecret) -}}
+{{- fail "sasl.superUsers needs SASL: set sasl.existingSecret" -}}
+{{- end -}}
+
+{{- $isSecured := ne (include "gregor.protocol" .) "PLAINTEXT" -}}
+{{- if and $isSecured .Values.schemaRegistry.enabled (not .Values.schemaRegistry.existingSecret) -}}
+{{- fail "with TLS or SASL, the schema registry needs a password: set schemaRegistry.existingSecret" -}}
+{{- end -}}
+
+{{- $reserved := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "broker.rack" "log.dir"
+      "controller.quorum.bootstrap.servers" "gregor.http.listener" "gregor.log.format" -}}
+{{- range include "gregor.fixedProperties" . | splitList "\n" -}}
+{{- $reserved = append $reserved (splitList "=" . | first) -}}
+{{- end -}}
+{{- range $key, $_ := .Values.config -}}
+{{- if or (has $key $reserved) (hasSuffix ".plain.sasl.jaas.config" $key) -}}
+{{- fail (printf "the chart derives %s from its other values: remove it from config" $key) -}}
+{{- end -}}
+{{- end -}}
+
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "gregor/identity" "" -}}
+{{- if and $installed (ne $installed (include "gregor.identity" .)) -}}
+{{- fail (printf "controllers and clusterId cannot change: set %s, and add brokers with replicaCount" $installed) -}}
+{{- end -}}
+{{- end }}

@@ -1,0 +1,26 @@
+{{- if .Values.networkPolicy.enabled -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "gregor.name" . }}
+  {{- include "gregor.metadata" . | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "gregor.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "gregor.selector" . | nindent 14 }}
+    - ports:
+        - port: 9092
+        - port: 9644
+        {{- if .Values.external.addresses }}
+        - port: 9094
+        {{- end }}
+        {{- if .Values.schemaRegistry.enabled }}
+        - port: 8081
+        {{- end }}
+{{- end }}
