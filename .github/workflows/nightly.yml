@@ -52,5 +52,9 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       # The runner has Python, Java, Maven, Go, Node.js, Chromium and OpenSSL.
       - run: sudo apt-get update && sudo apt-get install -y busybox-static kcat postgresql redis-server rsync
+      # It also has Helm and conda.
+      - run: |
+          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/kubernetes" --override-channels -c conda-forge kubernetes-server etcd
+          echo "$RUNNER_TEMP/kubernetes/bin" >>"$GITHUB_PATH"
       # The checks with network namespaces need root.
       - run: sudo --preserve-env env "PATH=$PATH" make interop
