@@ -18,6 +18,7 @@ pub mod group;
 pub mod keys;
 pub mod limits;
 pub mod memory;
+pub mod mirror;
 mod properties;
 pub mod share;
 pub mod topic;

@@ -17,6 +17,7 @@
 mod builder;
 mod compaction;
 mod marker;
+pub mod mirroring;
 mod partitioner;
 mod recompression;
 mod records;

@@ -12,7 +12,7 @@ use collections::{SortedMap, SortedSet};
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::keys::{self, ConfigScope, ConfigType};
 use metadata::config::values::parse_list;
-use metadata::config::{broker_keys, client_metrics, cordon, dynamic, group, limits, topic};
+use metadata::config::{broker_keys, client_metrics, cordon, dynamic, group, limits, mirror, topic};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
@@ -185,6 +185,7 @@ fn alter_one(
     match &resource {
         ConfigResource::Topic(_) => {
             topic::validate(&after)
+                .and_then(|()| mirror::check_change(&before, &after))
                 .and_then(|()| limits::check_topic_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
         }

@@ -3,7 +3,7 @@
 use super::effective::{ConfigLayers, broker_value, topic_value};
 use super::keys::ConfigScope;
 use super::values::{ConfigError, lookup_key, parse_list};
-use super::{ConfigValue, Properties, TopicKey, broker_keys, topic_keys};
+use super::{ConfigValue, Properties, TopicKey, broker_keys, mirror, topic_keys};
 use crate::image::Image;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, PartitionIndex};
@@ -75,6 +75,8 @@ pub struct TopicConfig {
     pub follower_throttled_replicas: ThrottledReplicas,
     /// `index.interval.bytes`: the amount of log data between two offset index entries.
     pub index_interval_bytes: u64,
+    /// `gregor.mirror`: whether the topic is a mirror that has not been promoted.
+    pub is_mirror: bool,
     /// `leader.replication.throttled.replicas`
     pub leader_throttled_replicas: ThrottledReplicas,
     /// `max.compaction.lag.ms`: the longest time that a record stays ineligible for log compaction.
@@ -190,6 +192,7 @@ impl TopicConfig {
                 topic_keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS,
             )),
             index_interval_bytes: topic_value(layers, topic_keys::INDEX_INTERVAL_BYTES),
+            is_mirror: topic_value(layers, topic_keys::GREGOR_MIRROR).is_some_and(|value| value != mirror::PROMOTED),
             leader_throttled_replicas: throttled_replicas(&topic_value(
                 layers,
                 topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS,
@@ -274,6 +277,7 @@ pub fn validate(configs: &SortedMap<String, String>) -> Result<(), ConfigError> 
         lookup_key(ConfigScope::Topic, name)?.check(value)?;
     }
 
+    mirror::validate(configs)?;
     let min_lag = own_or_default(configs, topic_keys::MIN_COMPACTION_LAG_MS.in_millis());
     let max_lag = own_or_default(configs, topic_keys::MAX_COMPACTION_LAG_MS.in_millis());
     if min_lag > max_lag {

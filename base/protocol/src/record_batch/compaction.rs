@@ -91,7 +91,7 @@ impl<'a> DecompressedBatch<'a> {
         ))
     }
 
-    fn timestamp_of(&self, record: &RecordView<'_>) -> WallMillis {
+    pub(super) fn timestamp_of(&self, record: &RecordView<'_>) -> WallMillis {
         match self.header.timestamp_type() {
             TimestampType::LogAppendTime => self.header.max_timestamp,
             TimestampType::CreateTime => WallMillis(self.header.base_timestamp.0.wrapping_add(record.timestamp_delta)),
@@ -106,7 +106,7 @@ pub fn empty_batch(header: &BatchHeader) -> BytesMut {
     with_records(BatchHeader { attributes, base_timestamp: WallMillis(-1), record_count: 0, ..*header }, &[])
 }
 
-fn with_records(mut header: BatchHeader, compressed: &[u8]) -> BytesMut {
+pub(super) fn with_records(mut header: BatchHeader, compressed: &[u8]) -> BytesMut {
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + compressed.len());
     bytes.put_bytes(0, HEADER_BYTES);
     bytes.put_slice(compressed);
@@ -117,7 +117,7 @@ fn with_records(mut header: BatchHeader, compressed: &[u8]) -> BytesMut {
     bytes
 }
 
-fn put_record(out: &mut BytesMut, record: &RecordView<'_>, timestamp_delta: i64) {
+pub(super) fn put_record(out: &mut BytesMut, record: &RecordView<'_>, timestamp_delta: i64) {
     let nullable_len = |bytes: Option<&[u8]>| bytes.map_or(1, |bytes| i32_len(bytes.len() as i32) + bytes.len());
     let (headers, header_bytes) = record.raw_headers();
     let length = 1

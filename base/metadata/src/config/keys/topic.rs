@@ -37,6 +37,9 @@ keys! { KEYS in TopicScope
         List, Some(""), Throttled,
         "The replicas whose replication is throttled on the follower side, as a list of partition:broker, or * \
          for all.";
+    internal honoured "gregor.mirror" as GREGOR_MIRROR: Option<String>,
+        Text, None, Any,
+        "The source of a topic that `gregor mirror` has created. Producers cannot write to it until it is promoted.";
     public honoured "index.interval.bytes" as INDEX_INTERVAL_BYTES: u64,
         Int, Some("4096"), AtLeast(0),
         "The number of log bytes between two entries of the offset index.";

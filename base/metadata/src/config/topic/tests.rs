@@ -27,6 +27,7 @@ fn topic_has_kafka_defaults_without_overrides() {
             {},
         ),
         index_interval_bytes: 4096,
+        is_mirror: false,
         leader_throttled_replicas: Listed(
             {},
         ),
