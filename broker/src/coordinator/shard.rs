@@ -512,6 +512,10 @@ fn error_code_for(rejection: AppendRejection) -> ErrorCode {
         AppendRejection::NotLeader | AppendRejection::Offline => ErrorCode::NotCoordinator,
         AppendRejection::NotEnoughReplicas { .. }
         | AppendRejection::Frozen
+        | AppendRejection::Mirror
+        | AppendRejection::NotMirror
+        | AppendRejection::NotAtLogEnd { .. }
+        | AppendRejection::EndNotCommitted
         | AppendRejection::TooManyProducers { .. } => ErrorCode::CoordinatorNotAvailable,
         // The client retries with the same coordinator, which verifies the transaction again.
         AppendRejection::Unverified | AppendRejection::Stalled => ErrorCode::CoordinatorLoadInProgress,

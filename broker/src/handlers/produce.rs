@@ -7,6 +7,7 @@
 //! A batch for a stalled replica waits for at most two seconds, and is then rejected. If its own write hangs, its
 //! outcome is unknown, and its retry is appended behind it.
 
+mod mirror;
 mod transactional;
 mod validation;
 
@@ -46,7 +47,7 @@ use protocol::{
             BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
         },
     },
-    record_batch::{BatchError, BatchHeader},
+    record_batch::{BatchError, BatchHeader, mirroring::is_mirror_append},
     topic_name::is_internal,
 };
 use runtime::{
@@ -137,6 +138,9 @@ fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
 }
 
 fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
+    if is_mirror_append(&request) {
+        return mirror::handle(services, context, request);
+    }
     let image = services.metadata.image();
     let waits = (request.acks, request.timeout_ms);
     let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str().to_owned());

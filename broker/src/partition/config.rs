@@ -48,6 +48,7 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
         retention_bytes: config.retention_bytes.map_or(-1, signed),
         deletes: config.cleanup_policy.delete,
         compacts: config.cleanup_policy.compact,
+        is_mirror: config.is_mirror,
         min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
         min_compaction_lag_ms: signed(config.min_compaction_lag_ms),
         max_compaction_lag_ms: signed(config.max_compaction_lag_ms),

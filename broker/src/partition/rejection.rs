@@ -45,6 +45,21 @@ pub enum AppendRejection {
     /// A batch would open a transaction without a valid verification guard (`INVALID_TXN_STATE`).
     #[error("the partition is not verified to be in the transaction")]
     Unverified,
+    /// A producer has written to a mirror (`POLICY_VIOLATION`).
+    #[error("the topic is a mirror: write to its source, or run `gregor mirror promote`")]
+    Mirror,
+    /// A copier has written to another topic (`POLICY_VIOLATION`).
+    #[error("the topic is not a mirror, or has been promoted")]
+    NotMirror,
+    /// A copier's batches would not keep their offsets (`OFFSET_OUT_OF_RANGE`).
+    #[error("the batches do not start at the log end offset {log_end_offset}")]
+    NotAtLogEnd {
+        /// The offset at which they must start.
+        log_end_offset: Offset,
+    },
+    /// A copier has asked for the end of the log, which a failover could still change (`OFFSET_NOT_AVAILABLE`).
+    #[error("the last batch is not committed yet")]
+    EndNotCommitted,
 }
 
 impl AppendRejection {
@@ -56,6 +71,9 @@ impl AppendRejection {
             Self::Offline | Self::Frozen | Self::Stalled => ErrorCode::KafkaStorageError,
             Self::TooManyProducers { .. } => ErrorCode::PolicyViolation,
             Self::Unverified => ErrorCode::InvalidTxnState,
+            Self::Mirror | Self::NotMirror => ErrorCode::PolicyViolation,
+            Self::NotAtLogEnd { .. } => ErrorCode::OffsetOutOfRange,
+            Self::EndNotCommitted => ErrorCode::OffsetNotAvailable,
         }
     }
 }

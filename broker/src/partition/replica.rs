@@ -12,6 +12,7 @@ pub mod fetching;
 mod fixture;
 pub mod flushing;
 mod late_transactions;
+mod mirroring;
 pub mod moving;
 pub mod offset_lookup;
 mod prefetching;

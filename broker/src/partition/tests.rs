@@ -4,6 +4,7 @@
 mod cluster;
 mod idle;
 mod leader_epochs;
+mod mirroring;
 mod quarantine;
 mod read_committed;
 mod transactions;

@@ -32,6 +32,8 @@ pub struct LogConfig {
     pub deletes: bool,
     /// Whether `cleanup.policy` contains `compact`, in which case there may be offset gaps between batches.
     pub compacts: bool,
+    /// `gregor.mirror`: whether a leader takes only the batches of a copier. The broker enforces it.
+    pub is_mirror: bool,
     /// `min.cleanable.dirty.ratio`: a log is compacted once its dirty ratio, from 0 to 1, exceeds this.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: the minimum time for which a record remains uncompacted.
@@ -68,6 +70,7 @@ impl Default for LogConfig {
             retention_bytes: -1,
             deletes: true,
             compacts: false,
+            is_mirror: false,
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,

@@ -69,7 +69,7 @@ pub enum LogError {
     /// The log directory belongs to a node of Apache Kafka.
     #[error(
         "Apache Kafka wrote {file}, and gregor cannot take over its directories: use empty ones, and copy the topics \
-         with MirrorMaker 2"
+         with `gregor mirror`"
     )]
     KafkaDirectory {
         /// A file in the log directory that shows this.

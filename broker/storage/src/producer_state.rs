@@ -33,6 +33,9 @@ pub enum AppendSource {
     /// A coordinator, with markers or a group's offsets, or an administrator who aborts a transaction. These batches
     /// have no sequence numbers, so only their epochs are checked.
     Coordinator(TransactionVersion),
+    /// The copier of a mirror, whose batches have no producer. Like a follower's, they keep their timestamps, and may be
+    /// larger than a segment.
+    Mirror,
 }
 
 /// A transaction that has records in the partition, and no marker yet.

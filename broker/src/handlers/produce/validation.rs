@@ -58,6 +58,14 @@ impl Default for ValidationSlots {
     }
 }
 
+impl ValidationSlots {
+    /// Returns the permits for work of any size and duration, which must not delay ordinary batches.
+    pub(super) fn of_slowest_batches(&self) -> Arc<Semaphore> {
+        let [.., (_, largest)] = &self.high_level.0;
+        largest.clone()
+    }
+}
+
 /// The permits for one kind of batch, for each size class with its largest decompressed size in bytes.
 struct SlotPool([(usize, Arc<Semaphore>); 3]);
 

@@ -178,6 +178,9 @@ impl Replica {
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
         let leader_epoch = self.state.check_append(mutated!("rejected-after-append", acks == Acks::All, false))?;
+        if mutated!("mirror-accepts-produce", self.is_mirror() && source != AppendSource::Mirror, false) {
+            return Err(AppendRejection::Mirror.into());
+        }
         if !self.activity.may_modify() {
             return Err(AppendRejection::Frozen.into());
         }

@@ -11,6 +11,7 @@
 //! coordinator and `transaction_coordinator::markers`.
 
 use super::appending::{AppendError, LogAppendResult};
+use super::delayed_produce::DelayedProduce;
 use super::{Partition, Replica};
 use crate::partition::acknowledgement::Acks;
 use crate::partition::context::{monotonic_now, wall_now};
@@ -131,6 +132,26 @@ impl Replica {
         self.check_guard(&header, Some(guard))?;
         let source = AppendSource::Coordinator(TransactionVersion::V0);
         self.append_from(source, batch, &[header], Acks::All)
+    }
+
+    /// Like [`Self::append_marker`], but returns only what to wait for. A mirror takes no marker: it has rejected the
+    /// transaction's records, and a marker would shift its offsets.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
+    pub fn end_transaction(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        marker: &TransactionMarker,
+    ) -> Result<Option<DelayedProduce>, AppendError> {
+        match self.append_marker(leader_epoch, marker) {
+            Err(AppendError::Rejected(AppendRejection::Mirror)) => {
+                // A batch that is being verified must not open the transaction after a promotion.
+                self.transactions.invalidate_guards(marker.producer, marker.version);
+                Ok(None)
+            }
+            appended => appended.map(|appended| appended.delayed),
+        }
     }
 
     /// Appends a marker with acks=all as the leader of `leader_epoch`. A repeated or outdated marker is not appended:

@@ -142,3 +142,22 @@ fn repeated_marker_is_acknowledged_only_when_first_is_committed() {
         assert_eq!(fixture.partition.status().log_end_offset, Offset(1));
     });
 }
+
+#[test]
+fn mirror_ends_transaction_without_marker() {
+    run(|| async {
+        let fixture = Fixture::leading(&[1]).await;
+        let log = LogConfig { is_mirror: true, ..LogConfig::default() };
+        let config = ReplicaConfig { log, min_insync_replicas: 1, throttled: ThrottledRoles::default() };
+        fixture.partition.locked().set_config(config);
+        let guard = fixture.guard();
+        assert_eq!(fixture.produce(0, Some(&guard)), Err(ErrorCode::PolicyViolation));
+
+        let ended = fixture.partition.locked().end_transaction(LeaderEpoch(0), &marker(0, 1));
+        assert!(ended.unwrap().is_none());
+        assert_eq!(fixture.partition.locked().mirrored_offsets(), Ok(Offset(0)..Offset(0)));
+
+        fixture.configure(1, ThrottledRoles::default());
+        assert_eq!(fixture.produce(0, Some(&guard)), UNVERIFIED);
+    });
+}

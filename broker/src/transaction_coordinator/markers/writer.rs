@@ -69,8 +69,7 @@ impl MarkerWriter {
             Ok((tp, leader_epoch)) => {
                 self.partitions.get(tp).ok_or(ErrorCode::NotLeaderOrFollower).and_then(|replica| {
                     let mut leader = replica.lock_to_write(Patience::UntilStalled).map_err(storage_error)?;
-                    let appended = leader.append_marker(leader_epoch, &marker);
-                    appended.map(|appended| appended.delayed).map_err(|error| error.error_code())
+                    leader.end_transaction(leader_epoch, &marker).map_err(|error| error.error_code())
                 })
             }
             Err(error) => Err(error),

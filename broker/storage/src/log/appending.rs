@@ -52,9 +52,12 @@ impl Log {
             let info = self.append_info(original.first_offset(), self.log_append_time(original.timestamp));
             return Ok(LogAppendInfo { last_offset: original.last_offset, duplicate: true, ..info });
         }
-        self.check_fits(batches.len())?;
+        let is_copy = source == AppendSource::Mirror;
+        if !is_copy {
+            self.check_fits(batches.len())?;
+        }
         let base_offset = self.log_end_offset();
-        let log_append_time = self.log_append_time(now);
+        let log_append_time = self.log_append_time(now).filter(|_| !is_copy);
         let mut offset = base_offset;
         let mut rest = &mut *batches;
         let mut largest = WallMillis(-1);
