@@ -18,6 +18,7 @@ use crate::retry::Backoff;
 use crate::{PartitionName, now};
 use collections::{SortedMap, SortedSet};
 use pool::{ConnectAttemptId, ConnectionPool, PoolLookup};
+use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, TopicId};
 use runtime::sync::{Lock, LockRank, Notify, watch};
 use runtime::{rand, task, time};
@@ -211,6 +212,11 @@ impl Cluster {
     /// Returns the cached metadata of a topic. Sends no request.
     pub fn cached_topic(&self, name: &str) -> Option<Arc<TopicMetadata>> {
         self.handle.shared.state.lock().view.topic(name).cloned()
+    }
+
+    /// Returns the error that the latest Metadata response had for a topic, if any. Sends no request.
+    pub fn topic_error(&self, name: &str) -> Option<ErrorCode> {
+        self.handle.shared.state.lock().view.topic_error(name)
     }
 
     /// Returns the metadata of the topic `name`, refreshing until it is available.

@@ -24,6 +24,7 @@ mod group;
 mod install_tools;
 pub mod log;
 mod man;
+mod mirror;
 mod moves;
 mod partition_table;
 mod produce;
@@ -87,6 +88,7 @@ enum Command {
     Schema(schema::SchemaArgs),
     Group(group::GroupArgs),
     Transaction(transaction::TransactionArgs),
+    Mirror(mirror::MirrorArgs),
     Server(server::ServerArgs),
     Doctor(doctor::DoctorArgs),
     Config(config::ConfigArgs),
@@ -208,6 +210,7 @@ pub fn run(program: &Program) -> Result<ExitCode, CliError> {
         Some(Command::Schema(command)) => command.run(),
         Some(Command::Group(command)) => command.run(),
         Some(Command::Transaction(command)) => command.run(),
+        Some(Command::Mirror(command)) => command.run(),
         Some(Command::Acl(command)) => command.run(),
         Some(Command::User(command)) => command.run(),
         Some(Command::Quota(command)) => command.run(),

@@ -44,6 +44,8 @@ mod getting_started;
 mod groups;
 #[path = "cluster/hung_disk.rs"]
 mod hung_disk;
+#[path = "cluster/mirroring.rs"]
+mod mirroring;
 #[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../../base/protocol/tests/fuzz/mutation.rs"]
 mod mutation;

@@ -83,6 +83,14 @@ pub fn current() -> Result<Option<ProfileEntry>, CliError> {
     Ok(profiles.current.and_then(|name| profiles.profile.get(&name).cloned()))
 }
 
+/// Returns the profile with this name, if there is one.
+///
+/// # Errors
+/// Fails if the profiles file cannot be read or parsed.
+pub fn named(name: &str) -> Result<Option<ProfileEntry>, CliError> {
+    Ok(Profiles::load()?.profile.remove(name))
+}
+
 fn config_dir() -> Option<PathBuf> {
     let base = std::env::var_os("XDG_CONFIG_HOME").filter(|path| !path.is_empty()).map(PathBuf::from);
     let home =

@@ -137,7 +137,7 @@ enum Command {
     },
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
+pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or_else(|| format!("invalid config '{text}': expected KEY=VALUE"))?;
     Ok((key.trim().into(), value.trim().into()))
 }

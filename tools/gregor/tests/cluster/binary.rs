@@ -31,6 +31,7 @@ fn help_has_examples_for_every_command() {
         "acl",
         "quota",
         "reassignment",
+        "mirror",
         "verify",
         "log",
         "sim",

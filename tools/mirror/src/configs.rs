@@ -1,0 +1,118 @@
+//! Pure. Which configs of the source a mirror gets.
+
+use crate::{MirrorOptions, MirrorPurpose};
+use client::admin::ConfigEntry;
+use collections::SortedMap;
+use metadata::config::{ConfigSource, keys::ConfigScope, mirror, topic_keys, values::lookup_key};
+
+/// All configs of a topic, as DescribeConfigs returns them.
+pub(crate) type DescribedConfigs = SortedMap<String, ConfigEntry>;
+
+/// These are copied even if the topic inherits them from its brokers. With the target's defaults, the mirror could lose
+/// records that the source keeps, or reject the source's producers.
+const ALWAYS_COPIED: [&str; 7] = [
+    topic_keys::CLEANUP_POLICY.name(),
+    topic_keys::DELETE_RETENTION_MS.name(),
+    topic_keys::MAX_MESSAGE_BYTES.name(),
+    topic_keys::MESSAGE_TIMESTAMP_TYPE.name(),
+    topic_keys::MIN_COMPACTION_LAG_MS.name(),
+    topic_keys::RETENTION_BYTES.name(),
+    topic_keys::RETENTION_MS.name(),
+];
+
+/// The beginnings of the keys that depend on the source's brokers: its replicas, throttles and tiered storage.
+const OF_CLUSTER: [&str; 5] =
+    [topic_keys::MIN_INSYNC_REPLICAS.name(), "leader.replication.", "follower.replication.", "remote.", "local."];
+
+/// The configs for the mirror of a topic.
+#[derive(Debug, Default)]
+pub(crate) struct ConfigPlan {
+    pub copied: SortedMap<String, String>,
+    /// What the source's topic sets and the mirror does not, as `KEY=VALUE`.
+    pub left_out: Vec<String>,
+}
+
+impl ConfigPlan {
+    pub fn new(source: &DescribedConfigs, options: &MirrorOptions) -> Self {
+        let mut plan = Self { copied: options.configs.clone(), left_out: Vec::new() };
+        if options.purpose == MirrorPurpose::OneTimeCopy {
+            for key in [topic_keys::RETENTION_MS, topic_keys::RETENTION_BYTES] {
+                plan.copied.entry(key.name().to_owned()).or_insert_with(|| "-1".to_owned());
+            }
+        }
+
+        for (key, entry) in source {
+            let Some(value) = &entry.value else { continue };
+            let is_wanted = entry.source == ConfigSource::DynamicTopic.code() || ALWAYS_COPIED.contains(&key.as_str());
+            if !is_wanted || key == mirror::KEY || plan.copied.contains_key(key) {
+                continue;
+            }
+            let is_valid = lookup_key(ConfigScope::Topic, key).is_ok_and(|known| known.check(value).is_ok());
+            if is_valid && !OF_CLUSTER.iter().any(|start| key.starts_with(*start)) {
+                plan.copied.insert(key.clone(), value.clone());
+            } else {
+                plan.left_out.push(format!("{key}={value}"));
+            }
+        }
+        plan
+    }
+
+    /// Returns the planned configs that an existing mirror does not have, as `KEY=VALUE`.
+    pub fn missing_in(&self, target: &DescribedConfigs) -> Vec<String> {
+        let missing = self.copied.iter().filter(|(key, wanted)| value(target, key) != Some(wanted.as_str()));
+        missing.map(|(key, wanted)| format!("{key}={wanted}")).collect()
+    }
+}
+
+pub(crate) fn value<'a>(configs: &'a DescribedConfigs, key: &str) -> Option<&'a str> {
+    configs.get(key)?.value.as_deref()
+}
+
+/// Returns `delete.retention.ms` if the topic is compacted.
+pub(crate) fn tombstone_lifetime_ms(configs: &DescribedConfigs) -> Option<i64> {
+    if !value(configs, topic_keys::CLEANUP_POLICY.name())?.contains("compact") {
+        return None;
+    }
+    value(configs, topic_keys::DELETE_RETENTION_MS.name())?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NamePatterns;
+
+    fn plan(purpose: MirrorPurpose) -> ConfigPlan {
+        let mut described = DescribedConfigs::new();
+        for (key, value, source) in [
+            ("retention.ms", "1000", ConfigSource::StaticBroker),
+            ("segment.ms", "2000", ConfigSource::StaticBroker),
+            ("compression.type", "lz4", ConfigSource::DynamicTopic),
+            ("min.insync.replicas", "2", ConfigSource::DynamicTopic),
+            ("confluent.tier.enable", "true", ConfigSource::DynamicTopic),
+            (mirror::KEY, mirror::PROMOTED, ConfigSource::DynamicTopic),
+        ] {
+            let entry = ConfigEntry {
+                value: Some(value.to_owned()),
+                source: source.code(),
+                is_read_only: false,
+                is_sensitive: false,
+                synonyms: Vec::new(),
+            };
+            described.insert(key.to_owned(), entry);
+        }
+        ConfigPlan::new(&described, &MirrorOptions::new(purpose, NamePatterns::default()))
+    }
+
+    #[test]
+    fn mirror_gets_own_configs_and_inherited_retention() {
+        let plan = plan(MirrorPurpose::ContinuousCopy);
+        assert_eq!(plan.missing_in(&DescribedConfigs::new()), ["compression.type=lz4", "retention.ms=1000"]);
+        assert_eq!(plan.left_out, ["confluent.tier.enable=true", "min.insync.replicas=2"]);
+    }
+
+    #[test]
+    fn one_time_copy_has_unlimited_retention() {
+        let copied = plan(MirrorPurpose::OneTimeCopy).missing_in(&DescribedConfigs::new());
+        assert_eq!(copied, ["compression.type=lz4", "retention.bytes=-1", "retention.ms=-1"]);
+    }
+}

@@ -1,0 +1,117 @@
+//! Pure. Why a copy or a promotion cannot go on.
+
+use client::{ClientError, ErrorCode, PartitionName};
+use protocol::{ids::Offset, record_batch::BatchError};
+use std::fmt;
+
+const START_AGAIN: &str = "delete the mirror to copy it again, or promote it with --accept-data-loss";
+
+/// One of the two clusters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterRole {
+    /// The cluster that is read.
+    Source,
+    /// The cluster that has the mirrors.
+    Target,
+}
+
+impl ClusterRole {
+    pub(crate) fn failed(self, action: &str, error: ClientError) -> MirrorError {
+        MirrorError::Request { action: action.to_owned(), cluster: self, error: Box::new(error) }
+    }
+}
+
+impl fmt::Display for ClusterRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Source => "the source",
+            Self::Target => "the target",
+        })
+    }
+}
+
+/// Why the copy of a partition needs an operator. The mirror keeps what it has.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StopReason {
+    /// The source has no topic of that name.
+    #[error("the source's topic was deleted: delete the mirror, or promote it with --accept-data-loss")]
+    Deleted,
+    /// The source's topic has another id than the one that was copied.
+    #[error("the source's topic was deleted and created again: {}", START_AGAIN)]
+    Recreated,
+    /// The source has lost committed records, as in an unclean election.
+    #[error("the source has lost records that the mirror has: {}", START_AGAIN)]
+    Diverged,
+    /// The source's log starts after this offset, at which the mirror ends.
+    #[error("the source has deleted offset {0} before it was copied: {advice}", advice = START_AGAIN)]
+    Overtaken(Offset),
+    /// Compaction has removed records that were not copied, and one may have been an expired tombstone.
+    #[error(
+        "the copy has lagged for longer than delete.retention.ms, and may keep keys that the source has deleted: delete \
+         the mirror to copy it again, or give --accept-missed-tombstones"
+    )]
+    MissedTombstones,
+    /// The source has a corrupt batch, or one in a format from before Kafka 0.11.
+    #[error("the source has a batch that cannot be copied ({0}): delete the mirror, and start after it with --since")]
+    Unreadable(BatchError),
+    /// A cluster has returned an error that a retry does not end.
+    #[error("{0} refuses: {1}")]
+    Refused(ClusterRole, Box<ClientError>),
+}
+
+/// Why a step of a [`Mirror`](crate::Mirror) has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MirrorError {
+    /// A request has failed.
+    #[error("cannot {action} in {cluster}: {error}")]
+    Request {
+        /// What the request was for.
+        action: String,
+        /// Where it was sent.
+        cluster: ClusterRole,
+        /// Its result.
+        error: Box<ClientError>,
+    },
+    /// The source cannot fetch by topic id (KIP-516).
+    #[error("the source has no topic ids in its fetches: upgrade it to Kafka 3.1, or use MirrorMaker 2")]
+    OldSource,
+    /// This pattern selects nothing.
+    #[error("no topic matches '{0}': write a regular expression for the whole name")]
+    NoTopic(String),
+    /// The target's topic of this name is not the copier's to fill.
+    #[error("the target already has a topic {0}: delete it, name it in --exclude, or give --prefix")]
+    NameTaken(String),
+    /// This topic of the source would be missing after a promotion.
+    #[error("the topic {0} has no mirror: copy it with `gregor mirror run`, or name it in --exclude")]
+    NoMirror(String),
+    /// The copy of this partition has stopped.
+    #[error("{0} has stopped: {1}")]
+    Stopped(PartitionName, StopReason),
+    /// The copy of this partition has waited for too long, for this reason.
+    #[error("{0} makes no progress, because {1}: run the command again to go on")]
+    Stalled(PartitionName, String),
+    /// This partition of the source has records that a commit could still make visible.
+    #[error("{0} has an open transaction in the source: stop its producer, and wait until the transaction has ended")]
+    OpenTransaction(PartitionName),
+    /// This partition of the source has grown during a promotion.
+    #[error("{0} is still being written in the source: stop its producers")]
+    StillWritten(PartitionName),
+    /// This group of the source may still commit offsets.
+    #[error("the group {0} still has members in the source: stop them, or leave it out of --groups")]
+    ActiveGroup(String),
+}
+
+impl MirrorError {
+    /// Returns whether the step may succeed without an operator.
+    pub fn is_retriable(&self) -> bool {
+        let Self::Request { error, .. } = self else { return false };
+        // Another copier has been faster, or a response was lost. The next look at the target shows the result.
+        let is_done = matches!(error.code(), Some(ErrorCode::TopicAlreadyExists | ErrorCode::InvalidPartitions));
+        is_done || is_temporary(error)
+    }
+}
+
+/// A broker without a controller returns `BROKER_NOT_AVAILABLE`, which Kafka does not list as retriable.
+pub(crate) fn is_temporary(error: &ClientError) -> bool {
+    error.is_retriable() || error.code() == Some(ErrorCode::BrokerNotAvailable)
+}

@@ -1,0 +1,127 @@
+//! Pure. What to copy, and how.
+
+use collections::SortedMap;
+use protocol::{ids::WallMillis, topic_name::is_internal};
+use regex::Regex;
+use std::time::Duration;
+
+/// What a [`Mirror`](crate::Mirror) is for, which decides what it does about a topic that has no mirror.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MirrorPurpose {
+    /// It creates a mirror with unlimited retention, because old records would otherwise vanish at once.
+    OneTimeCopy,
+    /// It creates a mirror with the source's retention.
+    ContinuousCopy,
+    /// It fails, because the topic would be missing afterwards.
+    Promotion,
+}
+
+/// The settings of a [`Mirror`](crate::Mirror).
+#[derive(Clone, Debug)]
+pub struct MirrorOptions {
+    /// Whether and how mirrors are created.
+    pub purpose: MirrorPurpose,
+    /// The topics, by their names in the source.
+    pub topics: NamePatterns,
+    /// The topics that are left out although they match.
+    pub excluded_topics: NamePatterns,
+    /// The consumer groups, by their names in the source.
+    pub groups: NamePatterns,
+    /// What precedes the name of each topic and group in the target.
+    pub prefix: String,
+    /// A partition that has no record yet starts at the first one with at least this timestamp.
+    pub since: Option<WallMillis>,
+    /// The replication factor of new mirrors. By default it is the source's, as far as the target has brokers.
+    pub replicas: Option<i16>,
+    /// Configs of new mirrors, which replace the source's.
+    pub configs: SortedMap<String, String>,
+    /// Whether the source's ACLs are added to the target.
+    pub copies_acls: bool,
+    /// Whether a compacted topic's copy goes on although it may keep keys that the source has deleted.
+    pub accepts_missed_tombstones: bool,
+    /// How long a one-time copy or a promotion may make no progress.
+    pub patience: Duration,
+}
+
+impl MirrorOptions {
+    /// Returns the options for whole topics under their own names, without groups and ACLs.
+    pub fn new(purpose: MirrorPurpose, topics: NamePatterns) -> Self {
+        Self {
+            purpose,
+            topics,
+            excluded_topics: NamePatterns::default(),
+            groups: NamePatterns::default(),
+            prefix: String::new(),
+            since: None,
+            replicas: None,
+            configs: SortedMap::new(),
+            copies_acls: false,
+            accepts_missed_tombstones: false,
+            patience: Duration::from_secs(60),
+        }
+    }
+
+    pub(crate) fn name_in_target(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+}
+
+/// Regular expressions, one of which must match a whole name.
+#[derive(Clone, Debug, Default)]
+pub struct NamePatterns(Vec<(String, Regex)>);
+
+impl NamePatterns {
+    /// Compiles the expressions.
+    ///
+    /// # Errors
+    /// A message that names the first invalid one.
+    pub fn new(patterns: &[String]) -> Result<Self, String> {
+        let mut compiled = Vec::new();
+        for pattern in patterns {
+            let Ok(whole) = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$"))) else {
+                return Err(format!("invalid pattern '{pattern}': write a regular expression, such as 'orders.*'"));
+            };
+            compiled.push((pattern.clone(), whole));
+        }
+        Ok(Self(compiled))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.0.iter().any(|(_, regex)| regex.is_match(name))
+    }
+
+    /// A topic such as `_schemas` belongs to a tool, and needs a pattern that starts with an underscore too.
+    pub(crate) fn matches_topic(&self, name: &str) -> bool {
+        let mut applicable = self.0.iter().filter(|(pattern, _)| pattern.starts_with('_') || !name.starts_with('_'));
+        !is_internal(name) && applicable.any(|(_, regex)| regex.is_match(name))
+    }
+
+    /// Returns the first pattern that matches none of these names.
+    pub(crate) fn unmatched(&self, names: &[&str]) -> Option<String> {
+        let found = self.0.iter().find(|(_, regex)| !names.iter().any(|name| regex.is_match(name)));
+        found.map(|(pattern, _)| pattern.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pattern(text: &str) -> NamePatterns {
+        NamePatterns::new(&[text.to_owned()]).unwrap()
+    }
+
+    #[test]
+    fn pattern_matches_whole_names_and_topics_of_tools_only_on_request() {
+        assert!(pattern("a|orders").matches_topic("orders"));
+        assert!(!pattern("a|orders").matches_topic("all-orders"));
+        assert!(!pattern(".*").matches_topic("_schemas"));
+        assert!(pattern("_.*").matches_topic("_schemas"));
+        assert!(!pattern("_.*").matches_topic("__consumer_offsets"));
+        assert!(NamePatterns::new(&["*".to_owned()]).is_err());
+    }
+}

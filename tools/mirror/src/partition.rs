@@ -1,0 +1,314 @@
+//! Pure. The state of one partition's copy.
+//!
+//! After any failure, the copier asks the target again where the mirror ends. A reason to stop must show in two attempts in
+//! a row, because an outdated broker or another copier can suggest one wrongly. Even then the attempts go on, so that the
+//! copy resumes when an operator has added an ACL.
+
+use crate::{
+    ClusterRole, StopReason,
+    conversion::{self, MirrorEnd, MirroredBatches},
+    error::is_temporary,
+    topics::MirroredTopic,
+};
+use client::{ClientError, PartitionName};
+use protocol::{
+    ids::{MonotonicMillis, Offset, PartitionIndex, TopicPartition, WallMillis},
+    messages::fetch_response::PartitionData,
+    record_batch::{batches, check_crc, mirroring::source_epoch},
+};
+use runtime::mutated;
+use std::{ops::Range, sync::Arc};
+
+const RETRY_MS: u64 = 300;
+const RETRY_AFTER_STOP_MS: u64 = 3_000;
+
+/// How far the copy of a partition is.
+#[derive(Clone, Debug, Default)]
+pub struct CopyStatus {
+    /// The committed offsets of the mirror, once the copier has reached it.
+    pub offsets: Option<Range<Offset>>,
+    /// The source's high watermark at the last fetch.
+    pub source_end: Option<Offset>,
+    /// Why the last attempt has failed.
+    pub obstacle: Option<Obstacle>,
+    /// The start of the last fetch that has shown the mirror to be a prefix of the source.
+    pub(crate) verified_at: Option<MonotonicMillis>,
+}
+
+impl CopyStatus {
+    /// Returns the offset after the last copied one.
+    pub fn end(&self) -> Option<Offset> {
+        self.offsets.as_ref().map(|offsets| offsets.end)
+    }
+
+    /// Returns how many offsets are yet to be copied, which is unknown while there is an obstacle.
+    pub fn lag(&self) -> Option<i64> {
+        let lag = self.source_end?.0 - self.end()?.0;
+        self.obstacle.is_none().then_some(lag.max(0))
+    }
+
+    /// Returns why the copy has stopped, if it has.
+    pub fn stop_reason(&self) -> Option<&StopReason> {
+        match self.obstacle.as_ref()? {
+            Obstacle::Stopped(reason) => Some(reason),
+            Obstacle::Waiting(_) => None,
+        }
+    }
+}
+
+/// What keeps a partition from being copied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// Something that may pass, with its description.
+    Waiting(String),
+    /// Something that needs an operator.
+    Stopped(StopReason),
+}
+
+impl Obstacle {
+    pub(crate) fn of(cluster: ClusterRole, error: ClientError) -> Self {
+        if is_temporary(&error) {
+            Self::Waiting(format!("{cluster} is not available ({error})"))
+        } else {
+            Self::Stopped(StopReason::Refused(cluster, Box::new(error)))
+        }
+    }
+}
+
+/// A partition with the status of its copy.
+#[derive(Clone, Debug)]
+pub struct PartitionProgress {
+    /// Its name in the source.
+    pub source: PartitionName,
+    /// Its name in the target.
+    pub target: PartitionName,
+    /// The status after the latest attempt.
+    pub status: CopyStatus,
+}
+
+/// What the copier does next with a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextStep {
+    /// It asks the target for the mirror's offsets.
+    FindEnd,
+    /// It reads the mirror's batch that ends at this offset.
+    ReadLastBatch(Offset),
+    /// It asks the source for the first offset to copy.
+    FindStart,
+    /// It fills the mirror up to this offset.
+    LeadIn(Offset),
+    /// It deletes the lead-in, which would count as lag of the mirror's consumers.
+    DeleteLeadIn,
+    Copy,
+}
+
+pub(crate) struct PartitionCopy {
+    pub topic: Arc<MirroredTopic>,
+    pub index: PartitionIndex,
+    pub step: NextStep,
+    pub end: MirrorEnd,
+    pub status: CopyStatus,
+    pub retry_at: MonotonicMillis,
+    /// Whether the current round has appended anything.
+    pub has_advanced: bool,
+    /// Whether an attempt since the last successful one has found a reason to stop.
+    may_stop: bool,
+}
+
+impl PartitionCopy {
+    pub fn new(topic: Arc<MirroredTopic>, index: PartitionIndex) -> Self {
+        Self {
+            topic,
+            index,
+            step: NextStep::FindEnd,
+            end: MirrorEnd::without_batch(Offset::ZERO),
+            status: CopyStatus::default(),
+            retry_at: MonotonicMillis(0),
+            has_advanced: false,
+            may_stop: false,
+        }
+    }
+
+    pub fn name_in(&self, cluster: ClusterRole) -> PartitionName {
+        self.topic.name_in(cluster, self.index)
+    }
+
+    pub fn id_in(&self, cluster: ClusterRole) -> TopicPartition {
+        self.topic.id_in(cluster, self.index)
+    }
+
+    pub fn on_offsets_found(&mut self, offsets: Range<Offset>) {
+        if offsets.end == self.end.offset && self.end.source_epoch.is_some() {
+            self.step = NextStep::Copy;
+        } else if offsets.is_empty() {
+            self.end = MirrorEnd::without_batch(offsets.end);
+            self.step = if offsets.end == Offset::ZERO { NextStep::FindStart } else { NextStep::Copy };
+        } else {
+            self.step = NextStep::ReadLastBatch(offsets.end);
+        }
+        self.status.offsets = Some(offsets);
+    }
+
+    /// Takes the result of a fetch of the mirror's last offset.
+    pub fn on_last_batch(&mut self, fetched: &[u8]) -> Result<(), Obstacle> {
+        let first = batches(fetched).flatten().next().filter(|(header, batch)| check_crc(header, batch).is_ok());
+        match first {
+            Some((header, _)) if self.step == NextStep::ReadLastBatch(header.next_offset()) => {
+                let is_lead_in = header.is_control() && source_epoch(&header).is_none();
+                self.end = MirrorEnd::after_mirrored(&header);
+                self.step = if is_lead_in { NextStep::FindStart } else { NextStep::Copy };
+                Ok(())
+            }
+            _ => Err(Obstacle::Waiting("the target has not returned the mirror's last batch".to_owned())),
+        }
+    }
+
+    pub fn on_start_found(&mut self, start: Offset) {
+        self.step = match self.end.offset {
+            end if end < start => NextStep::LeadIn(start),
+            Offset::ZERO => NextStep::Copy,
+            _ => NextStep::DeleteLeadIn,
+        };
+    }
+
+    /// Returns the batches for a successful fetch from the source.
+    pub fn on_fetched(&mut self, data: &PartitionData, now: WallMillis) -> Result<MirroredBatches, StopReason> {
+        // The source has compared the mirror's last epoch with its own log (KIP-595, `Partition.readRecords`).
+        if data.diverging_epoch.end_offset >= 0 {
+            return Err(StopReason::Diverged);
+        }
+        self.status.source_end = Some(Offset(data.high_watermark));
+
+        let fetched = data.records.as_deref().unwrap_or_default();
+        let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
+        let converted = conversion::convert(self.end, fetched, aborted).map_err(StopReason::Unreadable)?;
+        if mutated!("mirror-misses-tombstone", converted.has_removals && self.may_have_missed_tombstone(now), false) {
+            return Err(StopReason::MissedTombstones);
+        }
+        Ok(converted)
+    }
+
+    /// A tombstone lasts for `delete.retention.ms` after the cleaner has removed the values before it (KIP-534). If the
+    /// mirror has such a value, that was after the mirror's creation, and after its last batch was written.
+    fn may_have_missed_tombstone(&self, now: WallMillis) -> bool {
+        let Some(lifetime_ms) = self.topic.tombstone_lifetime_ms else { return false };
+        let cleaned_after = self.end.timestamp.max(self.topic.origin.created_at);
+        self.end.source_epoch.is_some() && now.0.saturating_sub(cleaned_after.0) >= lifetime_ms
+    }
+
+    /// Takes the mirror's offsets after an append of batches that end at `sent`.
+    pub fn on_appended(&mut self, sent: MirrorEnd, offsets: Range<Offset>) {
+        self.has_advanced = true;
+        if offsets.end != sent.offset {
+            self.on_offsets_found(offsets);
+            return;
+        }
+        self.end = sent;
+        self.status.offsets = Some(offsets);
+        if self.step == NextStep::LeadIn(sent.offset) {
+            self.step = NextStep::DeleteLeadIn;
+        }
+    }
+
+    /// Notes that the mirror has all that a fetch has returned.
+    pub fn on_copied(&mut self, fetched_at: MonotonicMillis) {
+        self.status.verified_at = Some(fetched_at);
+        self.status.obstacle = None;
+        self.may_stop = false;
+    }
+
+    pub fn fail(&mut self, obstacle: Obstacle, now: MonotonicMillis) {
+        self.step = NextStep::FindEnd;
+        match obstacle {
+            Obstacle::Waiting(_) if self.status.stop_reason().is_some() => {}
+            Obstacle::Stopped(_) if !self.may_stop => {
+                self.may_stop = true;
+                self.status.obstacle = Some(Obstacle::Waiting("the copier checks whether it must stop".to_owned()));
+            }
+            obstacle => self.status.obstacle = Some(obstacle),
+        }
+        self.retry_at = now.plus(if self.may_stop { RETRY_AFTER_STOP_MS } else { RETRY_MS });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::config::mirror::MirrorOrigin;
+    use protocol::{
+        ids::{LeaderEpoch, TopicId},
+        record_batch::mirroring::gap_marker,
+    };
+
+    /// Returns the copy of a topic whose tombstones last for 100 ms.
+    fn new_copy() -> PartitionCopy {
+        let topic = MirroredTopic {
+            source: "orders".into(),
+            target: "orders".into(),
+            target_id: TopicId::ZERO,
+            origin: MirrorOrigin::parse("continuous:1000:q1Sh-9_ISia_zwGINzRvyQ:cluster").unwrap(),
+            partitions: 1,
+            tombstone_lifetime_ms: Some(100),
+        };
+        PartitionCopy::new(Arc::new(topic), PartitionIndex(0))
+    }
+
+    /// Returns a copy that has found a mirror with one batch, which ends at offset 10.
+    fn restarted(source_epoch: i32, timestamp: i64) -> PartitionCopy {
+        let mut copy = new_copy();
+        copy.on_offsets_found(Offset(0)..Offset(10));
+        copy.on_last_batch(&gap_marker(Offset(0)..Offset(10), LeaderEpoch(source_epoch), WallMillis(timestamp)))
+            .unwrap();
+        copy
+    }
+
+    #[test]
+    fn copy_chooses_its_start_only_until_lead_in_is_deleted() {
+        let mut copy = restarted(-1, -1);
+        assert_eq!(copy.step, NextStep::FindStart);
+        copy.on_start_found(Offset(25));
+        copy.on_appended(MirrorEnd::without_batch(Offset(25)), Offset(0)..Offset(25));
+        assert_eq!(copy.step, NextStep::DeleteLeadIn);
+
+        let mut copy = new_copy();
+        copy.on_offsets_found(Offset(25)..Offset(25));
+        assert_eq!((copy.step, copy.end.offset), (NextStep::Copy, Offset(25)));
+    }
+
+    #[test]
+    fn copy_reads_its_source_epoch_after_restart_and_after_partial_append() {
+        let mut copy = restarted(7, 0);
+        assert_eq!((copy.step, copy.end.source_epoch), (NextStep::Copy, Some(LeaderEpoch(7))));
+        copy.on_appended(MirrorEnd { offset: Offset(30), ..copy.end }, Offset(0)..Offset(20));
+        assert_eq!(copy.step, NextStep::ReadLastBatch(Offset(20)));
+    }
+
+    #[test]
+    fn removed_offsets_stop_copy_only_after_tombstone_lifetime() {
+        for (last_timestamp, next_offset, now, stops) in [
+            (5, 12, 1_099, false),
+            (5, 12, 1_100, true),
+            (2_000, 12, 2_099, false),
+            (2_000, 12, 2_100, true),
+            (2_000, 10, 9_000, false),
+        ] {
+            let next = gap_marker(Offset(next_offset)..Offset(20), LeaderEpoch(0), WallMillis(now));
+            let data = PartitionData::default().with_records(Some(next.freeze()));
+            let result = restarted(0, last_timestamp).on_fetched(&data, WallMillis(now));
+            assert_eq!(result.err(), stops.then_some(StopReason::MissedTombstones), "at {now}");
+        }
+    }
+
+    #[test]
+    fn stop_needs_two_attempts_and_ends_only_with_success() {
+        let now = MonotonicMillis(0);
+        let mut copy = new_copy();
+        copy.fail(Obstacle::Stopped(StopReason::Diverged), now);
+        assert_eq!(copy.status.stop_reason(), None);
+        copy.fail(Obstacle::Stopped(StopReason::Diverged), now);
+        copy.fail(Obstacle::Waiting(String::new()), now);
+        assert_eq!(copy.status.stop_reason(), Some(&StopReason::Diverged));
+        copy.on_copied(now);
+        assert_eq!(copy.status.obstacle, None);
+    }
+}

@@ -1,0 +1,247 @@
+//! Ends a copy: catches up with the source, copies the groups once more, and makes the mirrors ordinary topics.
+//!
+//! No mirror is promoted until all have passed the checks, so a promotion that fails can be repeated.
+
+use crate::{
+    ClusterRole::{Source, Target},
+    Mirror, MirrorError, MirrorOptions, MirrorPurpose, Obstacle, PartitionProgress, STEP_TIMEOUT, admin,
+    requests::{self, ENTRIES_MAX, offset_lookup},
+    round,
+    topics::{MirroredTopics, find_topics},
+};
+use bytes::Bytes;
+use client::{
+    ClientError, Cluster, ErrorCode, IsolationLevel, PartitionName,
+    admin::{AlterConfigOp, AlterConfigOps, ConfigResource},
+};
+use collections::SortedMap;
+use metadata::config::mirror;
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use runtime::{
+    mutated,
+    time::{self, Instant},
+};
+use std::{sync::Arc, time::Duration};
+
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// For at least this long, the source must get no record before a promotion.
+const QUIET_TIME: Duration = Duration::from_secs(3);
+
+/// The end offset of each partition of the source.
+type Ends = SortedMap<PartitionName, Offset>;
+
+impl Mirror {
+    /// Copies what the source has now, and promotes the mirrors. Returns their partitions.
+    ///
+    /// Unless this is a one-time copy, the source must have no open transaction and get no new record.
+    ///
+    /// # Errors
+    /// A check has failed, a partition has stopped, or nothing has advanced for [`MirrorOptions::patience`].
+    pub async fn promote(&mut self) -> Result<Vec<PartitionProgress>, MirrorError> {
+        let mut patience = Patience::new(&self.options);
+        while let Err(error) = Box::pin(self.prepare_promotion()).await {
+            patience.wait_for_retry(error).await?;
+        }
+
+        let partitions = self.progress.partitions();
+        let topics = self.topics.send_replace(MirroredTopics::new());
+        Box::pin(promote_all(&self.target, &topics, &self.options)).await?;
+        Ok(partitions)
+    }
+
+    async fn prepare_promotion(&mut self) -> Result<(), MirrorError> {
+        let is_one_time = self.options.purpose == MirrorPurpose::OneTimeCopy;
+        self.sync_topics().await?;
+        // This reports a partition that has stopped, whose end the source may not know.
+        self.catch_up(&Ends::new()).await?;
+
+        let ends = self.source_ends(IsolationLevel::ReadUncommitted).await?;
+        let stable_ends = self.source_ends(IsolationLevel::ReadCommitted).await?;
+        let quiet_until = time::now() + QUIET_TIME;
+        for (name, end) in &ends {
+            if stable_ends.get(name) >= Some(end) {
+                continue;
+            }
+            if !is_one_time {
+                return Err(MirrorError::OpenTransaction(name.clone()));
+            }
+            self.note(format!("{name} has an open transaction in the source, at which its copy may end"));
+        }
+
+        self.catch_up(&stable_ends).await?;
+        if !is_one_time {
+            time::sleep_until(quiet_until).await;
+        }
+        Box::pin(self.sync_groups()).await?;
+        if !is_one_time {
+            Box::pin(self.check_unchanged(&ends)).await?;
+        }
+        Box::pin(self.sync_acls()).await
+    }
+
+    /// Checks that the source has got no new topic, partition or record, and has lost none.
+    async fn check_unchanged(&mut self, ends: &Ends) -> Result<(), MirrorError> {
+        self.sync_topics().await?;
+        self.catch_up(ends).await?;
+        for (name, end) in self.source_ends(IsolationLevel::ReadUncommitted).await? {
+            if mutated!("mirror-promotes-while-source-grows", ends.get(&name) != Some(&end), false) {
+                return Err(MirrorError::StillWritten(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Uses ListOffsets, because a new leader's fetch responses may have too low a high watermark (KIP-207).
+    async fn source_ends(&self, isolation: IsolationLevel) -> Result<Ends, MirrorError> {
+        let names = Vec::from_iter(self.progress.partitions().into_iter().map(|partition| partition.source));
+        let refreshed = self.source.refresh().await;
+        refreshed.map_err(|error| Source.failed("find the leaders", error))?;
+        let lookup = offset_lookup(&self.source, isolation);
+        let ends = Box::pin(lookup.end_offsets(&names, STEP_TIMEOUT)).await;
+        ends.map_err(|error| Source.failed("look up the end offsets", error))
+    }
+
+    /// Waits until each partition has reached its end, if it has one, and a new fetch has confirmed it.
+    async fn catch_up(&mut self, ends: &Ends) -> Result<(), MirrorError> {
+        let began_at = round::now();
+        let mut advanced_at = time::now();
+        let mut previous = SortedMap::new();
+        loop {
+            let mut stopped = Vec::new();
+            let mut stall = None;
+            for PartitionProgress { source, status, .. } in self.progress.partitions() {
+                let is_done = status.verified_at > Some(began_at) && status.end() >= ends.get(&source).copied();
+                let earlier = previous.insert(source.clone(), status.end());
+                if !is_done && earlier.is_some_and(|earlier| earlier < status.end()) {
+                    advanced_at = time::now();
+                }
+                match status.obstacle {
+                    Some(Obstacle::Stopped(reason)) => stopped.push(MirrorError::Stopped(source, reason)),
+                    _ if is_done => {}
+                    Some(Obstacle::Waiting(why)) => stall = Some(MirrorError::Stalled(source, why)),
+                    None if stall.is_none() => stall = Some(MirrorError::Stalled(source, "no records arrive".into())),
+                    None => {}
+                }
+            }
+
+            self.last_of(stopped)?;
+            match stall {
+                None => return Ok(()),
+                Some(stall) if advanced_at.elapsed() >= self.options.patience => return Err(stall),
+                Some(_) => time::sleep(POLL_PAUSE).await,
+            }
+        }
+    }
+}
+
+/// Promotes the selected mirrors as they are, and returns their names in the target.
+///
+/// What was not copied is lost, and a transaction that spans partitions may be there only in part.
+///
+/// # Errors
+/// A pattern matches no present or former mirror, or the target does not respond.
+pub async fn promote_without_source(target: &Cluster, options: &MirrorOptions) -> Result<Vec<String>, MirrorError> {
+    let mut patience = Patience::new(options);
+    let found = loop {
+        match Box::pin(find_topics(target, Target, options)).await {
+            Ok(found) => break found,
+            Err(error) => patience.wait_for_retry(error).await?,
+        }
+    };
+
+    let mut topics = MirroredTopics::new();
+    let mut matched = Vec::new();
+    for (name, topic) in &found {
+        if let Some(mirror) = topic.as_mirror(name, options) {
+            topics.insert(name.clone(), Arc::new(mirror));
+        } else if !topic.is_promoted() {
+            continue;
+        }
+        matched.push(name.as_str());
+    }
+    if let Some(pattern) = options.topics.unmatched(&matched) {
+        return Err(MirrorError::NoMirror(pattern));
+    }
+
+    Box::pin(promote_all(target, &topics, options)).await?;
+    Ok(topics.values().map(|topic| topic.target.to_string()).collect())
+}
+
+/// Returns once every leader has the change. Until then, a producer would get an error that it does not retry.
+async fn promote_all(target: &Cluster, topics: &MirroredTopics, options: &MirrorOptions) -> Result<(), MirrorError> {
+    let promotion = AlterConfigOps::from([(mirror::KEY.to_owned(), AlterConfigOp::Set(mirror::PROMOTED.to_owned()))]);
+    let mut changes = SortedMap::new();
+    for topic in topics.values() {
+        target.track(&topic.target);
+        changes.insert(ConfigResource::Topic(topic.target.to_string()), promotion.clone());
+    }
+
+    let mut patience = Patience::new(options);
+    loop {
+        let results = admin(target).incremental_alter_configs(&changes, false).await;
+        let result: Result<(), ClientError> = results.and_then(|results| results.into_values().collect());
+        let Err(error) = result else { break };
+        patience.wait_for_retry(Target.failed("promote the mirrors", error)).await?;
+    }
+    while let Err(error) = check_promoted(target, topics).await {
+        patience.wait_for_retry(Target.failed("confirm the promotion", error)).await?;
+    }
+    Ok(())
+}
+
+async fn check_promoted(target: &Cluster, topics: &MirroredTopics) -> Result<(), ClientError> {
+    target.refresh().await?;
+    for (leader, entries) in empty_appends(target, topics) {
+        for entries in entries.chunks(ENTRIES_MAX) {
+            let mut results = requests::append(target, leader, entries.to_vec()).await;
+            for (tp, _) in entries {
+                match results.take(*tp) {
+                    Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {}
+                    Err(error) => return Err(error),
+                    Ok(_) => {
+                        let message = Some(format!("broker {leader} has not applied it yet"));
+                        return Err(ClientError::Broker { code: ErrorCode::RequestTimedOut, message });
+                    }
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Leaves out a partition without a leader, because its election comes after the promotion in the metadata log.
+fn empty_appends(target: &Cluster, topics: &MirroredTopics) -> SortedMap<BrokerId, Vec<(TopicPartition, Bytes)>> {
+    let mut by_leader: SortedMap<BrokerId, Vec<_>> = SortedMap::new();
+    for topic in topics.values() {
+        for index in topic.indexes() {
+            if let Some(leader) = target.leader(&topic.name_in(Target, index)) {
+                by_leader.entry(leader.broker).or_default().push((topic.id_in(Target, index), Bytes::new()));
+            }
+        }
+    }
+    by_leader
+}
+
+/// The time that is left for retries.
+struct Patience {
+    left: Duration,
+    failed_at: Instant,
+}
+
+impl Patience {
+    fn new(options: &MirrorOptions) -> Self {
+        Self { left: options.patience, failed_at: time::now() }
+    }
+
+    /// Returns the error if it needs an operator, or if no time is left. Of a long attempt, only the failed step counts.
+    async fn wait_for_retry(&mut self, error: MirrorError) -> Result<(), MirrorError> {
+        self.left = self.left.saturating_sub(self.failed_at.elapsed().min(STEP_TIMEOUT));
+        self.failed_at = time::now();
+        if !error.is_retriable() || self.left.is_zero() {
+            return Err(error);
+        }
+        time::sleep(RETRY_PAUSE).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,300 @@
+//! One round of requests for the partitions that have the same two leaders. Each goes through as many of its steps as
+//! succeed, up to one fetch and one append.
+
+use crate::{
+    ClusterRole::{self, Source, Target},
+    Obstacle, STEP_TIMEOUT, StopReason, admin,
+    conversion::{self, MirroredBatches},
+    partition::{NextStep, PartitionCopy},
+    requests::{self, ENTRIES_MAX, FetchEntry, offset_lookup},
+};
+use bytes::Bytes;
+use client::{ClientError, Cluster, ErrorCode, IsolationLevel, PartitionName};
+use collections::SortedMap;
+use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, WallMillis};
+use runtime::time;
+use std::time::Duration;
+
+/// The pause after a round that has copied nothing, and so about the delay of a new record.
+const IDLE_PAUSE: Duration = Duration::from_millis(200);
+
+/// The leaders of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Route {
+    source: BrokerId,
+    target: BrokerId,
+}
+
+/// What all rounds share.
+#[derive(Clone)]
+pub(crate) struct CopyContext {
+    pub source: Cluster,
+    pub target: Cluster,
+    pub since: Option<WallMillis>,
+}
+
+pub(crate) fn now() -> MonotonicMillis {
+    MonotonicMillis(time::now().as_millis())
+}
+
+impl CopyContext {
+    pub fn route(&self, copy: &PartitionCopy) -> Option<Route> {
+        Some(Route { source: self.leader(Source, copy)?, target: self.leader(Target, copy)? })
+    }
+
+    fn cluster(&self, role: ClusterRole) -> &Cluster {
+        match role {
+            Source => &self.source,
+            Target => &self.target,
+        }
+    }
+
+    fn leader(&self, role: ClusterRole, copy: &PartitionCopy) -> Option<BrokerId> {
+        let (leader, topic_id) = self.cluster(role).leader_and_topic_id(&copy.name_in(role))?;
+        (topic_id == copy.id_in(role).topic_id).then_some(leader.broker)
+    }
+
+    /// Runs a round, and returns the partitions in the order for the next one.
+    pub async fn run(&self, route: Option<Route>, copies: Vec<PartitionCopy>) -> Vec<PartitionCopy> {
+        let began_at = now();
+        let (mut due, mut later): (Vec<_>, Vec<_>) = copies.into_iter().partition(|copy| copy.retry_at <= began_at);
+        for chunk in due.chunks_mut(ENTRIES_MAX) {
+            match route {
+                Some(route) => Box::pin(self.advance(route, chunk)).await,
+                None => self.fail_without_leader(chunk),
+            }
+        }
+
+        // A response is full after its first partitions, so the others go first next time.
+        due.sort_by_key(|copy| copy.has_advanced);
+        let mut is_busy = false;
+        for copy in &mut due {
+            is_busy |= std::mem::take(&mut copy.has_advanced);
+        }
+        if !is_busy {
+            time::sleep(IDLE_PAUSE).await;
+        }
+        later.append(&mut due);
+        later
+    }
+
+    async fn advance(&self, route: Route, copies: &mut [PartitionCopy]) {
+        self.find_ends(route, at_step(copies, NextStep::FindEnd)).await;
+        self.read_last_batches(route, copies).await;
+        self.find_starts(at_step(copies, NextStep::FindStart)).await;
+        self.lead_in(route, copies).await;
+        Box::pin(self.delete_lead_ins(at_step(copies, NextStep::DeleteLeadIn))).await;
+        self.copy(route, at_step(copies, NextStep::Copy)).await;
+    }
+
+    fn fail_without_leader(&self, copies: &mut [PartitionCopy]) {
+        for copy in copies {
+            let role = if self.leader(Source, copy).is_none() { Source } else { Target };
+            let topic = copy.name_in(role).topic.to_string();
+            let error = ClientError::NoLeader { topic, partition: copy.index.0 };
+            self.fail(copy, role, error);
+        }
+    }
+
+    fn fail(&self, copy: &mut PartitionCopy, role: ClusterRole, error: ClientError) {
+        self.cluster(role).request_refresh();
+        let obstacle = match (role, error.code()) {
+            // Another copier or a late request has appended first, or the mirror has been promoted.
+            (Target, Some(ErrorCode::OffsetOutOfRange | ErrorCode::PolicyViolation)) => {
+                Obstacle::Waiting(format!("the mirror has changed ({error})"))
+            }
+            (Target, _) => Obstacle::of(Target, error),
+            (Source, _) => self.fate_of_source(copy).map_or_else(|| Obstacle::of(Source, error), Obstacle::Stopped),
+        };
+        copy.fail(obstacle, now());
+    }
+
+    /// Returns what the metadata says has become of the source's topic, if it is gone.
+    fn fate_of_source(&self, copy: &PartitionCopy) -> Option<StopReason> {
+        let topic = &copy.topic;
+        match self.source.topic_error(&topic.source) {
+            Some(ErrorCode::UnknownTopicOrPartition) => Some(StopReason::Deleted),
+            Some(code @ ErrorCode::TopicAuthorizationFailed) => {
+                Some(StopReason::Refused(Source, Box::new(ClientError::Broker { code, message: None })))
+            }
+            _ => {
+                let current = self.source.cached_topic(&topic.source)?;
+                (current.topic_id != topic.origin.topic_id).then_some(StopReason::Recreated)
+            }
+        }
+    }
+
+    async fn find_ends(&self, route: Route, copies: Vec<&mut PartitionCopy>) {
+        let entries = Vec::from_iter(copies.iter().map(|copy| (copy.id_in(Target), Bytes::new())));
+        let mut results = requests::append(&self.target, route.target, entries).await;
+        for copy in copies {
+            match results.take(copy.id_in(Target)) {
+                Ok(offsets) => copy.on_offsets_found(offsets),
+                Err(error) => self.fail(copy, Target, error),
+            }
+        }
+    }
+
+    fn fetch_entry(&self, role: ClusterRole, copy: &PartitionCopy, offset: Offset) -> FetchEntry {
+        let leader = self.cluster(role).leader(&copy.name_in(role));
+        FetchEntry {
+            tp: copy.id_in(role),
+            offset,
+            current_leader_epoch: leader.map_or(LeaderEpoch::UNKNOWN, |leader| leader.leader_epoch),
+            last_fetched_epoch: copy.end.source_epoch.filter(|_| role == Source),
+        }
+    }
+
+    async fn read_last_batches(&self, route: Route, copies: &mut [PartitionCopy]) {
+        let mut entries = Vec::new();
+        let mut reading = Vec::new();
+        for copy in copies {
+            if let NextStep::ReadLastBatch(end) = copy.step {
+                entries.push(self.fetch_entry(Target, copy, end.plus(-1)));
+                reading.push(copy);
+            }
+        }
+
+        let mut results = requests::fetch(&self.target, route.target, &entries).await;
+        for copy in reading {
+            match results.take(copy.id_in(Target)) {
+                Ok(data) => {
+                    if let Err(obstacle) = copy.on_last_batch(&data.records.unwrap_or_default()) {
+                        copy.fail(obstacle, now());
+                    }
+                }
+                Err(error) => self.fail(copy, Target, error),
+            }
+        }
+    }
+
+    async fn find_starts(&self, copies: Vec<&mut PartitionCopy>) {
+        for (copy, start) in self.with_first_offsets(copies, self.since).await {
+            copy.on_start_found(start);
+        }
+    }
+
+    /// Pairs the partitions with the source's first offsets from a time on, or fails them.
+    async fn with_first_offsets<'a>(
+        &self,
+        copies: Vec<&'a mut PartitionCopy>,
+        since: Option<WallMillis>,
+    ) -> Vec<(&'a mut PartitionCopy, Offset)> {
+        let mut found = Vec::new();
+        if copies.is_empty() {
+            return found;
+        }
+        let names = Vec::from_iter(copies.iter().map(|copy| copy.name_in(Source)));
+        let offsets = Box::pin(self.first_offsets(&names, since)).await;
+        for (copy, name) in copies.into_iter().zip(&names) {
+            match offsets.as_ref().map(|offsets| offsets.get(name)) {
+                Ok(Some(offset)) => found.push((copy, *offset)),
+                Ok(None) => copy.fail(Obstacle::Waiting("the source has returned no offset".to_owned()), now()),
+                Err(error) => self.fail(copy, Source, error.clone()),
+            }
+        }
+        found
+    }
+
+    async fn first_offsets(
+        &self,
+        names: &[PartitionName],
+        since: Option<WallMillis>,
+    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
+        let lookup = offset_lookup(&self.source, IsolationLevel::ReadCommitted);
+        let Some(since) = since else { return lookup.beginning_offsets(names, STEP_TIMEOUT).await };
+
+        // The end counts if no record is that recent. Asked second, it could be past a record that has just arrived.
+        let mut offsets = lookup.end_offsets(names, STEP_TIMEOUT).await?;
+        let timestamps = SortedMap::from_iter(names.iter().map(|name| (name.clone(), since)));
+        for (name, found) in lookup.offsets_for_times(timestamps, STEP_TIMEOUT).await? {
+            if let Some(found) = found {
+                offsets.insert(name, found.offset);
+            }
+        }
+        Ok(offsets)
+    }
+
+    async fn lead_in(&self, route: Route, copies: &mut [PartitionCopy]) {
+        let mut appends = Vec::new();
+        for copy in copies {
+            if let NextStep::LeadIn(start) = copy.step {
+                let batches = conversion::lead_in(copy.end.offset, start);
+                appends.push((copy, batches));
+            }
+        }
+        self.append(route, appends).await;
+    }
+
+    async fn delete_lead_ins(&self, copies: Vec<&mut PartitionCopy>) {
+        if copies.is_empty() {
+            return;
+        }
+        let ends = SortedMap::from_iter(copies.iter().map(|copy| (copy.name_in(Target), Some(copy.end.offset))));
+        let results = admin(&self.target).delete_records(&ends).await;
+        for copy in copies {
+            let name = copy.name_in(Target);
+            match results.as_ref().and_then(|results| results[&name].as_ref()) {
+                Ok(_) => copy.on_offsets_found(copy.end.offset..copy.end.offset),
+                // Only compaction removes anything from this topic.
+                Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => copy.step = NextStep::Copy,
+                Err(error) => self.fail(copy, Target, error.clone()),
+            }
+        }
+    }
+
+    async fn copy(&self, route: Route, copies: Vec<&mut PartitionCopy>) {
+        let entries = Vec::from_iter(copies.iter().map(|copy| self.fetch_entry(Source, copy, copy.end.offset)));
+        let fetched_at = now();
+        let mut results = requests::fetch(&self.source, route.source, &entries).await;
+
+        let mut appends = Vec::new();
+        let mut out_of_range = Vec::new();
+        for copy in copies {
+            match results.take(copy.id_in(Source)) {
+                Ok(data) => match copy.on_fetched(&data, WallMillis(time::wall_now())) {
+                    Ok(batches) if batches.bytes.is_empty() => copy.on_copied(fetched_at),
+                    Ok(batches) => appends.push((copy, batches)),
+                    Err(reason) => copy.fail(Obstacle::Stopped(reason), now()),
+                },
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => out_of_range.push(copy),
+                Err(error) => self.fail(copy, Source, error),
+            }
+        }
+
+        for copy in self.append(route, appends).await {
+            copy.on_copied(fetched_at);
+        }
+        for (copy, log_start) in self.with_first_offsets(out_of_range, None).await {
+            let end = copy.end.offset;
+            let reason = if end < log_start { StopReason::Overtaken(end) } else { StopReason::Diverged };
+            copy.fail(Obstacle::Stopped(reason), now());
+        }
+    }
+
+    /// Returns the partitions whose append has succeeded.
+    async fn append<'a>(
+        &self,
+        route: Route,
+        appends: Vec<(&'a mut PartitionCopy, MirroredBatches)>,
+    ) -> Vec<&'a mut PartitionCopy> {
+        let entries = Vec::from_iter(appends.iter().map(|(copy, batches)| (copy.id_in(Target), batches.bytes.clone())));
+        let mut results = requests::append(&self.target, route.target, entries).await;
+
+        let mut appended = Vec::new();
+        for (copy, batches) in appends {
+            match results.take(copy.id_in(Target)) {
+                Ok(offsets) => {
+                    copy.on_appended(batches.end, offsets);
+                    appended.push(copy);
+                }
+                Err(error) => self.fail(copy, Target, error),
+            }
+        }
+        appended
+    }
+}
+
+fn at_step(copies: &mut [PartitionCopy], step: NextStep) -> Vec<&mut PartitionCopy> {
+    copies.iter_mut().filter(|copy| copy.step == step).collect()
+}

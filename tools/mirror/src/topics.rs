@@ -1,0 +1,284 @@
+//! Finds the selected topics in both clusters, and creates the mirrors and the partitions that the target lacks.
+//!
+//! A mirror gets its configs once. A later difference is reported and not copied, so that a mistake in the source, such as
+//! a short retention, deletes nothing in the target.
+
+use crate::{
+    ClusterRole::{self, Source, Target},
+    Mirror, MirrorError, MirrorOptions, MirrorPurpose, STEP_TIMEOUT, admin,
+    configs::{self, ConfigPlan, DescribedConfigs},
+    requests::{ENTRIES_MAX, FETCH_VERSION_MIN},
+};
+use client::{ClientError, Cluster, NewTopic, PartitionName, admin::ConfigResource};
+use collections::SortedMap;
+use metadata::config::mirror::{self, MirrorOrigin};
+use protocol::{
+    ids::{PartitionIndex, TopicId, TopicPartition, WallMillis},
+    messages::FetchRequest,
+    wording::counted,
+};
+use runtime::time;
+use std::sync::Arc;
+
+/// The mirrors that are not promoted, by their names in the source.
+pub(crate) type MirroredTopics = SortedMap<String, Arc<MirroredTopic>>;
+
+pub(crate) struct MirroredTopic {
+    pub source: Arc<str>,
+    pub target: Arc<str>,
+    pub target_id: TopicId,
+    pub origin: MirrorOrigin,
+    pub partitions: i32,
+    /// The source's `delete.retention.ms`, if a missed tombstone must stop the copy.
+    pub tombstone_lifetime_ms: Option<i64>,
+}
+
+impl MirroredTopic {
+    pub fn indexes(&self) -> impl Iterator<Item = PartitionIndex> {
+        (0..self.partitions).map(PartitionIndex)
+    }
+
+    pub fn name_in(&self, cluster: ClusterRole, partition: PartitionIndex) -> PartitionName {
+        let topic = if cluster == Source { &self.source } else { &self.target };
+        PartitionName { topic: topic.clone(), partition }
+    }
+
+    pub fn id_in(&self, cluster: ClusterRole, partition: PartitionIndex) -> TopicPartition {
+        let topic_id = if cluster == Source { self.origin.topic_id } else { self.target_id };
+        TopicPartition { topic_id, partition }
+    }
+}
+
+/// A selected topic in one cluster.
+pub(crate) struct FoundTopic {
+    id: TopicId,
+    partitions: i32,
+    configs: DescribedConfigs,
+}
+
+impl FoundTopic {
+    pub fn is_promoted(&self) -> bool {
+        configs::value(&self.configs, mirror::KEY) == Some(mirror::PROMOTED)
+    }
+
+    /// Returns this topic of the target as the mirror of the topic `name`, if it is a mirror.
+    pub fn as_mirror(&self, name: &str, options: &MirrorOptions) -> Option<MirroredTopic> {
+        Some(MirroredTopic {
+            source: name.into(),
+            target: options.name_in_target(name).into(),
+            target_id: self.id,
+            origin: MirrorOrigin::parse(configs::value(&self.configs, mirror::KEY)?)?,
+            partitions: self.partitions,
+            // Without the source's configs, the mirror's are the best guess.
+            tombstone_lifetime_ms: self.tombstone_lifetime_ms(options),
+        })
+    }
+
+    fn tombstone_lifetime_ms(&self, options: &MirrorOptions) -> Option<i64> {
+        configs::tombstone_lifetime_ms(&self.configs).filter(|_| !options.accepts_missed_tombstones)
+    }
+}
+
+/// Returns the selected topics of a cluster, by their names in the source.
+pub(crate) async fn find_topics(
+    cluster: &Cluster,
+    role: ClusterRole,
+    options: &MirrorOptions,
+) -> Result<SortedMap<String, FoundTopic>, MirrorError> {
+    let client = admin(cluster);
+    let prefix = if role == Source { "" } else { options.prefix.as_str() };
+    let mut found = SortedMap::new();
+    let mut resources = Vec::new();
+    let listed = client.list_topics().await;
+    for topic in listed.map_err(|error| role.failed("list the topics", error))? {
+        let Some(name) = topic.name.strip_prefix(prefix) else { continue };
+        if !topic.is_internal && options.topics.matches_topic(name) && !options.excluded_topics.matches(name) {
+            let partitions = topic.partitions as i32;
+            found.insert(name.to_owned(), FoundTopic { id: topic.topic_id, partitions, configs: SortedMap::new() });
+            resources.push(ConfigResource::Topic(topic.name));
+        }
+    }
+
+    for resources in resources.chunks(ENTRIES_MAX) {
+        let described = client.describe_configs(resources).await;
+        for description in described.map_err(|error| role.failed("describe the topics", error))? {
+            let ConfigResource::Topic(name) = description.resource else { continue };
+            let Some(topic) = found.get_mut(name.strip_prefix(prefix).unwrap_or_default()) else { continue };
+            topic.configs = description.entries.map_err(|error| role.failed(&format!("describe {name}"), error))?;
+        }
+    }
+    Ok(found)
+}
+
+/// What must be done about the selected topics.
+#[derive(Default)]
+struct TopicPlan {
+    mirrors: MirroredTopics,
+    to_create: Vec<(String, FoundTopic)>,
+    /// The new numbers of partitions, by the names in the target.
+    to_grow: SortedMap<String, i32>,
+    failures: Vec<MirrorError>,
+}
+
+impl Mirror {
+    /// Starts to copy the selected topics and partitions that are new, and stops for promoted and deleted mirrors.
+    ///
+    /// # Errors
+    /// The last failure; earlier ones become notes. A continuous copy goes on with the other topics.
+    pub async fn sync_topics(&mut self) -> Result<(), MirrorError> {
+        let mut sources = Box::pin(find_topics(&self.source, Source, &self.options)).await?;
+        let targets = Box::pin(find_topics(&self.target, Target, &self.options)).await?;
+        let cluster_id = self.source.view().cluster_id().unwrap_or_default().to_owned();
+        if !self.options.prefix.is_empty() && self.target.view().cluster_id() == Some(cluster_id.as_str()) {
+            // Within one cluster, a pattern can match the mirrors themselves.
+            sources.retain(|name, topic| {
+                !(name.starts_with(&self.options.prefix) && topic.configs.contains_key(mirror::KEY))
+            });
+        }
+
+        let mut plan = self.plan(sources, &targets, &cluster_id);
+        if plan.failures.is_empty() || self.options.purpose == MirrorPurpose::ContinuousCopy {
+            Box::pin(self.carry_out(&mut plan, &cluster_id)).await;
+            self.topics.send_replace(plan.mirrors);
+        }
+        self.last_of(plan.failures)
+    }
+
+    /// Returns the last failure that needs an operator, or else any, and notes the other such failures.
+    pub(crate) fn last_of(&mut self, failures: Vec<MirrorError>) -> Result<(), MirrorError> {
+        let (mut temporary, mut lasting): (Vec<_>, Vec<_>) = failures.into_iter().partition(MirrorError::is_retriable);
+        let last = lasting.pop().or(temporary.pop());
+        for failure in lasting {
+            self.note(failure.to_string());
+        }
+        last.map_or(Ok(()), Err)
+    }
+
+    fn plan(
+        &mut self,
+        sources: SortedMap<String, FoundTopic>,
+        targets: &SortedMap<String, FoundTopic>,
+        cluster_id: &str,
+    ) -> TopicPlan {
+        let purpose = self.options.purpose;
+        let is_one_time = purpose == MirrorPurpose::OneTimeCopy;
+        let mut plan = TopicPlan::default();
+        for (name, target) in targets {
+            let Some(mut topic) = target.as_mirror(name, &self.options) else { continue };
+            // A one-time copy would promote a continuous mirror without its checks.
+            if topic.origin.cluster_id != cluster_id || is_one_time && !topic.origin.is_one_time {
+                continue;
+            }
+            if let Some(source) = sources.get(name).filter(|source| source.id == topic.origin.topic_id) {
+                topic.tombstone_lifetime_ms = source.tombstone_lifetime_ms(&self.options);
+                if source.partitions > topic.partitions {
+                    topic.partitions = source.partitions;
+                    plan.to_grow.insert(topic.target.to_string(), source.partitions);
+                }
+                let missing = ConfigPlan::new(&source.configs, &self.options).missing_in(&target.configs).join(" ");
+                if !missing.is_empty() {
+                    let command = format!("gregor config set {missing} --topic {}", topic.target);
+                    self.note(format!("the configs of a mirror differ: to copy them, run `{command}`"));
+                }
+            }
+            plan.mirrors.insert(name.clone(), Arc::new(topic));
+        }
+
+        let names = Vec::from_iter(sources.keys().chain(plan.mirrors.keys()).map(String::as_str));
+        if let Some(pattern) = self.options.topics.unmatched(&names) {
+            plan.failures.push(MirrorError::NoTopic(pattern));
+        }
+        for (name, source) in sources {
+            let in_target = self.options.name_in_target(&name);
+            match targets.get(&name) {
+                Some(_) if plan.mirrors.contains_key(&name) => {}
+                Some(target) if target.is_promoted() && !is_one_time => self.note(format!("{in_target} is promoted")),
+                _ if purpose == MirrorPurpose::Promotion => plan.failures.push(MirrorError::NoMirror(name)),
+                Some(_) => plan.failures.push(MirrorError::NameTaken(in_target)),
+                None => plan.to_create.push((name, source)),
+            }
+        }
+        plan
+    }
+
+    async fn carry_out(&mut self, plan: &mut TopicPlan, cluster_id: &str) {
+        for (name, source) in std::mem::take(&mut plan.to_create) {
+            match Box::pin(self.create(&name, &source, cluster_id)).await {
+                Ok(topic) => drop(plan.mirrors.insert(name, Arc::new(topic))),
+                Err(error) => {
+                    let concerns_all = error.is_retriable() || error == MirrorError::OldSource;
+                    plan.failures.push(error);
+                    if concerns_all {
+                        break;
+                    }
+                }
+            }
+        }
+
+        if !plan.to_grow.is_empty() {
+            let results = admin(&self.target).create_partitions(&plan.to_grow, false).await;
+            if let Err(error) = results.and_then(|results| results.into_values().collect::<Result<(), _>>()) {
+                plan.failures.push(Target.failed("add partitions", error));
+            }
+        }
+    }
+
+    async fn create(
+        &mut self,
+        name: &str,
+        source: &FoundTopic,
+        cluster_id: &str,
+    ) -> Result<MirroredTopic, MirrorError> {
+        let connection = self.source.any_connection(STEP_TIMEOUT).await;
+        let connection = connection.map_err(|error| Source.failed("reach a broker", error))?;
+        if source.id == TopicId::ZERO || connection.version_of::<FetchRequest>().unwrap_or(0) < FETCH_VERSION_MIN {
+            return Err(MirrorError::OldSource);
+        }
+
+        let origin = MirrorOrigin {
+            is_one_time: self.options.purpose == MirrorPurpose::OneTimeCopy,
+            created_at: WallMillis(time::wall_now()),
+            topic_id: source.id,
+            cluster_id: cluster_id.to_owned(),
+        };
+        let target = self.options.name_in_target(name);
+        let replicas = self.replicas_for(name).await?;
+        let ConfigPlan { copied, left_out } = ConfigPlan::new(&source.configs, &self.options);
+        let wanted = NewTopic { configs: copied, ..NewTopic::new(&target, source.partitions, replicas) };
+        let wanted = [wanted.with_config(mirror::KEY, &origin.to_string())];
+
+        if !left_out.is_empty() {
+            self.note(format!("{target} does not get the source's {}", left_out.join(", ")));
+        }
+        let results = admin(&self.target).create_topics(&wanted, false).await;
+        let unanswered = ClientError::UnknownTopic { topic: target.clone() };
+        let created = results.and_then(|mut results| results.remove(&target).unwrap_or(Err(unanswered)));
+        let created = created.map_err(|error| Target.failed(&format!("create the mirror {target}"), error))?;
+        let size = format!("{} and {}", counted(source.partitions, "partition"), counted(replicas, "replica"));
+        (self.listener)(&format!("created the mirror {target} with {size}"));
+
+        Ok(MirroredTopic {
+            source: name.into(),
+            target: target.into(),
+            target_id: created.topic_id,
+            origin,
+            partitions: source.partitions,
+            tombstone_lifetime_ms: source.tombstone_lifetime_ms(&self.options),
+        })
+    }
+
+    /// A broker that is down counts, so that a restart does not leave a mirror with fewer replicas.
+    async fn replicas_for(&self, name: &str) -> Result<i16, MirrorError> {
+        if let Some(replicas) = self.options.replicas {
+            return Ok(replicas);
+        }
+        let brokers = admin(&self.target).list_brokers().await;
+        let brokers = brokers.map_err(|error| Target.failed("list the brokers", error))?;
+        let topic = self.source.topic(name, STEP_TIMEOUT).await;
+        let topic = topic.map_err(|error| Source.failed(&format!("describe {name}"), error))?;
+
+        // A partition has more replicas while it is reassigned.
+        let counts = topic.partitions.values().map(|partition| partition.replicas.len());
+        Ok(counts.fold(brokers.len(), usize::min) as i16)
+    }
+}
