@@ -8,6 +8,7 @@ pub mod auto;
 mod cleanup;
 mod controller;
 mod groups;
+mod mirrors;
 mod replication;
 mod requests;
 mod security;
@@ -37,11 +38,16 @@ impl Mutant {
             && (scenario.workloads.iter().any(|it| it.kind == scenario::WorkloadKind::Share)
                 || !self.needs_share_group())
             && (scenario.cluster.secured || !self.needs_security())
+            && (scenario.has_workload(&[scenario::WorkloadKind::Mirror]) || !self.needs_mirror())
     }
 
     /// Returns whether only transactions execute the mutated code.
     pub fn needs_transactions(&self) -> bool {
         transactions::ALL.iter().any(|mutant| mutant.name == self.name)
+    }
+
+    fn needs_mirror(&self) -> bool {
+        mirrors::ALL.iter().any(|mutant| mutant.name == self.name)
     }
 
     fn needs_share_group(&self) -> bool {
@@ -66,6 +72,7 @@ pub fn all() -> impl Iterator<Item = &'static Mutant> {
         shares::ALL,
         transactions::ALL,
         security::ALL,
+        mirrors::ALL,
     ]
     .into_iter()
     .flatten()

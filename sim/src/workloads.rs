@@ -52,6 +52,7 @@ mod login;
 mod lookup;
 mod member;
 mod minimal;
+mod mirroring;
 mod one_off;
 mod operate;
 mod processing;
@@ -286,7 +287,10 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     let mut positions = 0..;
     for (index, workload) in scenario.workloads.iter().enumerate() {
         let is_admin = workload.kind.is_operator()
-            || matches!(workload.kind, WorkloadKind::Raw | WorkloadKind::Lookup | WorkloadKind::Describe);
+            || matches!(
+                workload.kind,
+                WorkloadKind::Raw | WorkloadKind::Lookup | WorkloadKind::Describe | WorkloadKind::Mirror
+            );
         let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });
         let mut cluster = login::options(hosts.bootstrap(), user);
         let progress = progresses.entry((workload.group(), &workload.topic));
@@ -302,6 +306,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
                 | WorkloadKind::Zombie
                 | WorkloadKind::Impostor
                 | WorkloadKind::Resend
+                | WorkloadKind::Mirror
         );
         if !workload.bootstrap.is_empty() {
             let addresses = hosts.bootstrap();
@@ -317,7 +322,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
             // Clients with one transactional id could fence each other for ever, so only the first outlasts the faults.
             let is_rival = workload.transactions.shares_id && client > 0;
             let (stopping, completions) = match workload.kind {
-                WorkloadKind::Group | WorkloadKind::Share | WorkloadKind::Consume => {
+                WorkloadKind::Group | WorkloadKind::Share | WorkloadKind::Consume | WorkloadKind::Mirror => {
                     (&writes_done, &mut running.members)
                 }
                 WorkloadKind::Pipeline => {
@@ -519,6 +524,7 @@ impl ClientSpec {
             WorkloadKind::Describe => Box::pin(describe::run(cluster, self)).await,
             WorkloadKind::Reread => reread::run(cluster, self, number).await,
             WorkloadKind::Resend => Box::pin(resend::run(cluster, options, self)).await,
+            WorkloadKind::Mirror => Box::pin(mirroring::run(cluster, options, self)).await,
             WorkloadKind::Raw => raw::run(cluster, workload, partitions, tenants.is_some(), stopping).await,
             WorkloadKind::Tenant => {
                 Box::pin(tenant::run(cluster, workload, partitions, number, stopping, self.pending.clone())).await

@@ -4,6 +4,7 @@
 mod disk;
 mod exchange;
 mod inspection;
+mod mirror;
 pub mod observed;
 mod tenant;
 
@@ -15,6 +16,7 @@ pub use history::event::{
     RawReply, RawRequest, RecordKey, RecordTag, TransactionAction, TransactionEvent, TransactionName,
 };
 pub use inspection::{InspectedDirectory, Inspection, MemoryCounts, segment_base};
+pub use mirror::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
 pub use scenario::Budget;
 pub use socket_server::event::{HandlerEvent, IncomingRequest, RequestId};
 pub use tenant::{TenantEvent, TenantReply, TenantRequest};

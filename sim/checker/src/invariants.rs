@@ -23,6 +23,7 @@ mod exemption_scope;
 pub(crate) mod fixture;
 mod groups;
 mod liveness;
+mod mirrors;
 mod models;
 mod operations;
 mod replication;
@@ -151,6 +152,7 @@ pub fn all() -> Vec<Invariant> {
         groups::ALL,
         shares::ALL,
         storage::ALL,
+        mirrors::ALL,
         security::ALL,
         liveness::ALL,
         operations::ALL,

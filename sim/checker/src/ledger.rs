@@ -16,6 +16,7 @@
 //! | [`WrittenBatches`] | The size of each batch, and the timestamps of its records |
 //! | [`Compactions`] | What log compaction has removed or rewritten |
 //! | [`MinIsrHistory`] | How many copies an acknowledged record must have had |
+//! | [`Mirrors`] | Which topics get their records from another one |
 //! | [`GroupLogs`], [`TransactionLogs`] | What the coordinators have written |
 //! | [`ShareHistory`] | What the leaders of share partitions have loaded and written |
 //! | [`FaultHistory`] | Which faults were injected, and which are in progress |
@@ -64,6 +65,7 @@ mod locations;
 mod losses;
 mod metadata;
 mod min_isr;
+mod mirrors;
 mod nodes;
 mod questions;
 mod quorum;
@@ -95,6 +97,7 @@ pub use locations::{LogLocations, RoutedEvent};
 pub use losses::Losses;
 pub use metadata::MetadataHistory;
 pub use min_isr::MinIsrHistory;
+pub use mirrors::{MirrorTopic, Mirrors};
 pub use nodes::{Node, Nodes};
 pub use questions::{
     AnswerSource, Availability, ConfigView, CoreStatus, Excuses, FaultBudget, LastingFaults, LogContents,
@@ -110,7 +113,7 @@ pub use sessions::{ClientSessions, GroupSessions, MemberSession, MessageCount};
 pub use setup::RunSetup;
 pub use shares::{ShareHistory, ShareLeader, each_offset};
 pub use transactions::{PartitionTransaction, PartitionTransactions, Visibility};
-pub use written::{WrittenBatch, WrittenBatches};
+pub use written::{RecordContents, WrittenBatch, WrittenBatches, WrittenRecord};
 
 /// The model of the cluster that invariants and the fault budget consult.
 #[derive(Default)]
@@ -138,6 +141,8 @@ pub struct Ledger {
     pub compaction: Compactions,
     /// The values that `min.insync.replicas` has had.
     pub min_isr: MinIsrHistory,
+    /// The topics that were created as mirrors.
+    pub mirrors: Mirrors,
     /// The records that group coordinators wrote.
     pub groups: GroupLogs,
     /// The records that transaction coordinators wrote.

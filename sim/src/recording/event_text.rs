@@ -41,6 +41,10 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
         AnyEvent::Tenant(event) => {
             EventText { event: event.kind(), partition: None, what: event.to_string(), notable: false }
         }
+        AnyEvent::Mirror(event) => {
+            let what = format!("ends the mirror {}: {:?}", event.topic, event.claim);
+            EventText { event: event.kind(), partition: None, what, notable: true }
+        }
         AnyEvent::Exchange(exchange) => {
             EventText { event: exchange.api.name, partition: None, what: exchange.to_string(), notable: false }
         }

@@ -119,6 +119,8 @@ impl RunObservers {
             AnyEvent::Simulator(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Tenant(event)
+        } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Mirror(event)
         } else {
             if let Some(event) = any.downcast_ref() {
                 self.observe_network(SimTime::from_nanos(envelope.at), event);

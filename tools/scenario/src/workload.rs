@@ -471,6 +471,9 @@ pub enum WorkloadKind {
     /// For gregor's own use: retries old batches of idempotent producers, sends outdated producer epochs and markers, and
     /// describes producers. If the topic sets `max.message.bytes`, it also changes the topic's limits and exceeds them.
     Resend,
+    /// For gregor's own use: copies the topic and its groups as `gregor mirror` does, to names that start with `copy-`, and
+    /// promotes the copy.
+    Mirror,
     /// For gregor's own use: repeatedly deletes and recreates the topic, and produces to it while it exists.
     Recreate,
     /// For gregor's own use: reassigns the topic's partitions, cancels reassignments, and requests preferred leader
@@ -529,6 +532,7 @@ impl WorkloadKind {
                 true
             }
             Self::Resend => true,
+            Self::Mirror => false,
         }
     }
 
@@ -566,6 +570,7 @@ impl WorkloadKind {
             Self::Service => "service",
             Self::Raw => "raw client",
             Self::Tenant => "tenant",
+            Self::Mirror => "copier",
             _ => "admin",
         }
     }

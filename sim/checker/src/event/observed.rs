@@ -2,8 +2,8 @@
 
 use crate::{
     event::{
-        ClientEvent, ClusterEvent, Exchange, HandlerEvent, Inspection, MemberEvent, ShareClientEvent, TenantEvent,
-        TransactionEvent,
+        ClientEvent, ClusterEvent, Exchange, HandlerEvent, Inspection, MemberEvent, MirrorEvent, ShareClientEvent,
+        TenantEvent, TransactionEvent,
     },
     time::SimTime,
 };
@@ -35,6 +35,8 @@ pub enum AnyEvent<'a> {
     Transaction(&'a TransactionEvent),
     /// A request of a tenant, or its result.
     Tenant(&'a TenantEvent),
+    /// The result of a mirror's promotion. It counts as a client's event.
+    Mirror(&'a MirrorEvent),
     /// A request of a well-behaved client, or its response.
     Exchange(&'a Exchange),
     /// The start or the end of a poll of a request's handler, on the node that serves it.
@@ -170,7 +172,7 @@ impl AnyEvent<'_> {
             Self::Replica(_) | Self::Coordinator(_) => EventKind::Replica,
             Self::Share(_) => EventKind::Share,
             Self::Controller(_) => EventKind::Controller,
-            Self::Client(_) => EventKind::Client,
+            Self::Client(_) | Self::Mirror(_) => EventKind::Client,
             Self::Member(_) | Self::ShareClient(_) => EventKind::Member,
             Self::Transaction(_) => EventKind::Transaction,
             Self::Tenant(_) => EventKind::Tenant,

@@ -39,6 +39,11 @@ impl Batch {
         ProducerIdAndEpoch { id: self.producer_id, epoch: self.producer_epoch }
     }
 
+    /// Returns whether this is a marker without a producer, which stands for offsets that a mirror leaves out.
+    pub fn is_gap_marker(&self) -> bool {
+        matches!(self.kind, BatchKind::Control(_)) && self.producer_id == ProducerId::NONE
+    }
+
     /// Returns the marker of a control batch.
     pub fn marker(&self) -> Option<EndTransactionMarker> {
         match self.kind {

@@ -13,7 +13,8 @@ use protocol::{
     api::{ApiKey, Plane},
     frame::{RequestHead, decode_body, decode_response},
     ids::BrokerId,
-    messages::Request,
+    messages::{ProduceRequest, Request},
+    record_batch::mirroring,
 };
 use std::{any::Any, cell::OnceCell, fmt, net::SocketAddr};
 
@@ -57,6 +58,11 @@ impl ServedRequest {
     /// Returns whether the request is of one of these APIs.
     pub fn is(&self, apis: &[ApiKey]) -> bool {
         apis.contains(&self.head.api_key)
+    }
+
+    /// Returns whether this is the Produce request of a mirror's copier.
+    pub fn is_mirror_append(&self) -> bool {
+        self.request::<ProduceRequest>().is_some_and(mirroring::is_mirror_append)
     }
 
     /// Returns the API version of the request and of its response.

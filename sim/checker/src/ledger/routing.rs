@@ -49,9 +49,14 @@ impl Ledger {
             AnyEvent::ShareClient(event) => self.shares.client_event(event),
             AnyEvent::Member(event) => self.reads.member_event(event),
             AnyEvent::Exchange(exchange) => self.sessions.observe(node, exchange, &self.setup, &self.health, self.now),
-            AnyEvent::Transaction(_) | AnyEvent::Tenant(_) | AnyEvent::Handler(_) | AnyEvent::Inspection(_) => {}
+            AnyEvent::Transaction(_)
+            | AnyEvent::Tenant(_)
+            | AnyEvent::Mirror(_)
+            | AnyEvent::Handler(_)
+            | AnyEvent::Inspection(_) => {}
         }
 
+        self.mirrors.observe(&self.metadata);
         self.transactions.date_transitions(self.now);
         self.health.observe(observed);
         self.access.observe(observed, &self.metadata, &self.nodes);

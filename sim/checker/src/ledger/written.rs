@@ -4,12 +4,43 @@ use super::Batch;
 use collections::SortedMap;
 use protocol::{
     ids::{Offset, TopicPartition, WallMillis},
-    record_batch::{BatchHeader, DecompressedBatch, TimestampType, batches},
+    record_batch::{BatchHeader, DecompressedBatch, RecordView, TimestampType, batches, crc32c},
 };
 use storage::event::LogWrite;
 
 /// More than the records of any batch that a broker accepts.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+
+/// The checksums of the parts of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordContents {
+    /// `None` for a record without a key.
+    pub key: Option<u32>,
+    /// `None` for a tombstone.
+    pub value: Option<u32>,
+    headers: u32,
+}
+
+impl RecordContents {
+    fn of(record: &RecordView<'_>) -> Self {
+        let mut headers = 0u32;
+        for (name, value) in record.headers() {
+            headers = (headers ^ crc32c(name)).rotate_left(1) ^ value.map_or(0, crc32c);
+        }
+        Self { key: record.key.map(crc32c), value: record.value.map(crc32c), headers }
+    }
+}
+
+/// A record as a consumer sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WrittenRecord {
+    /// Its offset in the partition.
+    pub offset: Offset,
+    /// The create time, or the log append time.
+    pub timestamp: WallMillis,
+    /// Its key, value and headers.
+    pub contents: RecordContents,
+}
 
 /// A batch as its leader wrote it, before any compaction.
 #[derive(Clone, Debug)]
@@ -18,11 +49,20 @@ pub struct WrittenBatch {
     pub header: BatchHeader,
     /// The offset of each record, and the timestamp that a consumer sees.
     pub timestamps: Vec<(Offset, WallMillis)>,
+    /// The rest of each record, in the same order.
+    contents: Vec<RecordContents>,
 }
 
 impl WrittenBatch {
+    /// Returns the records in offset order.
+    pub fn records(&self) -> impl Iterator<Item = WrittenRecord> {
+        let parts = self.timestamps.iter().zip(&self.contents);
+        parts.map(|(&(offset, timestamp), &contents)| WrittenRecord { offset, timestamp, contents })
+    }
+
     fn decode(header: BatchHeader, bytes: &[u8]) -> Self {
         let mut timestamps = Vec::new();
+        let mut contents = Vec::new();
         if let Ok(batch) = DecompressedBatch::decompress(bytes, DECOMPRESSED_BYTES_MAX) {
             for record in batch.records().map_while(Result::ok) {
                 let timestamp = match header.timestamp_type() {
@@ -32,9 +72,10 @@ impl WrittenBatch {
                     }
                 };
                 timestamps.push((header.base_offset.plus(record.offset_delta.into()), timestamp));
+                contents.push(RecordContents::of(&record));
             }
         }
-        Self { header, timestamps }
+        Self { header, timestamps, contents }
     }
 }
 

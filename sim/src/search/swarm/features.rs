@@ -64,6 +64,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("idle-end", 8, (Shares, 20), idle_end),
     ("lasting-faults", 10, (Quorum, 60), lasting_faults),
     ("lookups", 20, (Storage, 50), lookups),
+    ("mirror", 4, (Storage, 8), mirroring),
     ("small-fetches", 40, (Replication, 60), small_fetches),
 ];
 
@@ -186,6 +187,14 @@ fn lookups(draws: &KeyedRng, scenario: &mut Scenario) {
             producer.timestamp_spread = spread;
         }
     }
+}
+
+/// Adds one or two copiers of any topic.
+fn mirroring(draws: &KeyedRng, scenario: &mut Scenario) {
+    let index = draws.draw("topic", 0) as usize % scenario.topics.len();
+    let clients = draws.between("clients", 0, 1, 2) as i32;
+    let copiers = Workload { clients, ..Workload::new(Mirror, &scenario.topics[index].name) };
+    scenario.workloads.push(copiers);
 }
 
 fn raw(draws: &KeyedRng, scenario: &mut Scenario) {

@@ -13,6 +13,7 @@
 //! | [`describe`] | Is the state right that a replica reports, or has when it becomes the leader? |
 //!
 //! A batch is judged when it is appended, and again at its response. With `acks=0` there is only the former.
+//! The requests of a mirror's copier are left to `mirrors_match_source` and `mirrors_have_one_writer`.
 
 mod describe;
 mod markers;
@@ -97,6 +98,9 @@ impl ReferenceModel for AppendModel {
     type Expected = PendingWrites;
 
     fn before_poll(&mut self, ledger: &Ledger, request: &ServedRequest, pending: &mut PendingWrites) {
+        if request.is_mirror_append() {
+            return;
+        }
         self.expect_batches(ledger, request, &mut pending.batches);
         self.expect_markers(ledger, request, &mut pending.markers);
     }
@@ -127,6 +131,9 @@ impl ReferenceModel for AppendModel {
     }
 
     fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, pending: PendingWrites) -> Result<(), String> {
+        if request.is_mirror_append() {
+            return Ok(());
+        }
         produce::judge_response(ledger, request, &pending.batches)?;
         markers::judge_response(request, &pending.markers)?;
         self.judge_description(ledger, request)
@@ -142,6 +149,9 @@ impl AppendModel {
         cause: Option<(&ServedRequest, &mut PendingWrites)>,
     ) -> Result<(), String> {
         match cause {
+            Some((request, _)) if request.is_mirror_append() && ledger.mirrors.get(replica.1.topic_id).is_some() => {
+                Ok(())
+            }
             Some((request, pending)) if request.is(&[api::WRITE_TXN_MARKERS]) && batch.marker().is_some() => {
                 self.marker_appended(ledger, replica, batch, &mut pending.markers)
             }

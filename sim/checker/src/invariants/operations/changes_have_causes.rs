@@ -20,7 +20,7 @@ use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};
 use metadata::{
-    config::broker_keys,
+    config::{broker_keys, mirror},
     event::ControllerEvent,
     image::Image,
     record::{ConfigResource, Record},
@@ -90,6 +90,8 @@ impl ChangesHaveCauses {
     fn uncaused(&self, ledger: &Ledger, record: &Record, before: &Image) -> Option<String> {
         let is_requested = |api| self.has_tenants || ledger.setup.has_service() || self.undecided.get(&api) > Some(&0);
         let tp = match record {
+            // The requests of a copier are no exchanges, and only they have this value.
+            Record::Config { value: Some(value), .. } if value == mirror::PROMOTED => return None,
             Record::Config { resource: ConfigResource::Topic(topic), name, .. } => {
                 let is_new = before.topic_by_name(topic)?.partition_count() == 0;
                 return (!is_new && !is_requested(api::INCREMENTAL_ALTER_CONFIGS))

@@ -1,7 +1,7 @@
 //! Pure. Retention and DeleteRecords remove only what they may (KAFKA-5634, KIP-107):
 //!
 //! - A record that is deleted from the start of a log is committed, and is either past retention or covered by a
-//!   request.
+//!   request. A mirror's copier also deletes the gap markers before its first record.
 //! - The log start offset never decreases while the broker runs, unless the log is truncated or reset.
 //! - No replica that was running and in the ISR when DeleteRecords was acknowledged later leads with the deleted records,
 //!   unless it has crashed, or its disk or its log was replaced.
@@ -157,7 +157,7 @@ impl DeletionIsAllowed {
         if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
             self.note_request(tp, to);
         }
-        let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to);
+        let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to) || is_lead_in(ledger, tp, to);
         // A follower deletes up to its leader's log start offset, and may keep fewer bytes because its segment
         // boundaries differ.
         let is_first = self.max_deleted.get(&tp).is_none_or(|max_deleted| *max_deleted < to);
@@ -273,6 +273,12 @@ impl DeletionIsAllowed {
             }
         }
     }
+}
+
+/// Returns whether the partition is a mirror's, and has had no record below this offset.
+fn is_lead_in(ledger: &Ledger, tp: TopicPartition, to: Offset) -> bool {
+    let committed = ledger.committed.get(tp).filter(|_| ledger.mirrors.get(tp.topic_id).is_some());
+    committed.is_some_and(|committed| committed.log.between(Offset::ZERO, to).iter().all(|batch| batch.is_gap_marker()))
 }
 
 /// Returns whether the topic's records may have LogAppendTime timestamps.

@@ -1,7 +1,7 @@
 //! Pure. Every marker states a decision that its coordinator has committed, and a marker that ends a transaction states
 //! the decision on that very transaction. A late marker of an earlier transaction must not end the next one
 //! (KAFKA-19446), and neither must the marker of a coordinator whose decision was truncated.
-//! An administrator's request counts as a decision (KIP-664).
+//! An administrator's request counts as a decision (KIP-664). The gap markers of a mirror belong to no transaction.
 //!
 //! `transaction_coordinator_matches_model` checks that the coordinator never revises a decision.
 
@@ -40,6 +40,9 @@ impl Check for DecisionsAreStable {
         self.decisions.extend(logs.newly_committed.iter().filter_map(|change| decision(change.after.as_ref()?)));
         for (tp, batch) in &ledger.committed.new_batches {
             let Some(result) = batch.marker().map(|marker| marker.result) else { continue };
+            if batch.is_gap_marker() && ledger.mirrors.get(tp.topic_id).is_some() {
+                continue;
+            }
             let producer = batch.producer();
             let offset = batch.base_offset;
             let violation =

@@ -85,7 +85,7 @@ impl Ledger {
         let replica = self.nodes.replica(leader, tp).expect("a leader has a replica");
         for batch in replica.log.between(committed.log.end(), agreed_end) {
             self.committed.push(tp, batch);
-            self.transactions.is_incomplete |= batch.kind == BatchKind::Control(None);
+            self.transactions.is_incomplete |= batch.kind == BatchKind::Control(None) && !batch.is_gap_marker();
         }
 
         let committed = self.committed.log_mut(tp);

@@ -99,6 +99,7 @@ const BROKER_KEYS: Reasons = &[
 /// The topic keys with which no generated scenario starts.
 const TOPIC_KEYS: Reasons = &[
     ("it is another name for segment.bytes", &["internal.segment.bytes"]),
+    ("the workload `mirror` sets it", &["gregor.mirror"]),
     ("the search sets its broker key", &["unclean.recovery.strategy"]),
     (THROTTLE, &["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"]),
     (REJECTS, &["max.decompressed.message.bytes", "message.timestamp.after.max.ms", "message.timestamp.before.max.ms"]),
@@ -126,6 +127,7 @@ const UNCHANGED_BROKER_KEYS: Reasons = &[
 /// The topic keys that no timeline changes.
 const UNCHANGED_TOPIC_KEYS: Reasons = &[
     ("it is another name for segment.bytes", &["internal.segment.bytes"]),
+    ("the workload `mirror` sets it", &["gregor.mirror"]),
     (REJECTS, &["max.decompressed.message.bytes", "message.timestamp.after.max.ms", "message.timestamp.before.max.ms"]),
 ];
 

@@ -1,0 +1,49 @@
+//! Pure. What the copier of a mirror reports to its operator.
+
+use protocol::ids::PartitionIndex;
+use runtime::observe::{Digest, Event};
+use std::time::Duration;
+
+/// A simulated cluster is both the source and the target. This precedes the names of mirrors and of their groups.
+pub const MIRROR_PREFIX: &str = "copy-";
+
+/// The result of an attempt to promote a mirror.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorEvent {
+    /// The name of the mirror.
+    pub topic: String,
+    /// How long the attempt has taken.
+    pub took: Duration,
+    /// What the copier claims.
+    pub claim: MirrorClaim,
+}
+
+/// What a copier says about a mirror. Only `Complete` can come while faults go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MirrorClaim {
+    /// It has all records of an idle source, and is promoted.
+    Complete,
+    /// The source's topic was deleted, and perhaps created again.
+    SourceDeleted,
+    /// The source has lost records of this partition.
+    Diverged(PartitionIndex),
+    /// The source has deleted records of this partition before they were copied.
+    Overtaken(PartitionIndex),
+    /// The source has compacted records of this partition before they were copied.
+    MissedTombstones(PartitionIndex),
+    /// It has failed with this message.
+    Failed(String),
+}
+
+impl Event for MirrorEvent {
+    fn kind(&self) -> &'static str {
+        match self.claim {
+            MirrorClaim::Complete => "mirror-promoted",
+            _ => "mirror-stopped",
+        }
+    }
+
+    fn digest(&self, into: &mut Digest) {
+        into.str(&self.topic);
+    }
+}

@@ -1,0 +1,167 @@
+//! The copier of `gregor mirror`, between two topics of the one cluster, and an impatient operator.
+//!
+//! The operator restarts the copier, points a producer at the mirror, and tries to promote it too early, now and then by
+//! force. When the source's producers have stopped, the promotion must succeed, or fail for a true reason.
+
+use super::{
+    ClientSpec,
+    inspect::{TIMEOUT, ask},
+};
+use crate::event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
+use client::{
+    PartitionName,
+    cluster::{Cluster, ClusterOptions, ConnectionPurpose},
+};
+use metadata::config::topic_keys;
+use mirror::{Mirror, MirrorError, MirrorOptions, MirrorPurpose, NamePatterns, StopReason, promote_without_source};
+use protocol::{
+    compression::Compression,
+    ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    messages::{
+        ProduceRequest,
+        produce_request::{PartitionProduceData, TopicProduceData},
+    },
+    record_batch::BatchBuilder,
+};
+use runtime::{observe, rand, time};
+use std::time::Duration;
+
+const SYNC_PAUSE: Duration = Duration::from_millis(500);
+/// The timeout of requests and of a promotion without progress, and the age of metadata. Runs are short.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+struct Operator {
+    cluster: ClusterOptions,
+    options: MirrorOptions,
+    /// The first partition of the mirror.
+    target: PartitionName,
+}
+
+pub(super) async fn run(cluster: Cluster, options: ClusterOptions, spec: &ClientSpec) {
+    let operator = Operator::new(options, spec);
+    runtime::select! {
+        () = spec.signals.stopping.requested() => {}
+        () = Box::pin(operator.operate(&cluster)) => {}
+    }
+
+    let mut last_error = None;
+    let cut_over = Box::pin(operator.cut_over(&mut last_error));
+    let has_ended = time::timeout(spec.catch_up_timeout, cut_over).await.is_ok();
+    if !has_ended {
+        let message = last_error.map_or_else(|| "the promotion does not end".to_owned(), |error| error.to_string());
+        operator.report(spec.catch_up_timeout, MirrorClaim::Failed(message));
+    }
+}
+
+fn pattern(text: &str) -> NamePatterns {
+    NamePatterns::new(&[text.to_owned()]).expect("the name of a topic is a valid pattern")
+}
+
+impl Operator {
+    fn new(mut cluster: ClusterOptions, spec: &ClientSpec) -> Self {
+        cluster.connection.request_timeout = PATIENCE;
+        cluster.metadata_age_max = PATIENCE;
+        cluster.allow_auto_topic_creation = false;
+
+        let mut configs = spec.topic.configs();
+        configs.retain(|key, _| key == topic_keys::MIN_INSYNC_REPLICAS.name());
+        let options = MirrorOptions {
+            groups: pattern(".+"),
+            prefix: MIRROR_PREFIX.to_owned(),
+            replicas: spec.topic.replicas,
+            configs,
+            patience: PATIENCE,
+            ..MirrorOptions::new(MirrorPurpose::ContinuousCopy, pattern(&spec.topic.name))
+        };
+        let target = PartitionName::new(&format!("{MIRROR_PREFIX}{}", spec.topic.name), PartitionIndex(0));
+        Self { cluster, options, target }
+    }
+
+    fn start(&self, options: MirrorOptions) -> Mirror {
+        Mirror::new(Cluster::new(self.cluster.clone()), Cluster::new(self.cluster.clone()), options, Box::new(|_| {}))
+    }
+
+    /// Runs for ever. Any step may fail while there are faults.
+    async fn operate(&self, cluster: &Cluster) {
+        let mut copier = self.start(self.options.clone());
+        loop {
+            let _ = copier.sync_topics().await;
+            let _ = copier.sync_groups().await;
+            match rand::range(0..200) {
+                0 => drop(promote_without_source(cluster, &self.options).await),
+                1..6 => drop(self.promote(self.options.groups.clone()).await),
+                6..14 => {
+                    drop(copier);
+                    time::sleep(Duration::from_millis(rand::range(0..4_000))).await;
+                    copier = self.start(self.options.clone());
+                }
+                14..80 => {
+                    self.produce_to_mirror(cluster).await;
+                }
+                _ => {}
+            }
+            time::sleep(SYNC_PAUSE).await;
+        }
+    }
+
+    async fn produce_to_mirror(&self, cluster: &Cluster) -> Option<()> {
+        cluster.track(&self.target.topic);
+        cluster.request_refresh();
+        let (leader, topic_id) = cluster.leader_and_topic_id(&self.target)?;
+        let connection = cluster.connection(leader.broker, ConnectionPurpose::Produce, TIMEOUT).await.ok()?;
+
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(WallMillis(time::wall_now()), Some(b"early"), Some(b"v"), &[]);
+        let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+        let data = PartitionProduceData::default().with_index(self.target.partition.0).with_records(Some(batch));
+        let topic = TopicProduceData::default().with_topic_id(topic_id.0).with_partition_data(vec![data]);
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(1_000).with_topic_data(vec![topic]);
+        ask(&connection, &request).await.map(drop)
+    }
+
+    async fn promote(&self, groups: NamePatterns) -> Result<(), MirrorError> {
+        let began_at = time::now();
+        let mut promotion =
+            self.start(MirrorOptions { purpose: MirrorPurpose::Promotion, groups, ..self.options.clone() });
+        if !promotion.promote().await?.is_empty() {
+            self.report(began_at.elapsed(), MirrorClaim::Complete);
+        }
+        Ok(())
+    }
+
+    /// Repeats the promotion until it succeeds, or until the source is to blame.
+    async fn cut_over(&self, last_error: &mut Option<MirrorError>) {
+        let began_at = time::now();
+        let mut groups = self.options.groups.clone();
+        while let Err(error) = self.promote(groups.clone()).await {
+            if let Some(claim) = claim_of(&error) {
+                return self.report(began_at.elapsed(), claim);
+            }
+            *last_error = match error {
+                // The member of a killed process stays until its session ends.
+                MirrorError::ActiveGroup(_) => {
+                    groups = NamePatterns::default();
+                    None
+                }
+                MirrorError::NoMirror(_) => self.start(self.options.clone()).sync_topics().await.err(),
+                error => Some(error),
+            };
+            time::sleep(SYNC_PAUSE).await;
+        }
+    }
+
+    fn report(&self, took: Duration, claim: MirrorClaim) {
+        observe::emit(|| MirrorEvent { topic: self.target.topic.to_string(), took, claim });
+    }
+}
+
+fn claim_of(error: &MirrorError) -> Option<MirrorClaim> {
+    let MirrorError::Stopped(name, reason) = error else { return None };
+    Some(match reason {
+        StopReason::Deleted | StopReason::Recreated => MirrorClaim::SourceDeleted,
+        StopReason::Diverged => MirrorClaim::Diverged(name.partition),
+        StopReason::Overtaken(_) => MirrorClaim::Overtaken(name.partition),
+        StopReason::MissedTombstones => MirrorClaim::MissedTombstones(name.partition),
+        StopReason::Unreadable(_) | StopReason::Refused(..) => MirrorClaim::Failed(error.to_string()),
+    })
+}
