@@ -162,6 +162,8 @@ fn claim_of(error: &MirrorError) -> Option<MirrorClaim> {
         StopReason::Diverged => MirrorClaim::Diverged(name.partition),
         StopReason::Overtaken(_) => MirrorClaim::Overtaken(name.partition),
         StopReason::MissedTombstones => MirrorClaim::MissedTombstones(name.partition),
-        StopReason::Unreadable(_) | StopReason::Refused(..) => MirrorClaim::Failed(error.to_string()),
+        StopReason::ForeignBatch(_) | StopReason::Unreadable(_) | StopReason::Refused(..) => {
+            MirrorClaim::Failed(error.to_string())
+        }
     })
 }

@@ -51,6 +51,9 @@ pub enum StopReason {
          the mirror to copy it again, or give --accept-missed-tombstones"
     )]
     MissedTombstones,
+    /// The mirror's last batch, which starts at this offset, stands for nothing in the source.
+    #[error("offset {0} of the mirror does not come from the source: {advice}", advice = START_AGAIN)]
+    ForeignBatch(Offset),
     /// The source has a corrupt batch, or one in a format from before Kafka 0.11.
     #[error("the source has a batch that cannot be copied ({0}): delete the mirror, and start after it with --since")]
     Unreadable(BatchError),

@@ -155,6 +155,11 @@ impl PartitionCopy {
         match first {
             Some((header, _)) if self.step == NextStep::ReadLastBatch(header.next_offset()) => {
                 let is_lead_in = header.is_control() && source_epoch(&header).is_none();
+                // A broker of a release without mirrors accepts a producer's batch.
+                let is_mirrored = !header.has_producer_id() && (is_lead_in || source_epoch(&header).is_some());
+                if !is_mirrored {
+                    return Err(Obstacle::Stopped(StopReason::ForeignBatch(header.base_offset)));
+                }
                 self.end = MirrorEnd::after_mirrored(&header);
                 self.step = if is_lead_in { NextStep::FindStart } else { NextStep::Copy };
                 Ok(())
@@ -196,9 +201,9 @@ impl PartitionCopy {
         self.end.source_epoch.is_some() && now.0.saturating_sub(cleaned_after.0) >= lifetime_ms
     }
 
-    /// Takes the mirror's offsets after an append of batches that end at `sent`.
+    /// Takes the mirror's offsets after an append of batches that end at `sent`. There may have been none.
     pub fn on_appended(&mut self, sent: MirrorEnd, offsets: Range<Offset>) {
-        self.has_advanced = true;
+        self.has_advanced |= sent.offset > self.end.offset;
         if offsets.end != sent.offset {
             self.on_offsets_found(offsets);
             return;
@@ -236,8 +241,9 @@ mod tests {
     use super::*;
     use metadata::config::mirror::MirrorOrigin;
     use protocol::{
-        ids::{LeaderEpoch, TopicId},
-        record_batch::mirroring::gap_marker,
+        compression::Compression,
+        ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence, TopicId},
+        record_batch::{BatchBuilder, mirroring::gap_marker},
     };
 
     /// Returns the copy of a topic whose tombstones last for 100 ms.
@@ -310,5 +316,29 @@ mod tests {
         assert_eq!(copy.status.stop_reason(), Some(&StopReason::Diverged));
         copy.on_copied(now);
         assert_eq!(copy.status.obstacle, None);
+    }
+
+    #[test]
+    fn idle_copy_follows_start_and_lost_end_of_mirror() {
+        let mut copy = restarted(7, 0);
+        copy.on_appended(copy.end, Offset(4)..Offset(10));
+        assert_eq!(copy.status.offsets, Some(Offset(4)..Offset(10)));
+        assert_eq!((copy.step, copy.has_advanced), (NextStep::Copy, false));
+
+        copy.on_appended(copy.end, Offset(4)..Offset(6));
+        assert_eq!((copy.step, copy.status.end()), (NextStep::ReadLastBatch(Offset(6)), Some(Offset(6))));
+    }
+
+    #[test]
+    fn copy_does_not_continue_batch_of_producer() {
+        for (producer, sequence) in [(ProducerId(7), Sequence(0)), (ProducerId::NONE, Sequence::NONE)] {
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.push(WallMillis(0), None, Some(b"early"), &[]);
+            let batch = builder.finish(producer, ProducerEpoch(0), sequence);
+
+            let mut copy = new_copy();
+            copy.on_offsets_found(Offset(0)..Offset(1));
+            assert_eq!(copy.on_last_batch(&batch), Err(Obstacle::Stopped(StopReason::ForeignBatch(Offset(0)))));
+        }
     }
 }

@@ -74,10 +74,13 @@ impl Mirror {
             time::sleep_until(quiet_until).await;
         }
         Box::pin(self.sync_groups()).await?;
-        if !is_one_time {
-            Box::pin(self.check_unchanged(&ends)).await?;
+        Box::pin(self.sync_acls()).await?;
+
+        // The last check comes right before the promotion, because either side may have changed during a long copy.
+        if is_one_time {
+            return self.catch_up(&stable_ends).await;
         }
-        Box::pin(self.sync_acls()).await
+        Box::pin(self.check_unchanged(&ends)).await
     }
 
     /// Checks that the source has got no new topic, partition or record, and has lost none.

@@ -253,7 +253,7 @@ impl CopyContext {
         for copy in copies {
             match results.take(copy.id_in(Source)) {
                 Ok(data) => match copy.on_fetched(&data, WallMillis(time::wall_now())) {
-                    Ok(batches) if batches.bytes.is_empty() => copy.on_copied(fetched_at),
+                    // An empty append shows whether the mirror has lost its end, has a new start, or is promoted.
                     Ok(batches) => appends.push((copy, batches)),
                     Err(reason) => copy.fail(Obstacle::Stopped(reason), now()),
                 },

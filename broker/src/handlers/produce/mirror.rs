@@ -76,7 +76,11 @@ impl MirrorAppend {
         }
 
         HandlerResult::Delayed(Box::pin(async move {
-            for ((topic, partition), error) in await_acks(pending, self.deadline).await {
+            let failures = await_acks(pending, self.deadline).await;
+            if !failures.is_empty() {
+                Box::pin(self.services.metadata.await_publication()).await;
+            }
+            for ((topic, partition), error) in failures {
                 response.responses[topic].partition_responses[partition].error_code = error.code();
             }
             finish(&self.services, &self.context, response, self.acks)

@@ -31,7 +31,7 @@ use protocol::{
 use runtime::disk::{Disk, File};
 use std::{io, ops::Range, sync::Arc};
 
-/// The base sequence of a [`hole_batch`]. Any other batch without a producer has -1.
+/// The base sequence of a [`hole_batch`]. Any other batch without a producer has -1, or in a mirror a leader epoch.
 const HOLE_SEQUENCE: Sequence = Sequence(-2);
 
 /// Returns the batch that takes the last offset of records that an operator has given up. It is empty, so consumers
