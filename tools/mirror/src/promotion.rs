@@ -47,6 +47,10 @@ impl Mirror {
         let partitions = self.progress.partitions();
         let topics = self.topics.send_replace(MirroredTopics::new());
         Box::pin(promote_all(&self.target, &topics, &self.options)).await?;
+        if self.options.purpose == MirrorPurpose::OneTimeCopy {
+            // A later migration would take a topic with the key for one that has already moved.
+            Box::pin(alter_key(&self.target, &topics, &self.options, AlterConfigOp::Delete)).await?;
+        }
         Ok(partitions)
     }
 
@@ -173,24 +177,37 @@ pub async fn promote_without_source(target: &Cluster, options: &MirrorOptions) -
 
 /// Returns once every leader has the change. Until then, a producer would get an error that it does not retry.
 async fn promote_all(target: &Cluster, topics: &MirroredTopics, options: &MirrorOptions) -> Result<(), MirrorError> {
-    let promotion = AlterConfigOps::from([(mirror::KEY.to_owned(), AlterConfigOp::Set(mirror::PROMOTED.to_owned()))]);
-    let mut changes = SortedMap::new();
     for topic in topics.values() {
         target.track(&topic.target);
-        changes.insert(ConfigResource::Topic(topic.target.to_string()), promotion.clone());
+    }
+    alter_key(target, topics, options, AlterConfigOp::Set(mirror::PROMOTED.to_owned())).await?;
+
+    let mut patience = Patience::new(options);
+    while let Err(error) = check_promoted(target, topics).await {
+        patience.wait_for_retry(Target.failed("confirm the promotion", error)).await?;
+    }
+    Ok(())
+}
+
+async fn alter_key(
+    target: &Cluster,
+    topics: &MirroredTopics,
+    options: &MirrorOptions,
+    operation: AlterConfigOp,
+) -> Result<(), MirrorError> {
+    let change = AlterConfigOps::from([(mirror::KEY.to_owned(), operation)]);
+    let mut changes = SortedMap::new();
+    for topic in topics.values() {
+        changes.insert(ConfigResource::Topic(topic.target.to_string()), change.clone());
     }
 
     let mut patience = Patience::new(options);
     loop {
         let results = admin(target).incremental_alter_configs(&changes, false).await;
         let result: Result<(), ClientError> = results.and_then(|results| results.into_values().collect());
-        let Err(error) = result else { break };
+        let Err(error) = result else { return Ok(()) };
         patience.wait_for_retry(Target.failed("promote the mirrors", error)).await?;
     }
-    while let Err(error) = check_promoted(target, topics).await {
-        patience.wait_for_retry(Target.failed("confirm the promotion", error)).await?;
-    }
-    Ok(())
 }
 
 async fn check_promoted(target: &Cluster, topics: &MirroredTopics) -> Result<(), ClientError> {

@@ -165,8 +165,8 @@ impl Mirror {
         let mut plan = TopicPlan::default();
         for (name, target) in targets {
             let Some(mut topic) = target.as_mirror(name, &self.options) else { continue };
-            // A one-time copy would promote a continuous mirror without its checks.
-            if topic.origin.cluster_id != cluster_id || is_one_time && !topic.origin.is_one_time {
+            // A one-time copy would promote a continuous mirror without its checks, and its own may be only a slice.
+            if topic.origin.cluster_id != cluster_id || is_one_time != topic.origin.is_one_time {
                 continue;
             }
             if let Some(source) = sources.get(name).filter(|source| source.id == topic.origin.topic_id) {
@@ -192,7 +192,9 @@ impl Mirror {
             let in_target = self.options.name_in_target(&name);
             match targets.get(&name) {
                 Some(_) if plan.mirrors.contains_key(&name) => {}
-                Some(target) if target.is_promoted() && !is_one_time => self.note(format!("{in_target} is promoted")),
+                Some(target) if target.is_promoted() && !is_one_time => {
+                    self.note(format!("{in_target} is promoted, and is no longer compared with the source"));
+                }
                 _ if purpose == MirrorPurpose::Promotion => plan.failures.push(MirrorError::NoMirror(name)),
                 Some(_) => plan.failures.push(MirrorError::NameTaken(in_target)),
                 None => plan.to_create.push((name, source)),

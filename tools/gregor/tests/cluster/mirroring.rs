@@ -18,6 +18,11 @@ fn copy_keeps_offsets_of_records_and_groups() {
     target.produce("orders", "d\n");
     assert_eq!(target.ok("consume orders --group billing -n 2"), "c\nd\n");
 
+    // The copy must not pass for a topic that has moved.
+    let selection = format!("--from {} --topic orders", source.address());
+    assert!(target.error_line(&format!("mirror run {selection}")).contains("already has a topic orders"));
+    assert!(target.error_line(&format!("mirror promote {selection}")).contains("has no mirror"));
+
     let empty_slice = target.json(&format!("{copy} --since 2200-01-01 --prefix later-"));
     assert_eq!(empty_slice, json!([{"topic": "later-orders", "partition": 0, "start": 3, "end": 3}]));
 }
