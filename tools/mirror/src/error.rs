@@ -81,6 +81,9 @@ pub enum MirrorError {
     /// This pattern selects nothing.
     #[error("no topic matches '{0}': write a regular expression for the whole name")]
     NoTopic(String),
+    /// This pattern selects no group. After a promotion, it would be too late to correct it.
+    #[error("no group of the source matches '{0}': correct --groups, or allow the copier to describe the group")]
+    NoGroup(String),
     /// The target's topic of this name is not the copier's to fill.
     #[error("the target already has a topic {0}: delete it, name it in --exclude, or give --prefix")]
     NameTaken(String),

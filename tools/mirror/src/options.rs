@@ -100,6 +100,11 @@ impl NamePatterns {
         !is_internal(name) && applicable.any(|(_, regex)| regex.is_match(name))
     }
 
+    /// Returns the patterns that ask for particular names, and not for whatever there is.
+    pub(crate) fn particular(&self) -> Self {
+        Self(self.0.iter().filter(|(pattern, _)| !matches!(pattern.as_str(), ".*" | ".+")).cloned().collect())
+    }
+
     /// Returns the first pattern that matches none of these names.
     pub(crate) fn unmatched(&self, names: &[&str]) -> Option<String> {
         let found = self.0.iter().find(|(_, regex)| !names.iter().any(|name| regex.is_match(name)));
@@ -123,5 +128,11 @@ mod tests {
         assert!(pattern("_.*").matches_topic("_schemas"));
         assert!(!pattern("_.*").matches_topic("__consumer_offsets"));
         assert!(NamePatterns::new(&["*".to_owned()]).is_err());
+    }
+
+    #[test]
+    fn pattern_for_all_names_needs_no_match() {
+        assert_eq!(pattern(".*").particular().unmatched(&[]), None);
+        assert_eq!(pattern("biling").particular().unmatched(&["billing"]).as_deref(), Some("biling"));
     }
 }
