@@ -88,10 +88,17 @@ impl Mirror {
         let present = admin(&self.target).describe_acls(&all, None).await;
         let present = present.map_err(|error| ClusterRole::Target.failed("list the ACLs", error))?;
 
-        // A denial must not arrive after the permission that it limits.
-        let mut missing = Vec::from_iter(&wanted - &present);
-        missing.sort_by_key(|acl| acl.permission != AclPermission::Deny);
-        for acls in missing.chunks(requests::ENTRIES_MAX) {
+        let surplus = present.difference(&wanted).count();
+        if surplus > 0 {
+            let acls = counted(surplus, "ACL");
+            self.note(format!("the target keeps {acls} that the source does not have: see `gregor acl list`"));
+        }
+
+        // A request can succeed in part, and no permission must exist without the denial that limits it.
+        let missing = &wanted - &present;
+        let (denials, permissions): (Vec<_>, Vec<_>) =
+            missing.into_iter().partition(|acl| acl.permission == AclPermission::Deny);
+        for acls in denials.chunks(requests::ENTRIES_MAX).chain(permissions.chunks(requests::ENTRIES_MAX)) {
             let created = admin(&self.target).create_acls(acls).await;
             created.map_err(|error| ClusterRole::Target.failed("add the ACLs", error))?;
             (self.listener)(&format!("added {}", counted(acls.len(), "ACL")));
