@@ -1,7 +1,21 @@
 //! `gregor mirror` between two real clusters. `tests/interop/test_mirror.py` has continuous copies, kills and Kafka.
 
-use super::TestCluster;
+use super::{
+    TestCluster, free_ports, http_get,
+    process::{Process, lines_of},
+    security::{ok, shell, wait_for},
+};
 use serde_json::json;
+use std::process::Stdio;
+
+const AS_ADMIN: &str = "--command-config security/client.properties";
+
+/// Returns what a script that must fail has written to standard error.
+fn errors_of(nodes: &TestCluster, script: &str) -> String {
+    let output = shell(nodes, script).output().expect("the shell runs");
+    assert!(!output.status.success(), "{script}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
 
 #[test]
 fn copy_keeps_offsets_of_records_and_groups() {
@@ -25,4 +39,61 @@ fn copy_keeps_offsets_of_records_and_groups() {
 
     let empty_slice = target.json(&format!("{copy} --since 2200-01-01 --prefix later-"));
     assert_eq!(empty_slice, json!([{"topic": "later-orders", "partition": 0, "start": 3, "end": 3}]));
+}
+
+#[test]
+fn copier_serves_metrics_until_promotion_which_needs_its_groups() {
+    let source = TestCluster::start("mirror-running-source", 1);
+    let target = TestCluster::start("mirror-running-target", 1);
+    source.ok("topic create orders -p 1");
+    source.produce("orders", "a\nb\n");
+
+    let port = free_ports(1);
+    let selection = format!("-b $SERVER --from {} --topic orders", source.address());
+    let run = format!("exec gregor mirror run {selection} --metrics 127.0.0.1:{port}");
+    let mut copier = Process(shell(&target, &run).stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = lines_of(copier.0.stderr.take().unwrap());
+    assert!(lines.any(|line| line.contains("copying 1 of 1 partition, 0 offsets behind")));
+    let metrics = http_get(port, "/metrics");
+    for name in ["lag", "waiting", "stopped"] {
+        let sample = format!("gregor_mirror_{name}{{topic=\"orders\",partition=\"0\"}} 0\n");
+        assert!(metrics.contains(&sample), "{metrics}");
+    }
+
+    let promote = format!("gregor mirror promote {selection}");
+    assert!(errors_of(&target, &format!("{promote} --groups biling")).contains("correct --groups"));
+    errors_of(&target, "echo early | gregor produce orders -b $SERVER");
+    ok(&target, &promote);
+    let rest = Vec::from_iter(lines);
+    assert!(copier.0.wait().unwrap().success(), "{rest:?}");
+}
+
+#[test]
+fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
+    let source = TestCluster::start_with("mirror-secured-source", 1, &["--tls", "--sasl", "scram"]);
+    let target = TestCluster::start_with("mirror-secured-target", 1, &["--tls", "--sasl", "scram"]);
+    ok(&source, &format!("gregor topic create orders -p 1 {AS_ADMIN} && echo a | gregor produce orders {AS_ADMIN}"));
+    ok(&source, &format!("gregor acl add bob read topic:orders {AS_ADMIN}"));
+    for operation in ["create", "read", "delete", "alter-configs", "write"] {
+        ok(&target, &format!("gregor acl add alice {operation} topic:orders {AS_ADMIN}"));
+    }
+    wait_for(&target, &format!("gregor acl list --user alice {AS_ADMIN}"), "WRITE");
+
+    let copy = format!("gregor mirror copy --from localhost:{} --topic orders", source.base_port);
+    let errors = errors_of(&target, &format!("{copy} {AS_ADMIN}"));
+    assert!(errors.contains("in the file of --from-config"), "{errors}");
+
+    let copy = format!("{copy} --from-config {}/security/client.properties", source.folder.display());
+    let as_alice = format!("{copy} --command-config security/alice.properties");
+    let errors = errors_of(&target, &as_alice);
+    assert!(errors.contains("has stopped: the target refuses"), "{errors}");
+    let consume = format!("gregor consume orders --from-beginning --exit {AS_ADMIN} 2>/dev/null");
+    assert_eq!(ok(&target, &consume), "");
+    ok(&target, &format!("gregor acl add alice alter topic:orders {AS_ADMIN} && {as_alice}"));
+    assert_eq!(ok(&target, &consume), "a\n");
+
+    ok(&source, &format!("gregor topic create payments -p 1 {AS_ADMIN}"));
+    let notes = ok(&target, &format!("{} --acls {AS_ADMIN}", copy.replace("--topic orders", "--topic payments")));
+    assert!(notes.contains("added 1 ACL") && notes.contains("keeps 6 ACLs"), "{notes}");
+    wait_for(&target, &format!("gregor acl list --user bob {AS_ADMIN}"), "READ");
 }

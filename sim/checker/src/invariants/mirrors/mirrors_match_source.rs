@@ -167,6 +167,7 @@ mod tests {
         mirrors::fixture::{COPY, gap, record, record_of_epoch, with_mirror},
     };
     use protocol::transaction::TransactionResult;
+    use storage::event::{CleanedBatch, LogEvent};
 
     fn with_records() -> Fixture {
         with_mirror(INVARIANT).write_batch(orders(), &record(0, Some("a"))).write_batch(orders(), &record(1, None))
@@ -198,5 +199,20 @@ mod tests {
         // The check passes over this batch, because no copier appends it.
         let diverged = with_records().write_batch(COPY, &record_of_epoch(0, Some("lost"), 3));
         assert_violation(diverged.copy_batch(&record(1, None)).verdict, "that the source has lost");
+    }
+
+    /// The source's cleaner removes both the value and its tombstone.
+    fn compacted(fixture: Fixture) -> Fixture {
+        let removed =
+            |offset| CleanedBatch { base_offset: offset, last_offset: offset, crc: None, removed: vec![offset] };
+        let batches = vec![removed(Offset(0)), removed(Offset(1))];
+        fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches })
+    }
+
+    #[test]
+    fn copy_may_miss_tombstone_only_together_with_its_value() {
+        assert_eq!(compacted(with_records()).copy_batch(&gap(0, 2, 0)).verdict, Ok(()));
+        let with_value = with_records().copy_batch(&record(0, Some("a")));
+        assert_violation(compacted(with_value).copy_batch(&gap(1, 2, 0)).verdict, "leaves out the tombstone at 1");
     }
 }
