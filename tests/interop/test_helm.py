@@ -140,6 +140,12 @@ def test_chart_renders_same_objects_each_time_with_alerts_and_dashboard():
     assert objects["PodMonitor", "gregor"]["spec"]["selector"] == objects["StatefulSet", "gregor"]["spec"]["selector"]
 
 
+def test_network_policy_admits_only_named_clients():
+    options = ["--show-only=templates/networkpolicy.yaml", "--set=networkPolicy.clients[0].podSelector.matchLabels.app=shop"]
+    _, clients = yaml.safe_load(run("helm", "template", *CHART, *options))["spec"]["ingress"]
+    assert clients == {"ports": [{"port": 9092}, {"port": 9644}], "from": [{"podSelector": {"matchLabels": {"app": "shop"}}}]}
+
+
 @pytest.mark.parametrize(
     "values, advice",
     [
@@ -148,6 +154,7 @@ def test_chart_renders_same_objects_each_time_with_alerts_and_dashboard():
         ("tls.enabled=true", "enabled"),
         ("tls.clientAuth=required", "set tls.existingSecret"),
         ("external.addresses={a:1}", "each of the 3 brokers"),
+        ("external.addresses={a:1,b:1,c:1}", "would admit anyone"),
         (r"config.log\.dirs=/tmp", "remove it from config"),
         ("schemaRegistry.enabled=true,sasl.existingSecret=users", "set schemaRegistry.existingSecret"),
     ],

@@ -68,6 +68,7 @@ external:
   type: LoadBalancer
   # For each Service. {host} in a value stands for the host of its address.
   annotations: {}
+  # Required for load balancers unless clients must log in.
   loadBalancerSourceRanges: []
 
 metrics:
@@ -96,6 +97,9 @@ schemaRegistry:
 networkPolicy:
   # Admits only the cluster's own pods to the ports for brokers and controllers.
   enabled: true
+  # Who reaches the ports for clients, metrics and the schema registry, as in `from` of a NetworkPolicy. By default everyone
+  # does, also in a namespace that denies all other traffic. It does not limit the port of `external`.
+  clients: []
 
 podDisruptionBudget:
   # Lets Kubernetes evict a ready pod only while all others are ready.

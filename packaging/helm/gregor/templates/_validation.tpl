@@ -25,6 +25,13 @@ controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . 
 {{- fail (printf "external.addresses needs a HOST:PORT for each of the %d brokers" $brokers) -}}
 {{- end -}}
 
+{{- /* A cloud gives a load balancer a public address by default. */ -}}
+{{- $hasLogin := or .Values.sasl.existingSecret (eq .Values.tls.clientAuth "required") -}}
+{{- $hasLoadBalancers := and .Values.external.addresses (eq .Values.external.type "LoadBalancer") -}}
+{{- if and $hasLoadBalancers (not $hasLogin) (not .Values.external.loadBalancerSourceRanges) -}}
+{{- fail "the load balancers would admit anyone: set sasl.existingSecret, or external.loadBalancerSourceRanges" -}}
+{{- end -}}
+
 {{- if and (ne .Values.tls.clientAuth "none") (not .Values.tls.existingSecret) -}}
 {{- fail "tls.clientAuth needs TLS: set tls.existingSecret" -}}
 {{- end -}}

@@ -17,10 +17,15 @@ spec:
     - ports:
         - port: 9092
         - port: 9644
-        {{- if .Values.external.addresses }}
-        - port: 9094
-        {{- end }}
         {{- if .Values.schemaRegistry.enabled }}
         - port: 8081
         {{- end }}
+      {{- with .Values.networkPolicy.clients }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- if .Values.external.addresses }}
+    - ports:
+        - port: 9094
+    {{- end }}
 {{- end }}
