@@ -9,6 +9,7 @@ mod group;
 mod migration;
 mod modern;
 mod offset_commit;
+mod recorded;
 mod replayed;
 mod share;
 #[cfg(test)]
@@ -18,7 +19,7 @@ mod transactions;
 pub use crate::classic::{
     ClassicGroupDescription, DelayedResponse, JoinRequest, LeaveResult, MemberIdentity, SyncRequest,
 };
-pub use group::{Group, GroupListing, GroupType};
+pub use group::{GroupListing, GroupType};
 pub use offset_commit::{Committer, PartitionCommit};
 pub use protocol::coordinator::CoordinatorTime;
 pub use replayed::ReplayedState;
@@ -32,9 +33,9 @@ use crate::{
     migration::MigrationPolicy,
     offsets::{GroupOffsets, OffsetStore},
     record::{ClassicGroupValue, Record},
-    share::ShareGroup,
 };
 use collections::{SortedMap, SortedSet};
+use group::Group;
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, WallMillis},
@@ -83,7 +84,8 @@ pub struct GroupShard {
     /// Replaces `config.consumer` for the groups that override the broker's timeouts.
     overrides: SortedMap<GroupId, ConsumerGroupConfig>,
     groups: SortedMap<GroupId, Group>,
-    share_groups: SortedMap<GroupId, ShareGroup>,
+    /// The groups whose id a group of another type has in `groups`; `broker/groups/src/shard/recorded.rs` says when.
+    shadowed: SortedMap<(GroupId, GroupType), Group>,
     /// The highest state epoch that any share group has taken, including the deleted ones.
     last_state_epoch: StateEpoch,
     offsets: OffsetStore,
@@ -112,7 +114,7 @@ impl GroupShard {
             config,
             overrides: SortedMap::new(),
             groups: SortedMap::new(),
-            share_groups: SortedMap::new(),
+            shadowed: SortedMap::new(),
             last_state_epoch: StateEpoch(0),
             offsets: OffsetStore::default(),
             loading: SortedMap::new(),
@@ -143,13 +145,14 @@ impl GroupShard {
             | Record::TargetEpoch { .. }
             | Record::TargetAssignment { .. }
             | Record::CurrentAssignment { .. }
-            | Record::RegularExpression { .. } => self.apply_to_consumer_group(&record),
-            Record::Share { group, record } => self.apply_to_share_group(&group, &record),
+            | Record::RegularExpression { .. }
+            | Record::Share { .. } => self.apply_to_group(&record),
         }
     }
 
     /// Completes loading after the last record: builds the groups, and starts their members' sessions.
     pub fn loaded(&mut self, clock: CoordinatorTime) {
+        self.settle_contested_ids();
         for (group, value) in std::mem::take(&mut self.loading) {
             // If both exist, the other group is newer: its records were written after the classic group was replaced
             // or dropped.
@@ -170,13 +173,15 @@ impl GroupShard {
     /// Restarts the timers of all members of consumer groups and share groups, after a period in which the coordinator
     /// accepted no heartbeats.
     pub fn restart_consumer_sessions(&mut self, now: MonotonicMillis) {
-        for (id, group) in &mut self.groups {
-            if let Group::Consumer(group) = group {
-                group.on_loaded(now, self.overrides.get(id).unwrap_or(&self.config.consumer));
+        let shadowed = self.shadowed.iter_mut().map(|((id, _), group)| (id, group));
+        for (id, group) in self.groups.iter_mut().chain(shadowed) {
+            match group {
+                Group::Classic(_) => {}
+                Group::Consumer(group) => group.on_loaded(now, self.overrides.get(id).unwrap_or(&self.config.consumer)),
+                Group::Share(group) => group.restart_sessions(now),
             }
         }
-        self.share_groups.values_mut().for_each(|group| group.restart_sessions(now));
-        let all: Vec<GroupId> = self.groups.keys().chain(self.share_groups.keys()).cloned().collect();
+        let all: Vec<GroupId> = self.groups.keys().cloned().collect();
         all.iter().for_each(|group| self.schedule(group));
     }
 
@@ -209,8 +214,8 @@ impl GroupShard {
             | Record::TargetEpoch { .. }
             | Record::TargetAssignment { .. }
             | Record::CurrentAssignment { .. }
-            | Record::RegularExpression { .. } => self.apply_to_consumer_group(record),
-            Record::Share { group, record } => self.apply_to_share_group(group, record),
+            | Record::RegularExpression { .. }
+            | Record::Share { .. } => self.apply_to_group(record),
         }
     }
 
@@ -241,7 +246,7 @@ impl GroupShard {
             return rejected(request.member, ErrorCode::InconsistentGroupProtocol);
         }
         match self.groups.get(group) {
-            None if self.is_share_group(group) => {
+            Some(Group::Share(_)) => {
                 return rejected(MemberId::default(), ErrorCode::InconsistentGroupProtocol);
             }
             None if !request.member.is_empty() => return rejected(request.member, ErrorCode::UnknownMemberId),
@@ -297,7 +302,7 @@ impl GroupShard {
         let found = match self.groups.get_mut(group) {
             Some(Group::Classic(found)) => found,
             Some(Group::Consumer(_)) => return self.sync_consumer_group(group, &request, ticket, topics, clock),
-            None => {
+            Some(Group::Share(_)) | None => {
                 return Effects::response(
                     ticket,
                     DelayedResponse::Sync(SyncResponse::rejected(ErrorCode::UnknownMemberId)),
@@ -324,6 +329,7 @@ impl GroupShard {
         let outcome = match self.groups.get_mut(group).ok_or(ErrorCode::UnknownMemberId)? {
             Group::Classic(found) => found.heartbeat(member, instance, generation, clock.now),
             Group::Consumer(found) => found.classic_heartbeat(member, instance, generation, clock.now),
+            Group::Share(_) => Err(ErrorCode::UnknownMemberId),
         };
         self.schedule(group);
         outcome
@@ -346,7 +352,7 @@ impl GroupShard {
                 let (results, effects) = self.leave_consumer_group(group, leaving, topics, clock);
                 return (Ok(results), effects);
             }
-            None => return (Err(ErrorCode::UnknownMemberId), Effects::default()),
+            Some(Group::Share(_)) | None => return (Err(ErrorCode::UnknownMemberId), Effects::default()),
         };
         let (results, effects) = found.leave(leaving, clock.now, clock.wall);
         self.schedule(group);
@@ -358,20 +364,12 @@ impl GroupShard {
 
     /// Returns all groups, for ListGroups.
     pub fn list(&self) -> Vec<GroupListing> {
-        let share_groups = self.share_groups.iter().map(|(id, group)| GroupListing {
-            group: id.clone(),
-            protocol_type: "share".to_owned(),
-            state: group.state_name(),
-            group_type: GroupType::Share,
-        });
-        self.groups.values().map(Group::list).chain(share_groups).collect()
+        self.groups.iter().map(|(id, group)| group.list(id)).collect()
     }
 
     /// Returns each group of any type with its number of members.
     pub fn member_counts(&self) -> impl Iterator<Item = (&GroupId, usize)> {
-        let groups = self.groups.iter().map(|(id, group)| (id, group.member_count()));
-        let share_groups = self.share_groups.iter().map(|(id, group)| (id, group.state.members.len()));
-        groups.chain(share_groups)
+        self.groups.iter().map(|(id, group)| (id, group.member_count()))
     }
 
     /// Returns the topics that the members of a classic group or a consumer group subscribe to.
@@ -379,7 +377,7 @@ impl GroupShard {
         match self.groups.get(group) {
             Some(Group::Classic(group)) => group.known_subscriptions(),
             Some(Group::Consumer(group)) => group.state().subscribed_topics().cloned().collect(),
-            None => Vec::new(),
+            Some(Group::Share(_)) | None => Vec::new(),
         }
     }
 
@@ -394,11 +392,13 @@ impl GroupShard {
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
     pub fn delete(&self, group: &str) -> (Result<(), ErrorCode>, Effects<DelayedResponse>) {
-        let mut effects = Effects::default();
-        let Some(found) = self.groups.get(group) else {
+        if self.is_share_group(group) {
             let (result, effects) = self.change_share_group(&group.into(), false, |draft| draft.delete_group());
             return (result.map_err(|error| error.code()), effects);
-        };
+        }
+
+        let mut effects = Effects::default();
+        let Some(found) = self.groups.get(group) else { return (Err(ErrorCode::GroupIdNotFound), effects) };
         if let Err(error) = found.check_delete() {
             return (Err(error), effects);
         }
@@ -411,7 +411,7 @@ impl GroupShard {
     /// without a topic id is removed if its topic's name is in `deleted`.
     pub fn remove_deleted_topics(&mut self, deleted: &SortedSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
         let mut records = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
-        for id in self.share_groups.keys() {
+        for id in self.share_group_ids() {
             let mut draft = self.share_draft(id);
             draft.remove_deleted_topics(topics);
             records.extend(draft.records);
@@ -424,13 +424,11 @@ impl GroupShard {
     /// their assignments.
     pub fn on_topics_changed(&mut self, changed: &SortedSet<TopicName>) {
         for group in self.groups.values_mut() {
-            if let Group::Consumer(group) = group {
-                group.on_metadata_change(changed);
+            match group {
+                Group::Classic(_) => {}
+                Group::Consumer(group) => _ = group.on_metadata_change(changed),
+                Group::Share(group) => group.on_metadata_change(changed),
             }
-        }
-        for group in self.share_groups.values_mut().filter(|group| group.is_refreshed) {
-            let mut subscribed = group.state.members.values().flat_map(|member| &member.topics);
-            group.is_refreshed = !subscribed.any(|topic| changed.contains(topic));
         }
     }
 
@@ -461,7 +459,8 @@ impl GroupShard {
                     let expired_ids = expired.members.into_keys().collect();
                     effects.extend(self.fence(&group, &expired_ids, expired.records, topics, clock));
                 }
-                None => effects.records.extend(self.expire_share_members(&group, clock.now, topics)),
+                Some(Group::Share(_)) => effects.records.extend(self.expire_share_members(&group, clock.now, topics)),
+                None => {}
             }
             self.unschedule(&group);
             if matches!(self.groups.get(&group), Some(Group::Classic(_))) {
@@ -501,10 +500,7 @@ impl GroupShard {
 
     /// Updates the group's entry in the deadline index.
     fn schedule(&mut self, group: &GroupId) {
-        let next = match self.groups.get(group) {
-            Some(found) => found.next_deadline(),
-            None => self.share_groups.get(group).and_then(|found| found.timers.next_deadline()),
-        };
+        let next = self.groups.get(group).and_then(Group::next_deadline);
         if self.due_by_group.get(group).copied() == next {
             return;
         }
@@ -522,7 +518,7 @@ impl GroupShard {
     }
 
     fn has_group(&self, group: &str) -> bool {
-        self.groups.contains_key(group) || self.is_share_group(group)
+        self.groups.contains_key(group)
     }
 
     fn get_or_create(&mut self, group: &GroupId, wall: WallMillis) -> &mut Group {

@@ -16,8 +16,9 @@ pub use partitions::{ShareStateChange, ShareStateOutcome};
 pub(crate) use state::{ShareDraft, ShareGroupState};
 
 use crate::consumer::{DescribedPartitions, MemberTimers, Topics, with_names};
-use crate::ids::{GroupEpoch, GroupId, MemberEpoch, MemberId};
+use crate::ids::{GroupEpoch, GroupId, MemberEpoch, MemberId, TopicName};
 use crate::record::{MemberValue, ShareRecord};
+use collections::SortedSet;
 use protocol::{error_code::ErrorCode, ids::MonotonicMillis};
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub enum ShareGroupError {
     /// No group has the id: `GROUP_ID_NOT_FOUND`.
     #[error("Group {0} not found.")]
     NotFound(GroupId),
-    /// A classic group or a consumer group has the id: `GROUP_ID_NOT_FOUND`.
+    /// A group of another type has the id: `GROUP_ID_NOT_FOUND`.
     #[error("Group {0} is not a share group.")]
     OtherType(GroupId),
     /// The group has `group.share.max.size` members: `GROUP_MAX_SIZE_REACHED`.
@@ -134,6 +135,12 @@ impl ShareGroup {
         for member in self.state.recorded_members() {
             self.timers.start(&member, now, self.session_timeout, None);
         }
+    }
+
+    /// Notes that these topics were created, deleted or expanded.
+    pub fn on_metadata_change(&mut self, changed: &SortedSet<TopicName>) {
+        let mut subscribed = self.state.members.values().flat_map(|member| &member.topics);
+        self.is_refreshed = self.is_refreshed && !subscribed.any(|topic| changed.contains(topic));
     }
 
     /// Returns Kafka's name of the group's state (`ShareGroup.maybeUpdateGroupState`).

@@ -182,7 +182,7 @@ fn topics(context: &ShardContext<GroupShard>) -> ClusterTopics<'_> {
 /// image reaches them through [`super::GroupCoordinator::apply`].
 fn configure_groups(groups: &mut GroupShard, context: &ShardContext<GroupShard>) {
     let image = context.partitions.context().image.get();
-    groups.configure_share_groups(&|group| context.config.share_membership(&image, group).session_timeout);
+    groups.configure_sessions(&|group, _| context.config.share_membership(&image, group).session_timeout);
     let partitions = image.topic(context.tp.topic_id).map_or(0, |topic| topic.partition_count());
     for (resource, _) in image.configs.iter() {
         if let ConfigResource::Group(group) = resource

@@ -75,7 +75,7 @@ pub enum HeartbeatError {
         /// The group that the heartbeat named.
         group: GroupId,
     },
-    /// A share group has the id: `GROUP_ID_NOT_FOUND`.
+    /// A share group or a streams group has the id: `GROUP_ID_NOT_FOUND`.
     #[error("Group {group} is not a consumer group.")]
     OtherType {
         /// The group that the heartbeat named.

@@ -1,4 +1,4 @@
-//! Pure. The operations common to classic groups and consumer groups.
+//! Pure. The operations common to all types of groups.
 
 use crate::{
     classic::{ClassicGroup, ClassicGroupState, OffsetExpiration},
@@ -6,23 +6,26 @@ use crate::{
     ids::{GroupId, TopicName},
     offsets::ExpirationCondition,
     record::{ConsumerGroupValue, Record},
+    share::ShareGroup,
 };
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, WallMillis},
 };
 
-/// A group of either protocol.
+/// A group of any type.
 #[derive(Clone, Debug)]
-pub enum Group {
+pub(super) enum Group {
     /// A classic group, whose leader assigns the partitions.
     Classic(ClassicGroup),
     /// A consumer group, whose partitions the coordinator assigns (KIP-848).
     Consumer(ConsumerGroup),
+    /// A share group, whose members may have the same partition (KIP-932).
+    Share(ShareGroup),
 }
 
 /// The type of a group, as reported by ListGroups (`GroupType`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupType {
     /// The group uses the classic protocol.
     Classic,
@@ -52,29 +55,32 @@ pub struct GroupListing {
     pub protocol_type: String,
     /// Kafka's name of the group's state.
     pub state: &'static str,
-    /// Whether the group is a classic group, a consumer group or a share group.
+    /// The protocol by which the group is coordinated.
     pub group_type: GroupType,
 }
 
 impl Group {
     pub(super) fn classic(&self) -> Option<&ClassicGroup> {
-        match self {
-            Self::Classic(group) => Some(group),
-            Self::Consumer(_) => None,
-        }
+        if let Self::Classic(group) = self { Some(group) } else { None }
     }
 
     pub(super) fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
-        match self {
-            Self::Classic(group) => Some(group),
-            Self::Consumer(_) => None,
-        }
+        if let Self::Classic(group) = self { Some(group) } else { None }
     }
 
     pub(super) fn consumer(&self) -> Option<&ConsumerGroup> {
+        if let Self::Consumer(group) = self { Some(group) } else { None }
+    }
+
+    pub(super) fn share(&self) -> Option<&ShareGroup> {
+        if let Self::Share(group) = self { Some(group) } else { None }
+    }
+
+    pub(super) fn group_type(&self) -> GroupType {
         match self {
-            Self::Classic(_) => None,
-            Self::Consumer(group) => Some(group),
+            Self::Classic(_) => GroupType::Classic,
+            Self::Consumer(_) => GroupType::Consumer,
+            Self::Share(_) => GroupType::Share,
         }
     }
 
@@ -82,29 +88,35 @@ impl Group {
         match self {
             Self::Classic(group) => group.size(),
             Self::Consumer(group) => group.state().members().len(),
+            Self::Share(group) => group.state.members.len(),
         }
     }
 
-    pub(super) fn list(&self) -> GroupListing {
-        match self {
+    pub(super) fn list(&self, id: &GroupId) -> GroupListing {
+        let group_type = self.group_type();
+        let (protocol_type, state) = match self {
             Self::Classic(group) => {
                 let listing = group.listing();
-                GroupListing {
-                    group: listing.group,
-                    protocol_type: listing.protocol_type,
-                    state: listing.state.name(),
-                    group_type: GroupType::Classic,
-                }
+                (listing.protocol_type, listing.state.name())
             }
             Self::Consumer(group) => {
                 let listing = group.listing();
-                GroupListing {
-                    group: listing.group,
-                    protocol_type: listing.protocol_type.to_owned(),
-                    state: listing.state.name(),
-                    group_type: GroupType::Consumer,
-                }
+                (listing.protocol_type.to_owned(), listing.state.name())
             }
+            Self::Share(group) => (group_type.name().to_owned(), group.state_name()),
+        };
+        GroupListing { group: id.clone(), protocol_type, state, group_type }
+    }
+
+    /// Checks that an OffsetDelete may delete offsets of the group.
+    ///
+    /// # Errors
+    /// `NON_EMPTY_GROUP` if it has members that are not consumers, or `GROUP_ID_NOT_FOUND` if it is a share group.
+    pub(super) fn check_offset_delete(&self) -> Result<(), ErrorCode> {
+        match self {
+            Self::Classic(group) => group.check_offset_delete(),
+            Self::Consumer(_) => Ok(()),
+            Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
     }
 
@@ -116,6 +128,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.check_delete(),
             Self::Consumer(group) => group.validate_delete().map_err(|error| error.code()),
+            Self::Share(_) => unreachable!("the deletion of a share group starts at the share coordinators"),
         }
     }
 
@@ -124,22 +137,25 @@ impl Group {
         match self {
             Self::Classic(group) => vec![group.tombstone()],
             Self::Consumer(group) => group.delete(),
+            Self::Share(_) => unreachable!("the deletion of a share group starts at the share coordinators"),
         }
     }
 
-    /// Whether the group has neither members nor pending members.
+    /// Whether the group has neither members nor pending members, and so may expire. A share group never does.
     pub(super) fn is_unused(&self) -> bool {
         match self {
             Self::Classic(group) => group.state() == ClassicGroupState::Empty && group.pending() == 0,
             Self::Consumer(group) => group.group_state() == ConsumerGroupState::Empty,
+            Self::Share(_) => false,
         }
     }
 
-    /// Whether a member subscribes, or may subscribe, to the topic.
+    /// Whether a member that commits offsets subscribes, or may subscribe, to the topic.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
             Self::Consumer(group) => group.state().is_subscribed_to(&TopicName::from(topic)),
+            Self::Share(_) => false,
         }
     }
 
@@ -159,6 +175,7 @@ impl Group {
                 .and_then(|value| value.empty_since)
                 .map_or(ExpirationCondition::Never, ExpirationCondition::Since),
             Self::Consumer(_) => ExpirationCondition::SinceCommit,
+            Self::Share(_) => ExpirationCondition::Never,
         }
     }
 
@@ -173,6 +190,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.next_deadline(),
             Self::Consumer(group) => group.next_deadline(),
+            Self::Share(group) => group.timers.next_deadline(),
         }
     }
 }

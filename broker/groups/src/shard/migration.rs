@@ -99,7 +99,7 @@ impl GroupShard {
     ) -> Effects<DelayedResponse> {
         let existing = match self.groups.get_mut(id) {
             Some(Group::Consumer(existing)) => existing,
-            Some(Group::Classic(_)) | None => unreachable!("the caller checked the group type"),
+            _ => unreachable!("the caller checked the group type"),
         };
         let response = existing.classic_sync(request, topics, clock.now).unwrap_or_else(SyncResponse::rejected);
         self.schedule(id);

@@ -10,7 +10,6 @@ use crate::{
     },
     effects::Effects,
     ids::{GroupId, MemberEpoch},
-    record::Record,
 };
 use collections::SortedSet;
 use uuid::Uuid;
@@ -59,7 +58,7 @@ impl GroupShard {
                     Err(error) => return (Err(error), effects),
                 }
             }
-            None if self.is_share_group(group) => {
+            Some(Group::Share(_)) => {
                 return (Err(HeartbeatError::OtherType { group: group.clone() }), effects);
             }
             Some(Group::Classic(_)) | None => &new,
@@ -105,17 +104,5 @@ impl GroupShard {
     pub fn describe_consumer(&self, group: &str, topics: &dyn Topics) -> Option<ConsumerGroupDescription> {
         let existing = self.groups.get(group).and_then(Group::consumer)?;
         Some(existing.describe(topics, &self.config.consumer))
-    }
-
-    pub(super) fn apply_to_consumer_group(&mut self, record: &Record) {
-        let group = record.group().clone();
-        let new = || Group::Consumer(ConsumerGroup::new(group.clone()));
-        if let Group::Consumer(existing) = self.groups.entry(group.clone()).or_insert_with(new) {
-            existing.apply(record);
-            if existing.is_absent() {
-                self.groups.remove(&group);
-            }
-        }
-        self.schedule(&group);
     }
 }

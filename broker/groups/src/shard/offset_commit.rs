@@ -145,7 +145,7 @@ impl GroupShard {
         clock: CoordinatorTime,
     ) -> Result<(), ErrorCode> {
         match self.groups.get_mut(group) {
-            None if self.share_groups.contains_key(group) => Err(ErrorCode::GroupIdNotFound),
+            Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             Some(Group::Classic(found)) => {
                 let classic = ClassicCommitter {
                     member: committer.member.clone(),
@@ -192,7 +192,7 @@ impl GroupShard {
     pub fn check_fetch(&self, group: &str, member: Option<&MemberId>, epoch: MemberEpoch) -> Result<(), ErrorCode> {
         match self.groups.get(group) {
             Some(Group::Consumer(found)) => found.validate_fetch(member, epoch).map_err(|error| error.code()),
-            Some(Group::Classic(_)) | None => Ok(()),
+            Some(Group::Classic(_) | Group::Share(_)) | None => Ok(()),
         }
     }
 
@@ -207,7 +207,7 @@ impl GroupShard {
     ) -> (Result<Vec<ErrorCode>, ErrorCode>, Effects<DelayedResponse>) {
         let mut effects = Effects::default();
         let Some(found) = self.groups.get(group) else { return (Err(ErrorCode::GroupIdNotFound), effects) };
-        if let Err(error) = found.classic().map_or(Ok(()), |classic| classic.check_offset_delete()) {
+        if let Err(error) = found.check_offset_delete() {
             return (Err(error), effects);
         }
         let mut codes = Vec::with_capacity(partitions.len());

@@ -76,10 +76,17 @@ impl GroupShard {
     /// Returns the replayed state. Call after [`Self::load`] has received the entire log, and before [`Self::loaded`].
     pub fn replayed_state(&self) -> ReplayedState {
         let classic = self.loading.iter().filter(|(group, _)| !self.has_group(group));
-        let consumer = self.groups.iter().filter_map(|(id, group)| match group {
-            Group::Consumer(group) => Some((id.clone(), group.state().clone())),
-            Group::Classic(_) => None,
-        });
+        let mut consumer = SortedMap::new();
+        let mut share = SortedMap::new();
+        let shadowed = self.shadowed.iter().map(|((id, _), group)| (id, group));
+        for (id, group) in self.groups.iter().chain(shadowed) {
+            match group {
+                Group::Classic(_) => {}
+                Group::Consumer(group) => _ = consumer.insert(id.clone(), group.state().clone()),
+                Group::Share(group) => _ = share.insert(id.clone(), group.state.clone()),
+            }
+        }
+
         let offsets = self.offsets.groups().map(|group| {
             let all = self.offsets.pending();
             let pending = all.partitions(group).map(|(topic, partition)| {
@@ -89,8 +96,8 @@ impl GroupShard {
         });
         ReplayedState {
             classic: classic.map(|(group, value)| (group.clone(), value.clone())).collect(),
-            consumer: consumer.collect(),
-            share: self.share_groups.iter().map(|(id, group)| (id.clone(), group.state.clone())).collect(),
+            consumer,
+            share,
             last_state_epoch: self.last_state_epoch,
             offsets: offsets.collect(),
         }

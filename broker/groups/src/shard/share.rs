@@ -1,18 +1,17 @@
 //! Pure. The shard's handling of share groups (KIP-932).
 //!
 //! A share group has no committed offsets and never migrates, so it has only its id space in common with the other
-//! groups: until a group is deleted, even an empty one keeps its id from the other kind. The shard holds share groups
-//! in a map of their own, so a replay does not depend on the order in which compaction leaves the records of one id.
+//! groups: until a group is deleted, even an empty one keeps its id from the other kind.
 
-use super::{CoordinatorTime, DelayedResponse, GroupShard};
+use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
 use crate::{
     consumer::{HeartbeatRequest, HeartbeatResponse, Topics},
     effects::Effects,
     ids::{GroupId, MemberEpoch, MemberId},
-    record::{Record, ShareRecord, ShareTopicsValue, TopicPartitions},
+    record::{Record, ShareTopicsValue, TopicPartitions},
     share::{
-        GROUP_ID_BYTES_MAX, ShareDraft, ShareGroup, ShareGroupDescription, ShareGroupError, ShareGroupState,
-        ShareMembershipConfig, ShareStateChange, ShareStateOutcome,
+        GROUP_ID_BYTES_MAX, ShareDraft, ShareGroup, ShareGroupDescription, ShareGroupError, ShareMembershipConfig,
+        ShareStateChange, ShareStateOutcome,
     },
 };
 use collections::SortedSet;
@@ -20,19 +19,12 @@ use protocol::{
     ids::{MonotonicMillis, Offset, TopicId, TopicPartition},
     share::StateEpoch,
 };
-use std::{borrow::Cow, time::Duration};
+use std::borrow::Cow;
 
 /// The result of a request to a share group, and its records.
 pub type ShareResult<T> = (Result<T, ShareGroupError>, Effects<DelayedResponse>);
 
 impl GroupShard {
-    /// Sets the session timeout of each loaded share group. Call before [`Self::loaded`].
-    pub fn configure_share_groups(&mut self, session_timeout: &dyn Fn(&str) -> Duration) {
-        for (id, group) in &mut self.share_groups {
-            group.session_timeout = session_timeout(id);
-        }
-    }
-
     /// Handles a ShareGroupHeartbeat that has passed [`crate::share::validate_heartbeat`].
     pub fn share_heartbeat(
         &mut self,
@@ -42,7 +34,7 @@ impl GroupShard {
         topics: &dyn Topics,
         clock: CoordinatorTime,
     ) -> ShareResult<HeartbeatResponse> {
-        let is_refreshed = self.share_groups.get(id).is_some_and(|group| group.is_refreshed);
+        let is_refreshed = self.find_share_group(id).is_some_and(|group| group.is_refreshed);
         let joins = request.member_epoch == MemberEpoch::JOIN;
         let (result, effects) = self
             .change_share_group(id, joins, |draft| draft.heartbeat(request, is_refreshed, config, topics, clock.wall));
@@ -62,7 +54,7 @@ impl GroupShard {
 
     /// Returns the initialized partitions of a share group; none if no share group has this id.
     pub fn share_partitions(&self, id: &str) -> TopicPartitions {
-        self.share_groups.get(id).map(|group| group.state.initialized()).unwrap_or_default()
+        self.find_share_group(id).map(|group| group.state.initialized()).unwrap_or_default()
     }
 
     /// Starts an AlterShareGroupOffsets, which needs an empty group or creates one.
@@ -82,12 +74,12 @@ impl GroupShard {
 
     /// Returns the ids of all share groups.
     pub fn share_group_ids(&self) -> impl Iterator<Item = &GroupId> {
-        self.share_groups.keys()
+        self.groups.iter().filter(|(_, group)| group.share().is_some()).map(|(id, _)| id)
     }
 
     /// Returns whether a share group has this id.
     pub fn is_share_group(&self, id: &str) -> bool {
-        self.share_groups.contains_key(id)
+        self.find_share_group(id).is_some()
     }
 
     /// Returns the state epochs in which a group has changes that the share coordinators have yet to confirm.
@@ -117,20 +109,21 @@ impl GroupShard {
         Effects { records: draft.records, responses: Vec::new() }
     }
 
+    fn find_share_group(&self, id: &str) -> Option<&ShareGroup> {
+        self.groups.get(id)?.share()
+    }
+
     fn share_topics(&self, id: &str) -> Option<&ShareTopicsValue> {
-        self.share_groups.get(id)?.state.topics.as_ref()
+        self.find_share_group(id)?.state.topics.as_ref()
     }
 
     fn share_group(&self, id: &GroupId) -> Result<&ShareGroup, ShareGroupError> {
-        // If a log that has lost tombstones has both kinds, the share group waits for the deletion of the other.
-        if self.groups.contains_key(id) {
-            return Err(ShareGroupError::OtherType(id.clone()));
-        }
-        self.share_groups.get(id).ok_or_else(|| ShareGroupError::NotFound(id.clone()))
+        let group = self.groups.get(id).ok_or_else(|| ShareGroupError::NotFound(id.clone()))?;
+        group.share().ok_or_else(|| ShareGroupError::OtherType(id.clone()))
     }
 
     pub(super) fn share_draft<'a>(&'a self, id: &'a GroupId) -> ShareDraft<'a> {
-        let state = self.share_groups.get(id).map(|group| Cow::Borrowed(&group.state)).unwrap_or_default();
+        let state = self.find_share_group(id).map(|group| Cow::Borrowed(&group.state)).unwrap_or_default();
         ShareDraft { id, state, last_state_epoch: self.last_state_epoch, records: Vec::new() }
     }
 
@@ -151,22 +144,10 @@ impl GroupShard {
         (result, Effects { records: draft.records, responses: Vec::new() })
     }
 
-    pub(super) fn apply_to_share_group(&mut self, id: &GroupId, record: &ShareRecord) {
-        if let ShareRecord::LastStateEpoch(epoch) = record {
-            self.last_state_epoch = *epoch;
-        }
-        let group = self.share_groups.entry(id.clone()).or_default();
-        group.apply(record);
-        if group.state == ShareGroupState::default() {
-            self.share_groups.remove(id);
-        }
-        self.schedule(id);
-    }
-
     /// Restarts the session of the member whose heartbeat has just been applied, if any.
     pub(super) fn refresh_share_session(&mut self, now: MonotonicMillis) {
         if let Some((id, member, session_timeout)) = self.pending_share_refresh.take()
-            && let Some(group) = self.share_groups.get_mut(&id)
+            && let Some(Group::Share(group)) = self.groups.get_mut(&id)
         {
             (group.session_timeout, group.is_refreshed) = (session_timeout, true);
             group.timers.start(&member, now, session_timeout, None);
@@ -176,7 +157,7 @@ impl GroupShard {
 
     /// Returns the records that remove the members whose sessions have expired, if a share group has this id.
     pub(super) fn expire_share_members(&self, id: &GroupId, now: MonotonicMillis, topics: &dyn Topics) -> Vec<Record> {
-        let Some(group) = self.share_groups.get(id) else { return Vec::new() };
+        let Some(group) = self.find_share_group(id) else { return Vec::new() };
         let expired: Vec<MemberId> = group.timers.expired(now).into_keys().collect();
         let mut draft = self.share_draft(id);
         if !expired.is_empty() {

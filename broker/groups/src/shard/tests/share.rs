@@ -69,7 +69,7 @@ impl Fixture {
 
     fn fail_over(&mut self) {
         self.shard = self.replay();
-        self.shard.configure_share_groups(&|_| CONFIG.session_timeout);
+        self.shard.configure_sessions(&|_, _| CONFIG.session_timeout);
         self.shard.loaded(clock(self.now));
     }
 
