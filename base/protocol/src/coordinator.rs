@@ -5,6 +5,10 @@ pub mod wire;
 
 use crate::ids::{MonotonicMillis, PartitionIndex, WallMillis};
 
+/// The tag of gregor's field in a group of a StreamsGroupDescribe response. It has the statuses that concern the whole
+/// group, such as a missing source topic, as lines of UTF-8 text.
+pub const STREAMS_STATUSES_TAG: i32 = 10_000;
+
 /// The time of a coordinator operation, on each clock that a shard uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CoordinatorTime {

@@ -55,10 +55,11 @@ pub use timers::MemberTimeout;
 pub use topics::{InvalidRegex, TopicSpec, Topics};
 pub(crate) use upgrade::upgrade_records;
 
-// The parts that share groups have in common with consumer groups.
+// The parts that share groups and streams groups have in common with consumer groups.
 pub(crate) use {
     describe::with_names,
     heartbeat::updated,
+    offsets::MEMBER_EPOCH_VERSION,
     request::is_blank,
     state::set,
     timers::MemberTimers,
@@ -130,7 +131,7 @@ pub struct HeartbeatContext<'a> {
 }
 
 /// Converts a timeout from a request; a negative value becomes zero.
-fn millis(timeout_ms: i32) -> Duration {
+pub(crate) fn millis(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
@@ -175,6 +176,7 @@ impl ConsumerGroup {
             | Record::PartitionMetadata { .. }
             | Record::ClassicGroup { .. }
             | Record::Share { .. }
+            | Record::Streams { .. }
             | Record::Offset { .. } => {}
         }
     }

@@ -53,6 +53,14 @@ name!(
     /// A topic as subscriptions and committed offsets refer to it. Unlike the id, the name survives recreation.
     TopicName
 );
+name!(
+    /// The id of a part of a Kafka Streams topology (KIP-1071).
+    SubtopologyId
+);
+name!(
+    /// The id of a running Kafka Streams application, whose threads share a state directory (KIP-1071).
+    ProcessId
+);
 
 /// Declares a newtype over an integer.
 macro_rules! number {
@@ -79,6 +87,10 @@ number!(
 number!(
     /// The group epoch that a member's current assignment has reached (KIP-848).
     MemberEpoch
+);
+number!(
+    /// The version of a Kafka Streams topology, which the application chooses (KIP-1071).
+    TopologyEpoch
 );
 
 impl Generation {

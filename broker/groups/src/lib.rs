@@ -1,6 +1,6 @@
 //! The group coordinator's logic: group membership, rebalancing, partition assignment and committed offsets, for
-//! classic, consumer and share groups. The crate contains only state machines, which take a request and the time, and
-//! return records and responses.
+//! classic, consumer, share and streams groups. The crate contains only state machines, which take a request and the
+//! time, and return records and responses.
 //!
 //! Nothing here blocks, reads a clock or generates random numbers. The broker's coordinator appends the records to a
 //! partition of `__consumer_offsets`, and sends the responses once the records are committed.
@@ -16,3 +16,4 @@ pub mod offsets;
 pub mod record;
 pub mod shard;
 pub mod share;
+pub mod streams;

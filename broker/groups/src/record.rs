@@ -10,9 +10,14 @@ use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 
 mod codec;
 mod share;
+mod streams;
 
 pub use protocol::coordinator::wire::RecordError;
 pub use share::{ShareAssignmentValue, ShareRecord, ShareTopic, ShareTopicsValue};
+pub use streams::{
+    CopartitionGroup, InternalTopic, StreamsAssignmentValue, StreamsGroupValue, StreamsMemberValue, StreamsRecord,
+    Subtopology, TaskId, TaskRole, Tasks, Topology, UserEndpoint,
+};
 
 /// The group id in the key of [`Record::no_op`].
 const NO_OP_GROUP: &str = "__no_op";
@@ -106,6 +111,13 @@ pub enum Record {
         /// The rest of the key, and the value.
         record: ShareRecord,
     },
+    /// A record of a streams group.
+    Streams {
+        /// The group that the record belongs to.
+        group: GroupId,
+        /// The rest of the key, and the value.
+        record: StreamsRecord,
+    },
 }
 
 impl Record {
@@ -132,7 +144,8 @@ impl Record {
             | Self::TargetAssignment { group, .. }
             | Self::CurrentAssignment { group, .. }
             | Self::RegularExpression { group, .. }
-            | Self::Share { group, .. } => group,
+            | Self::Share { group, .. }
+            | Self::Streams { group, .. } => group,
         }
     }
 
@@ -145,6 +158,7 @@ impl Record {
             | Self::CurrentAssignment { member, .. } => member,
             Self::RegularExpression { regex, .. } => regex,
             Self::Share { record, .. } => record.member().map_or("", |member| member),
+            Self::Streams { record, .. } => record.member().map_or("", |member| member),
             Self::ClassicGroup { .. }
             | Self::ConsumerGroup { .. }
             | Self::PartitionMetadata { .. }
@@ -269,10 +283,11 @@ pub struct CurrentAssignmentValue {
     pub assignment_epochs: AssignmentEpochs,
 }
 
-/// The reconciliation state of a member (`MemberState`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The reconciliation state of a member (`MemberState`). In a streams group, it concerns tasks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
     /// The member has reached the target assignment of its epoch.
+    #[default]
     Stable,
     /// The member must revoke partitions, and has not acknowledged the revocation yet.
     UnrevokedPartitions,

@@ -12,6 +12,7 @@ mod offset_commit;
 mod recorded;
 mod replayed;
 mod share;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -33,6 +34,7 @@ use crate::{
     migration::MigrationPolicy,
     offsets::{GroupOffsets, OffsetStore},
     record::{ClassicGroupValue, Record},
+    streams::StreamsRefresh,
 };
 use collections::{SortedMap, SortedSet};
 use group::Group;
@@ -98,6 +100,8 @@ pub struct GroupShard {
     pending_refresh: Option<(GroupId, SessionRefresh)>,
     /// The same for a member of a share group, with its session timeout.
     pending_share_refresh: Option<(GroupId, MemberId, Duration)>,
+    /// The same for a streams group.
+    pending_streams_refresh: Option<(GroupId, StreamsRefresh)>,
     /// Whether that request upgraded a classic group to a consumer group.
     upgraded: bool,
     /// The next deadline of each group, ordered by time; `due_by_group` holds the same entries by group.
@@ -121,6 +125,7 @@ impl GroupShard {
             successors: SortedMap::new(),
             pending_refresh: None,
             pending_share_refresh: None,
+            pending_streams_refresh: None,
             upgraded: false,
             due: SortedSet::new(),
             due_by_group: SortedMap::new(),
@@ -146,7 +151,8 @@ impl GroupShard {
             | Record::TargetAssignment { .. }
             | Record::CurrentAssignment { .. }
             | Record::RegularExpression { .. }
-            | Record::Share { .. } => self.apply_to_group(&record),
+            | Record::Share { .. }
+            | Record::Streams { .. } => self.apply_to_group(&record),
         }
     }
 
@@ -170,7 +176,7 @@ impl GroupShard {
         self.expiry_at = Some(self.next_expiry(clock.now));
     }
 
-    /// Restarts the timers of all members of consumer groups and share groups, after a period in which the coordinator
+    /// Restarts the timers of the members of all groups but classic ones, after a period in which the coordinator
     /// accepted no heartbeats.
     pub fn restart_consumer_sessions(&mut self, now: MonotonicMillis) {
         let shadowed = self.shadowed.iter_mut().map(|((id, _), group)| (id, group));
@@ -179,6 +185,7 @@ impl GroupShard {
                 Group::Classic(_) => {}
                 Group::Consumer(group) => group.on_loaded(now, self.overrides.get(id).unwrap_or(&self.config.consumer)),
                 Group::Share(group) => group.restart_sessions(now),
+                Group::Streams(group) => group.restart_sessions(now),
             }
         }
         let all: Vec<GroupId> = self.groups.keys().cloned().collect();
@@ -215,7 +222,8 @@ impl GroupShard {
             | Record::TargetAssignment { .. }
             | Record::CurrentAssignment { .. }
             | Record::RegularExpression { .. }
-            | Record::Share { .. } => self.apply_to_group(record),
+            | Record::Share { .. }
+            | Record::Streams { .. } => self.apply_to_group(record),
         }
     }
 
@@ -223,14 +231,17 @@ impl GroupShard {
     /// prepared, and restores the timers of its groups, so that a timeout returns its records again.
     pub fn on_append_failed(&mut self, records: &[Record]) {
         self.successors.clear();
-        (self.pending_refresh, self.pending_share_refresh, self.upgraded) = (None, None, false);
+        self.pending_refresh = None;
+        self.pending_share_refresh = None;
+        self.pending_streams_refresh = None;
+        self.upgraded = false;
         records.iter().for_each(|record| self.schedule(record.group()));
     }
 
     // ------------------------------------------------------------------------------------------------------- members
 
     /// Handles a JoinGroup. `random` is a random UUID for a new member's id. A non-empty consumer group admits the
-    /// member as a classic member; an empty one is replaced by a classic group.
+    /// member as a classic member; an empty one, or an empty streams group, is replaced by a classic group.
     pub fn join(
         &mut self,
         group: &GroupId,
@@ -249,19 +260,22 @@ impl GroupShard {
             Some(Group::Share(_)) => {
                 return rejected(MemberId::default(), ErrorCode::InconsistentGroupProtocol);
             }
+            Some(Group::Streams(existing)) if !existing.state.members.is_empty() => {
+                return rejected(MemberId::default(), ErrorCode::InconsistentGroupProtocol);
+            }
             None if !request.member.is_empty() => return rejected(request.member, ErrorCode::UnknownMemberId),
             Some(Group::Consumer(existing)) if existing.validate_delete().is_err() => {
                 return self.join_consumer_group(group, request, ticket, random, topics, clock);
             }
-            // The consumer group is empty and the new member uses the classic protocol
-            // (`maybeDeleteEmptyConsumerGroup`).
-            Some(Group::Consumer(existing)) => {
-                let empty_since = existing.state().value().and_then(|value| value.empty_since).unwrap_or(clock.wall);
+            // The group is empty and the new member uses the classic protocol (`maybeDeleteEmptyConsumerGroup`,
+            // `maybeDeleteEmptyStreamsGroup`).
+            Some(existing @ (Group::Consumer(_) | Group::Streams(_))) => {
+                let empty_since = existing.empty_since().unwrap_or(clock.wall);
                 let mut successor = ClassicGroup::new_empty_since(group.clone(), self.config.classic, empty_since);
-                let mut records = existing.delete();
+                let mut records = existing.delete(group);
                 records.push(Record::ClassicGroup { group: group.clone(), value: Some(successor.to_value()) });
                 let joined = successor.join(request, ticket, random, clock.now, clock.wall);
-                // A rejected join must not replace the consumer group.
+                // A rejected join must not replace the group.
                 if successor.size() + successor.pending() == 0 {
                     return joined;
                 }
@@ -283,7 +297,7 @@ impl GroupShard {
             }
             None | Some(Group::Classic(_)) => {}
         }
-        let joining = self.get_or_create(group, clock.wall).classic_mut().expect("consumer groups are handled above");
+        let joining = self.get_or_create(group, clock.wall).classic_mut().expect("other types are handled above");
         let effects = joining.join(request, ticket, random, clock.now, clock.wall);
         self.schedule(group);
         self.drop_if_unused(group);
@@ -302,7 +316,7 @@ impl GroupShard {
         let found = match self.groups.get_mut(group) {
             Some(Group::Classic(found)) => found,
             Some(Group::Consumer(_)) => return self.sync_consumer_group(group, &request, ticket, topics, clock),
-            Some(Group::Share(_)) | None => {
+            Some(Group::Share(_) | Group::Streams(_)) | None => {
                 return Effects::response(
                     ticket,
                     DelayedResponse::Sync(SyncResponse::rejected(ErrorCode::UnknownMemberId)),
@@ -329,7 +343,7 @@ impl GroupShard {
         let outcome = match self.groups.get_mut(group).ok_or(ErrorCode::UnknownMemberId)? {
             Group::Classic(found) => found.heartbeat(member, instance, generation, clock.now),
             Group::Consumer(found) => found.classic_heartbeat(member, instance, generation, clock.now),
-            Group::Share(_) => Err(ErrorCode::UnknownMemberId),
+            Group::Share(_) | Group::Streams(_) => Err(ErrorCode::UnknownMemberId),
         };
         self.schedule(group);
         outcome
@@ -352,7 +366,9 @@ impl GroupShard {
                 let (results, effects) = self.leave_consumer_group(group, leaving, topics, clock);
                 return (Ok(results), effects);
             }
-            Some(Group::Share(_)) | None => return (Err(ErrorCode::UnknownMemberId), Effects::default()),
+            Some(Group::Share(_) | Group::Streams(_)) | None => {
+                return (Err(ErrorCode::UnknownMemberId), Effects::default());
+            }
         };
         let (results, effects) = found.leave(leaving, clock.now, clock.wall);
         self.schedule(group);
@@ -372,11 +388,12 @@ impl GroupShard {
         self.groups.iter().map(|(id, group)| (id, group.member_count()))
     }
 
-    /// Returns the topics that the members of a classic group or a consumer group subscribe to.
+    /// Returns the topics that the members of a group subscribe to, unless it is a share group.
     pub fn subscriptions_of(&self, group: &str) -> Vec<TopicName> {
         match self.groups.get(group) {
             Some(Group::Classic(group)) => group.known_subscriptions(),
             Some(Group::Consumer(group)) => group.state().subscribed_topics().cloned().collect(),
+            Some(Group::Streams(group)) => group.state.subscribed_topics(),
             Some(Group::Share(_)) | None => Vec::new(),
         }
     }
@@ -403,7 +420,7 @@ impl GroupShard {
             return (Err(error), effects);
         }
         effects.records = self.offsets.group_tombstones(group);
-        effects.records.extend(found.delete());
+        effects.records.extend(found.delete(&group.into()));
         (Ok(()), effects)
     }
 
@@ -425,7 +442,8 @@ impl GroupShard {
     pub fn on_topics_changed(&mut self, changed: &SortedSet<TopicName>) {
         for group in self.groups.values_mut() {
             match group {
-                Group::Classic(_) => {}
+                // A streams group compares the metadata offset at each heartbeat.
+                Group::Classic(_) | Group::Streams(_) => {}
                 Group::Consumer(group) => _ = group.on_metadata_change(changed),
                 Group::Share(group) => group.on_metadata_change(changed),
             }
@@ -460,6 +478,7 @@ impl GroupShard {
                     effects.extend(self.fence(&group, &expired_ids, expired.records, topics, clock));
                 }
                 Some(Group::Share(_)) => effects.records.extend(self.expire_share_members(&group, clock.now, topics)),
+                Some(Group::Streams(found)) => effects.records.extend(found.expire(&group, clock.now)),
                 None => {}
             }
             self.unschedule(&group);
@@ -476,7 +495,7 @@ impl GroupShard {
     }
 
     /// Returns tombstones for expired offsets and for empty groups that have no offsets left, and starts the retention
-    /// of newly empty consumer groups (`cleanupGroupMetadata`).
+    /// of newly empty groups (`cleanupGroupMetadata`).
     fn expire_offsets(&self, clock: CoordinatorTime) -> Vec<Record> {
         let mut records = Vec::new();
         let retention = (clock.expiry, self.config.offsets_retention_ms);
@@ -486,7 +505,7 @@ impl GroupShard {
                 self.offsets.expired_tombstones(id, group.expiration_condition(), subscribes_to, retention);
             records.extend(expired);
             if instrumentation::mutated!("empty-group-stays", all && group.is_unused(), false) {
-                records.extend(group.delete());
+                records.extend(group.delete(id));
             } else {
                 records.extend(group.start_retention(id, clock.wall));
             }

@@ -184,6 +184,11 @@ impl RecordWriter {
         Self { bytes, flexible }
     }
 
+    /// Creates a writer for one of the values of [`Self::tagged_values`].
+    pub fn for_tagged_field() -> Self {
+        Self { bytes: BytesMut::new(), flexible: true }
+    }
+
     /// Returns the key or value.
     pub fn finish(self) -> Bytes {
         self.bytes.freeze()
@@ -275,7 +280,7 @@ impl RecordWriter {
     }
 
     fn tagged_field(&mut self, tag: usize, field: impl FnOnce(&mut Self)) {
-        let mut inner = Self { bytes: BytesMut::new(), flexible: true };
+        let mut inner = Self::for_tagged_field();
         field(&mut inner);
         self.varint(tag);
         self.varint(inner.bytes.len());

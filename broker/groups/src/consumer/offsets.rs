@@ -8,7 +8,7 @@ use protocol::{
 };
 
 /// The first version of OffsetCommit that supports `STALE_MEMBER_EPOCH` (KIP-848).
-const MEMBER_EPOCH_VERSION: i16 = 9;
+pub(crate) const MEMBER_EPOCH_VERSION: i16 = 9;
 
 /// The reason why an offset commit or fetch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -117,6 +117,7 @@ impl ReplicatedGroupState {
             Record::PartitionMetadata { group }
             | Record::ClassicGroup { group, .. }
             | Record::Share { group, .. }
+            | Record::Streams { group, .. }
             | Record::Offset { group, .. } => {
                 self.assert_same_group(group);
             }

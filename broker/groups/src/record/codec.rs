@@ -4,9 +4,10 @@
 //!
 //! - The topic id of a committed offset, by which a shard drops the offsets of deleted topics when it loads.
 //! - The expiration time of such an offset: the one version that has a field for it has no tagged fields.
-//! - The time since which a consumer group has been empty, from which offset retention counts.
+//! - The time since which a consumer group or a streams group has been empty, from which offset retention counts.
 
 mod share;
+mod streams;
 
 use super::{
     AssignmentEpochs, ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset,
@@ -69,6 +70,7 @@ impl Record {
                 (key(16, &[group, regex]).finish(), value.as_ref().map(regex_value))
             }
             Self::Share { group, record } => share::encode(group, record),
+            Self::Streams { group, record } => streams::encode(group, record),
         }
     }
 
@@ -80,7 +82,7 @@ impl Record {
         let mut key = RecordReader::new(key);
         let version = key.i16()?;
         let group = match version {
-            0..=8 | 10..=16 => key.string()?.into(),
+            0..=8 | 10..=17 | 19..=23 => key.string()?.into(),
             share::LAST_STATE_EPOCH => return share::read_last_state_epoch(value.unwrap_or_default()),
             unknown => return Err(RecordError::UnknownKey(unknown)),
         };
@@ -107,6 +109,7 @@ impl Record {
                 value: value.map(read_current).transpose()?,
             },
             10..=15 => Self::Share { group, record: share::decode(version, &mut key, value)? },
+            17 | 19..=23 => Self::Streams { group, record: streams::decode(version, &mut key, value)? },
             _ => Self::RegularExpression {
                 group,
                 regex: key.string()?.into(),

@@ -5,8 +5,9 @@ use crate::{
     consumer::{ConsumerGroup, ConsumerGroupState},
     ids::{GroupId, TopicName},
     offsets::ExpirationCondition,
-    record::{ConsumerGroupValue, Record},
+    record::{ConsumerGroupValue, Record, StreamsGroupValue, StreamsRecord},
     share::ShareGroup,
+    streams::StreamsGroup,
 };
 use protocol::{
     error_code::ErrorCode,
@@ -22,6 +23,8 @@ pub(super) enum Group {
     Consumer(ConsumerGroup),
     /// A share group, whose members may have the same partition (KIP-932).
     Share(ShareGroup),
+    /// A Kafka Streams application, whose tasks the coordinator assigns (KIP-1071).
+    Streams(Box<StreamsGroup>),
 }
 
 /// The type of a group, as reported by ListGroups (`GroupType`).
@@ -33,6 +36,8 @@ pub enum GroupType {
     Consumer,
     /// The group is a share group (KIP-932).
     Share,
+    /// The group is a streams group (KIP-1071).
+    Streams,
 }
 
 impl GroupType {
@@ -42,6 +47,7 @@ impl GroupType {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
             Self::Share => "share",
+            Self::Streams => "streams",
         }
     }
 }
@@ -81,6 +87,7 @@ impl Group {
             Self::Classic(_) => GroupType::Classic,
             Self::Consumer(_) => GroupType::Consumer,
             Self::Share(_) => GroupType::Share,
+            Self::Streams(_) => GroupType::Streams,
         }
     }
 
@@ -89,6 +96,7 @@ impl Group {
             Self::Classic(group) => group.size(),
             Self::Consumer(group) => group.state().members().len(),
             Self::Share(group) => group.state.members.len(),
+            Self::Streams(group) => group.state.members.len(),
         }
     }
 
@@ -104,6 +112,7 @@ impl Group {
                 (listing.protocol_type.to_owned(), listing.state.name())
             }
             Self::Share(group) => (group_type.name().to_owned(), group.state_name()),
+            Self::Streams(group) => (group_type.name().to_owned(), group.state.name()),
         };
         GroupListing { group: id.clone(), protocol_type, state, group_type }
     }
@@ -115,7 +124,7 @@ impl Group {
     pub(super) fn check_offset_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_offset_delete(),
-            Self::Consumer(_) => Ok(()),
+            Self::Consumer(_) | Self::Streams(_) => Ok(()),
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
     }
@@ -128,15 +137,18 @@ impl Group {
         match self {
             Self::Classic(group) => group.check_delete(),
             Self::Consumer(group) => group.validate_delete().map_err(|error| error.code()),
+            Self::Streams(_) if self.is_unused() => Ok(()),
+            Self::Streams(_) => Err(ErrorCode::NonEmptyGroup),
             Self::Share(_) => unreachable!("the deletion of a share group starts at the share coordinators"),
         }
     }
 
     /// Returns the group's tombstones. The caller must have checked that the group can be deleted.
-    pub(super) fn delete(&self) -> Vec<Record> {
+    pub(super) fn delete(&self, id: &GroupId) -> Vec<Record> {
         match self {
             Self::Classic(group) => vec![group.tombstone()],
             Self::Consumer(group) => group.delete(),
+            Self::Streams(group) => group.delete(id),
             Self::Share(_) => unreachable!("the deletion of a share group starts at the share coordinators"),
         }
     }
@@ -146,6 +158,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.state() == ClassicGroupState::Empty && group.pending() == 0,
             Self::Consumer(group) => group.group_state() == ConsumerGroupState::Empty,
+            Self::Streams(group) => group.state.members.is_empty(),
             Self::Share(_) => false,
         }
     }
@@ -155,6 +168,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
             Self::Consumer(group) => group.state().is_subscribed_to(&TopicName::from(topic)),
+            Self::Streams(group) => group.state.is_subscribed(topic),
             Self::Share(_) => false,
         }
     }
@@ -169,21 +183,40 @@ impl Group {
             },
             // Kafka counts from the commit time, so an application loses the offsets of idle partitions when it
             // restarts.
-            Self::Consumer(group) if self.is_unused() => group
-                .state()
-                .value()
-                .and_then(|value| value.empty_since)
-                .map_or(ExpirationCondition::Never, ExpirationCondition::Since),
-            Self::Consumer(_) => ExpirationCondition::SinceCommit,
+            Self::Consumer(_) | Self::Streams(_) if self.is_unused() => {
+                self.empty_since().map_or(ExpirationCondition::Never, ExpirationCondition::Since)
+            }
+            Self::Consumer(_) | Self::Streams(_) => ExpirationCondition::SinceCommit,
             Self::Share(_) => ExpirationCondition::Never,
         }
     }
 
-    /// Returns the record that starts the offset retention of an empty consumer group, unless it has already started.
+    /// Returns the time that [`Self::start_retention`] has recorded.
+    pub(super) fn empty_since(&self) -> Option<WallMillis> {
+        match self {
+            Self::Classic(_) | Self::Share(_) => None,
+            Self::Consumer(group) => group.state().value()?.empty_since,
+            Self::Streams(group) => group.state.group.as_ref()?.empty_since,
+        }
+    }
+
+    /// Returns the record that starts the offset retention of an empty consumer group or streams group, unless it has
+    /// already started.
     pub(super) fn start_retention(&self, id: &GroupId, now: WallMillis) -> Option<Record> {
-        let value = self.consumer()?.state().value().filter(|value| self.is_unused() && value.empty_since.is_none())?;
-        let value = ConsumerGroupValue { empty_since: Some(now), ..*value };
-        Some(Record::ConsumerGroup { group: id.clone(), value: Some(value) })
+        if !self.is_unused() || self.empty_since().is_some() {
+            return None;
+        }
+        match self {
+            Self::Classic(_) | Self::Share(_) => None,
+            Self::Consumer(group) => {
+                let value = ConsumerGroupValue { empty_since: Some(now), ..*group.state().value()? };
+                Some(Record::ConsumerGroup { group: id.clone(), value: Some(value) })
+            }
+            Self::Streams(group) => {
+                let value = StreamsGroupValue { empty_since: Some(now), ..group.state.group.clone()? };
+                Some(Record::Streams { group: id.clone(), record: StreamsRecord::Group(Some(value)) })
+            }
+        }
     }
 
     pub(super) fn next_deadline(&self) -> Option<MonotonicMillis> {
@@ -191,6 +224,7 @@ impl Group {
             Self::Classic(group) => group.next_deadline(),
             Self::Consumer(group) => group.next_deadline(),
             Self::Share(group) => group.timers.next_deadline(),
+            Self::Streams(group) => group.timers.next_deadline(),
         }
     }
 }

@@ -58,7 +58,7 @@ impl GroupShard {
                     Err(error) => return (Err(error), effects),
                 }
             }
-            Some(Group::Share(_)) => {
+            Some(Group::Share(_) | Group::Streams(_)) => {
                 return (Err(HeartbeatError::OtherType { group: group.clone() }), effects);
             }
             Some(Group::Classic(_)) | None => &new,
@@ -88,6 +88,7 @@ impl GroupShard {
     /// upgrade, of all members.
     pub fn on_applied(&mut self, clock: CoordinatorTime) {
         self.refresh_share_session(clock.now);
+        self.refresh_streams_group(clock.now);
         let Some((group, session)) = self.pending_refresh.take() else { return };
         let is_upgraded = std::mem::take(&mut self.upgraded);
         if let Some(Group::Consumer(existing)) = self.groups.get_mut(&group) {

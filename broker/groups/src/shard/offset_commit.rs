@@ -70,6 +70,16 @@ impl Committer {
     fn knows_consumer_group_errors(&self) -> bool {
         self.api_version >= if self.is_transactional { 6 } else { 9 }
     }
+
+    fn error_code(&self, error: &OffsetValidationError) -> ErrorCode {
+        match error.code() {
+            // An older producer aborts its transaction after `ILLEGAL_GENERATION`.
+            ErrorCode::StaleMemberEpoch if self.is_transactional && !self.knows_consumer_group_errors() => {
+                ErrorCode::IllegalGeneration
+            }
+            code => code,
+        }
+    }
 }
 
 impl GroupShard {
@@ -156,7 +166,7 @@ impl GroupShard {
                 found.offset_commit(&classic, clock.now)
             }
             // A producer need not name the consumer whose offsets it commits, and cannot before KIP-447 (KAFKA-18060).
-            Some(Group::Consumer(_))
+            Some(Group::Consumer(_) | Group::Streams(_))
                 if committer.is_transactional
                     && mutated!("transactional-commit-needs-member", committer.is_anonymous(), false) =>
             {
@@ -167,15 +177,14 @@ impl GroupShard {
                 let Committer { member, api_version, is_transactional, .. } = committer;
                 let partitions = commits.iter().map(|commit| (commit.topic_id, commit.partition));
                 let validated = found.validate_commit(member, epoch, partitions, *api_version, *is_transactional);
-                validated.map_err(|error| match error {
-                    // An older producer aborts its transaction after `ILLEGAL_GENERATION`.
-                    OffsetValidationError::StaleMemberEpoch { .. }
-                        if *is_transactional && !committer.knows_consumer_group_errors() =>
-                    {
-                        ErrorCode::IllegalGeneration
-                    }
-                    error => error.code(),
-                })
+                validated.map_err(|error| committer.error_code(&error))
+            }
+            Some(Group::Streams(found)) => {
+                let epoch = MemberEpoch(committer.generation_or_member_epoch);
+                let Committer { member, api_version, is_transactional, .. } = committer;
+                let partitions = commits.iter().map(|commit| (&commit.topic, commit.partition));
+                let validated = found.state.validate_commit(member, epoch, partitions, *api_version, *is_transactional);
+                validated.map_err(|error| committer.error_code(&error))
             }
             None if committer.generation_or_member_epoch < 0 => Ok(()),
             None if committer.knows_consumer_group_errors() => Err(ErrorCode::GroupIdNotFound),
@@ -192,6 +201,7 @@ impl GroupShard {
     pub fn check_fetch(&self, group: &str, member: Option<&MemberId>, epoch: MemberEpoch) -> Result<(), ErrorCode> {
         match self.groups.get(group) {
             Some(Group::Consumer(found)) => found.validate_fetch(member, epoch).map_err(|error| error.code()),
+            Some(Group::Streams(found)) => found.state.validate_fetch(member, epoch).map_err(|error| error.code()),
             Some(Group::Classic(_) | Group::Share(_)) | None => Ok(()),
         }
     }

@@ -11,6 +11,7 @@ use crate::{
     ids::GroupId,
     record::{Record, ShareRecord},
     share::{ShareGroup, ShareGroupState},
+    streams::StreamsGroupState,
 };
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ impl Group {
     fn empty_for(record: &Record) -> Self {
         match record {
             Record::Share { .. } => Self::Share(ShareGroup::default()),
+            Record::Streams { .. } => Self::Streams(Box::default()),
             _ => Self::Consumer(ConsumerGroup::new(record.group().clone())),
         }
     }
@@ -34,6 +36,10 @@ impl Group {
                 group.apply(record);
                 group.state != ShareGroupState::default()
             }
+            (Self::Streams(group), Record::Streams { record, .. }) => {
+                group.apply(record);
+                group.state != StreamsGroupState::default()
+            }
             (group, _) => unreachable!("{record:?} was applied to a {} group", group.group_type().name()),
         }
     }
@@ -48,6 +54,7 @@ impl GroupShard {
             match group {
                 Group::Classic(_) | Group::Consumer(_) => {}
                 Group::Share(group) => group.session_timeout = session_timeout(id, GroupType::Share),
+                Group::Streams(group) => group.session_timeout = session_timeout(id, GroupType::Streams),
             }
         }
     }

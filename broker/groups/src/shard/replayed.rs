@@ -8,6 +8,7 @@ use crate::{
     offsets::GroupOffsets,
     record::{ClassicGroupValue, CommittedOffset},
     share::ShareGroupState,
+    streams::StreamsGroupState,
 };
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{PartitionIndex, ProducerId};
@@ -23,6 +24,7 @@ pub struct ReplayedState {
     classic: SortedMap<GroupId, ClassicGroupValue>,
     consumer: SortedMap<GroupId, ReplicatedGroupState>,
     share: SortedMap<GroupId, ShareGroupState>,
+    streams: SortedMap<GroupId, StreamsGroupState>,
     last_state_epoch: StateEpoch,
     offsets: SortedMap<GroupId, (Option<GroupOffsets>, GroupPendingOffsets)>,
 }
@@ -33,6 +35,7 @@ struct GroupView<'a> {
     classic: Option<&'a ClassicGroupValue>,
     consumer: Option<&'a ReplicatedGroupState>,
     share: Option<&'a ShareGroupState>,
+    streams: Option<&'a StreamsGroupState>,
     offsets: Option<&'a GroupOffsets>,
     pending: Option<&'a GroupPendingOffsets>,
 }
@@ -43,13 +46,15 @@ impl ReplayedState {
             classic: self.classic.get(group),
             consumer: self.consumer.get(group),
             share: self.share.get(group),
+            streams: self.streams.get(group),
             offsets: self.offsets.get(group).and_then(|(committed, _)| committed.as_ref()),
             pending: self.offsets.get(group).map(|(_, pending)| pending),
         }
     }
 
     fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.classic.keys().chain(self.consumer.keys()).chain(self.share.keys()).chain(self.offsets.keys())
+        let recorded = self.consumer.keys().chain(self.share.keys()).chain(self.streams.keys());
+        self.classic.keys().chain(recorded).chain(self.offsets.keys())
     }
 
     /// Describes the first group that differs between the two replays, with its state in each; `None` if they are
@@ -78,12 +83,14 @@ impl GroupShard {
         let classic = self.loading.iter().filter(|(group, _)| !self.has_group(group));
         let mut consumer = SortedMap::new();
         let mut share = SortedMap::new();
+        let mut streams = SortedMap::new();
         let shadowed = self.shadowed.iter().map(|((id, _), group)| (id, group));
         for (id, group) in self.groups.iter().chain(shadowed) {
             match group {
                 Group::Classic(_) => {}
                 Group::Consumer(group) => _ = consumer.insert(id.clone(), group.state().clone()),
                 Group::Share(group) => _ = share.insert(id.clone(), group.state.clone()),
+                Group::Streams(group) => _ = streams.insert(id.clone(), group.state.clone()),
             }
         }
 
@@ -98,6 +105,7 @@ impl GroupShard {
             classic: classic.map(|(group, value)| (group.clone(), value.clone())).collect(),
             consumer,
             share,
+            streams,
             last_state_epoch: self.last_state_epoch,
             offsets: offsets.collect(),
         }

@@ -82,7 +82,8 @@ pub(super) fn key(record: &Record) -> String {
         Record::PartitionMetadata { .. }
         | Record::Offset { .. }
         | Record::ClassicGroup { .. }
-        | Record::Share { .. } => "other".to_owned(),
+        | Record::Share { .. }
+        | Record::Streams { .. } => "other".to_owned(),
     }
 }
 

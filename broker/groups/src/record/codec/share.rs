@@ -16,7 +16,7 @@ pub(super) const LAST_STATE_EPOCH: i16 = 10_000;
 /// The tag of gregor's field in an initializing topic, in a deleting topic, and in the value that lists them.
 const PENDING_TAG: usize = 10_000;
 /// Kafka's tag of `AssignmentTimestamp`.
-const ASSIGNED_AT_TAG: usize = 0;
+pub(super) const ASSIGNED_AT_TAG: usize = 0;
 
 pub(super) fn encode(group: &str, record: &ShareRecord) -> (Bytes, Option<Bytes>) {
     let key = match record {
@@ -161,7 +161,7 @@ fn read_epoch(bytes: &[u8]) -> Decoded<(GroupEpoch, i64)> {
     Ok((GroupEpoch(reader.i32()?), reader.i64()?))
 }
 
-fn read_target_epoch(bytes: &[u8]) -> Decoded<(GroupEpoch, WallMillis)> {
+pub(super) fn read_target_epoch(bytes: &[u8]) -> Decoded<(GroupEpoch, WallMillis)> {
     let (mut reader, _) = value(bytes, 0, 0)?;
     let epoch = GroupEpoch(reader.i32()?);
     let mut assigned_at = 0;

@@ -59,7 +59,7 @@ fn decode_accepts_known_versions_and_rejects_unknown_ones() {
     let newest = read("0004 0000000000000005 00000003 01 0000000000000001 01 00 02 abcd");
     assert_eq!(offset(newest), (5, Some(LeaderEpoch(3)), None));
     assert_eq!(read("0005 00"), Err(RecordError::UnknownValue(5)));
-    assert_eq!(Record::decode(&unhex("0011 0001 67"), None), Err(RecordError::UnknownKey(17)));
+    assert_eq!(Record::decode(&unhex("0018 0001 67"), None), Err(RecordError::UnknownKey(24)));
 }
 
 #[test]
