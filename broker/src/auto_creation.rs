@@ -1,8 +1,10 @@
 //! Automatic topic creation when a client requests metadata for a missing topic (`auto.create.topics.enable`), and
-//! when the internal topic of a coordinator or a dead-letter topic is first needed.
+//! when the internal topic of a coordinator or of a streams group, or a dead-letter topic, is first needed.
 //!
 //! Each topic has at most one CreateTopics request in flight, however many clients request it
 //! (`DefaultAutoTopicCreationManager`).
+
+mod streams;
 
 use crate::{config::ServerConfig, controller_link::ControllerLink, forwarding, metadata_cache::MetadataCache};
 use collections::SortedSet;
@@ -12,6 +14,7 @@ use protocol::{
     messages::{
         CreateTopicsRequest, StrBytes,
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
+        create_topics_response::CreatableTopicResult,
         topic_name,
     },
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
@@ -35,6 +38,8 @@ pub(crate) struct AutoTopicCreation {
     metadata: MetadataCache,
     forwarding: Arc<ControllerLink>,
     in_flight: Lock<SortedSet<String>>,
+    /// Never locked together with `in_flight`.
+    streams_failures: Lock<streams::RecentFailures>,
 }
 
 /// The topic names that one task is creating. Dropping the guard removes them from the in-flight set.
@@ -46,7 +51,13 @@ struct InFlightGuard<'a> {
 impl AutoTopicCreation {
     /// Creates a manager with no requests in flight.
     pub(crate) fn new(properties: Arc<Properties>, metadata: MetadataCache, forwarding: Arc<ControllerLink>) -> Self {
-        Self { properties, metadata, forwarding, in_flight: Lock::new(LockRank::AutoCreation, SortedSet::new()) }
+        Self {
+            properties,
+            metadata,
+            forwarding,
+            in_flight: Lock::new(LockRank::AutoCreation, SortedSet::new()),
+            streams_failures: Lock::new(LockRank::AutoCreation, streams::RecentFailures::default()),
+        }
     }
 
     /// Creates the topics with the broker's default partition count and replication factor, and waits until the
@@ -91,7 +102,7 @@ impl Drop for InFlightGuard<'_> {
     }
 }
 
-/// Sends CreateTopics to the controller, and returns whether every topic now exists.
+/// Creates topics whose definitions follow from their names, and returns whether every topic now exists.
 async fn request(
     owner: &AutoTopicCreation,
     client: Option<&RequestContext>,
@@ -109,26 +120,36 @@ async fn request(
             .with_num_partitions(server_config.num_partitions)
             .with_replication_factor(server_config.default_replication_factor),
     };
+    let topics = names.iter().map(topic).collect();
+    send(owner, client, topics, deadline).await.is_ok_and(|rejected| rejected.is_empty())
+}
+
+/// Sends CreateTopics to the controller, and returns the results of the topics that it has rejected.
+async fn send(
+    owner: &AutoTopicCreation,
+    client: Option<&RequestContext>,
+    topics: Vec<CreatableTopic>,
+    deadline: Instant,
+) -> Result<Vec<CreatableTopicResult>, ErrorCode> {
     let timeout = i32::try_from((deadline - time::now()).as_millis()).unwrap_or(i32::MAX);
-    let request =
-        CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
-    match forwarding::to_controller(&owner.forwarding, client, VERSION, &request, deadline).await {
-        Ok((response, _)) => {
-            let existing = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
-            let mut failed = response.topics.iter().filter(|topic| !existing.contains(&topic.error_code));
-            let Some(first) = failed.next() else { return true };
-            let topic = first.name.as_str();
-            let error = ErrorCode::from_wire(first.error_code);
-            let reason = first.error_message.as_deref().unwrap_or_default();
-            let other_topics = failed.count();
-            tracing::warn!(topic, %error, %reason, other_topics, "automatic topic creation failed");
-            false
-        }
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(timeout);
+    let mut rejected = match forwarding::to_controller(&owner.forwarding, client, VERSION, &request, deadline).await {
+        Ok((response, _)) => response.topics,
         Err(error) => {
-            tracing::warn!(topics = names.len(), %error, "automatic topic creation request failed");
-            false
+            tracing::warn!(topics = request.topics.len(), %error, "automatic topic creation request failed");
+            return Err(error);
         }
+    };
+
+    let existing = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
+    rejected.retain(|topic| !existing.contains(&topic.error_code));
+    if let [first, others @ ..] = &rejected[..] {
+        let topic = first.name.as_str();
+        let error = ErrorCode::from_wire(first.error_code);
+        let reason = first.error_message.as_deref().unwrap_or_default();
+        tracing::warn!(topic, %error, %reason, other_topics = others.len(), "automatic topic creation failed");
     }
+    Ok(rejected)
 }
 
 /// Returns the definition of `__consumer_offsets` (`GroupCoordinator.groupMetadataTopicConfigs`).

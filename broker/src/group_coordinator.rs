@@ -26,9 +26,10 @@ use groups::{
     migration::MigrationPolicy,
     shard::{GroupCoordinatorConfig, GroupShard},
     share::ShareMembershipConfig,
+    streams::StreamsMembershipConfig,
 };
 use metadata::{
-    config::{Properties, broker_keys, share::ShareGroupConfig},
+    config::{Properties, broker_keys, share::ShareGroupConfig, streams::StreamsGroupConfig},
     delta::MetadataChanges,
     image::{Image, TopicImage},
     record::ConfigResource,
@@ -44,6 +45,8 @@ pub struct CoordinatorConfig {
     pub groups: GroupCoordinatorConfig,
     /// Whether the consumer group protocol (KIP-848) is enabled: `group.coordinator.rebalance.protocols`.
     pub consumer_groups: bool,
+    /// Whether the same key enables streams groups (KIP-1071).
+    pub streams_groups: bool,
     /// The size of each read while a shard loads, in bytes: `offsets.load.buffer.size`.
     pub load_bytes: usize,
     timeout_limits: TimeoutLimits,
@@ -80,6 +83,7 @@ impl CoordinatorConfig {
         Self {
             groups,
             consumer_groups,
+            streams_groups: protocols.contains(&"streams"),
             load_bytes: properties.value(broker_keys::OFFSETS_LOAD_BUFFER_SIZE),
             timeout_limits: TimeoutLimits::new(properties),
             properties: properties.clone(),
@@ -93,6 +97,22 @@ impl CoordinatorConfig {
             ShareGroupConfig::of(image, &self.properties, group);
         let size_max = self.properties.value(broker_keys::GROUP_SHARE_MAX_SIZE);
         ShareMembershipConfig { session_timeout, heartbeat_interval, assignment_interval, size_max }
+    }
+
+    /// Returns the configuration of a streams group, with the group's overrides.
+    pub fn streams_membership(&self, image: &Image, group: &str) -> StreamsMembershipConfig {
+        let config = StreamsGroupConfig::of(image, &self.properties, group);
+        StreamsMembershipConfig {
+            session_timeout: config.session_timeout,
+            heartbeat_interval: config.heartbeat_interval,
+            initial_rebalance_delay: config.initial_rebalance_delay,
+            assignment_interval: config.assignment_interval,
+            task_offset_interval: config.task_offset_interval,
+            acceptable_recovery_lag: config.acceptable_recovery_lag,
+            standby_replicas: config.standby_replicas,
+            rack_aware_tags: config.rack_aware_tags,
+            size_max: self.properties.value(broker_keys::GROUP_STREAMS_MAX_SIZE),
+        }
     }
 }
 

@@ -21,6 +21,7 @@ pub mod memory;
 pub mod mirror;
 mod properties;
 pub mod share;
+pub mod streams;
 pub mod topic;
 pub mod values;
 

@@ -245,10 +245,14 @@ api_table! {
     WRITE_SHARE_GROUP_STATE = 85 WriteShareGroupStateRequest 0..=1 BROKERS, broker share_state;
     DELETE_SHARE_GROUP_STATE = 86 DeleteShareGroupStateRequest 0..=0 BROKERS, broker share_state;
     READ_SHARE_GROUP_STATE_SUMMARY = 87 ReadShareGroupStateSummaryRequest 0..=1 BROKERS, broker share_state;
+    STREAMS_GROUP_HEARTBEAT = 88 StreamsGroupHeartbeatRequest 0..=1 CLIENT, broker streams_group_heartbeat;
+    STREAMS_GROUP_DESCRIBE = 89 StreamsGroupDescribeRequest 0..=1 CLIENT, broker streams_group_describe;
     DESCRIBE_SHARE_GROUP_OFFSETS = 90 DescribeShareGroupOffsetsRequest 0..=1 CLIENT,
         broker describe_share_group_offsets;
     ALTER_SHARE_GROUP_OFFSETS = 91 AlterShareGroupOffsetsRequest 0..=0 CLIENT, broker alter_share_group_offsets;
     DELETE_SHARE_GROUP_OFFSETS = 92 DeleteShareGroupOffsetsRequest 0..=0 CLIENT, broker delete_share_group_offsets;
+    STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93 StreamsGroupTopologyDescriptionUpdateRequest 0..=0 CLIENT,
+        broker streams_group_topology_description_update;
     UNREGISTER_CONTROLLER = 94 UnregisterControllerRequest 0..=0 ADMIN, quorum unregister_controller;
     RAFT = 20000 RaftRequest 0..=0 CONTROLLER, controller raft;
     METADATA_FETCH = 20001 MetadataFetchRequest 0..=0 CONTROLLER, controller metadata_fetch;

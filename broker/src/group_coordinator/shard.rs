@@ -8,7 +8,7 @@ use bytes::Bytes;
 use collections::SortedSet;
 use groups::{
     record::{Record, ShareRecord},
-    shard::{DelayedResponse, GroupShard},
+    shard::{DelayedResponse, GroupShard, GroupType},
 };
 use metadata::record::ConfigResource;
 use protocol::{
@@ -161,7 +161,7 @@ impl CoordinatorShard for GroupShard {
         GroupShard::expire(self, clock, &topics(context))
     }
 
-    /// The heartbeats of consumer groups and share groups are rejected meanwhile, so the sessions must not expire.
+    /// The heartbeats of all groups but classic ones are rejected meanwhile, so the sessions must not expire.
     fn on_timers_postponed(&mut self, clock: CoordinatorTime) {
         self.restart_consumer_sessions(clock.now);
     }
@@ -182,7 +182,10 @@ fn topics(context: &ShardContext<GroupShard>) -> ClusterTopics<'_> {
 /// image reaches them through [`super::GroupCoordinator::apply`].
 fn configure_groups(groups: &mut GroupShard, context: &ShardContext<GroupShard>) {
     let image = context.partitions.context().image.get();
-    groups.configure_sessions(&|group, _| context.config.share_membership(&image, group).session_timeout);
+    groups.configure_sessions(&|group, group_type| match group_type {
+        GroupType::Streams => context.config.streams_membership(&image, group).session_timeout,
+        _ => context.config.share_membership(&image, group).session_timeout,
+    });
     let partitions = image.topic(context.tp.topic_id).map_or(0, |topic| topic.partition_count());
     for (resource, _) in image.configs.iter() {
         if let ConfigResource::Group(group) = resource

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
     use crate::control::fixture::Fixture;
     use crate::control::operations::{Bootstrap, UpdateFeatures};
-    use metadata::image::{METADATA_VERSION_RANGE, SHARE_VERSION};
+    use metadata::image::{METADATA_VERSION_RANGE, SHARE_VERSION, STREAMS_VERSION};
     use protocol::messages::StrBytes;
     use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 
@@ -230,7 +230,7 @@ mod tests {
             (METADATA_VERSION, METADATA_VERSION_RANGE.max - 1, SAFE_DOWNGRADE),
             (METADATA_VERSION, -1, UPGRADE),
             (METADATA_VERSION, METADATA_VERSION_RANGE.max, 0),
-            ("streams.version", 1, UPGRADE),
+            ("unknown.version", 1, UPGRADE),
             ("group.version", 0, SAFE_DOWNGRADE),
         ];
         let all: Vec<String> = cases
@@ -246,7 +246,7 @@ mod tests {
         Invalid update version 32 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
         Invalid update version 33 for feature metadata.version. The controller does not support the given upgrade type.
-        Invalid update version 1 for feature streams.version. The controller does not support this feature.
+        Invalid update version 1 for feature unknown.version. The controller does not support this feature.
         Invalid update version 0 for feature group.version. The controller only supports versions 1-1
         ");
         assert!(fixture.records.is_empty());
@@ -303,6 +303,7 @@ mod tests {
             level(METADATA_VERSION, 30),
             level(TRANSACTION_VERSION, 0),
             level(SHARE_VERSION, 0),
+            level(STREAMS_VERSION, 0),
         ];
         fixture.decide(Bootstrap);
         assert_eq!(fixture.image.features.iter().collect::<Vec<_>>(), [(KRAFT_VERSION, 1), (METADATA_VERSION, 30)]);
@@ -324,7 +325,7 @@ mod tests {
     fn update_features_accepts_current_level_with_downgrade_type() {
         let same = [
             (METADATA_VERSION, METADATA_VERSION_RANGE.max, SAFE_DOWNGRADE),
-            ("streams.version", 0, SAFE_DOWNGRADE),
+            ("unknown.version", 0, SAFE_DOWNGRADE),
             ("group.version", 1, UPGRADE),
         ];
         assert_eq!(update_features(&mut Fixture::with_brokers(&[], 1), 2, &same).0, ErrorCode::None);

@@ -18,6 +18,7 @@ const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "follower.replication.throttled.rate",
     "gregor.producer.ids.max",
     "group.share.assignment.interval.ms",
+    "group.streams.assignment.interval.ms",
     "leader.replication.throttled.rate",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",

@@ -3,7 +3,7 @@
 use super::keys::{ConfigScope, GROUP_LIMITS, GROUP_SESSIONS};
 use super::share::{self, ShareOffsetReset};
 use super::values::{ConfigError, lookup_key};
-use super::{GroupKey, Properties, group_keys};
+use super::{GroupKey, Properties, group_keys, streams};
 use collections::SortedMap;
 
 /// Validates the complete configuration of a group against the limits in a node's static configuration
@@ -32,8 +32,9 @@ fn overridden(configs: &SortedMap<String, String>, key: GroupKey<i64>) -> Option
 
 /// Checks that each numeric override is within the node's limits.
 fn check_bounds(configs: &SortedMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
-    let of_shares = share::BOUNDED.map(|bounded| (bounded.key, Some(bounded.min), bounded.max));
-    for &(key, min, max) in GROUP_LIMITS.iter().chain(&of_shares) {
+    let bounded_keys = share::BOUNDED.into_iter().chain(streams::BOUNDED);
+    let more_limits = bounded_keys.map(|bounded| (bounded.key, Some(bounded.min), bounded.max));
+    for (key, min, max) in GROUP_LIMITS.iter().copied().chain(more_limits) {
         let Some(value) = overridden(configs, key) else { continue };
         let bounds = match (min.map(|min| properties.value(min)), properties.value(max)) {
             (Some(min), max) if !(min..=max).contains(&value) => format!("in the range {min} to {max} inclusive."),

@@ -10,6 +10,7 @@ mod ignored;
 mod quota;
 mod security;
 mod share;
+mod streams;
 mod synonyms;
 mod topic;
 mod typed;
@@ -26,7 +27,7 @@ use std::fmt;
 
 /// The broker keys that code reads. Each has Kafka's name in upper case.
 pub mod broker_keys {
-    pub use super::{broker::*, ignored::*, quota::*, security::*, share::*};
+    pub use super::{broker::*, ignored::*, quota::*, security::*, share::*, streams::*};
 }
 
 /// The topic keys that code reads.
@@ -243,7 +244,7 @@ use keys;
 /// Returns the key tables of a scope, each sorted by name.
 fn tables(scope: ConfigScope) -> &'static [&'static [ConfigKey]] {
     match scope {
-        ConfigScope::Broker => &[broker::KEYS, ignored::KEYS, quota::KEYS, security::KEYS, share::KEYS],
+        ConfigScope::Broker => &[broker::KEYS, ignored::KEYS, quota::KEYS, security::KEYS, share::KEYS, streams::KEYS],
         ConfigScope::Topic => &[topic::KEYS],
         ConfigScope::Group => &[group::KEYS],
         ConfigScope::ClientMetrics => &[client_metrics::KEYS],

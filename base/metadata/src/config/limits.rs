@@ -7,9 +7,9 @@
 
 use super::effective::{ConfigLayers, broker_value};
 use super::keys::{self, ConfigScope};
-use super::share::{BOUNDED, BoundedKey};
+use super::share::{self, BoundedKey};
 use super::values::{ConfigError, parse_list, parse_long};
-use super::{BrokerKey, Properties, PropertyOrigin, broker_keys, topic_keys};
+use super::{BrokerKey, Properties, PropertyOrigin, broker_keys, streams, topic_keys};
 use crate::image::Image;
 use collections::SortedMap;
 
@@ -69,6 +69,10 @@ const AT_MOST: &[(BrokerKey<i64>, BrokerKey<i64>)] = &[
         broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS.as_number(),
     ),
     (broker_keys::GROUP_SHARE_MAX_SIZE.as_number(), broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS.as_number()),
+    (
+        broker_keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS.as_number(),
+        broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS.as_number(),
+    ),
 ];
 
 /// The thread counts that one dynamic change may at most halve or double (`DynamicThreadPool`, `SocketServer`,
@@ -211,9 +215,9 @@ fn retention_violation(properties: &Properties) -> Option<ConfigError> {
 
 fn order_conflicts(properties: &Properties) -> Vec<String> {
     let mut conflicts = Vec::new();
-    let of_shares =
-        BOUNDED.into_iter().flat_map(|BoundedKey { default, min, max, .. }| [(min, default), (default, max)]);
-    for (lower, upper) in AT_MOST.iter().copied().chain(of_shares) {
+    let bounded_keys = share::BOUNDED.into_iter().chain(streams::BOUNDED);
+    let of_groups = bounded_keys.flat_map(|BoundedKey { default, min, max, .. }| [(min, default), (default, max)]);
+    for (lower, upper) in AT_MOST.iter().copied().chain(of_groups) {
         let low = properties.value(lower);
         let high = properties.value(upper);
         if low > high {
@@ -230,6 +234,10 @@ fn order_conflicts(properties: &Properties) -> Vec<String> {
         (
             broker_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS.as_number(),
             broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS.as_number(),
+        ),
+        (
+            broker_keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS.as_number(),
+            broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS.as_number(),
         ),
     ] {
         let low = properties.value(lower);

@@ -14,6 +14,18 @@ pub(super) struct BoundedKey {
     pub max: BrokerKey<i64>,
 }
 
+impl BoundedKey {
+    /// Returns the value for a group. Its override is clamped to this broker's bounds, because the controller may have
+    /// validated it against others (`GroupConfig.evaluate`).
+    pub fn resolve(self, image: &Image, properties: &Properties, group_id: &str) -> u64 {
+        let value = match image.configs.of_group(group_id, self.key) {
+            Some(own) => own.min(properties.value(self.max)).max(properties.value(self.min)),
+            None => broker_value(&ConfigLayers::for_broker(image, properties, properties.node_id()), self.default),
+        };
+        value.unsigned_abs()
+    }
+}
+
 /// The numeric keys of a share group.
 pub(super) const BOUNDED: [BoundedKey; 6] = [
     BoundedKey {
@@ -112,18 +124,11 @@ pub struct ShareGroupConfig {
 }
 
 impl ShareGroupConfig {
-    /// Resolves the configuration of a group, which need not exist. Its overrides are clamped to this broker's bounds,
-    /// because the controller may have validated them against others (`GroupConfig.evaluate`).
+    /// Resolves the configuration of a group, which need not exist.
     pub fn of(image: &Image, properties: &Properties, group_id: &str) -> Self {
-        let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
         let configs = &image.configs;
-        let [heartbeat, session, lock, deliveries, locks, assignment] = BOUNDED.map(|bounded| {
-            let value = match configs.of_group(group_id, bounded.key) {
-                Some(own) => own.min(properties.value(bounded.max)).max(properties.value(bounded.min)),
-                None => broker_value(&layers, bounded.default),
-            };
-            value.unsigned_abs()
-        });
+        let [heartbeat, session, lock, deliveries, locks, assignment] =
+            BOUNDED.map(|bounded| bounded.resolve(image, properties, group_id));
 
         let offset_reset = configs.of_group(group_id, group_keys::SHARE_AUTO_OFFSET_RESET);
         let isolation_level = configs.of_group(group_id, group_keys::SHARE_ISOLATION_LEVEL);

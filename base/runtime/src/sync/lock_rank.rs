@@ -85,7 +85,7 @@ lock_order! {
     Server;
     /// What one connection holds of the memory budget. Eviction reads it under the table of holders.
     MemoryHolding;
-    /// The topics whose automatic creation is in flight.
+    /// The topics whose automatic creation is in flight, or those for which it has failed.
     AutoCreation;
     /// The broker's block of producer ids.
     ProducerIds;

@@ -47,26 +47,40 @@ keys! { KEYS in GroupScope
     public honoured "share.session.timeout.ms" as SHARE_SESSION_TIMEOUT_MS: Duration,
         Int, Some("45000"), AtLeast(1),
         "The time without a heartbeat after which the coordinator removes a member of this share group.";
-    internal ignored "streams.acceptable.recovery.lag", Long, Some("10000"), AtLeast(0), "";
-    public ignored "streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
-    public ignored "streams.assignor.name", Text, Some("sticky"), Any, "";
+    internal honoured "streams.acceptable.recovery.lag" as STREAMS_ACCEPTABLE_RECOVERY_LAG: u64,
+        Long, Some("10000"), AtLeast(0),
+        "The lag, in records, up to which the members of this streams group count a task as restored.";
+    public honoured "streams.assignment.interval.ms" as STREAMS_ASSIGNMENT_INTERVAL_MS: Duration,
+        Int, Some("1000"), AtLeast(0),
+        "The minimum time between two assignments of this streams group.";
+    public mapped "streams.assignor.name", Text, Some("sticky"), OneOf(&["sticky"]),
+        "Has no effect: streams groups have only the assignor sticky.";
     internal ignored "streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
-    public ignored "streams.heartbeat.interval.ms" as STREAMS_HEARTBEAT_INTERVAL_MS: Duration,
-        Int, Some("5000"), AtLeast(1), "";
-    public ignored "streams.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0), "";
-    public ignored "streams.num.standby.replicas" as STREAMS_NUM_STANDBY_REPLICAS: u64,
-        Int, Some("0"), AtLeast(0), "";
+    public honoured "streams.heartbeat.interval.ms" as STREAMS_HEARTBEAT_INTERVAL_MS: Duration,
+        Int, Some("5000"), AtLeast(1),
+        "The heartbeat interval that the coordinator gives to the members of this streams group.";
+    public honoured "streams.initial.rebalance.delay.ms" as STREAMS_INITIAL_REBALANCE_DELAY_MS: Duration,
+        Int, Some("3000"), AtLeast(0),
+        "The time for which this streams group waits for further members before its first assignment.";
+    public honoured "streams.num.standby.replicas" as STREAMS_NUM_STANDBY_REPLICAS: usize,
+        Int, Some("0"), AtLeast(0),
+        "The number of standbys of each stateful task of this streams group.";
     internal ignored "streams.num.warmup.replicas", Int, Some("2"), AtLeast(0), "";
-    public ignored "streams.rack.aware.assignment.tags", List, Some(""), Any, "";
-    public ignored "streams.session.timeout.ms" as STREAMS_SESSION_TIMEOUT_MS: Duration,
-        Int, Some("45000"), AtLeast(1), "";
-    internal ignored "streams.task.offset.interval.ms", Int, Some("60000"), AtLeast(1), "";
+    public honoured "streams.rack.aware.assignment.tags" as STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String>,
+        List, Some(""), Any,
+        "The client tags that the members of this streams group should have. The assignor does not read them.";
+    public honoured "streams.session.timeout.ms" as STREAMS_SESSION_TIMEOUT_MS: Duration,
+        Int, Some("45000"), AtLeast(1),
+        "The time without a heartbeat after which the coordinator removes a member of this streams group.";
+    internal honoured "streams.task.offset.interval.ms" as STREAMS_TASK_OFFSET_INTERVAL_MS: Duration,
+        Int, Some("60000"), AtLeast(1),
+        "How often the members of this streams group report the offsets of their state.";
 }
 
 /// A group key with the broker keys that set its minimum, if any, and its maximum.
 type Limit = (GroupKey<i64>, Option<BrokerKey<i64>>, BrokerKey<i64>);
 
-/// The bounds of group configs (`GroupConfig.validateValues`). Those of share groups are in `config/share.rs`.
+/// The bounds of group configs (`GroupConfig.validateValues`). `config/share.rs` and `config/streams.rs` have more.
 pub(in crate::config) const LIMITS: &[Limit] = &[
     (
         group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
@@ -79,16 +93,10 @@ pub(in crate::config) const LIMITS: &[Limit] = &[
         broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS.as_number(),
     ),
     (
-        group_keys::STREAMS_HEARTBEAT_INTERVAL_MS.as_number(),
-        Some(broker_keys::GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS),
-        broker_keys::GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS,
+        group_keys::STREAMS_NUM_STANDBY_REPLICAS.as_number(),
+        None,
+        broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS.as_number(),
     ),
-    (
-        group_keys::STREAMS_SESSION_TIMEOUT_MS.as_number(),
-        Some(broker_keys::GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS),
-        broker_keys::GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS,
-    ),
-    (group_keys::STREAMS_NUM_STANDBY_REPLICAS.as_number(), None, broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS),
 ];
 
 /// A group key with the broker key of its default.
@@ -114,7 +122,10 @@ pub(in crate::config) const SESSIONS: &[[Inherited; 2]] = &[
         ),
     ],
     [
-        (group_keys::STREAMS_SESSION_TIMEOUT_MS.as_number(), broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS),
-        (group_keys::STREAMS_HEARTBEAT_INTERVAL_MS.as_number(), broker_keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS),
+        (group_keys::STREAMS_SESSION_TIMEOUT_MS.as_number(), broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS.as_number()),
+        (
+            group_keys::STREAMS_HEARTBEAT_INTERVAL_MS.as_number(),
+            broker_keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS.as_number(),
+        ),
     ],
 ];

@@ -53,27 +53,7 @@ keys! { KEYS in BrokerScope
     internal ignored "group.share.enable", Boolean, Some("false"), Any, "";
     internal ignored "group.share.persister.class.name", Text, Some("org.apache.kafka.server.share.persister.DefaultStatePersister"), Any,
         "";
-    public ignored "group.streams.assignment.interval.ms", Int, Some("1000"), Any, "";
     internal ignored "group.streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
-    public ignored "group.streams.assignors", List, Some("sticky"), Any, "";
-    public ignored "group.streams.heartbeat.interval.ms" as GROUP_STREAMS_HEARTBEAT_INTERVAL_MS: i64,
-        Int, Some("5000"), Any, "";
-    public ignored "group.streams.initial.rebalance.delay.ms", Int, Some("3000"), Any, "";
-    public ignored "group.streams.max.heartbeat.interval.ms" as GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS: i64,
-        Int, Some("15000"), Any, "";
-    public ignored "group.streams.max.session.timeout.ms" as GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS: i64,
-        Int, Some("60000"), Any, "";
-    public ignored "group.streams.max.size", Int, Some("2147483647"), Any, "";
-    public ignored "group.streams.max.standby.replicas" as GROUP_STREAMS_MAX_STANDBY_REPLICAS: i64,
-        Int, Some("2"), Any, "";
-    public ignored "group.streams.min.heartbeat.interval.ms" as GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS: i64,
-        Int, Some("5000"), Any, "";
-    public ignored "group.streams.min.session.timeout.ms" as GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: i64,
-        Int, Some("45000"), Any, "";
-    public ignored "group.streams.num.standby.replicas", Int, Some("0"), Any, "";
-    public ignored "group.streams.rack.aware.assignment.tags", List, Some(""), Any, "";
-    public ignored "group.streams.session.timeout.ms" as GROUP_STREAMS_SESSION_TIMEOUT_MS: i64,
-        Int, Some("45000"), Any, "";
     public ignored "initial.broker.registration.timeout.ms", Int, Some("60000"), Any, "";
     internal ignored "internal.metadata.delete.delay.millis", Long, Some("60000"), Any, "";
     internal ignored "internal.metadata.log.segment.bytes", Int, None, Any, "";
