@@ -14,6 +14,7 @@ mod requests;
 mod security;
 mod shares;
 mod storage;
+mod streams;
 mod transactions;
 
 /// A bug that can be injected to test the simulator.
@@ -37,6 +38,7 @@ impl Mutant {
         (scenario.has_transactions() || !self.needs_transactions())
             && (scenario.workloads.iter().any(|it| it.kind == scenario::WorkloadKind::Share)
                 || !self.needs_share_group())
+            && (scenario.has_workload(&[scenario::WorkloadKind::Streams]) || !self.needs_streams_group())
             && (scenario.cluster.secured || !self.needs_security())
             && (scenario.has_workload(&[scenario::WorkloadKind::Mirror]) || !self.needs_mirror())
     }
@@ -52,6 +54,10 @@ impl Mutant {
 
     fn needs_share_group(&self) -> bool {
         shares::ALL.iter().any(|mutant| mutant.name == self.name)
+    }
+
+    fn needs_streams_group(&self) -> bool {
+        streams::ALL.iter().any(|mutant| mutant.name == self.name)
     }
 
     /// Returns whether only a secured cluster executes the mutated code.
@@ -70,6 +76,7 @@ pub fn all() -> impl Iterator<Item = &'static Mutant> {
         controller::ALL,
         groups::ALL,
         shares::ALL,
+        streams::ALL,
         transactions::ALL,
         security::ALL,
         mirrors::ALL,

@@ -64,6 +64,7 @@ mod reread;
 mod resend;
 mod setup;
 mod share;
+mod streams;
 mod tenant;
 mod transactions;
 mod zombie;
@@ -305,6 +306,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
                 | WorkloadKind::Tenant
                 | WorkloadKind::Zombie
                 | WorkloadKind::Impostor
+                | WorkloadKind::Streams
                 | WorkloadKind::Resend
                 | WorkloadKind::Mirror
         );
@@ -518,6 +520,7 @@ impl ClientSpec {
             WorkloadKind::Zombie => Box::pin(zombie::run(cluster, self)).await,
             WorkloadKind::Commit => Box::pin(commit::run(cluster, self, number)).await,
             WorkloadKind::Impostor => Box::pin(impostor::run(cluster, self, number)).await,
+            WorkloadKind::Streams => Box::pin(streams::run(cluster, options, self, number)).await,
             WorkloadKind::Inspect => Box::pin(inspect::run(cluster, self)).await,
             WorkloadKind::Minimal => Box::pin(minimal::run(cluster, self, number)).await,
             WorkloadKind::Lookup => Box::pin(lookup::run(cluster, self)).await,

@@ -90,6 +90,7 @@ pub use coordinators::{TransactionLogs, TransactionTransition, is_in_progress};
 pub use corruption::CorruptReplicas;
 pub use exemptions::{Exemption, ExemptionLog};
 pub use faults::{BACKOFF, FaultHistory};
+pub(crate) use groups::LoggedStreamsGroup;
 pub use groups::{BatchContents, GroupLogs, LoggedOffset};
 pub use guarantees::Guarantees;
 pub use health::{AFTERMATH_MAX, Health};

@@ -31,7 +31,7 @@ const RACK_DELAY_MAX: Duration = Duration::from_millis(200);
 const ELECTION_DELAYS: u64 = 5;
 
 /// The server properties of [`Defaults::Short`], some of which are below Kafka's limits.
-const SHORT: [(&str, &str); 25] = [
+const SHORT: [(&str, &str); 30] = [
     ("gregor.config.limits", "relaxed"),
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
@@ -45,6 +45,11 @@ const SHORT: [(&str, &str); 25] = [
     ("group.share.min.heartbeat.interval.ms", "200"),
     ("group.share.heartbeat.interval.ms", "700"),
     ("group.share.record.lock.duration.ms", "3000"),
+    ("group.streams.min.session.timeout.ms", "2000"),
+    ("group.streams.session.timeout.ms", "4000"),
+    ("group.streams.min.heartbeat.interval.ms", "200"),
+    ("group.streams.heartbeat.interval.ms", "700"),
+    ("group.streams.initial.rebalance.delay.ms", "500"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
     ("share.coordinator.state.topic.num.partitions", "2"),

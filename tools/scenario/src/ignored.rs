@@ -442,6 +442,7 @@ impl Workload {
                 WorkloadKind::Resend,
                 WorkloadKind::Minimal,
                 WorkloadKind::Impostor,
+                WorkloadKind::Streams,
                 WorkloadKind::Zombie,
             ]),
             ["waits" | "silence" | "timestamp_spread"] => is(&[Produce]),

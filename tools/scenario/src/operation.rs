@@ -178,6 +178,10 @@ fn check_dynamic_key(resource: &ConfigResource, name: &str) -> Result<(), String
 }
 
 impl Scenario {
+    fn is_streams_group(&self, name: &str) -> bool {
+        self.workloads.iter().any(|load| load.kind == crate::WorkloadKind::Streams && load.streams_group() == name)
+    }
+
     /// Returns what the operations of the timeline do to dynamic configs.
     pub fn config_changes(&self) -> impl Iterator<Item = DynamicConfigChange> {
         self.operations().flat_map(AdminOperation::into_config_changes)
@@ -219,7 +223,9 @@ impl Scenario {
                 self.check_operation(&AdminOperation::set(resource.clone(), Vec::new()))?;
                 check_dynamic_key(resource, key)
             }
-            AdminOperation::SetGroup(name, _) if !groups.is_empty() && !groups.contains(name) => {
+            AdminOperation::SetGroup(name, _)
+                if !groups.is_empty() && !groups.contains(name) && !self.is_streams_group(name) =>
+            {
                 Err(unknown("group", name, groups.iter().map(String::as_str)))
             }
             AdminOperation::SetGroup(_, configs) => {

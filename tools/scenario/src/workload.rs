@@ -438,6 +438,11 @@ impl Workload {
         ClientOptions::new(self, defaults)
     }
 
+    /// Returns the group of a `streams` workload, with which the names of its internal topics start.
+    pub fn streams_group(&self) -> String {
+        format!("streams-of-{}", self.topic)
+    }
+
     /// Removes the properties that this kind of client does not use.
     pub fn retain_used_properties(&mut self) {
         let owner = self.property_owner();
@@ -507,6 +512,9 @@ pub enum WorkloadKind {
     /// any broker that a response names, may never give up its partitions, retries without a backoff, and sends
     /// outdated epochs.
     Minimal,
+    /// For gregor's own use: is a process of a careless Kafka Streams application in the group `streams-of-TOPIC`
+    /// (KIP-1071). It reads no records.
+    Streams,
     /// For gregor's own use: sends the requests of transactional producers in any order, with earlier producer epochs
     /// too, and repeats old ones. Its transactions include partitions of the topic, but have no records.
     Zombie,
@@ -531,7 +539,7 @@ impl WorkloadKind {
             Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => {
                 true
             }
-            Self::Resend => true,
+            Self::Resend | Self::Streams => true,
             Self::Mirror => false,
         }
     }

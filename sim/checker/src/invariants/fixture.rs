@@ -31,6 +31,7 @@ mod records;
 mod requests;
 mod script;
 pub mod shares;
+pub mod streams;
 mod tenants;
 mod transactions;
 

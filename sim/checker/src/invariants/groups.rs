@@ -14,6 +14,7 @@ mod offsets_belong_to_topic;
 mod one_coordinator;
 mod one_owner;
 mod processed_once;
+mod streams_state_is_valid;
 
 pub(super) const ALL: &[Invariant] = &[
     groups_keep_their_partition::INVARIANT,
@@ -28,4 +29,5 @@ pub(super) const ALL: &[Invariant] = &[
     processed_once::INVARIANT,
     members_are_admitted::INVARIANT,
     group_state_is_valid::INVARIANT,
+    streams_state_is_valid::INVARIANT,
 ];

@@ -3,8 +3,10 @@
 //! The queries by group list a transactional offset at its commit marker, if it takes effect there, and nowhere else.
 
 pub(super) mod offsets;
+mod streams;
 
 pub use offsets::LoggedOffset;
+pub(crate) use streams::LoggedStreamsGroup;
 
 use super::Batch;
 use crate::event::PartitionName;

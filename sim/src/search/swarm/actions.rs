@@ -16,7 +16,7 @@ use metadata::config::{keys::ConfigScope, topic_keys};
 use metadata::image::{METADATA_VERSION, METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use scenario::{
-    AdminOperation, Budget, Scenario, VERSION_LIMIT,
+    AdminOperation, Budget, Scenario, VERSION_LIMIT, WorkloadKind,
     fault::{FaultKind, Prerequisite, TargetKind},
 };
 
@@ -167,7 +167,7 @@ fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {
         (Finalize, 60, [VERSION_LIMIT, INITIAL_VERSION].iter().any(|key| cluster.properties.contains_key(*key))),
         (ResetShareGroup, 10, scenario.has_share_groups()),
         (DeleteShareGroup, 8, scenario.has_share_groups()),
-        (SetGroupConfig, 4, scenario.has_share_groups()),
+        (SetGroupConfig, 4, scenario.has_share_groups() || scenario.has_workload(&[WorkloadKind::Streams])),
     ];
     all.into_iter().map(|(kind, weight, is_possible)| (weight * u64::from(is_possible), kind)).collect()
 }

@@ -37,6 +37,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("shares", 6, (Shares, 100), shares::add),
     ("impostors", 3, (Groups, 50), impostors),
     ("transactional-impostors", 0, (Transactions, 25), impostors),
+    ("streams", 2, (Groups, 30), streams),
     ("resend", 10, (Storage, 35), resend),
     ("batch-limits", 4, (Storage, 8), batch_limits),
     ("commit", 5, (Groups, 12), commit),
@@ -262,6 +263,19 @@ fn impostors(draws: &KeyedRng, scenario: &mut Scenario) {
     let impostors = add_client(scenario, Impostor, &topic);
     impostors.clients = draws.weighted("clients", &[(1, 1), (2, 2), (2, 3)]);
     impostors.rate_per_s = 15;
+}
+
+/// Adds a Kafka Streams application to any topic, which may be one that is recreated or grows.
+fn streams(draws: &KeyedRng, scenario: &mut Scenario) {
+    let index = draws.draw("topic", 0) as usize % scenario.topics.len();
+    let topic = scenario.topics[index].name.clone();
+    let processes = add_client(scenario, Streams, &topic);
+    processes.clients = draws.between("processes", 0, 1, 3) as i32;
+    processes.rate_per_s = 15;
+
+    let properties = &mut scenario.cluster.properties;
+    properties.set("group.streams.num.standby.replicas", draws.between("standbys", 0, 0, 2));
+    properties.set("group.streams.assignment.interval.ms", draws.log_between("interval", 0, 1, 1_000));
 }
 
 fn commit(draws: &KeyedRng, scenario: &mut Scenario) {

@@ -115,6 +115,7 @@ const SENDERS: &[(ApiKey, Sender)] = &[
     (api::PRODUCER_SNAPSHOT, NodesIf(BROKERS, deletes_records)),
     (api::BROKER_AUTHENTICATE, Nodes(BROKERS)),
     (api::REPLICA_READ, Nodes(BROKERS)),
+    (api::STREAMS_GROUP_HEARTBEAT, Clients(&[Streams])),
     (api::SHARE_GROUP_HEARTBEAT, Clients(&[Share])),
     (api::SHARE_FETCH, Clients(&[Share])),
     (api::SHARE_ACKNOWLEDGE, Clients(&[Share])),

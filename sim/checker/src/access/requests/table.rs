@@ -151,6 +151,16 @@ pub static TENANT_APIS: &[TenantApi] = &[
     row(api::ALTER_SHARE_GROUP_OFFSETS, &[(Read, Group), (Read, Topic)])
         .with(&[TOPIC_NAME, ("partition_index", ABSENT)]),
     row(api::DELETE_SHARE_GROUP_OFFSETS, &[(Delete, Group), (Read, Topic)]).with(&[TOPIC_NAME]),
+    // Only a join may have a topology, but its topics are authorized first. Any value keeps the struct from being null.
+    row(api::STREAMS_GROUP_HEARTBEAT, &[(Read, Group), (Describe, Topic)]).with(&[
+        ("member_epoch", Number(1)),
+        ("topology", TRUE),
+        ("source_topics", NameOf(Topic)),
+        ("repartition_sink_topics", Empty),
+        ("copartition_groups", Empty),
+    ]),
+    row(api::STREAMS_GROUP_DESCRIBE, &[(Describe, Group)]),
+    row(api::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, &[(Read, Group)]),
     row(api::DELETE_GROUPS, &[(Delete, Group)]),
     row(api::LIST_GROUPS, &[])
         .or_on_cluster(Describe)

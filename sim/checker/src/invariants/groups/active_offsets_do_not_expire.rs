@@ -12,7 +12,7 @@ use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{GroupId, TopicName},
-    record::{CommittedOffset, Record as GroupRecord},
+    record::{CommittedOffset, Record as GroupRecord, StreamsRecord},
 };
 use protocol::api;
 use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
@@ -92,11 +92,15 @@ fn keeps_pending_offsets(
     for record in records {
         match record {
             GroupRecord::Offset { value: None, .. } => lost.push(record),
-            GroupRecord::ClassicGroup { group, value: None } | GroupRecord::ConsumerGroup { group, value: None } => {
+            GroupRecord::ClassicGroup { group, value: None }
+            | GroupRecord::ConsumerGroup { group, value: None }
+            | GroupRecord::Streams { group, record: StreamsRecord::Group(None) } => {
                 deleted_groups.insert(group);
             }
             // The group only changes its type.
-            GroupRecord::ClassicGroup { group, .. } | GroupRecord::ConsumerGroup { group, .. } => {
+            GroupRecord::ClassicGroup { group, .. }
+            | GroupRecord::ConsumerGroup { group, .. }
+            | GroupRecord::Streams { group, record: StreamsRecord::Group(Some(_)) } => {
                 deleted_groups.remove(group);
             }
             _ => {}
@@ -122,6 +126,10 @@ fn keeps_pending_offsets(
 
 /// Returns a member that subscribes to the topic, according to the group's records below the offset `below`.
 fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
+    if let Some(member) = ledger.groups.streams_group(group, below).subscriber(topic) {
+        return Some(member.to_string());
+    }
+
     // The last record of each key counts. `None` is a tombstone.
     let mut classic = None;
     let mut members = SortedMap::new();

@@ -93,7 +93,8 @@ impl<'a> LoggedGroup<'a> {
                 Record::Offset { .. }
                 | Record::PartitionMetadata { .. }
                 | Record::RegularExpression { .. }
-                | Record::Share { .. } => {}
+                | Record::Share { .. }
+                | Record::Streams { .. } => {}
             }
         }
         group

@@ -5,8 +5,8 @@
 //! it has sent. With epoch 3 or 6 it must get `STALE_MEMBER_EPOCH`, and must write nothing.
 //!
 //! The model replays the log of each coordinator's own replica, so it also knows what a deposed coordinator must answer.
-//! It knows the offsets, the consumer groups and the members of share groups exactly. A classic group logs only the end
-//! of a rebalance, and [`classic`] explains which answers that leaves open.
+//! It knows the offsets, the consumer groups, the streams groups and the members of share groups exactly. A classic
+//! group logs only the end of a rebalance, and [`classic`] explains which answers that leaves open.
 //!
 //! Other invariants judge the assignments that an assignor computes, the times at which members and offsets expire, the
 //! producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists.
@@ -17,6 +17,7 @@ mod descriptions;
 mod group;
 mod members;
 mod offsets;
+mod streams;
 #[cfg(test)]
 mod tests;
 
@@ -126,8 +127,16 @@ fn is_undecided(api: ApiKey, error: ErrorCode) -> bool {
         | TransactionAbortable
         | ConcurrentTransactions => api == api::TXN_OFFSET_COMMIT,
         InvalidSessionTimeout | InconsistentGroupProtocol | MemberIdRequired => api == api::JOIN_GROUP,
+        StreamsInvalidTopology => api == api::STREAMS_GROUP_HEARTBEAT,
+        UnsupportedVersion if api == api::STREAMS_GROUP_DESCRIBE => true,
         InvalidRequest | UnsupportedVersion | UnsupportedAssignor | InvalidRegularExpression | GroupMaxSizeReached => {
-            matches!(api, api::JOIN_GROUP | api::CONSUMER_GROUP_HEARTBEAT | api::SHARE_GROUP_HEARTBEAT)
+            matches!(
+                api,
+                api::JOIN_GROUP
+                    | api::CONSUMER_GROUP_HEARTBEAT
+                    | api::SHARE_GROUP_HEARTBEAT
+                    | api::STREAMS_GROUP_HEARTBEAT
+            )
         }
         _ => is_unavailable(error),
     }
@@ -211,6 +220,8 @@ impl<'a> Decision<'a> {
             api::LEAVE_GROUP => members::check_leave(self),
             api::CONSUMER_GROUP_HEARTBEAT => members::check_consumer_heartbeat(self),
             api::SHARE_GROUP_HEARTBEAT => members::check_share_heartbeat(self),
+            api::STREAMS_GROUP_HEARTBEAT => streams::check_heartbeat(self),
+            api::STREAMS_GROUP_DESCRIBE => streams::check_description(self),
             api::DESCRIBE_GROUPS => descriptions::check_classic(self),
             api::CONSUMER_GROUP_DESCRIBE => descriptions::check_consumer(self),
             api::LIST_GROUPS => descriptions::check_listing(self),
@@ -231,6 +242,10 @@ fn named_groups(served: &ServedRequest) -> Option<Vec<&wire::GroupId>> {
         api::LEAVE_GROUP => &served.request::<wire::LeaveGroupRequest>()?.group_id,
         api::CONSUMER_GROUP_HEARTBEAT => &served.request::<ConsumerGroupHeartbeatRequest>()?.group_id,
         api::SHARE_GROUP_HEARTBEAT => &served.request::<wire::ShareGroupHeartbeatRequest>()?.group_id,
+        api::STREAMS_GROUP_HEARTBEAT => &served.request::<wire::StreamsGroupHeartbeatRequest>()?.group_id,
+        api::STREAMS_GROUP_DESCRIBE => {
+            return Some(served.request::<wire::StreamsGroupDescribeRequest>()?.group_ids.iter().collect());
+        }
         api::OFFSET_FETCH => {
             let request = served.request::<wire::OffsetFetchRequest>()?;
             if served.version() >= offsets::FETCH_GROUPS_SINCE {
@@ -449,6 +464,8 @@ impl ReferenceModel for GroupCoordinators {
         api::LEAVE_GROUP,
         api::CONSUMER_GROUP_HEARTBEAT,
         api::SHARE_GROUP_HEARTBEAT,
+        api::STREAMS_GROUP_HEARTBEAT,
+        api::STREAMS_GROUP_DESCRIBE,
         api::DESCRIBE_GROUPS,
         api::CONSUMER_GROUP_DESCRIBE,
         api::LIST_GROUPS,

@@ -15,7 +15,7 @@ use metadata::config::{
     keys::{self, ConfigKey, ConfigScope, KeyTreatment},
 };
 use protocol::ids::BrokerId;
-use scenario::{AdminOperation, Scenario, TimeSpan};
+use scenario::{AdminOperation, Scenario, TimeSpan, WorkloadKind};
 
 /// The scopes of the keys that a scenario can change.
 pub const ALL_SCOPES: [ConfigScope; 3] = [ConfigScope::Topic, ConfigScope::Broker, ConfigScope::Group];
@@ -66,6 +66,9 @@ fn groups_with(scenario: &Scenario, key: &str) -> Vec<String> {
     if key.starts_with("consumer.") {
         let members = scenario.workloads.iter().filter(|load| load.kind.joins_consumer_group());
         members.map(|load| load.group()).collect()
+    } else if key.starts_with("streams.") {
+        let applications = scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Streams);
+        applications.map(|load| load.streams_group()).collect()
     } else {
         scenario.share_workloads().map(|load| load.group()).collect()
     }

@@ -46,6 +46,10 @@ fn allows_small_segments(scenario: &Scenario) -> bool {
     scenario.cluster.defaults == scenario::Defaults::Short
 }
 
+fn has_streams_group(scenario: &Scenario) -> bool {
+    scenario.has_workload(&[WorkloadKind::Streams])
+}
+
 fn may_lose_records(scenario: &Scenario) -> bool {
     scenario.budget() == Budget::Beyond
 }
@@ -167,6 +171,7 @@ pub(super) const SERVER: &[Row] = &[
     between("add.partitions.to.txn.retry.backoff.max.ms", 1, 500),
     between("add.partitions.to.txn.retry.backoff.ms", 1, 100),
     // Share groups
+    between("group.streams.assignment.interval.ms", 1, 1_000).only_if(has_streams_group),
     between("group.share.assignment.interval.ms", 1, 2_000).only_if(Scenario::has_share_groups),
     between("group.share.record.lock.duration.ms", 1_000, 5_000).only_if(Scenario::has_share_groups),
     between("group.share.delivery.count.limit", 2, 10).only_if(Scenario::has_share_groups),
@@ -228,6 +233,14 @@ pub(super) const CHANGED_GROUP: &[Row] = &[
     one_of("share.isolation.level", &["read_committed", "read_uncommitted"]),
     one_of("errors.deadletterqueue.copy.record.enable", ON_OR_OFF).only_if(has_dead_letters),
     one_of("errors.deadletterqueue.topic.name", &[DEAD_LETTERS]).only_if(has_dead_letters),
+    between("streams.acceptable.recovery.lag", 1, 10_000),
+    between("streams.assignment.interval.ms", 1, 2_000),
+    between("streams.heartbeat.interval.ms", 200, 700),
+    between("streams.initial.rebalance.delay.ms", 1, 2_000),
+    one_of("streams.num.standby.replicas", &["0", "1", "2"]).often(),
+    one_of("streams.rack.aware.assignment.tags", &["zone"]),
+    between("streams.session.timeout.ms", 2_100, 4_000),
+    between("streams.task.offset.interval.ms", 15_000, 60_000),
 ];
 
 /// The keys of a share group. Any combination is valid with the short defaults.

@@ -57,6 +57,14 @@ const BROKER_KEYS: Reasons = &[
             "unclean.leader.election.enable",
         ],
     ),
+    (
+        "a timeline sets its group key",
+        &[
+            "group.streams.acceptable.recovery.lag",
+            "group.streams.rack.aware.assignment.tags",
+            "group.streams.task.offset.interval.ms",
+        ],
+    ),
     ("only the command `gregor server` reads it", &["gregor.http.listener", "gregor.log.format"]),
     (
         "the simulated network has no TLS and no OAuth provider, and nodes do not log in",
@@ -82,6 +90,8 @@ const BROKER_KEYS: Reasons = &[
             "group.share.min.assignment.interval.ms",
             "group.share.min.delivery.count.limit",
             "group.share.min.partition.max.record.locks",
+            "group.streams.max.",
+            "group.streams.min.assignment.interval.ms",
             "log.message.timestamp.after.max.ms",
             "log.message.timestamp.before.max.ms",
             "max.connections",
@@ -106,7 +116,8 @@ const TOPIC_KEYS: Reasons = &[
 ];
 
 /// The group keys with which no generated scenario starts.
-const GROUP_KEYS: Reasons = &[("only a share group can start with configs, so a timeline sets it", &["consumer."])];
+const GROUP_KEYS: Reasons =
+    &[("only a share group can start with configs, so a timeline sets it", &["consumer.", "streams."])];
 
 /// The dynamic broker keys that no timeline changes.
 const UNCHANGED_BROKER_KEYS: Reasons = &[

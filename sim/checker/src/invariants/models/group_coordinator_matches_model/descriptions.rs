@@ -4,7 +4,7 @@ use super::{
     Decision, OMITTED,
     consumer::{PartitionSet, sent_partitions},
     group::{Group, Protocol},
-    require_equal,
+    require_equal, streams,
 };
 use collections::SortedSet;
 use protocol::{
@@ -19,6 +19,7 @@ fn states(group: &Group) -> Vec<String> {
         Protocol::Consumer => vec![group.consumer.state().to_owned()],
         Protocol::Share if group.share.members.is_empty() => vec!["Empty".to_owned()],
         Protocol::Share => vec!["Stable".to_owned()],
+        Protocol::Streams => vec![streams::state(&group.streams).to_owned()],
     }
 }
 

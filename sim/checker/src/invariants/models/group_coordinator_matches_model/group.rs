@@ -1,6 +1,7 @@
 //! Pure. One group, as the records in its coordinator's log describe it.
 
 use super::{classic::ClassicGroup, consumer::ConsumerGroup};
+use crate::ledger::LoggedStreamsGroup;
 use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{MemberId, TopicName},
@@ -55,6 +56,7 @@ pub(super) enum Protocol {
     Classic,
     Consumer,
     Share,
+    Streams,
 }
 
 /// An offset record that is in effect, or can still take effect.
@@ -86,6 +88,7 @@ pub(super) struct Group {
     pub classic: ClassicGroup,
     pub consumer: ConsumerGroup,
     pub share: ShareGroup,
+    pub streams: LoggedStreamsGroup,
 }
 
 /// Applies a value or a tombstone.
@@ -102,6 +105,8 @@ impl Group {
             Protocol::Consumer
         } else if self.share.has_epoch || self.share.has_topics {
             Protocol::Share
+        } else if self.streams.exists() {
+            Protocol::Streams
         } else {
             Protocol::Classic
         }
@@ -153,6 +158,11 @@ impl Group {
             Record::CurrentAssignment { member, value, .. } => put(&mut consumer.assignments, member, value.as_ref()),
             Record::RegularExpression { regex, value, .. } => put(&mut consumer.regexes, regex, value.as_ref()),
             Record::Share { record, .. } => self.share.apply(record),
+            Record::Streams { record, .. } => {
+                self.streams.apply(record);
+                self.classic = ClassicGroup::recorded(None, ordinal);
+                self.may_be_in_memory = false;
+            }
             Record::PartitionMetadata { .. } => {}
         }
     }
@@ -217,6 +227,7 @@ impl fmt::Display for Group {
             Protocol::Classic => self.classic.fmt(f),
             Protocol::Consumer => self.consumer.fmt(f),
             Protocol::Share => write!(f, "a share group with {:?}", self.share.assignments),
+            Protocol::Streams => write!(f, "a streams group with {:?}", self.streams.assignments),
         }
     }
 }

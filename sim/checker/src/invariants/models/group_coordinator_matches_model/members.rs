@@ -46,7 +46,7 @@ pub(super) fn check_join(decision: Decision<'_>) -> Result<(), String> {
     let group = decision.group();
     let after = &decision.poll.after;
 
-    if after.protocol() == Protocol::Share {
+    if after.protocol() == Protocol::Share || !group.streams.members.is_empty() {
         return decision.check_code(response.error_code, &[ErrorCode::InconsistentGroupProtocol]).map(drop);
     }
     if after.protocol() == Protocol::Consumer {
@@ -82,7 +82,7 @@ pub(super) fn check_heartbeat(decision: Decision<'_>) -> Result<(), String> {
     let consumer = &group.consumer;
 
     let allowed = match group.protocol() {
-        Protocol::Share => vec![ErrorCode::UnknownMemberId],
+        Protocol::Share | Protocol::Streams => vec![ErrorCode::UnknownMemberId],
         Protocol::Classic => group.classic.answers(sender, &|phase, identified| match (phase, identified) {
             (Phase::PreparingRebalance, ErrorCode::None) => ErrorCode::RebalanceInProgress,
             _ => identified,
@@ -116,7 +116,7 @@ pub(super) fn check_sync(decision: Decision<'_>, logged: &LoggedAssignments) -> 
         error => error.code(),
     };
     let mut allowed = match group.protocol() {
-        Protocol::Share => vec![ErrorCode::UnknownMemberId],
+        Protocol::Share | Protocol::Streams => vec![ErrorCode::UnknownMemberId],
         Protocol::Classic => group.classic.answers(sender, &|phase, identified| match (phase, identified) {
             (Phase::PreparingRebalance, ErrorCode::None) => ErrorCode::RebalanceInProgress,
             _ => identified,
@@ -220,7 +220,7 @@ pub(super) fn check_leave(decision: Decision<'_>) -> Result<(), String> {
     for (sender, code) in departures {
         let classic = &group.classic;
         let allowed = match group.protocol() {
-            Protocol::Share => vec![ErrorCode::UnknownMemberId],
+            Protocol::Share | Protocol::Streams => vec![ErrorCode::UnknownMemberId],
             Protocol::Consumer => vec![group.consumer.validate(sender)],
             Protocol::Classic => {
                 let mut allowed = classic.answers(sender, &|_, identified| identified);
@@ -258,7 +258,7 @@ pub(super) fn check_consumer_heartbeat(decision: Decision<'_>) -> Result<(), Str
     let has_other_type = group.classic.record.as_ref().is_some_and(|record| record.protocol_type != CONSUMER);
     let allowed = match group.protocol() {
         Protocol::Consumer => vec![group.consumer.validate_heartbeat(sender, owned.as_ref())],
-        Protocol::Share => vec![ErrorCode::GroupIdNotFound],
+        Protocol::Share | Protocol::Streams => vec![ErrorCode::GroupIdNotFound],
         Protocol::Classic if sender.epoch != 0 => vec![ErrorCode::GroupIdNotFound],
         Protocol::Classic if group.classic.phases() == [Phase::Empty] => vec![ErrorCode::None],
         Protocol::Classic if has_other_type && group.classic.is_as_recorded() => vec![ErrorCode::GroupIdNotFound],

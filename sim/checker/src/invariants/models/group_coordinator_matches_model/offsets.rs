@@ -9,7 +9,7 @@ use super::{
     classic::Phase,
     consumer::PartitionSet,
     group::{Group, Identity, Protocol},
-    require_equal,
+    require_equal, streams,
 };
 use client::consumer::consumer_protocol::decode_subscription;
 use collections::{SortedMap, SortedSet};
@@ -54,7 +54,7 @@ fn find_partition<'a>(image: &'a Image, topic: TopicKey<'_>, index: i32) -> Resu
 }
 
 /// Returns what a group may answer to the sender of a commit (`validateOffsetCommit` of each type of group).
-fn commit_codes(group: &Group, commit: &Commit<'_>, partitions: &PartitionSet) -> Vec<ErrorCode> {
+fn commit_codes(group: &Group, commit: &Commit<'_>, partitions: &PartitionSet, image: &Image) -> Vec<ErrorCode> {
     let sender = commit.sender;
     let is_transactional = commit.producer.is_some();
     let consumer = &group.consumer;
@@ -75,6 +75,15 @@ fn commit_codes(group: &Group, commit: &Commit<'_>, partitions: &PartitionSet) -
                 ErrorCode::UnsupportedVersion
             }
             _ if consumer.has_kept(sender, partitions) => ErrorCode::None,
+            ErrorCode::StaleMemberEpoch if !commit.knows_consumer_groups => ErrorCode::IllegalGeneration,
+            result => result,
+        }],
+        Protocol::Streams => vec![match streams::validate_epoch(&group.streams, sender) {
+            _ if sender.epoch < 0 && group.streams.members.is_empty() => ErrorCode::None,
+            _ if is_transactional && sender.is_anonymous() && sender.epoch == -1 => ErrorCode::None,
+            ErrorCode::UnknownMemberId => ErrorCode::UnknownMemberId,
+            _ if !is_transactional && !commit.knows_consumer_groups => ErrorCode::UnsupportedVersion,
+            _ if streams::has_kept(&group.streams, sender, partitions, image) => ErrorCode::None,
             ErrorCode::StaleMemberEpoch if !commit.knows_consumer_groups => ErrorCode::IllegalGeneration,
             result => result,
         }],
@@ -102,7 +111,7 @@ pub(super) fn check_commit(decision: Decision<'_>) -> Result<(), String> {
             partitions.insert((topic.id, PartitionIndex(*index)));
         }
     }
-    let of_group = commit_codes(decision.group(), &commit, &partitions);
+    let of_group = commit_codes(decision.group(), &commit, &partitions, on_arrival);
     let metadata_bytes_max =
         decision.ledger.configs().broker_value(decision.served.node, broker_keys::OFFSET_METADATA_MAX_BYTES);
 
@@ -154,8 +163,12 @@ pub(super) fn check_fetch(decision: Decision<'_>) -> Result<(), String> {
     let image = &decision.poll.image;
 
     let sender = Identity { member: fetch.member.unwrap_or_default(), instance: None, epoch: fetch.member_epoch };
-    let must_be_member = group.protocol() == Protocol::Consumer && (fetch.member.is_some() || sender.epoch >= 0);
-    let allowed = if must_be_member { group.consumer.validate_epoch(sender) } else { ErrorCode::None };
+    let names_member = fetch.member.is_some() || sender.epoch >= 0;
+    let allowed = match group.protocol() {
+        Protocol::Consumer if names_member => group.consumer.validate_epoch(sender),
+        Protocol::Streams if names_member => streams::validate_epoch(&group.streams, sender),
+        _ => ErrorCode::None,
+    };
     if !decision.check_code(fetch.code, &[allowed]).map_err(|what| sender.blame(&what))? {
         return Ok(());
     }
@@ -196,6 +209,9 @@ fn is_subscribed(group: &Group, topic: &str) -> Option<bool> {
     if group.protocol() == Protocol::Consumer {
         return Some(group.consumer.is_subscribed(topic));
     }
+    if group.protocol() == Protocol::Streams {
+        return Some(group.streams.subscriber(topic).is_some());
+    }
     let mut members = group.classic.record.iter().flat_map(|record| &record.members);
     // A subscription that cannot be parsed may have any topic.
     let subscribes = |bytes| decode_subscription(bytes).ok().is_none_or(|decoded| decoded.topics.contains(topic));
@@ -213,7 +229,7 @@ pub(super) fn check_offset_deletion(decision: Decision<'_>) -> Result<(), String
         Protocol::Share => vec![ErrorCode::GroupIdNotFound],
         Protocol::Classic if !group.classic.is_as_recorded() => vec![ErrorCode::None, ErrorCode::NonEmptyGroup],
         Protocol::Classic if has_other_members => vec![ErrorCode::NonEmptyGroup],
-        Protocol::Classic | Protocol::Consumer => vec![ErrorCode::None],
+        Protocol::Classic | Protocol::Consumer | Protocol::Streams => vec![ErrorCode::None],
     };
     decision.check_code(response.error_code, &group.or_if_absent(if_present, ErrorCode::GroupIdNotFound))?;
     if response.error_code != 0 {
@@ -260,6 +276,7 @@ pub(super) fn check_group_deletion(decision: Decision<'_>) -> Result<(), String>
         Protocol::Classic => group.classic.phases().into_iter().map(|phase| code(phase == Phase::Empty)).collect(),
         Protocol::Consumer => vec![code(group.consumer.members.is_empty())],
         Protocol::Share => vec![code(group.share.members.is_empty())],
+        Protocol::Streams => vec![code(group.streams.members.is_empty())],
     };
     let is_accepted =
         decision.check_code(result.error_code, &group.or_if_absent(if_present, ErrorCode::GroupIdNotFound))?;

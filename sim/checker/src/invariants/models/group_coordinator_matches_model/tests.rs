@@ -1,3 +1,5 @@
+mod streams;
+
 use super::INVARIANT;
 use crate::invariants::fixture::{
     Fixture, STATE_PARTITION, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync, commit,

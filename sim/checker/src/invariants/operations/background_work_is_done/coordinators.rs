@@ -1,5 +1,6 @@
 //! Pure. The state that coordinators must drop, so that their topics stay small: idle transactional ids, the offsets of
-//! empty groups, those groups themselves, and the records of `__share_group_state` that a snapshot has replaced.
+//! empty groups, those groups themselves, the silent members of streams groups, and the records of
+//! `__share_group_state` that a snapshot has replaced.
 
 use super::{DueWork, config_span};
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
@@ -8,10 +9,13 @@ use crate::time::SimTime;
 use broker_events::ShareEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{CommittedOffset, Record};
-use metadata::config::{BrokerKey, broker_keys};
+use metadata::config::{BrokerKey, broker_keys, group_keys};
 use protocol::{
-    ids::TopicPartition,
-    messages::{ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest},
+    ids::{Offset, TopicPartition},
+    messages::{
+        ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, StreamsGroupHeartbeatRequest,
+        SyncGroupRequest,
+    },
     share::SharePartitionKey,
 };
 use std::time::Duration;
@@ -22,6 +26,8 @@ pub(super) struct CoordinatorLogs {
     /// The share partitions that each partition of `__share_group_state` has ever stored.
     share_keys: SortedMap<TopicPartition, SortedSet<SharePartitionKey>>,
     members: SortedMap<String, MemberActivity>,
+    /// For each streams group, when a broker last served a heartbeat of each member.
+    streams_heartbeats: SortedMap<String, SortedMap<String, SimTime>>,
 }
 
 /// What the requests of a group's members say about how long it may have any.
@@ -61,6 +67,15 @@ impl CoordinatorLogs {
             (&join.group_id, span(join.session_timeout_ms), span(rebalance_ms))
         } else if let Some(heartbeat) = served.request::<ConsumerGroupHeartbeatRequest>() {
             (&heartbeat.group_id, longest(ledger, broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS), Duration::ZERO)
+        } else if let Some(heartbeat) = served.request::<StreamsGroupHeartbeatRequest>() {
+            let id = heartbeat.group_id.as_str();
+            let heartbeats = self.streams_heartbeats.entry(id.to_owned()).or_default();
+            heartbeats.insert(heartbeat.member_id.as_str().to_owned(), ledger.now);
+
+            let configs = &ledger.metadata.image_of(served.node).configs;
+            let own = configs.of_group(id, group_keys::STREAMS_SESSION_TIMEOUT_MS).unwrap_or_default();
+            let default = longest(ledger, broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS);
+            (&heartbeat.group_id, own.max(default), Duration::ZERO)
         } else if let Some(heartbeat) = served.request::<HeartbeatRequest>() {
             (&heartbeat.group_id, Duration::ZERO, Duration::ZERO)
         } else if let Some(sync) = served.request::<SyncGroupRequest>() {
@@ -75,12 +90,29 @@ impl CoordinatorLogs {
         members.rebalance_timeout = members.rebalance_timeout.max(rebalance_timeout);
     }
 
+    /// Lists the removal of each member of a streams group. A heartbeat changes its position, and so postpones it.
+    fn list_streams_members(&self, ledger: &Ledger, due: &mut DueWork) {
+        for (id, heartbeats) in &self.streams_heartbeats {
+            let Some(tp) = ledger.groups.partition_for(id) else { continue };
+            for member in ledger.groups.streams_group(id, Offset(i64::MAX)).members.keys() {
+                let work = CoordinatorWork {
+                    what: "removed a silent member of a streams group",
+                    position: heartbeats.get(&**member).map_or(0, |at| at.as_nanos() as i64),
+                    warm_up: Duration::ZERO,
+                    timeout: self.members[id].session_timeout,
+                };
+                add(ledger, tp, work, due);
+            }
+        }
+    }
+
     pub(super) fn list(&self, ledger: &Ledger, due: &mut DueWork) {
         for (tp, keys) in &self.share_keys {
             list_pruning(ledger, *tp, keys.len(), due);
         }
         if ledger.clocks.are_exact() && !ledger.setup.has_service() {
             list_transactional_ids(ledger, due);
+            self.list_streams_members(ledger, due);
             // A pending offset keeps its group.
             if !ledger.contents().has_transactions_in_progress() {
                 for group in ledger.groups.ids() {
@@ -179,14 +211,15 @@ fn stored_offsets<'a>(ledger: &'a Ledger, group: &'a str) -> Vec<&'a CommittedOf
 fn is_stored(ledger: &Ledger, group: &str) -> bool {
     matches!(ledger.groups.classic(group).next_back(), Some((_, Some(_))))
         || matches!(ledger.groups.epochs(group).next_back(), Some((_, Some(_))))
+        || ledger.groups.streams_group(group, Offset(i64::MAX)).exists()
 }
 
 #[cfg(test)]
 mod tests {
     use super::{super::INVARIANT, *};
     use crate::event::ClusterEvent;
-    use crate::invariants::fixture::{Fixture, assert_violation, commit, generation, orders};
-    use protocol::ids::{LeaderEpoch, Offset};
+    use crate::invariants::fixture::{Fixture, assert_violation, commit, generation, messages, orders, streams};
+    use protocol::{ids::LeaderEpoch, messages::GroupId};
 
     fn leading() -> Fixture {
         let mut fixture = Fixture::new(INVARIANT).cluster();
@@ -204,6 +237,15 @@ mod tests {
         assert_eq!(idle(with_offset(), 3_600), Ok(()));
         assert_violation(idle(with_offset(), 8 * 86_400), "has not removed the offsets of an empty group");
         assert_violation(idle(leading().groups(0, 0, vec![generation(1)]), 3_600), "has not removed a group");
+    }
+
+    #[test]
+    fn check_fails_when_silent_member_stays_in_streams_group() {
+        let request = StreamsGroupHeartbeatRequest::default().with_group_id(GroupId("readers".into()));
+        let heartbeat = messages(1, &request.with_member_id("a".into()), None);
+        let joined = || leading().serve(1, heartbeat.clone()).groups(0, 0, vec![streams::thread("a")]);
+        assert_eq!(idle(joined(), 40), Ok(()));
+        assert_violation(idle(joined(), 120), "has not removed a silent member");
     }
 
     #[test]

@@ -1,0 +1,63 @@
+use super::{Fixture, Messages, OK, assert_violation, commits, group, messages, offset, readers, serve, write};
+use crate::invariants::fixture::streams::{current, group_epoch, target, target_epoch, thread, topology};
+use protocol::{error_code::ErrorCode, messages::*};
+
+/// Returns a stable group in epoch 5, whose member `a` has run its only task since epoch 4.
+fn stable() -> Fixture {
+    group(vec![topology(None), group_epoch(5, 0, 0), thread("a"), target("a", "A"), target_epoch(5), current("a", "A")])
+}
+
+fn request(epoch: i32) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest::default().with_group_id(readers()).with_member_id("a".into()).with_member_epoch(epoch)
+}
+
+fn accepted() -> StreamsGroupHeartbeatResponse {
+    StreamsGroupHeartbeatResponse::default().with_member_epoch(5)
+}
+
+fn heartbeat() -> Messages {
+    messages(1, &request(5), Some(accepted()))
+}
+
+#[test]
+fn check_fails_when_member_is_fenced_wrongly() {
+    let fenced = || Some(accepted().with_error_code(ErrorCode::FencedMemberEpoch.code()));
+    assert_eq!(stable().serve(1, heartbeat()).verdict, Ok(()));
+    assert_eq!(stable().serve(1, messages(1, &request(3), fenced())).verdict, Ok(()));
+    assert_violation(stable().serve(1, messages(1, &request(0), fenced())).verdict, "instead of NONE");
+}
+
+#[test]
+fn commit_with_older_epoch_succeeds_only_since_task_was_assigned() {
+    assert_eq!(serve(stable(), commits("a", 4, OK), vec![offset(7)]).verdict, Ok(()));
+    assert_violation(serve(stable(), commits("a", 3, OK), vec![offset(7)]).verdict, "instead of STALE_MEMBER_EPOCH");
+    assert_violation(stable().serve(1, commits("a", 4, ErrorCode::StaleMemberEpoch)).verdict, "instead of NONE");
+}
+
+#[test]
+fn check_fails_when_status_or_endpoint_is_wrong() {
+    let without_changelog = write(stable(), vec![topology(Some("changelog"))]);
+    assert_violation(without_changelog.serve(1, heartbeat()).verdict, "returned the statuses {} instead of {3}");
+
+    let response = accepted().with_partitions_by_user_endpoint(Some(vec![Default::default()]));
+    assert_violation(stable().serve(1, messages(1, &request(5), Some(response))).verdict, "returned the endpoints");
+}
+
+#[test]
+fn check_fails_when_task_is_taken_withheld_or_not_sent_again() {
+    assert_violation(serve(stable(), heartbeat(), vec![current("a", "")]).verdict, "released 0_0");
+    assert_violation(write(stable(), vec![current("a", "")]).serve(1, heartbeat()).verdict, "the free task 0_0");
+
+    let idle =
+        request(5).with_active_tasks(Some(vec![])).with_standby_tasks(Some(vec![])).with_warmup_tasks(Some(vec![]));
+    assert_violation(stable().serve(1, messages(1, &idle, Some(accepted()))).verdict, "returned the tasks");
+}
+
+#[test]
+fn check_fails_when_stable_group_is_described_as_not_ready() {
+    let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![readers()]);
+    let described = streams_group_describe_response::DescribedGroup::default().with_group_id(readers());
+    let response =
+        StreamsGroupDescribeResponse::default().with_groups(vec![described.with_group_state("NotReady".into())]);
+    assert_violation(stable().serve(1, messages(1, &request, Some(response))).verdict, "returned the state");
+}
