@@ -47,7 +47,7 @@ pub use description::{
 };
 pub use groups::{
     DescribedMemberEpoch, GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription,
-    PartitionResults, SharePartitionOffset,
+    PartitionResults, SharePartitionOffset, StreamsThread,
 };
 pub use leaders::LeaderResults;
 pub use log_dirs::LogDirDescription;

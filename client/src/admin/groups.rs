@@ -1,13 +1,15 @@
-//! Group administration: lists, describes and deletes consumer groups and share groups, and manages their offsets.
+//! Group administration: lists, describes and deletes groups of all types, and manages their offsets.
 //!
 //! ListGroups goes to every broker. A request for a specific group goes to that group's coordinator.
 
 mod description;
 mod offsets;
 mod share_offsets;
+mod streams;
 
 pub use description::{
     DescribedMemberEpoch, GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription,
+    StreamsThread,
 };
 pub use offsets::PartitionResults;
 pub use share_offsets::SharePartitionOffset;
@@ -79,7 +81,7 @@ impl Admin {
     }
 
     /// Describes groups of any type: with ConsumerGroupDescribe (KIP-848) first, then with DescribeGroups for classic
-    /// groups, and with ShareGroupDescribe.
+    /// groups, with ShareGroupDescribe and with StreamsGroupDescribe.
     ///
     /// # Errors
     /// Errors are returned per group: `GROUP_ID_NOT_FOUND` if the group does not exist.
@@ -96,6 +98,11 @@ impl Admin {
         let others = not_found(&results);
         if !others.is_empty() {
             let described = self.call_coordinators(&DescribeShareGroupsHandler, &others, deadline).await;
+            results.extend(described.into_iter().filter(|(_, result)| !may_have_other_type(result)));
+        }
+        let others = not_found(&results);
+        if !others.is_empty() {
+            let described = Box::pin(self.describe_streams_groups(&others, deadline)).await;
             results.extend(described.into_iter().filter(|(_, result)| !may_have_other_type(result)));
         }
         results

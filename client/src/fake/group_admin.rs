@@ -14,8 +14,9 @@ use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, 
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest, DeleteGroupsResponse,
     DescribeGroupsRequest, DescribeGroupsResponse, GroupId, ListGroupsRequest, ListGroupsResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, StrBytes,
-    consumer_group_describe_response, share_group_describe_response,
+    OffsetDeleteResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, StrBytes, StreamsGroupDescribeRequest,
+    StreamsGroupDescribeResponse, consumer_group_describe_response, share_group_describe_response,
+    streams_group_describe_response,
 };
 
 /// The group id that ListGroups returns.
@@ -45,6 +46,7 @@ pub(super) fn handle(
         api::DESCRIBE_GROUPS => encode(head, &describe(cluster, body(head), error)),
         api::CONSUMER_GROUP_DESCRIBE => encode(head, &describe_consumer(body(head), error)),
         api::SHARE_GROUP_DESCRIBE => encode(head, &describe_share(body(head))),
+        api::STREAMS_GROUP_DESCRIBE => encode(head, &describe_streams(body(head))),
         api::DELETE_GROUPS => encode(head, &delete(cluster, body(head), error)),
         api::OFFSET_DELETE => encode(head, &delete_offsets(cluster, body(head), error)),
         _ => return None,
@@ -67,6 +69,14 @@ fn describe_share(request: ShareGroupDescribeRequest) -> ShareGroupDescribeRespo
         share_group_describe_response::DescribedGroup::default().with_error_code(ErrorCode::GroupIdNotFound.code());
     let groups = request.group_ids.into_iter().map(|id| absent.clone().with_group_id(id));
     ShareGroupDescribeResponse::default().with_groups(groups.collect())
+}
+
+/// Nor has it streams groups.
+fn describe_streams(request: StreamsGroupDescribeRequest) -> StreamsGroupDescribeResponse {
+    let absent =
+        streams_group_describe_response::DescribedGroup::default().with_error_code(ErrorCode::GroupIdNotFound.code());
+    let groups = request.group_ids.into_iter().map(|id| absent.clone().with_group_id(id));
+    StreamsGroupDescribeResponse::default().with_groups(groups.collect())
 }
 
 fn list(cluster: &FakeCluster, request: &ListGroupsRequest) -> Option<ListedGroup> {

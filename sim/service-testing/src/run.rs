@@ -22,7 +22,7 @@ use std::{
 };
 
 /// The properties with which a real service waits seconds, not a minute, for a rebalance, a failover or a lock.
-const SHORT_WAITS: [(&str, &str); 16] = [
+const SHORT_WAITS: [(&str, &str); 20] = [
     ("gregor.config.limits", "relaxed"),
     ("broker.heartbeat.interval.ms", "400"),
     ("broker.session.timeout.ms", "2000"),
@@ -34,6 +34,10 @@ const SHORT_WAITS: [(&str, &str); 16] = [
     ("group.share.assignment.interval.ms", "0"),
     ("group.share.record.lock.duration.ms", "4000"),
     ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.streams.heartbeat.interval.ms", "500"),
+    ("group.streams.min.heartbeat.interval.ms", "500"),
+    ("group.streams.assignment.interval.ms", "0"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
     ("share.coordinator.state.topic.num.partitions", "3"),
@@ -54,7 +58,7 @@ pub fn with_short_waits(scenario: &Scenario) -> Scenario {
     let applies = |name: &str| match name {
         _ if cluster.defaults != Defaults::Gregor || names.contains(name) => false,
         "min.insync.replicas" | "default.replication.factor" => cluster.brokers >= 3,
-        _ => ["broker.", "group.consumer.", "group.share."]
+        _ => ["broker.", "group.consumer.", "group.share.", "group.streams."]
             .into_iter()
             .all(|prefix| !name.starts_with(prefix) || !sets(prefix)),
     };

@@ -55,6 +55,8 @@ impl ConsumerGroupService {
         Ok(listed
             .into_iter()
             .filter(|group| GroupKind::of_listed(group).is_some_and(is_wanted))
+            // Kafka's tools for one kind of group leave streams groups alone.
+            .filter(|group| kind.is_none() || group.group_type != Some(client::admin::GroupType::Streams))
             .map(|group| group.group_id)
             .collect())
     }

@@ -44,7 +44,7 @@ pub use player::{
     SentOperation,
 };
 pub use ports::PortChoice;
-pub use supervision::{NodeFault, Readiness, SelectorContext, Supervisor, leave_share_group};
+pub use supervision::{NodeFault, Readiness, SelectorContext, Supervisor, leave_share_group, leave_streams_group};
 pub use temporary::TemporaryCluster;
 
 use runtime::time;

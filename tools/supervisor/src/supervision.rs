@@ -4,7 +4,7 @@ mod clients;
 mod readiness;
 mod selection;
 
-pub use clients::leave_share_group;
+pub use clients::{leave_share_group, leave_streams_group};
 pub use readiness::Readiness;
 pub use selection::SelectorContext;
 

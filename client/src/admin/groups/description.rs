@@ -22,6 +22,8 @@ pub enum GroupType {
     Consumer,
     /// A share group: the members share partitions, and acknowledge single records (KIP-932).
     Share,
+    /// A Kafka Streams application, whose tasks the coordinator assigns (KIP-1071).
+    Streams,
     /// A type that this client does not recognize, by name.
     Other(String),
 }
@@ -33,6 +35,7 @@ impl GroupType {
             "classic" => Self::Classic,
             "consumer" => Self::Consumer,
             "share" => Self::Share,
+            "streams" => Self::Streams,
             _ => Self::Other(name.to_owned()),
         }
     }
@@ -44,6 +47,7 @@ impl fmt::Display for GroupType {
             Self::Classic => "Classic",
             Self::Consumer => "Consumer",
             Self::Share => "Share",
+            Self::Streams => "Streams",
             Self::Other(name) => name,
         })
     }
@@ -66,12 +70,14 @@ pub enum GroupState {
     Stable,
     /// The group is being removed.
     Dead,
+    /// A topic of a streams group is missing, or has the wrong partition count.
+    NotReady,
     /// A state that this client does not recognize, by name.
     Other(String),
 }
 
 impl GroupState {
-    const KNOWN: [Self; 7] = [
+    const KNOWN: [Self; 8] = [
         Self::Empty,
         Self::PreparingRebalance,
         Self::CompletingRebalance,
@@ -79,6 +85,7 @@ impl GroupState {
         Self::Reconciling,
         Self::Stable,
         Self::Dead,
+        Self::NotReady,
     ];
 
     /// Parses a state name, ignoring case.
@@ -108,6 +115,7 @@ impl fmt::Display for GroupState {
             Self::Reconciling => "Reconciling",
             Self::Stable => "Stable",
             Self::Dead => "Dead",
+            Self::NotReady => "NotReady",
             Self::Other(name) => name,
         })
     }
@@ -183,6 +191,8 @@ pub struct GroupDescription {
     pub target_assignment_epoch: Option<GroupEpoch>,
     /// The members, sorted by member id.
     pub members: Vec<MemberDescription>,
+    /// What keeps a streams group from running, such as a missing source topic. Only gregor reports it.
+    pub statuses: Vec<String>,
 }
 
 /// The identity and assignment of a group member.
@@ -198,18 +208,34 @@ pub struct MemberDescription {
     pub client_host: String,
     /// The current assignment. Empty while a classic group rebalances, and for members that are not consumers.
     pub assignment: SortedSet<PartitionName>,
-    /// The target assignment. Only for the consumer protocol.
+    /// The target assignment. Only in a consumer group or a streams group.
     pub target_assignment: Option<SortedSet<PartitionName>>,
     /// The member epoch. A classic group has none.
     pub member_epoch: Option<DescribedMemberEpoch>,
     /// Whether a member of a consumer group uses the consumer protocol rather than the classic one; `None` if that is
     /// not reported.
     pub is_upgraded: Option<bool>,
+    /// The process and the tasks, in a streams group. The assignments are then the inputs of the active tasks.
+    pub thread: Option<Box<StreamsThread>>,
+}
+
+/// What a streams group knows of one thread of its application. A task is named by its subtopology and its partition,
+/// as in `0_3`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsThread {
+    /// The id that the threads of one process have in common.
+    pub process_id: String,
+    /// The process's `application.server`, if set.
+    pub endpoint: Option<String>,
+    /// The tasks whose input it processes.
+    pub active_tasks: Vec<String>,
+    /// The tasks of whose state it keeps a copy.
+    pub standby_tasks: Vec<String>,
 }
 
 impl MemberDescription {
     /// Returns a member with only the fields that every type of group reports.
-    fn new(member_id: &str, client_id: &str, client_host: &str) -> Self {
+    pub(super) fn new(member_id: &str, client_id: &str, client_host: &str) -> Self {
         Self {
             member_id: MemberId::from(member_id),
             instance_id: None,
@@ -219,6 +245,7 @@ impl MemberDescription {
             target_assignment: None,
             member_epoch: None,
             is_upgraded: None,
+            thread: None,
         }
     }
 }
@@ -252,6 +279,7 @@ impl GroupDescription {
             group_epoch: None,
             target_assignment_epoch: None,
             members: sorted(members.collect()),
+            statuses: Vec::new(),
         })
     }
 
@@ -281,6 +309,7 @@ impl GroupDescription {
             group_epoch: Some(GroupEpoch(group.group_epoch)),
             target_assignment_epoch: Some(GroupEpoch(group.assignment_epoch)),
             members: sorted(members.collect()),
+            statuses: Vec::new(),
         })
     }
 
@@ -305,16 +334,17 @@ impl GroupDescription {
             group_epoch: Some(GroupEpoch(group.group_epoch)),
             target_assignment_epoch: Some(GroupEpoch(group.assignment_epoch)),
             members: sorted(members.collect()),
+            statuses: Vec::new(),
         })
     }
 }
 
-fn sorted(mut members: Vec<MemberDescription>) -> Vec<MemberDescription> {
+pub(super) fn sorted(mut members: Vec<MemberDescription>) -> Vec<MemberDescription> {
     members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
     members
 }
 
-fn names(topic: &str, indexes: &[i32]) -> impl Iterator<Item = PartitionName> {
+pub(super) fn names(topic: &str, indexes: &[i32]) -> impl Iterator<Item = PartitionName> {
     indexes.iter().map(move |index| PartitionName::new(topic, PartitionIndex(*index)))
 }
 
@@ -331,7 +361,7 @@ mod tests {
         for state in GroupState::known() {
             assert_eq!(GroupState::from_name(&state.to_string().to_lowercase()), state);
         }
-        assert_eq!(GroupState::from_name("NotReady"), GroupState::Other("NotReady".to_owned()));
+        assert_eq!(GroupState::from_name("Paused"), GroupState::Other("Paused".to_owned()));
         assert_eq!(GroupType::from_name("CONSUMER"), GroupType::Consumer);
         assert_eq!(GroupType::from_name("Share").to_string(), "Share");
     }

@@ -9,8 +9,13 @@ use protocol::api::{self, ApiKey};
 use std::time::Duration;
 
 /// The requests with which a consumer can begin to use its group.
-const FIRST_REQUESTS: [ApiKey; 4] =
-    [api::FIND_COORDINATOR, api::JOIN_GROUP, api::CONSUMER_GROUP_HEARTBEAT, api::OFFSET_FETCH];
+const FIRST_REQUESTS: [ApiKey; 5] = [
+    api::FIND_COORDINATOR,
+    api::JOIN_GROUP,
+    api::CONSUMER_GROUP_HEARTBEAT,
+    api::STREAMS_GROUP_HEARTBEAT,
+    api::OFFSET_FETCH,
+];
 /// How long the admin client retries.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 

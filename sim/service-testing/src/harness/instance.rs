@@ -223,12 +223,17 @@ async fn remove_members(
             described => described?,
         };
         let connection = cluster.connection(described.coordinator, ConnectionPurpose::General, REQUEST_TIMEOUT).await?;
-        if described.group_type == GroupType::Share {
+        if matches!(described.group_type, GroupType::Share | GroupType::Streams) {
             let ids = described.members.iter().map(|member| member.member_id.to_string());
             for id in ids.filter(|id| members.contains(&(group.clone(), id.clone()))).collect::<Vec<_>>() {
-                let request = supervisor::leave_share_group(&group, &id);
-                let response = connection.call_with_timeout(&request, REQUEST_TIMEOUT).await?;
-                ClientError::from_code(response.error_code, None).map_or(Ok(()), Err)?;
+                let code = if described.group_type == GroupType::Share {
+                    let request = supervisor::leave_share_group(&group, &id);
+                    connection.call_with_timeout(&request, REQUEST_TIMEOUT).await?.error_code
+                } else {
+                    let request = supervisor::leave_streams_group(&group, &id);
+                    connection.call_with_timeout(&request, REQUEST_TIMEOUT).await?.error_code
+                };
+                ClientError::from_code(code, None).map_or(Ok(()), Err)?;
                 is_any_removed = true;
             }
             continue;

@@ -306,7 +306,8 @@ impl Traffic {
 
     fn note_member(&mut self, note: &RequestNote, message: Message<'_>) {
         let joins =
-            [api::JOIN_GROUP, api::CONSUMER_GROUP_HEARTBEAT, api::SHARE_GROUP_HEARTBEAT].contains(&message.api.key);
+            [api::JOIN_GROUP, api::CONSUMER_GROUP_HEARTBEAT, api::SHARE_GROUP_HEARTBEAT, api::STREAMS_GROUP_HEARTBEAT]
+                .contains(&message.api.key);
         if let Some((group, member)) = note.group.clone().zip(text(message.body, &["member_id"])).filter(|_| joins) {
             self.first_group.get_or_insert_with(|| group.clone());
             self.members.entry(message.process.instance).or_default().insert((group, member));
@@ -338,7 +339,13 @@ impl Traffic {
                 }
                 return;
             }
-            (api::SYNC_GROUP | api::CONSUMER_GROUP_HEARTBEAT | api::SHARE_GROUP_HEARTBEAT, _) if error.is_none() => {
+            (
+                api::SYNC_GROUP
+                | api::CONSUMER_GROUP_HEARTBEAT
+                | api::SHARE_GROUP_HEARTBEAT
+                | api::STREAMS_GROUP_HEARTBEAT,
+                _,
+            ) if error.is_none() => {
                 journal.instance(process.instance).joined_at.get_or_insert(at);
             }
             (api::INIT_PRODUCER_ID, Some(id)) if error.is_none() => {

@@ -29,6 +29,8 @@ impl GroupKind {
     pub fn of_listed(group: &GroupListing) -> Option<Self> {
         match group.group_type {
             Some(GroupType::Share) => Some(Self::Share),
+            // It commits offsets as consumers do.
+            Some(GroupType::Streams) => Some(Self::Consumer),
             _ => group.is_consumer_group().then_some(Self::Consumer),
         }
     }

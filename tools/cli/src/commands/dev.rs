@@ -85,6 +85,7 @@ fn set_defaults(
         ("share.coordinator.state.topic.replication.factor", "1"),
         ("share.coordinator.state.topic.min.isr", "1"),
         ("group.initial.rebalance.delay.ms", "0"),
+        ("group.streams.initial.rebalance.delay.ms", "0"),
         ("group.share.min.record.lock.duration.ms", "1000"),
     ] {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;

@@ -85,7 +85,7 @@ fn state(text: &str) -> Result<GroupState, String> {
 
 fn kind(text: &str) -> Result<GroupType, String> {
     match GroupType::from_name(text.trim()) {
-        GroupType::Other(name) if !name.eq_ignore_ascii_case("streams") => {
+        GroupType::Other(name) => {
             Err(format!("unknown group type {name}: expected classic, consumer, share or streams"))
         }
         known => Ok(known),

@@ -249,8 +249,9 @@ fn parse_list<T: Ord>(
 }
 
 async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
-    let valid = GroupState::known().map(|state| state.to_string()).collect::<Vec<_>>().join(", ");
-    let state = |name: &str| Some(GroupState::from_name(name)).filter(|state| !matches!(state, GroupState::Other(_)));
+    let is_valid = |state: &GroupState| !matches!(state, GroupState::NotReady | GroupState::Other(_));
+    let valid = GroupState::known().filter(is_valid).map(|state| state.to_string()).collect::<Vec<_>>().join(", ");
+    let state = |name: &str| Some(GroupState::from_name(name)).filter(is_valid);
     let kind = |name: &str| {
         Some(GroupType::from_name(name)).filter(|kind| matches!(kind, GroupType::Classic | GroupType::Consumer))
     };

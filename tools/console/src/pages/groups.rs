@@ -1,4 +1,4 @@
-//! The list of consumer groups and share groups, and the lag and the members of one.
+//! The list of groups, and the lag and the members of one.
 
 use super::{
     Visit,
@@ -12,7 +12,7 @@ use administration::consumer_groups::{PartitionLag, by_topic};
 use axum::response::Html;
 use client::{
     PartitionName,
-    admin::{GroupDescription, GroupState},
+    admin::{GroupDescription, GroupState, GroupType},
 };
 use collections::SortedSet;
 use maud::{Markup, html};
@@ -112,11 +112,14 @@ pub(super) fn trend(visit: &Visit, group: &str) -> Markup {
 
 fn group_row(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
     let topics: SortedSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
+    let is_streams_group =
+        group.description.as_ref().is_some_and(|described| described.group_type == GroupType::Streams);
     html! {
         tr {
             td.name {
                 a href=(group_url(name)) { @if name.trim().is_empty() { "(blank)" } @else { (name) } }
                 @if group.is_share_group() { small { "share group" } }
+                @if is_streams_group { small { "streams group" } }
             }
             td { (state_badge(group)) }
             td.number.optional { (known(members(group).map(number))) }
@@ -169,6 +172,7 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
         th.number.optional { "High watermark" }
         th.number { "Lag" } th.number { "Behind by" }
     };
+    let statuses = group.description.as_ref().map(|described| &described.statuses[..]).unwrap_or_default();
     let content = html! {
         (widgets::heading(name, back, visit.button("", "Reset offsets", "reset-offsets", &[("group", name)])))
         div.banner {
@@ -178,6 +182,7 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
             @if let Some(failure) = group.partitions.iter().find_map(PartitionLag::failure) {
                 (widgets::error(&failure))
             }
+            @for status in statuses { div.notice.warning { (status) } }
             @if group.ahead > 0 { div.notice.warning { (ahead_of_log(name, group)) } }
             (open_transactions(&visit, |tp| group.partitions.iter().any(|row| row.partition == *tp)))
         }
@@ -303,6 +308,12 @@ fn partition_row(visit: &Visit, name: &str, group: &GroupStatus, row: &Partition
     }
 }
 
+fn task_line(role: &str, tasks: &[String]) -> Markup {
+    html! {
+        @if !tasks.is_empty() { div.muted { (role) " tasks: " (tasks.join(", ")) } }
+    }
+}
+
 fn member_table(group: &GroupDescription) -> Markup {
     let rows = html! {
         @for member in group.members.iter().take(ROWS_MAX) {
@@ -314,6 +325,10 @@ fn member_table(group: &GroupDescription) -> Markup {
                         div { (topic) ": " (comma_list(&indexes).replace(',', ", ")) }
                     }
                     @if member.assignment.is_empty() { span.muted { "none" } }
+                    @if let Some(thread) = &member.thread {
+                        (task_line("Active", &thread.active_tasks))
+                        (task_line("Standby", &thread.standby_tasks))
+                    }
                 }
             }
         }

@@ -8,7 +8,8 @@ use client::{
 };
 use collections::SortedSet;
 use protocol::messages::{
-    GroupId, LeaveGroupRequest, ShareGroupHeartbeatRequest, StrBytes, leave_group_request::MemberIdentity,
+    GroupId, LeaveGroupRequest, ShareGroupHeartbeatRequest, StrBytes, StreamsGroupHeartbeatRequest,
+    leave_group_request::MemberIdentity,
 };
 use runtime::time;
 use std::time::Duration;
@@ -16,6 +17,8 @@ use std::time::Duration;
 pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Kafka's name for the state of a transaction that has begun and has no decision.
 const ONGOING: &str = "Ongoing";
+/// The member epoch of a member's last heartbeat.
+const LEAVE_EPOCH: i32 = -1;
 
 /// A client that lasts for one operation, so that it has no connection to a broker that a fault has struck since.
 pub(super) struct AdminClient {
@@ -116,12 +119,16 @@ impl Supervisor {
         group: &GroupDescription,
         members: &[&MemberDescription],
     ) -> Result<Vec<String>, String> {
-        if group.group_type == GroupType::Share {
+        if matches!(group.group_type, GroupType::Share | GroupType::Streams) {
             let ids: Vec<String> = members.iter().map(|member| member.member_id.to_string()).collect();
             for id in &ids {
-                let response = self.call(group.coordinator.0, &leave_share_group(name, id)).await?;
-                if response.error_code != 0 {
-                    return Err(format!("the group {name}: {}", ErrorCode::from_wire(response.error_code)));
+                let code = if group.group_type == GroupType::Share {
+                    self.call(group.coordinator.0, &leave_share_group(name, id)).await?.error_code
+                } else {
+                    self.call(group.coordinator.0, &leave_streams_group(name, id)).await?.error_code
+                };
+                if code != 0 {
+                    return Err(format!("the group {name}: {}", ErrorCode::from_wire(code)));
                 }
             }
             return Ok(ids);
@@ -207,8 +214,15 @@ impl Supervisor {
 
 /// Returns the last heartbeat of a member of a share group. LeaveGroup cannot remove such a member.
 pub fn leave_share_group(group: &str, member_id: &str) -> ShareGroupHeartbeatRequest {
-    const LEAVE_EPOCH: i32 = -1;
     ShareGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
+        .with_member_id(StrBytes::from_string(member_id.to_owned()))
+        .with_member_epoch(LEAVE_EPOCH)
+}
+
+/// Like [`leave_share_group`], for a member of a streams group.
+pub fn leave_streams_group(group: &str, member_id: &str) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest::default()
         .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
         .with_member_id(StrBytes::from_string(member_id.to_owned()))
         .with_member_epoch(LEAVE_EPOCH)

@@ -75,6 +75,7 @@ impl ShapeArgs {
             ("share.coordinator.state.topic.replication.factor", replicas),
             ("share.coordinator.state.topic.min.isr", min_isr),
             ("group.initial.rebalance.delay.ms", 0),
+            ("group.streams.initial.rebalance.delay.ms", 0),
         ] {
             spec.properties.set(key, value);
         }

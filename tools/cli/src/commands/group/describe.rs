@@ -28,6 +28,8 @@ use std::time::Duration;
 ///
 /// For a share group, CURRENT-OFFSET is the start offset, below which every record is finished, and LAG counts the
 /// unfinished offsets from there. Both are unknown until the first fetch. Use --members for the assignment.
+///
+/// For a streams group, the partitions are the inputs of its tasks, and a line says why it is not ready.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor \
          group describe billing --members -o json\n\n  Export the committed offsets for reset-offsets \
@@ -37,7 +39,7 @@ pub struct DescribeGroupsArgs {
     /// Groups to describe
     #[arg(required_unless_present = "all")]
     names: Vec<String>,
-    /// Describe all consumer groups and share groups
+    /// Describe all consumer groups, share groups and streams groups
     #[arg(long, conflicts_with = "names")]
     all: bool,
     /// Show the members and their assigned partitions
@@ -46,6 +48,9 @@ pub struct DescribeGroupsArgs {
     /// Show the group's state and coordinator
     #[arg(long)]
     state: bool,
+    /// Show the active and standby tasks of each member of a streams group
+    #[arg(long, conflicts_with_all = ["members", "state"])]
+    tasks: bool,
 }
 
 type GroupDescriptions = SortedMap<String, GroupDescription>;
@@ -72,7 +77,13 @@ impl DescribeGroupsArgs {
             match (self.members, self.state) {
                 (true, _) => print_members(&described, format)?,
                 (_, true) => print_states(groups, &described, format).await?,
+                _ if self.tasks => print_tasks(&described, format)?,
                 _ => print_lags(groups, &described, format).await?,
+            }
+        }
+        for (group, description) in &described {
+            for status in &description.statuses {
+                eprintln!("group {group}: {status}");
             }
         }
         output::report_failures(failures)
@@ -96,6 +107,7 @@ async fn print_lags(
         lagging.extend(lags.into_iter().filter(|lag| lag.lag() > Some(0)).map(|lag| lag.partition));
         match described[&group].state {
             GroupState::Empty => eprintln!("group {group} has no active members"),
+            GroupState::NotReady => eprintln!("group {group} is not ready, and assigns no tasks"),
             GroupState::Stable if described[&group].group_type == GroupType::Share => {
                 eprintln!("group {group} is a share group, whose members share the partitions: see --members");
             }
@@ -178,6 +190,29 @@ fn print_members(described: &GroupDescriptions, format: OutputFormat) -> Result<
         "TARGET-ASSIGNMENT",
     ];
     output::print_rows(format, &headings, &rows)
+}
+
+fn print_tasks(described: &GroupDescriptions, format: OutputFormat) -> Result<(), CliError> {
+    let mut rows: Vec<Vec<Value>> = Vec::new();
+    for (group, description) in described {
+        if description.group_type != GroupType::Streams {
+            eprintln!("group {group} is not a streams group, so it has no tasks: see --members");
+        } else if description.members.is_empty() {
+            eprintln!("group {group} has no active members");
+        }
+        for member in &description.members {
+            let Some(thread) = &member.thread else { continue };
+            rows.push(vec![
+                group.clone().into(),
+                member.client_id.clone().into(),
+                thread.process_id.clone().into(),
+                thread.endpoint.clone().into(),
+                thread.active_tasks.clone().into(),
+                thread.standby_tasks.clone().into(),
+            ]);
+        }
+    }
+    output::print_rows(format, &["GROUP", "CLIENT-ID", "PROCESS", "ENDPOINT", "ACTIVE", "STANDBY"], &rows)
 }
 
 async fn print_states(

@@ -22,7 +22,7 @@ pub(super) async fn described_groups(
     let mut described = SortedMap::new();
     for (group, result) in groups.admin.describe_groups(&names).await {
         let description = result.map_err(|error| client_error(kind, &error))?;
-        if GroupKind::of(&description) != kind {
+        if GroupKind::of(&description) != kind || description.group_type == client::admin::GroupType::Streams {
             return Err(command_error(kind, &format!("Group {group} is not a {kind}.")));
         }
         described.insert(group, description);
@@ -66,7 +66,7 @@ fn print_state_notice(group: &str, description: &GroupDescription) {
         | GroupState::CompletingRebalance
         | GroupState::Assigning
         | GroupState::Reconciling => eprintln!("\nWarning: Consumer group '{group}' is rebalancing."),
-        GroupState::Stable | GroupState::Dead | GroupState::Other(_) => {}
+        GroupState::Stable | GroupState::Dead | GroupState::NotReady | GroupState::Other(_) => {}
     }
 }
 
@@ -220,6 +220,7 @@ mod tests {
             target_assignment: None,
             member_epoch: None,
             is_upgraded: None,
+            thread: None,
         }
     }
 
@@ -232,6 +233,7 @@ mod tests {
             group_epoch: None,
             target_assignment_epoch: None,
             members: vec![member()],
+            statuses: Vec::new(),
         }
     }
 
