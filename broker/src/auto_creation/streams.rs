@@ -2,8 +2,8 @@
 //! them missing (`DefaultAutoTopicCreationManager.createStreamsInternalTopics`).
 //!
 //! A topic that the controller rejects is not requested again for two heartbeat intervals, and meanwhile all members
-//! get the reason in their status. Kafka creates the topics in the background. Here the heartbeat waits for a moment, so
-//! its own response has the reason, and the work stays within its connection's limits.
+//! get the reason in their status. Kafka creates the topics in the background. Here the heartbeat waits for a moment,
+//! so its own response has the reason, and the work stays within its connection's limits.
 
 use super::{AutoTopicCreation, config, send};
 use collections::{SortedMap, SortedSet};

@@ -29,6 +29,7 @@ mod restarts;
 mod share_coordinator;
 mod share_delivery;
 mod share_groups;
+mod streams_groups;
 mod support;
 mod transaction_coordinator;
 mod transactions;

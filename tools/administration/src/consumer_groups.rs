@@ -14,7 +14,7 @@ pub use scope::{ResetScope, TopicScope, by_topic};
 
 use client::{
     ClientError, PartitionName,
-    admin::Admin,
+    admin::{Admin, GroupType},
     cluster::{Cluster, ClusterOptions},
     consumer::{Consumer, ConsumerOptions},
 };
@@ -56,7 +56,7 @@ impl ConsumerGroupService {
             .into_iter()
             .filter(|group| GroupKind::of_listed(group).is_some_and(is_wanted))
             // Kafka's tools for one kind of group leave streams groups alone.
-            .filter(|group| kind.is_none() || group.group_type != Some(client::admin::GroupType::Streams))
+            .filter(|group| kind.is_none() || group.group_type != Some(GroupType::Streams))
             .map(|group| group.group_id)
             .collect())
     }

@@ -1,6 +1,6 @@
 //! Pure. Admin operations in scenario syntax, such as `elect orders-0` or `reassign orders-0 to 1,2,4`.
 
-use crate::{Scenario, error::unknown, properties::PropertyOwner, selector::parse_partition};
+use crate::{Scenario, WorkloadKind, error::unknown, properties::PropertyOwner, selector::parse_partition};
 use client::{PartitionName, admin::ConfigResource};
 use metadata::{
     config::{cordon, dynamic, keys::ConfigScope, values::lookup_key},
@@ -179,7 +179,7 @@ fn check_dynamic_key(resource: &ConfigResource, name: &str) -> Result<(), String
 
 impl Scenario {
     fn is_streams_group(&self, name: &str) -> bool {
-        self.workloads.iter().any(|load| load.kind == crate::WorkloadKind::Streams && load.streams_group() == name)
+        self.workloads.iter().any(|load| load.kind == WorkloadKind::Streams && load.streams_group() == name)
     }
 
     /// Returns what the operations of the timeline do to dynamic configs.

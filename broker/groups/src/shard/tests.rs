@@ -1,6 +1,7 @@
 mod migrations;
 mod offsets;
 mod share;
+mod streams;
 mod transactions;
 
 use super::*;

@@ -8,7 +8,7 @@ use crate::{
 use administration::consumer_groups::{ConsumerGroupService, GroupKind, PartitionLag, by_topic};
 use client::{
     PartitionName,
-    admin::{ClusterDescription, GroupDescription, GroupState, MemberDescription},
+    admin::{ClusterDescription, GroupDescription, GroupState, GroupType, MemberDescription},
 };
 use collections::{SortedMap, SortedSet};
 
@@ -22,7 +22,7 @@ pub(super) async fn described_groups(
     let mut described = SortedMap::new();
     for (group, result) in groups.admin.describe_groups(&names).await {
         let description = result.map_err(|error| client_error(kind, &error))?;
-        if GroupKind::of(&description) != kind || description.group_type == client::admin::GroupType::Streams {
+        if GroupKind::of(&description) != kind || description.group_type == GroupType::Streams {
             return Err(command_error(kind, &format!("Group {group} is not a {kind}.")));
         }
         described.insert(group, description);
@@ -203,7 +203,7 @@ fn state(group: &str, description: &GroupDescription, cluster: &ClusterDescripti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client::{OffsetAndMetadata, admin::GroupType, consumer::MemberId};
+    use client::{OffsetAndMetadata, consumer::MemberId};
     use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 
     fn orders(index: i32) -> PartitionName {
