@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from differential import examples, nodes, share_delivery, share_groups, waits  # noqa: F401 (they fill SCRIPTS)
+from differential import examples, nodes, share_delivery, share_groups, streams_groups, waits  # noqa: F401 (SCRIPTS)
 from differential.cluster import start_clusters
 from differential.comparison import KnownDifference, compare, load_known_differences
 from differential.coverage import Coverage

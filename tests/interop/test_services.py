@@ -67,6 +67,7 @@ class Case:
 RELAY = python("relay")
 JAVA_RELAY = [*JAVA, "TransactionalRelay"]
 STREAMS = [*JAVA, "StreamsRelay", "exactly_once_v2"]
+KIP_1071 = [*JAVA, "-Dgroup.protocol=streams", "StreamsRelay", "exactly_once_v2"]
 KIP_848 = ["-C", "group.protocol=consumer"]
 NO_IDEMPOTENCE = "-P enable.idempotence=false"
 COMMITS_FIRST = "before its output was stored"
@@ -84,6 +85,7 @@ CASES = {
     "java_offset": Case(EXACTLY_ONCE, JAVA_RELAY, "--last-offset", "duplicated", "offset", "java"),
     "java_isolation": Case(EXACTLY_ONCE, JAVA_RELAY, "--default-isolation", "aborted_read", "read_uncommitted", "java"),
     "java_streams": Case(EXACTLY_ONCE, STREAMS, "at_least_once", "duplicated", "Without transactions", "java"),
+    "kip_1071": Case(EXACTLY_ONCE, KIP_1071, "at_least_once", "duplicated", "Without transactions", "java"),
     "go": Case(TOPICS, ["relay"], "--read-message", "lost", COMMITS_FIRST, "go"),
     "node": Case(TOPICS, ["node", str(SERVICES / "relay.js")], "--no-await", "lost", COMMITS_FIRST, "node"),
     "revocation": Case(TOPICS + TWO_INSTANCES, python("revocation"), "--cancel", "lost", "rebalance"),

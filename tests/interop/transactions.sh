@@ -56,6 +56,10 @@ streams_section() {
   application streams "$streams_kills" "Kafka Streams with exactly_once_v2 counts words exactly"
 }
 
+streams_group_section() {
+  application streams-group "$streams_kills" "Kafka Streams in a streams group counts words exactly"
+}
+
 connect_section() {
   application connect "$connect_kills" "Kafka Connect with exactly.once.source.support copies a file exactly"
 }

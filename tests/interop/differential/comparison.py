@@ -75,7 +75,8 @@ class KnownDifference:
     matches: int = 0
 
     def __post_init__(self):
-        assert self.field == CONNECTION or self.field in response_fields(self.api), f"{self}: no such field"
+        defined = re.sub(r"\.Tag\d+$", "", self.field)
+        assert self.field == CONNECTION or defined in response_fields(self.api), f"{self}: no such field"
         assert self.then in ("continue", "retry", "stop"), f"{self}: `then` must be continue, retry or stop"
 
     def explains(self, request, responses, difference):

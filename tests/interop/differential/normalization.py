@@ -32,12 +32,14 @@ ORDERED = {"ReplicaNodes", "Replicas", "Synonyms", "Records", "Contents", "Heade
 KEYS = (
     *("Name", "Topic", "TopicId", "GroupId", "TransactionalId", "MemberId", "ResourceName", "ResourceType", "Key"),
     *("PartitionIndex", "Partition", "PartitionId", "Index", "NodeId", "BrokerId", "ProducerId", "BatchIndex"),
-    *("FirstOffset", "EntityType", "TopicName", "ApiKey"),
+    *("FirstOffset", "EntityType", "TopicName", "ApiKey", "SubtopologyId", "StatusCode"),
 )
 #: A name that belongs to one sequence or script. A listing also has the names that earlier ones have left behind.
 SCOPE = re.compile(r"s\d+-")
 #: The name of a topic whose replicas the controller has placed contains this.
 PLACED = "placed"
+#: The start of a streams group's status that lists topics in any order.
+MISSING_TOPICS = "Internal topics are missing: "
 
 
 def key_of(element):
@@ -84,8 +86,8 @@ class Normalizer:
         for aborted in result.get("AbortedTransactions") or []:
             starts = (batch["BaseOffset"] for batch in result["Records"])
             aborted["StartsAfterRecords"] = all(aborted["FirstOffset"] > start for start in starts)
-        if PLACED in (struct.get("Name") or ""):
-            for partition in result.get("Partitions", []):
+        if PLACED in (struct.get("Name") or "") and isinstance(result.get("Partitions"), list):
+            for partition in result["Partitions"]:
                 hide_placement(partition)
         return result
 
@@ -115,6 +117,8 @@ class Normalizer:
         if name == "LogDir":
             self.ids[value.removeprefix(self.directory)] = value
             return value.removeprefix(self.directory)
+        if name == "StatusDetail" and value.startswith(MISSING_TOPICS):
+            return MISSING_TOPICS + ", ".join(sorted(value.removeprefix(MISSING_TOPICS).split(", ")))
         if name in COUNTERS and value > 0:
             return "positive"
         return value

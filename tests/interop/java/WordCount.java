@@ -6,8 +6,8 @@ import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 
 /**
- * The WordCount of Kafka Streams with `exactly_once_v2`: `WordCount BOOTSTRAP INPUT OUTPUT STATE_DIR`. It has no cache, so it
- * writes `WORD COUNT` for every word that it reads. See ../python/applications.py.
+ * The WordCount of Kafka Streams with `exactly_once_v2`: `WordCount BOOTSTRAP INPUT OUTPUT STATE_DIR GROUP_PROTOCOL`.
+ * It has no cache, so it writes `WORD COUNT` for every word that it reads. See ../python/applications.py.
  */
 public final class WordCount {
     private WordCount() {}
@@ -21,8 +21,11 @@ public final class WordCount {
         config.put("statestore.cache.max.bytes", 0);
         config.put("default.key.serde", Serdes.StringSerde.class);
         config.put("default.value.serde", Serdes.StringSerde.class);
-        config.put("session.timeout.ms", 6000);
-        config.put("heartbeat.interval.ms", 500);
+        config.put("group.protocol", args[4]);
+        if (args[4].equals("classic")) {
+            config.put("session.timeout.ms", 6000);
+            config.put("heartbeat.interval.ms", 500);
+        }
         var builder = new StreamsBuilder();
         builder.<String, String>stream(args[1])
                 .flatMapValues(line -> List.of(line.split(" ")))

@@ -1,6 +1,6 @@
 """Runs an exactly-once application of Apache Kafka while it and the nodes are killed, and checks its output.
 
-    applications.py streams | connect BOOTSTRAP CONTROL KILLS DIR JAVA..
+    applications.py streams | streams-group | connect BOOTSTRAP CONTROL KILLS DIR JAVA..
 
 CONTROL accepts `kill NODE` and `restart NODE`. JAVA.. is a command that runs the class that is appended to it. DIR
 receives the application's files and its log. The input grows throughout the run. The application must commit new output
@@ -28,10 +28,11 @@ class WordCount:
     """Kafka Streams with `exactly_once_v2`. See ../java/WordCount.java."""
 
     output, partitions = "wordcount-output", 3
+    protocol = "classic"
 
     def __init__(self, cluster, folder):
         self.cluster, self.counts, self.random = cluster, collections.Counter(), random.Random(0)
-        self.arguments = ["WordCount", cluster.boot, "wordcount-input", self.output, str(folder / "state")]
+        self.arguments = ["WordCount", cluster.boot, "wordcount-input", self.output, str(folder / "state"), self.protocol]
         cluster.create_topic("wordcount-input", 3)
         self.producer = confluent_kafka.Producer(cluster.config | {"enable.idempotence": True})
 
@@ -55,6 +56,12 @@ class WordCount:
         for word in updates.keys() | self.counts.keys():
             expect_sequence(f"the counts of {word}", updates[word], list(range(1, self.counts[word] + 1)))
         return f"{self.counts.total()} occurrences of {len(self.counts)} words, each counted once"
+
+
+class StreamsGroupWordCount(WordCount):
+    """The same in a streams group (KIP-1071)."""
+
+    protocol = "streams"
 
 
 class FileSource:
@@ -124,7 +131,8 @@ def main():
     kind, boot, control, kills, folder, *java = sys.argv[1:]
     cluster, kills, folder = Cluster(boot, control), int(kills), Path(folder)
     folder.mkdir()
-    application = {"streams": WordCount, "connect": FileSource}[kind](cluster, folder)
+    kinds = {"streams": WordCount, "streams-group": StreamsGroupWordCount, "connect": FileSource}
+    application = kinds[kind](cluster, folder)
     cluster.create_topic(application.output, application.partitions)
     nodes = sorted(cluster.admin.list_topics(timeout=10).brokers)
     reader, fed, finished = Reader(cluster, application.output), threading.Event(), threading.Event()

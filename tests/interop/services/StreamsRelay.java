@@ -14,6 +14,7 @@ public final class StreamsRelay {
         config.put("application.id", "service");
         config.put("bootstrap.servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS"));
         config.put("processing.guarantee", args[args.length - 1]);
+        config.put("group.protocol", System.getProperty("group.protocol", "classic"));
         // The default of at_least_once would read aborted input, which hides its duplicates from the search.
         config.put("isolation.level", "read_committed");
         var builder = new StreamsBuilder();
