@@ -1,6 +1,6 @@
 //! StreamsGroupTopologyDescriptionUpdate (93): a member sends the graph of its processors, for a Java plug-in of the
-//! broker to store (KIP-1331). gregor answers as Kafka does without that plug-in. A client sends the request only when a
-//! heartbeat's response asks for it, and none does.
+//! broker to store (KIP-1331). gregor answers as Kafka does without that plug-in. A client sends the request only when
+//! a heartbeat's response asks for it, and none does.
 
 use super::{
     Services,

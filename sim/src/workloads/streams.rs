@@ -1,9 +1,9 @@
 //! One process of a careless Kafka Streams application (KIP-1071), with up to three threads. It has no state and reads
 //! no records, because the coordinator sees neither.
 //!
-//! Its threads revoke late or never, ignore responses, commit with old epochs, vanish, leave and return. Now and then the
-//! process stops, and then deletes its group or tries the classic protocol. If the source topic has grown, it deletes the
-//! internal topics, as an operator must. The invariants judge the responses.
+//! Its threads revoke late or never, ignore responses, commit with old epochs, vanish, leave and return. Now and then
+//! the process stops, and then deletes its group or tries the classic protocol. If the source topic has grown, it
+//! deletes the internal topics, as an operator must. The invariants judge the responses.
 
 mod topology;
 

@@ -32,7 +32,8 @@ class WordCount:
 
     def __init__(self, cluster, folder):
         self.cluster, self.counts, self.random = cluster, collections.Counter(), random.Random(0)
-        self.arguments = ["WordCount", cluster.boot, "wordcount-input", self.output, str(folder / "state"), self.protocol]
+        state = str(folder / "state")
+        self.arguments = ["WordCount", cluster.boot, "wordcount-input", self.output, state, self.protocol]
         cluster.create_topic("wordcount-input", 3)
         self.producer = confluent_kafka.Producer(cluster.config | {"enable.idempotence": True})
 

@@ -1,4 +1,5 @@
-//! Pure. What a coordinator writes about a streams group (KIP-1071) is safe, and a replay restores it. After each batch:
+//! Pure. What a coordinator writes about a streams group (KIP-1071) is safe, and a replay restores it. After each
+//! batch:
 //!
 //! - An active task has one owner, and no process holds a task twice. A task counts until its member has revoked it.
 //! - A new target assignment is balanced, and has every standby that the processes allow (KAFKA-20899).
@@ -6,8 +7,8 @@
 //! - The encoded records give the same group, even if compaction removes the latest ones that have been replaced while
 //!   the loader has already read older ones (KAFKA-19862, KAFKA-19661). A real loader meets that too rarely.
 //!
-//! `group_coordinator_matches_model` checks which tasks exist, and when a member may lose one. Exemption: after a failed
-//! write, the log may have a batch that the coordinator never reported.
+//! `group_coordinator_matches_model` checks which tasks exist, and when a member may lose one. Exemption: after a
+//! failed write, the log may have a batch that the coordinator never reported.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Exemption, LoggedStreamsGroup};

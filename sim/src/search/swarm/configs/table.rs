@@ -170,8 +170,9 @@ pub(super) const SERVER: &[Row] = &[
     between("transaction.state.log.segment.bytes", 4_096, 32_768),
     between("add.partitions.to.txn.retry.backoff.max.ms", 1, 500),
     between("add.partitions.to.txn.retry.backoff.ms", 1, 100),
-    // Share groups
+    // Streams groups
     between("group.streams.assignment.interval.ms", 1, 1_000).only_if(has_streams_group),
+    // Share groups
     between("group.share.assignment.interval.ms", 1, 2_000).only_if(Scenario::has_share_groups),
     between("group.share.record.lock.duration.ms", 1_000, 5_000).only_if(Scenario::has_share_groups),
     between("group.share.delivery.count.limit", 2, 10).only_if(Scenario::has_share_groups),

@@ -1,8 +1,8 @@
-//! Pure. The rules of a streams group (KIP-1071). Its state is in the log, apart from a request to shut down, the end of
-//! a delay and the members' task offsets, which the model leaves open.
+//! Pure. The rules of a streams group (KIP-1071). Its state is in the log, apart from a request to shut down, the end
+//! of a delay and the members' task offsets, which the model leaves open.
 //!
-//! Each heartbeat must take its member as far as it can go, and must leave it knowing its tasks. So a group whose members
-//! cooperate reaches its target assignment, which `streams_state_is_valid` judges.
+//! Each heartbeat must take its member as far as it can go, and must leave it knowing its tasks. So a group whose
+//! members cooperate reaches its target assignment, which `streams_state_is_valid` judges.
 
 mod topology;
 
