@@ -6,8 +6,7 @@ use collections::SortedMap;
 use controller::MemberEndpoint;
 use metadata::config::broker_keys;
 use metadata::image::{
-    FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, SHARE_VERSION, STREAMS_VERSION,
-    supported_features,
+    FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, SHARE_VERSION, supported_features,
 };
 use protocol::{
     ids::{BrokerId, DirectoryId},
@@ -20,8 +19,6 @@ const RELEASES: std::ops::RangeInclusive<(u32, u32)> = (3, 3)..=(4, 4);
 const TRANSACTION_VERSION_2_SINCE: (u32, u32) = (4, 0);
 /// The first releases with `share.version` 1 and 2 (`ShareVersion`).
 const SHARE_VERSIONS_SINCE: [(u32, u32); 2] = [(4, 2), (4, 4)];
-/// The first release with `streams.version` 1 (`StreamsVersion`).
-const STREAMS_VERSION_SINCE: (u32, u32) = (4, 2);
 
 /// How [`crate::Node::format`] prepares a node's directories.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +29,7 @@ pub struct FormatOptions {
     pub users: Vec<String>,
     /// The voters of a dynamic quorum. Without them, the quorum is static.
     pub initial_controllers: Option<InitialControllers>,
-    /// The release of Kafka, such as `4.1`, whose features, apart from `metadata.version`, a new cluster starts with.
+    /// The release of Kafka, such as `4.1`, whose `transaction.version` and `share.version` a new cluster starts with.
     pub release_version: Option<String>,
     /// The levels of single features, each as `NAME=LEVEL`.
     pub features: Vec<String>,
@@ -117,7 +114,6 @@ impl FormatOptions {
             let release = parse_release(text)?;
             let level = SHARE_VERSIONS_SINCE.into_iter().map(|since| i16::from(release >= since)).sum();
             levels.insert(SHARE_VERSION.to_owned(), level);
-            levels.insert(STREAMS_VERSION.to_owned(), i16::from(release >= STREAMS_VERSION_SINCE));
             let level = if release < TRANSACTION_VERSION_2_SINCE { 0 } else { 2 };
             levels.insert(TRANSACTION_VERSION.to_owned(), level);
         }
@@ -276,17 +272,17 @@ mod tests {
                 FormatOptions { release_version: Some(release.to_owned()), features, ..FormatOptions::default() },
             )
         };
-        assert_eq!(features("3.9", &[]).unwrap(), "share.version=0 streams.version=0 transaction.version=0");
+        assert_eq!(features("3.9", &[]).unwrap(), "share.version=0 transaction.version=0");
         assert_eq!(
-            features("4.2-IV1", &["group.version=1", "streams.version=0"]).unwrap(),
-            "share.version=1 streams.version=0 transaction.version=2"
+            features("4.2-IV1", &["group.version=1", "streams.version=1"]).unwrap(),
+            "share.version=1 transaction.version=2"
         );
         let both = features("4.1.0", &["transaction.version=1", "metadata.version=30"]);
-        assert_eq!(both.unwrap(), "metadata.version=30 share.version=0 streams.version=0 transaction.version=1");
+        assert_eq!(both.unwrap(), "metadata.version=30 share.version=0 transaction.version=1");
         for (release, feature, expected) in [
             ("2.8", "group.version=1", "write one from 3.3 to 4.4"),
             ("4.1", "group.version=0", "only level 1"),
-            ("4.1", "streams.version=2", "only the levels 0 to 1"),
+            ("4.1", "streams.version=0", "only level 1"),
             ("4.1", "metadata.version=25", "only the levels 30 to 33"),
             ("4.1", "kraft.version=1", "the other options give kraft.version=0"),
             ("4.1", "groups=1", "unknown feature groups"),

@@ -19,8 +19,7 @@ pub use brokers::BrokerImage;
 pub use configs::ConfigsImage;
 pub use features::{
     FIXED_FEATURES, FeaturesImage, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, SHARE_VERSION,
-    SHARE_VERSION_MAX, STREAMS_VERSION, STREAMS_VERSION_MAX, UnsupportedMetadataVersion, reported_features,
-    supported_features, supported_metadata_versions,
+    SHARE_VERSION_MAX, UnsupportedMetadataVersion, reported_features, supported_features, supported_metadata_versions,
 };
 pub use history::MetadataHistory;
 pub use producer_ids::ProducerIdsImage;

@@ -63,14 +63,12 @@ pub(super) fn require_share_groups(services: &Services) -> Result<(), ErrorCode>
     if services.metadata.image().features.has_share_groups() { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
 }
 
-/// Checks that `streams.version` and `group.coordinator.rebalance.protocols` enable streams groups.
+/// Checks that `group.coordinator.rebalance.protocols` enables streams groups.
 ///
 /// # Errors
-/// `UNSUPPORTED_VERSION` if one of them does not (`KafkaApis.isStreamsGroupProtocolEnabled`).
+/// `UNSUPPORTED_VERSION` if it does not (`KafkaApis.isStreamsGroupProtocolEnabled`).
 pub(super) fn require_streams_groups(services: &Services) -> Result<(), ErrorCode> {
-    let is_enabled =
-        services.coordinator.config().streams_groups && services.metadata.image().features.has_streams_groups();
-    if is_enabled { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
+    if services.coordinator.config().streams_groups { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
 }
 
 /// Waits until a committed reset or deletion of a share group has taken effect, and tells the partition leaders.

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
     use crate::control::fixture::Fixture;
     use crate::control::operations::{Bootstrap, UpdateFeatures};
-    use metadata::image::{METADATA_VERSION_RANGE, SHARE_VERSION, STREAMS_VERSION};
+    use metadata::image::{METADATA_VERSION_RANGE, SHARE_VERSION};
     use protocol::messages::StrBytes;
     use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 
@@ -303,7 +303,6 @@ mod tests {
             level(METADATA_VERSION, 30),
             level(TRANSACTION_VERSION, 0),
             level(SHARE_VERSION, 0),
-            level(STREAMS_VERSION, 0),
         ];
         fixture.decide(Bootstrap);
         assert_eq!(fixture.image.features.iter().collect::<Vec<_>>(), [(KRAFT_VERSION, 1), (METADATA_VERSION, 30)]);

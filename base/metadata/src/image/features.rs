@@ -19,13 +19,10 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 pub const SHARE_VERSION: &str = "share.version";
 /// The highest level of [`SHARE_VERSION`], at which a new cluster starts.
 pub const SHARE_VERSION_MAX: i16 = 2;
-/// The feature that enables streams groups at level 1 (KIP-1071).
-pub const STREAMS_VERSION: &str = "streams.version";
-/// The highest level of [`STREAMS_VERSION`], at which a new cluster starts.
-pub const STREAMS_VERSION_MAX: i16 = 1;
-/// Kafka's features that gregor always has at level 1: the consumer group protocol (KIP-848) and eligible leader
-/// replicas (KIP-966). They are reported to clients, but are neither stored nor part of a broker's registration.
-pub const FIXED_FEATURES: [&str; 2] = ["eligible.leader.replicas.version", "group.version"];
+/// Kafka's features that gregor always has at level 1: eligible leader replicas (KIP-966), the consumer group protocol
+/// (KIP-848) and streams groups (KIP-1071). They are reported to clients, but are neither stored nor part of a broker's
+/// registration.
+pub const FIXED_FEATURES: [&str; 3] = ["eligible.leader.replicas.version", "group.version", "streams.version"];
 
 /// Returns the levels that a node with this configuration supports: those of its build, capped by
 /// `gregor.metadata.version.max`. A new cluster starts at the highest of them.
@@ -36,13 +33,12 @@ pub fn supported_metadata_versions(properties: &Properties) -> FeatureRange {
 }
 
 /// Returns the features that a node supports, given its levels of [`METADATA_VERSION`].
-pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 5] {
+pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 4] {
     [
         SupportedFeature { name: METADATA_VERSION, min: metadata_versions.min, max: metadata_versions.max },
         SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: TransactionVersion::LATEST.level() },
         SupportedFeature { name: KRAFT_VERSION, min: 0, max: 1 },
         SupportedFeature { name: SHARE_VERSION, min: 0, max: SHARE_VERSION_MAX },
-        SupportedFeature { name: STREAMS_VERSION, min: 0, max: STREAMS_VERSION_MAX },
     ]
 }
 
@@ -126,11 +122,6 @@ impl FeaturesImage {
     /// Returns whether [`SHARE_VERSION`] enables dead-letter topics.
     pub fn has_dead_letters(&self) -> bool {
         self.level(SHARE_VERSION) >= Some(2)
-    }
-
-    /// Returns whether [`STREAMS_VERSION`] enables streams groups.
-    pub fn has_streams_groups(&self) -> bool {
-        self.level(STREAMS_VERSION) >= Some(1)
     }
 
     /// Returns all finalized features, ordered by name.

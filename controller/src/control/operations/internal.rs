@@ -4,10 +4,7 @@ use super::Operation;
 use crate::control::{ControllerState, MetadataDraft, alter_configs, brokers, features, partitions};
 use metadata::{
     config::broker_keys,
-    image::{
-        KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, STREAMS_VERSION, STREAMS_VERSION_MAX,
-        supported_metadata_versions,
-    },
+    image::{KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, supported_metadata_versions},
     record::Record,
 };
 use protocol::{
@@ -41,12 +38,9 @@ impl Operation for Bootstrap {
         }
         features::record_term(draft, control.term_id);
         let initial = i16::try_from(draft.properties().value(broker_keys::GREGOR_TRANSACTION_VERSION_INITIAL)).ok();
-        for (name, default) in [
-            (TRANSACTION_VERSION, initial),
-            (KRAFT_VERSION, None),
-            (SHARE_VERSION, Some(SHARE_VERSION_MAX)),
-            (STREAMS_VERSION, Some(STREAMS_VERSION_MAX)),
-        ] {
+        for (name, default) in
+            [(TRANSACTION_VERSION, initial), (KRAFT_VERSION, None), (SHARE_VERSION, Some(SHARE_VERSION_MAX))]
+        {
             if is_new_cluster && let Some(level @ 1..) = formatted(name).or(default) {
                 draft.push(Record::FeatureLevel { name: name.to_owned(), level });
             }

@@ -66,7 +66,7 @@ struct FormatArgs {
     /// Join a dynamic quorum that other controllers found
     #[arg(long, short = 'N', group = "quorum")]
     no_initial_controllers: bool,
-    /// Start a new cluster with the transaction, share and streams versions of this Kafka release, such as 3.9
+    /// Start a new cluster with the transaction.version and share.version of this Kafka release, such as 3.9
     #[arg(long, short, value_name = "VERSION")]
     release_version: Option<String>,
     /// Start a new cluster with this level of a feature, such as transaction.version=1

@@ -46,7 +46,7 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(
         &["--release-version", "-r"],
         "VERSION",
-        "The Kafka release whose transaction, share and streams versions a new cluster starts with.",
+        "The Kafka release whose transaction.version and share.version a new cluster starts with.",
     ),
     OptionSpec::values(&["--feature", "-f"], "NAME=LEVEL", "The level of a feature in a new cluster."),
 ];

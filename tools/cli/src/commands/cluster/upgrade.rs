@@ -7,7 +7,7 @@ use crate::{
     session::{Dependency, Session},
 };
 use client::admin::Admin;
-use metadata::image::{METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, STREAMS_VERSION, STREAMS_VERSION_MAX};
+use metadata::image::{METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX};
 use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 use serde_json::Value;
 use std::path::Path;
@@ -29,9 +29,6 @@ pub struct UpgradeArgs {
     /// Target share.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = SHARE_VERSION_MAX)]
     share_version: i16,
-    /// Target streams.version level; the default is the highest that this build supports
-    #[arg(long, value_name = "LEVEL", default_value_t = STREAMS_VERSION_MAX)]
-    streams_version: i16,
     /// Only check that every node supports the levels
     #[arg(long)]
     dry_run: bool,
@@ -56,7 +53,6 @@ impl UpgradeArgs {
             (METADATA_VERSION, self.to),
             (TRANSACTION_VERSION, self.transaction_version),
             (SHARE_VERSION, self.share_version),
-            (STREAMS_VERSION, self.streams_version),
         ];
         let mut rows = Vec::new();
         for (feature, to) in targets {
