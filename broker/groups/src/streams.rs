@@ -206,8 +206,8 @@ impl StreamsGroup {
     }
 
     fn start_timers(&mut self, member: &MemberId, now: MonotonicMillis) {
-        let is_revoking = self.state.currents.get(member).is_some_and(|current| !current.pending_revocation.is_empty());
-        let rebalance_timeout = self.state.members.get(member).map(|value| millis(value.rebalance_timeout_ms));
+        let is_revoking = self.state.current_of(member).is_some_and(|current| !current.pending_revocation.is_empty());
+        let rebalance_timeout = self.state.member(member).map(|value| millis(value.rebalance_timeout_ms));
         self.timers.start(member, now, self.session_timeout, rebalance_timeout.filter(|_| is_revoking));
     }
 

@@ -50,7 +50,7 @@ impl StreamsGroup {
             .as_ref()
             .map(|endpoint| wire::Endpoint::default().with_host(text(&endpoint.host)).with_port(endpoint.port));
         let offsets = self.offsets.get(id).cloned().unwrap_or_default();
-        let assigned = self.state.currents.get(id).map(|current| &current.assigned);
+        let assigned = self.state.current_of(id).map(|current| &current.assigned);
         wire::Member::default()
             .with_member_id(text(id))
             .with_member_epoch(self.state.member_epoch(id).0)
@@ -65,7 +65,7 @@ impl StreamsGroup {
             .with_task_offsets(task_offsets(&offsets.restored))
             .with_task_end_offsets(task_offsets(&offsets.ends))
             .with_assignment(assigned.map(assignment).unwrap_or_default())
-            .with_target_assignment(self.state.targets.get(id).map(assignment).unwrap_or_default())
+            .with_target_assignment(self.state.target_of(id).map(assignment).unwrap_or_default())
     }
 }
 

@@ -31,7 +31,7 @@ impl<'a> EndpointDirectory<'a> {
         for (member, value) in &state.members {
             let Some(endpoint) = &value.endpoint else { continue };
             let mut entry = DirectoryEntry { endpoint, active: SortedMap::new(), standby: SortedMap::new() };
-            for (task, role) in state.currents.get(member).into_iter().flat_map(|current| &current.assigned) {
+            for (task, role) in state.current_of(member).into_iter().flat_map(|current| &current.assigned) {
                 let Some(subtopology) = topology.subtopologies.get(&task.subtopology) else { continue };
                 let partitions = if *role == TaskRole::Active { &mut entry.active } else { &mut entry.standby };
                 for topic in subtopology.inputs() {

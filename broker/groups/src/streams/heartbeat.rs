@@ -109,8 +109,8 @@ impl StreamsDraft<'_> {
             let response = StreamsGroupHeartbeatResponse::default().with_member_epoch(request.member_epoch.0);
             (StreamsHeartbeatResult { response, missing_topics: Vec::new() }, None)
         } else {
-            let result = self.stay(request, replaced.as_ref(), context)?;
-            (result, Some((request.member.clone(), self.reported_offsets(&request.member, request))))
+            let (result, offsets) = self.stay(request, replaced.as_ref(), context)?;
+            (result, Some((request.member.clone(), offsets)))
         };
         result.response.member_id = text(&request.member);
 
@@ -123,7 +123,7 @@ impl StreamsDraft<'_> {
         request: &StreamsHeartbeat,
         replaced: Option<&MemberId>,
         context: &StreamsHeartbeatContext<'_>,
-    ) -> Result<StreamsHeartbeatResult, StreamsGroupError> {
+    ) -> Result<(StreamsHeartbeatResult, ReportedOffsets), StreamsGroupError> {
         let config = context.config;
         self.update_initial_delay(context);
         let has_member_changed = self.update_member(request, replaced, context.record_bytes_max)?;
@@ -161,7 +161,9 @@ impl StreamsDraft<'_> {
             .with_warmup_tasks(warmup)
             .with_endpoint_information_epoch(endpoint_epoch)
             .with_partitions_by_user_endpoint(endpoints);
-        Ok(StreamsHeartbeatResult { response, missing_topics: configured.missing.clone() })
+
+        let offsets = self.reported_offsets(&request.member, request, &configured);
+        Ok((StreamsHeartbeatResult { response, missing_topics: configured.missing.clone() }, offsets))
     }
 
     fn note_shutdown_request(&mut self, request: &StreamsHeartbeat) {
@@ -181,14 +183,19 @@ impl StreamsDraft<'_> {
     }
 
     /// Returns a member's task offsets after this request.
-    fn reported_offsets(&self, member: &MemberId, request: &StreamsHeartbeat) -> ReportedOffsets {
+    fn reported_offsets(
+        &self,
+        member: &MemberId,
+        request: &StreamsHeartbeat,
+        configured: &ConfiguredTopology,
+    ) -> ReportedOffsets {
         let before = self.before.offsets.get(member).cloned().unwrap_or_default();
         if *member != request.member {
             return before;
         }
         ReportedOffsets {
-            restored: request.task_offsets.clone().unwrap_or(before.restored),
-            ends: request.task_end_offsets.clone().unwrap_or(before.ends),
+            restored: request.task_offsets.as_ref().map_or(before.restored, |sent| configured.of_own_tasks(sent)),
+            ends: request.task_end_offsets.as_ref().map_or(before.ends, |sent| configured.of_own_tasks(sent)),
         }
     }
 
@@ -234,7 +241,7 @@ impl StreamsDraft<'_> {
         request: &StreamsHeartbeat,
         configured: &ConfiguredTopology,
     ) -> Result<(), StreamsGroupError> {
-        let Some(current) = self.state.currents.get(&request.member) else { return Ok(()) };
+        let Some(current) = self.state.current_of(&request.member) else { return Ok(()) };
         for (task, _) in request.owned.iter().flatten() {
             if !current.assigned.contains_key(task) && !current.pending_revocation.contains_key(task) {
                 configured.check_task(task)?;
@@ -301,16 +308,17 @@ impl StreamsDraft<'_> {
 
         let no_tasks = Tasks::new();
         let ids: Vec<MemberId> = self.state.members.keys().cloned().collect();
-        let offsets: Vec<ReportedOffsets> = ids.iter().map(|id| self.reported_offsets(id, request)).collect();
+        let offsets: Vec<ReportedOffsets> =
+            ids.iter().map(|id| self.reported_offsets(id, request, configured)).collect();
         let mut members = Vec::new();
         for ((id, value), reported) in self.state.members.iter().zip(&offsets) {
-            let previous = self.state.targets.get(id).unwrap_or(&no_tasks);
+            let previous = self.state.target_of(id).unwrap_or(&no_tasks);
             members.push(AssignableMember { process: &value.process, previous, offsets: &reported.restored });
         }
         let targets = assignor::assign(&members, &standby_counts);
 
         for (id, target) in ids.into_iter().zip(targets) {
-            if self.state.targets.get(&id) != Some(&target) {
+            if self.state.target_of(&id) != Some(&target) {
                 self.add(StreamsRecord::TargetAssignment(id, Some(target)));
             }
         }
@@ -330,8 +338,8 @@ impl StreamsDraft<'_> {
             self.add(StreamsRecord::CurrentAssignment(member.clone(), next));
         }
 
-        let assigned = &self.state.currents.get(member)?.assigned;
-        let has_changed = self.before.state.currents.get(member).is_none_or(|before| before.assigned != *assigned);
+        let assigned = &self.state.current_of(member)?.assigned;
+        let has_changed = self.before.state.current_of(member).is_none_or(|before| before.assigned != *assigned);
         let reports_others = request.owned.as_ref().is_some_and(|owned| owned != assigned);
         let is_news = request.joins() || has_changed || mutated!("lost-tasks-not-sent-again", reports_others, false);
         is_news.then(|| assigned.clone())

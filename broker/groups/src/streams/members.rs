@@ -45,7 +45,7 @@ impl StreamsDraft<'_> {
         record_bytes_max: usize,
     ) -> Result<bool, StreamsGroupError> {
         let member = &request.member;
-        let before = self.state.members.get(replaced.unwrap_or(member));
+        let before = self.state.member(replaced.unwrap_or(member));
         let after = updated(before, request);
         if replaced.is_none() && before == Some(&after) {
             return Ok(false);
@@ -61,7 +61,7 @@ impl StreamsDraft<'_> {
 
         if let Some(replaced) = replaced {
             reachable!("static member of a streams group is replaced");
-            let target = self.state.targets.get(replaced).cloned().unwrap_or_default();
+            let target = self.state.target_of(replaced).cloned().unwrap_or_default();
             self.remove_member(replaced);
             self.add(record);
             self.add(StreamsRecord::TargetAssignment(member.clone(), Some(target)));
@@ -76,7 +76,7 @@ impl StreamsDraft<'_> {
         if request.member_epoch == MemberEpoch::LEAVE {
             return self.fence(std::slice::from_ref(&request.member));
         }
-        let mut current = self.state.currents.get(&request.member).cloned().unwrap_or_default();
+        let mut current = self.state.current_of(&request.member).cloned().unwrap_or_default();
         current.member_epoch = MemberEpoch::LEAVE_STATIC;
         reconcile::complete_revocation(&mut current);
         self.add(StreamsRecord::CurrentAssignment(request.member.clone(), Some(current)));
@@ -123,7 +123,7 @@ impl StreamsGroupState {
     fn check_instance(&self, request: &StreamsHeartbeat) -> Result<Option<MemberId>, HeartbeatError> {
         let Some(instance) = request.instance.clone() else { return Ok(None) };
         let member = request.member.clone();
-        if self.members.get(&member).is_some_and(|value| value.instance == request.instance) {
+        if self.member(&member).is_some_and(|value| value.instance == request.instance) {
             return Ok(None);
         }
 
@@ -147,7 +147,7 @@ impl StreamsGroupState {
 
         let member = request.member.clone();
         let expected = self.member_epoch(&member);
-        match self.currents.get(&member) {
+        match self.current_of(&member) {
             Some(current) if current.state == MemberState::Unknown => Err(HeartbeatError::UnknownState { member }),
             Some(current) if got == expected || has_missed_response(current, request) => Ok(()),
             _ => Err(HeartbeatError::FencedMemberEpoch { member, got, expected }),
@@ -188,7 +188,7 @@ impl StreamsGroupState {
     /// Returns the epoch since which the member has had the active task that reads a partition.
     fn assignment_epoch(&self, member: &MemberId, topic: &TopicName, partition: PartitionIndex) -> Option<MemberEpoch> {
         let task = TaskId { subtopology: self.readers.get(topic)?.clone(), partition };
-        self.currents.get(member)?.assignment_epochs.get(&task).copied()
+        self.current_of(member)?.assignment_epochs.get(&task).copied()
     }
 
     /// Validates an offset fetch (`StreamsGroup.validateOffsetFetch`). One without member id and epoch is always valid.

@@ -20,12 +20,12 @@ pub(super) fn advance(
     member: &MemberId,
     owned: Option<&Tasks>,
 ) -> Option<StreamsAssignmentValue> {
-    let current = state.currents.get(member)?;
+    let current = state.current_of(member)?;
     if state.is_reconciled(member) || !has_revoked(current, owned) {
         return None;
     }
 
-    let mut next = without_lost_tasks(current, state.targets.get(member));
+    let mut next = without_lost_tasks(current, state.target_of(member));
     if has_revoked(&next, owned) {
         grant_free_tasks(&mut next, state, member);
     } else {
@@ -91,7 +91,7 @@ fn grant_free_tasks(next: &mut StreamsAssignmentValue, state: &StreamsGroupState
     next.member_epoch = MemberEpoch::from(state.target_epoch());
     next.state = MemberState::Stable;
 
-    let mut wanted = state.targets.get(member).cloned().unwrap_or_default();
+    let mut wanted = state.target_of(member).cloned().unwrap_or_default();
     wanted.retain(|task, role| next.assigned.get(task) != Some(&*role));
     if wanted.is_empty() {
         return;
@@ -120,6 +120,6 @@ fn grant_free_tasks(next: &mut StreamsAssignmentValue, state: &StreamsGroupState
 fn held_by_other_threads<'a>(state: &'a StreamsGroupState, member: &MemberId) -> SortedSet<&'a TaskId> {
     let process = &state.members[member].process;
     let others = state.members.iter().filter(|(other, value)| *other != member && value.process == *process);
-    let currents = others.filter_map(|(other, _)| state.currents.get(other));
+    let currents = others.filter_map(|(other, _)| state.current_of(other));
     currents.flat_map(|current| current.assigned.keys().chain(current.pending_revocation.keys())).collect()
 }

@@ -42,8 +42,8 @@ pub struct StreamsHeartbeat {
     pub(super) process: Option<ProcessId>,
     pub(super) endpoint: Option<UserEndpoint>,
     pub(super) client_tags: Option<SortedMap<String, String>>,
-    pub(super) task_offsets: Option<Arc<TaskOffsets>>,
-    pub(super) task_end_offsets: Option<Arc<TaskOffsets>>,
+    pub(super) task_offsets: Option<TaskOffsets>,
+    pub(super) task_end_offsets: Option<TaskOffsets>,
     pub(super) requests_shutdown: bool,
 }
 
@@ -180,14 +180,13 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     Some(tasks)
 }
 
-/// Omits the ids that no topology can have, which bounds what a member keeps in the coordinator's memory.
-fn task_offsets(sent: &[wire::TaskOffset]) -> Arc<TaskOffsets> {
+fn task_offsets(sent: &[wire::TaskOffset]) -> TaskOffsets {
     let mut offsets = TaskOffsets::new();
-    for entry in sent.iter().filter(|entry| entry.subtopology_id.as_str().len() <= SUBTOPOLOGY_ID_BYTES_MAX) {
+    for entry in sent {
         let subtopology = entry.subtopology_id.as_str().into();
         offsets.insert(TaskId { subtopology, partition: PartitionIndex(entry.partition) }, Offset(entry.offset));
     }
-    Arc::new(offsets)
+    offsets
 }
 
 fn pairs(sent: &[wire::KeyValue]) -> SortedMap<String, String> {

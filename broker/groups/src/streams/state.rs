@@ -3,7 +3,6 @@
 //! keep right (KAFKA-19862).
 
 use super::{StreamsGroup, VolatileState};
-use crate::consumer::set;
 use crate::ids::{GroupEpoch, GroupId, MemberEpoch, MemberId, SubtopologyId, TopicName};
 use crate::record::{
     MemberState, Record, StreamsAssignmentValue, StreamsGroupValue, StreamsMemberValue, StreamsRecord, TaskId, Tasks,
@@ -18,25 +17,35 @@ use std::{borrow::Cow, sync::Arc};
 const INITIAL_EPOCH: GroupEpoch = GroupEpoch(1);
 
 /// The values of a group's [`StreamsRecord`]s. The default is a group that does not exist.
+///
+/// A draft shares the values, so one heartbeat does not copy the tasks and the metadata of all other members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StreamsGroupState {
     pub group: Option<StreamsGroupValue>,
     pub topology: Option<Arc<Topology>>,
     pub target: Option<(GroupEpoch, WallMillis)>,
-    pub members: SortedMap<MemberId, StreamsMemberValue>,
-    pub targets: SortedMap<MemberId, Tasks>,
-    pub currents: SortedMap<MemberId, StreamsAssignmentValue>,
+    pub members: SortedMap<MemberId, Arc<StreamsMemberValue>>,
+    pub targets: SortedMap<MemberId, Arc<Tasks>>,
+    pub currents: SortedMap<MemberId, Arc<StreamsAssignmentValue>>,
     /// The subtopology that reads each input topic; derived from `topology` (`StreamsTopology.sourceTopicMap`).
     pub readers: Arc<SortedMap<TopicName, SubtopologyId>>,
+}
+
+/// Applies a value or a tombstone.
+fn set<V: Clone>(map: &mut SortedMap<MemberId, Arc<V>>, member: &MemberId, value: Option<&V>) {
+    match value {
+        Some(value) => map.insert(member.clone(), Arc::new(value.clone())),
+        None => map.remove(member),
+    };
 }
 
 impl StreamsGroupState {
     pub(super) fn apply(&mut self, record: &StreamsRecord) {
         match record {
             StreamsRecord::Group(value) => self.group.clone_from(value),
-            StreamsRecord::Member(member, value) => drop(set(&mut self.members, member, value.as_ref())),
+            StreamsRecord::Member(member, value) => set(&mut self.members, member, value.as_ref()),
             StreamsRecord::TargetEpoch(value) => self.target = *value,
-            StreamsRecord::TargetAssignment(member, value) => drop(set(&mut self.targets, member, value.as_ref())),
+            StreamsRecord::TargetAssignment(member, value) => set(&mut self.targets, member, value.as_ref()),
             StreamsRecord::CurrentAssignment(member, value) => {
                 let value = mutated!(
                     "streams-load-needs-release",
@@ -60,6 +69,18 @@ impl StreamsGroupState {
         }
     }
 
+    pub(super) fn member(&self, member: &MemberId) -> Option<&StreamsMemberValue> {
+        self.members.get(member).map(Arc::as_ref)
+    }
+
+    pub(super) fn target_of(&self, member: &MemberId) -> Option<&Tasks> {
+        self.targets.get(member).map(Arc::as_ref)
+    }
+
+    pub(super) fn current_of(&self, member: &MemberId) -> Option<&StreamsAssignmentValue> {
+        self.currents.get(member).map(Arc::as_ref)
+    }
+
     pub(super) fn group_epoch(&self) -> GroupEpoch {
         self.group.as_ref().map_or(INITIAL_EPOCH, |group| group.epoch)
     }
@@ -69,7 +90,7 @@ impl StreamsGroupState {
     }
 
     pub(super) fn member_epoch(&self, member: &MemberId) -> MemberEpoch {
-        self.currents.get(member).map_or(MemberEpoch::JOIN, |current| current.member_epoch)
+        self.current_of(member).map_or(MemberEpoch::JOIN, |current| current.member_epoch)
     }
 
     /// Returns the members that have any record. A log that has lost a batch can have an assignment without its member.
@@ -85,7 +106,7 @@ impl StreamsGroupState {
 
     /// Whether the member has reached the latest target assignment (`isReconciledTo`).
     pub(super) fn is_reconciled(&self, member: &MemberId) -> bool {
-        self.currents.get(member).is_some_and(|current| {
+        self.current_of(member).is_some_and(|current| {
             current.state == MemberState::Stable && current.member_epoch == MemberEpoch::from(self.target_epoch())
         })
     }

@@ -10,13 +10,14 @@
 //! In step 2, Kafka takes the first writer in the order of a hash table, and only those of its inputs that it has
 //! decided by then. The result here depends on no order.
 
-use super::{Status, StatusCode, StreamsGroupError};
+use super::{Status, StatusCode, StreamsGroupError, TaskOffsets};
 use crate::consumer::{Topics, existing, metadata_hash};
 use crate::ids::{SubtopologyId, TopicName};
 use crate::record::{CopartitionGroup, InternalTopic, Subtopology, TaskId, Topology};
 use collections::{SortedMap, SortedSet};
 use instrumentation::mutated;
 use protocol::ids::MetadataOffset;
+use std::sync::Arc;
 
 /// The maximum number of tasks. A single member must be able to list them three times in one request: as owned, and
 /// with both offsets.
@@ -100,6 +101,20 @@ impl ConfiguredTopology {
         }
         self.task_counts = task_counts;
         Ok(())
+    }
+
+    /// Returns the offsets of the tasks that exist, which bounds what a member keeps in the coordinator's memory. Its
+    /// state directory may have others, so they are no error.
+    pub fn of_own_tasks(&self, sent: &TaskOffsets) -> Arc<TaskOffsets> {
+        let mut kept = TaskOffsets::new();
+        for (task, offset) in sent {
+            if let Some((id, count)) = self.task_counts.get_key_value(&task.subtopology)
+                && (0..*count).contains(&task.partition.0)
+            {
+                kept.insert(TaskId { subtopology: id.clone(), partition: task.partition }, *offset);
+            }
+        }
+        Arc::new(kept)
     }
 
     /// Checks a task that a member reports as owned (`throwIfRequestContainsInvalidTasks`).

@@ -374,6 +374,19 @@ fn endpoints_are_sent_exactly_when_they_have_changed_also_after_failover() {
 }
 
 #[test]
+fn coordinator_keeps_only_offsets_of_tasks_that_exist() {
+    let mut fixture = Fixture::new();
+    let offsets = [("0", -1), ("0", 1), ("0", 2), ("9", 0)]
+        .map(|(id, partition)| wire::TaskOffset::default().with_subtopology_id(text(id)).with_partition(partition));
+    fixture.exchange(&fixture.request("a1").with_task_offsets(Some(offsets.to_vec())));
+    fixture.beat("a1");
+
+    let described = fixture.shard.describe_streams(&"g".into(), &fixture.topics).unwrap();
+    let kept: Vec<i32> = described.members[0].task_offsets.iter().map(|offset| offset.partition).collect();
+    assert_eq!(kept, [1]);
+}
+
+#[test]
 fn commit_with_older_epoch_succeeds_only_for_task_that_member_has_kept() {
     let mut fixture = Fixture::revoking();
     assert_eq!(fixture.commit("a1", 2, 1), ErrorCode::None);
