@@ -1,4 +1,4 @@
-//! Pure. The directory for interactive queries: each member's endpoint, with the partitions of its tasks. Source:
+//! Pure. The directory for interactive queries: each endpoint, with the partitions of its tasks. Source:
 //! Kafka's `EndpointToPartitionsManager`.
 //!
 //! A member gets the directory whenever its *endpoint epoch* differs from the group's. Kafka counts that epoch in
@@ -7,7 +7,7 @@
 
 use super::{StreamsGroupState, text, topology::ConfiguredTopology};
 use crate::ids::TopicName;
-use crate::record::{TaskRole, Topology, UserEndpoint};
+use crate::record::{Subtopology, TaskRole, Topology, UserEndpoint};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::PartitionIndex;
 use protocol::messages::{streams_group_heartbeat_response as wire, topic_name};
@@ -15,33 +15,31 @@ use std::hash::{Hash, Hasher};
 
 type NamedPartitions<'a> = SortedMap<&'a TopicName, SortedSet<PartitionIndex>>;
 
-#[derive(Hash)]
+#[derive(Default, Hash)]
 struct DirectoryEntry<'a> {
-    endpoint: &'a UserEndpoint,
     active: NamedPartitions<'a>,
     standby: NamedPartitions<'a>,
 }
 
-/// One entry for each member that has an endpoint. Clients merge the entries of the threads of one process.
-pub(super) struct EndpointDirectory<'a>(Vec<DirectoryEntry<'a>>);
+/// One entry for each endpoint. Kafka has one for each thread, of which a client before 4.4 keeps only the last
+/// (`StreamsGroupHeartbeatRequestManager.convertHostInfoMap`).
+pub(super) struct EndpointDirectory<'a>(SortedMap<&'a UserEndpoint, DirectoryEntry<'a>>);
 
 impl<'a> EndpointDirectory<'a> {
     pub fn new(state: &'a StreamsGroupState, topology: &'a Topology, configured: &ConfiguredTopology) -> Self {
-        let mut entries = Vec::new();
+        let mut entries: SortedMap<&UserEndpoint, DirectoryEntry<'a>> = SortedMap::new();
         for (member, value) in &state.members {
             let Some(endpoint) = &value.endpoint else { continue };
-            let mut entry = DirectoryEntry { endpoint, active: SortedMap::new(), standby: SortedMap::new() };
-            for (task, role) in state.current_of(member).into_iter().flat_map(|current| &current.assigned) {
-                let Some(subtopology) = topology.subtopologies.get(&task.subtopology) else { continue };
-                let partitions = if *role == TaskRole::Active { &mut entry.active } else { &mut entry.standby };
-                for topic in subtopology.inputs() {
-                    // An input may have fewer partitions than its subtopology has tasks.
-                    if configured.existing.get(topic).is_some_and(|count| task.partition.0 < *count) {
-                        partitions.entry(topic).or_default().insert(task.partition);
+            let entry = entries.entry(endpoint).or_default();
+            let Some(current) = state.current_of(member) else { continue };
+            for role in TaskRole::ALL {
+                let topics = if role == TaskRole::Active { &mut entry.active } else { &mut entry.standby };
+                for (id, partitions) in role.select(&current.assigned) {
+                    if let Some(subtopology) = topology.subtopologies.get(id) {
+                        add_inputs(topics, subtopology, &partitions, configured);
                     }
                 }
             }
-            entries.push(entry);
         }
         Self(entries)
     }
@@ -57,14 +55,31 @@ impl<'a> EndpointDirectory<'a> {
     }
 
     pub fn to_wire(&self) -> Vec<wire::EndpointToPartitions> {
-        let entries = self.0.iter().map(|entry| {
-            let UserEndpoint { host, port } = entry.endpoint;
+        let entries = self.0.iter().map(|(endpoint, entry)| {
+            let UserEndpoint { host, port } = endpoint;
             wire::EndpointToPartitions::default()
                 .with_user_endpoint(wire::Endpoint::default().with_host(text(host)).with_port(*port))
                 .with_active_partitions(wire_partitions(&entry.active))
                 .with_standby_partitions(wire_partitions(&entry.standby))
         });
         entries.collect()
+    }
+}
+
+/// Adds the inputs of a subtopology's tasks, whose `partitions` are in ascending order.
+fn add_inputs<'a>(
+    topics: &mut NamedPartitions<'a>,
+    subtopology: &'a Subtopology,
+    partitions: &[PartitionIndex],
+    configured: &ConfiguredTopology,
+) {
+    for topic in subtopology.inputs() {
+        // An input may have fewer partitions than its subtopology has tasks.
+        let count = configured.existing.get(topic).copied().unwrap_or(0);
+        let existing = &partitions[..partitions.partition_point(|partition| partition.0 < count)];
+        if !existing.is_empty() {
+            topics.entry(topic).or_default().extend(existing.iter().copied());
+        }
     }
 }
 

@@ -387,6 +387,20 @@ fn coordinator_keeps_only_offsets_of_tasks_that_exist() {
 }
 
 #[test]
+fn threads_of_one_process_share_entry_of_their_endpoint() {
+    let mut fixture = Fixture::new();
+    let endpoint = wire::Endpoint::default().with_host(text("a")).with_port(8080);
+    for member in ["a1", "a2", "a1", "a1"] {
+        fixture.exchange(&fixture.request(member).with_user_endpoint(Some(endpoint.clone())));
+    }
+    assert_eq!(fixture.beat("a2"), "3: 0_1");
+
+    let entries = fixture.exchange(&fixture.request("a1")).partitions_by_user_endpoint.unwrap();
+    assert_eq!(entries.len(), 1);
+    assert_eq!(entries[0].active_partitions[0].partitions, [0, 1]);
+}
+
+#[test]
 fn commit_with_older_epoch_succeeds_only_for_task_that_member_has_kept() {
     let mut fixture = Fixture::revoking();
     assert_eq!(fixture.commit("a1", 2, 1), ErrorCode::None);
