@@ -1,11 +1,13 @@
 //! Pure. StreamsGroupHeartbeat handling. Source: Kafka's `GroupMetadataManager.streamsGroupHeartbeat`.
 //!
-//! Two things differ from Kafka:
+//! Three things differ from Kafka:
 //!
 //! - Kafka sends an assignment only in the heartbeat that changes it, so a member that loses this response is left
 //!   without its tasks. Here a member also gets it whenever it reports other tasks, as it does after any failure.
 //! - No timer ends the initial rebalance delay. The next heartbeat computes the assignment, and no member could have
 //!   received it earlier.
+//! - A member with a stale topology creates no topics. Otherwise whoever joins first could have topics of its choice
+//!   created with the permissions of the next member.
 
 use super::assignor::{self, AssignableMember};
 use super::endpoints::EndpointDirectory;
@@ -140,8 +142,10 @@ impl StreamsDraft<'_> {
         }
         let assignment = self.reconcile(request);
 
+        let stale = self.stale_topology_status(&request.member, &topology);
+        let missing_topics = if stale.is_none() { configured.missing.clone() } else { Vec::new() };
         let statuses = [
-            self.stale_topology_status(&request.member, &topology),
+            stale,
             delay,
             configured.problem.clone(),
             self.volatile.shutdown_status(),
@@ -163,7 +167,7 @@ impl StreamsDraft<'_> {
             .with_partitions_by_user_endpoint(endpoints);
 
         let offsets = self.reported_offsets(&request.member, request, &configured);
-        Ok((StreamsHeartbeatResult { response, missing_topics: configured.missing.clone() }, offsets))
+        Ok((StreamsHeartbeatResult { response, missing_topics }, offsets))
     }
 
     fn note_shutdown_request(&mut self, request: &StreamsHeartbeat) {

@@ -92,3 +92,14 @@ fn changed_topology_is_rejected_until_group_is_deleted() {
     fixture.write(&effects.records);
     assert_eq!(fixture.beat("a1"), "2: 0_0 0_1");
 }
+
+#[test]
+fn member_with_stale_topology_creates_no_topics() {
+    let mut fixture = joining(0);
+    let mut newer = fixture.request("b1");
+    newer.topology.as_mut().unwrap().epoch = 1;
+    assert_eq!(fixture.send(&newer).unwrap().missing_topics.len(), 2);
+
+    assert_eq!(fixture.statuses("a1"), [0, 3]);
+    assert!(missing_topics(&mut fixture).is_empty());
+}
