@@ -15,6 +15,8 @@ CONFIGS = {
     "streams.session.timeout.ms": [44999, 45000, 1_800_001],
     "streams.num.standby.replicas": [-1, 2, 3],
     "streams.assignment.interval.ms": [0, 15000, 15001],
+    "streams.task.offset.interval.ms": [14999, 15000],
+    "streams.rack.aware.assignment.tags": ["zone,zone"],
     "streams.initial.rebalance.delay.ms": [-1, NEVER_MS],
 }
 

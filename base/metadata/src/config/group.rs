@@ -3,7 +3,7 @@
 use super::keys::{ConfigScope, GROUP_LIMITS, GROUP_SESSIONS};
 use super::share::{self, ShareOffsetReset};
 use super::values::{ConfigError, lookup_key};
-use super::{GroupKey, Properties, group_keys, streams};
+use super::{GroupKey, Properties, broker_keys, group_keys, streams};
 use collections::SortedMap;
 
 /// Validates the complete configuration of a group against the limits in a node's static configuration
@@ -18,6 +18,7 @@ pub fn validate(configs: &SortedMap<String, String>, properties: &Properties) ->
         check_auto_offset_reset(value)?;
     }
     check_bounds(configs, properties)?;
+    check_streams_keys(configs, properties)?;
 
     let key = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
     if configs.get(key.name()).is_some_and(|topic| topic.trim().starts_with("__")) {
@@ -44,6 +45,18 @@ fn check_bounds(configs: &SortedMap<String, String>, properties: &Properties) ->
         return Err(ConfigError::Conflict(format!("{key} must be {bounds}")));
     }
     Ok(())
+}
+
+fn check_streams_keys(configs: &SortedMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
+    let interval = group_keys::STREAMS_TASK_OFFSET_INTERVAL_MS.as_number();
+    let min = properties.value(broker_keys::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS.as_number());
+    if overridden(configs, interval).is_some_and(|value| value < min) {
+        return Err(ConfigError::Conflict(format!("{interval} must be greater than or equal to {min}")));
+    }
+
+    let key = group_keys::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS;
+    let tags = configs.get(key.name()).and_then(|value| key.parse(value)).unwrap_or_default();
+    streams::check_tags(key.name(), &tags).map_err(ConfigError::Conflict)
 }
 
 /// Checks that the overrides leave each session timeout longer than its heartbeat interval.
@@ -87,6 +100,15 @@ mod tests {
         for key in keys::all(ConfigScope::Group) {
             assert_eq!(error(&Properties::new(), key.name, key.default.expect("every group key has a default")), "");
         }
+    }
+
+    #[test]
+    fn validation_rejects_short_task_offset_interval_and_repeated_tag() {
+        let defaults = Properties::new();
+        assert_eq!(error(&defaults, "streams.task.offset.interval.ms", "15000"), "");
+        assert!(error(&defaults, "streams.task.offset.interval.ms", "14999").ends_with("or equal to 15000"));
+        assert_eq!(error(&defaults, "streams.rack.aware.assignment.tags", "zone, rack"), "");
+        assert!(error(&defaults, "streams.rack.aware.assignment.tags", "zone, zone").contains("duplicate tag keys"));
     }
 
     #[test]

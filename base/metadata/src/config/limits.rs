@@ -73,6 +73,10 @@ const AT_MOST: &[(BrokerKey<i64>, BrokerKey<i64>)] = &[
         broker_keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS.as_number(),
         broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS.as_number(),
     ),
+    (
+        broker_keys::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS.as_number(),
+        broker_keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS.as_number(),
+    ),
 ];
 
 /// The thread counts that one dynamic change may at most halve or double (`DynamicThreadPool`, `SocketServer`,
@@ -272,6 +276,10 @@ fn other_conflicts(properties: &Properties) -> Vec<String> {
     let overrides = properties.value(broker_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
     if properties.value(broker_keys::MAX_CONNECTIONS_PER_IP) == 0 && parse_list(&overrides).next().is_none() {
         conflicts.push("max.connections.per.ip (0) would refuse every client: write at least 1".to_owned());
+    }
+    let tags = broker_keys::GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS;
+    if let Err(conflict) = streams::check_tags(tags.name(), &properties.value(tags)) {
+        conflicts.push(conflict);
     }
     let idle = properties.value(broker_keys::CONNECTIONS_MAX_IDLE_MS);
     let delay = properties.value(broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS.as_number());

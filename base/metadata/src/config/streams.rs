@@ -3,6 +3,7 @@
 use super::share::BoundedKey;
 use super::{Properties, broker_keys, group_keys};
 use crate::image::Image;
+use collections::SortedSet;
 use std::time::Duration;
 
 /// The keys of a streams group that have a minimum and a maximum.
@@ -26,6 +27,12 @@ pub(super) const BOUNDED: [BoundedKey; 3] = [
         max: broker_keys::GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS.as_number(),
     },
 ];
+
+/// Checks the client tags that a broker key or a group key with this name lists.
+pub(super) fn check_tags(name: &str, tags: &[String]) -> Result<(), String> {
+    let distinct: SortedSet<&String> = tags.iter().collect();
+    if distinct.len() == tags.len() { Ok(()) } else { Err(format!("{name} must not contain duplicate tag keys.")) }
+}
 
 /// The configuration of one streams group on one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +70,8 @@ impl StreamsGroupConfig {
                 .unwrap_or_else(|| properties.value(broker_keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS)),
             task_offset_interval: configs
                 .of_group(group_id, group_keys::STREAMS_TASK_OFFSET_INTERVAL_MS)
-                .unwrap_or_else(|| properties.value(broker_keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS)),
+                .unwrap_or_else(|| properties.value(broker_keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS))
+                .max(properties.value(broker_keys::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS)),
             acceptable_recovery_lag: configs
                 .of_group(group_id, group_keys::STREAMS_ACCEPTABLE_RECOVERY_LAG.as_number())
                 .unwrap_or_else(|| properties.value(broker_keys::GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG.as_number())),

@@ -68,7 +68,6 @@ const INERT: &[&str] = &[
     "group.consumer.max.assignment.interval.ms",
     "group.consumer.min.assignment.interval.ms",
     "group.share.max.groups",
-    "group.streams.min.task.offset.interval.ms",
     // Features that the clients of a run do not use, and the switches of previews.
     "*.warmup.replicas",
     "*message.downconversion.enable",

@@ -42,6 +42,9 @@ keys! { KEYS in BrokerScope
     public honoured "group.streams.min.session.timeout.ms" as GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: Duration,
         Int, Some("45000"), AtLeast(1),
         "The minimum streams.session.timeout.ms, for both group overrides and the broker default.";
+    internal honoured "group.streams.min.task.offset.interval.ms" as GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS: Duration,
+        Int, Some("15000"), AtLeast(1),
+        "The minimum streams.task.offset.interval.ms, for both group overrides and the broker default.";
     public honoured "group.streams.num.standby.replicas" as GROUP_STREAMS_NUM_STANDBY_REPLICAS: usize,
         Int, Some("0"), AtLeast(0),
         "The number of standbys of each stateful task of a streams group.";

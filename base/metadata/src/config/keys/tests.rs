@@ -52,12 +52,12 @@ fn honoured_keys_have_documentation() {
 #[test]
 fn key_counts_match_kafka() {
     let count = |scope| all(scope).count();
-    // Broker keys: 365 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and 11
+    // Broker keys: 368 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and 11
     // specific to gregor. The broker and topic tables each add one key from KIP-966 that Kafka does not have yet.
     // One topic key is specific to gregor.
     assert_eq!(
         (count(ConfigScope::Broker), count(ConfigScope::Topic), count(ConfigScope::Group)),
-        (365 + 3 + 3 + 11 + 1, 38 + 1 + 1, 27)
+        (368 + 3 + 3 + 11 + 1, 38 + 1 + 1, 27)
     );
 }
 

@@ -92,6 +92,7 @@ const BROKER_KEYS: Reasons = &[
             "group.share.min.partition.max.record.locks",
             "group.streams.max.",
             "group.streams.min.assignment.interval.ms",
+            "group.streams.min.task.offset.interval.ms",
             "log.message.timestamp.after.max.ms",
             "log.message.timestamp.before.max.ms",
             "max.connections",
