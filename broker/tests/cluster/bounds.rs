@@ -208,8 +208,8 @@ impl Subject {
         let usage = self.measure(plane, request).await;
         let frame_bytes = request.cost.frame_bytes;
         let working_bytes = request.cost.working_bytes;
-        // The broker and the controller each charge a forwarded request.
-        let charges = if is_forwarded(api) { 2 } else { 1 };
+        // The broker and the controller each charge a forwarded request, and the topics that a topology creates.
+        let charges = if is_forwarded(api) || api.key == api::STREAMS_GROUP_HEARTBEAT { 2 } else { 1 };
         let mut transient_max = charges * (frame_bytes + working_bytes) + MEMORY_ALLOWANCE_BYTES;
         if is_forwarded(api) && usage.written > 0 {
             transient_max += IMAGE_COPY_BYTES_MAX;

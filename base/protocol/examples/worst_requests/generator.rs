@@ -74,11 +74,21 @@ struct Shape {
 
 /// Returns the worst requests of an API version. The first is the small request from which the others are derived.
 pub fn requests(api: &'static Api, version: i16, target: &Target<'_>, scale: Scale) -> Vec<WorstRequest> {
-    let build = |shape: &Shape| {
+    let build = |(number, shape): (usize, &Shape)| {
+        let streams_group = values::streams_group(api, version, number);
         let mut elements = scale.elements;
         loop {
             let scale = Scale { elements, ..scale };
-            let mut writer = RequestWriter { api, version, target, scale, shape, path: Vec::new(), elements: 1 };
+            let mut writer = RequestWriter {
+                api,
+                version,
+                target,
+                scale,
+                shape,
+                streams_group: &streams_group,
+                path: Vec::new(),
+                elements: 1,
+            };
             let frame = writer.frame()?;
             match cost(&frame, target) {
                 Ok(cost) => {
@@ -90,7 +100,8 @@ pub fn requests(api: &'static Api, version: i16, target: &Target<'_>, scale: Sca
             elements = writer.elements * 7 / 8;
         }
     };
-    internal::requests(api, target, scale).into_iter().chain(shapes(api, version).iter().filter_map(build)).collect()
+    let shapes = shapes(api, version);
+    internal::requests(api, target, scale).into_iter().chain(shapes.iter().enumerate().filter_map(build)).collect()
 }
 
 fn cost(frame: &Bytes, target: &Target<'_>) -> Result<RequestCost, FrameError> {
@@ -177,6 +188,7 @@ struct RequestWriter<'a> {
     target: &'a Target<'a>,
     scale: Scale,
     shape: &'a Shape,
+    streams_group: &'a str,
     /// The field that is being written.
     path: FieldPath,
     /// The number of elements that the filled array got.

@@ -2,7 +2,7 @@
 //! validation, so that the handler does its work. A field that is not listed gets zero, false, null or `a`.
 
 use super::{Distinct, FieldPath, RequestWriter};
-use protocol::api::{self, Plane};
+use protocol::api::{self, Api, Plane};
 
 /// The topic that the requests refer to. It must exist.
 pub const TOPIC: &str = "flooded";
@@ -27,6 +27,12 @@ pub struct Target<'a> {
     pub validates_only: bool,
 }
 
+/// Returns the streams group for one of an API's requests. A group keeps its first topology, so each join has its own.
+pub(super) fn streams_group(api: &Api, version: i16, request_number: usize) -> String {
+    let number = if api.key == api::STREAMS_GROUP_HEARTBEAT { request_number } else { 0 };
+    format!("streams-{version}-{number}")
+}
+
 impl RequestWriter<'_> {
     /// Returns the names of the enclosing field and of the current one.
     fn names(&self) -> (&'static str, &'static str) {
@@ -47,16 +53,19 @@ impl RequestWriter<'_> {
 
     pub(super) fn text(&self) -> Option<&str> {
         let is_consumer_protocol = self.api.name.starts_with("ConsumerGroup");
+        let is_streams_protocol = self.api.name.starts_with("StreamsGroup");
         Some(match self.names() {
             (_, "topic" | "topic_name" | "topic_names" | "subscribed_topic_names" | "resource_name") => TOPIC,
+            (_, "source_topics" | "repartition_sink_topics") => TOPIC,
             (parent, "name") if parent.contains("topic") => TOPIC,
             (_, "transactional_id" | "transactional_ids" | "v3_and_below_transactional_id") => TOPIC,
             // Members would reject the commits, which have no member id.
             (_, "group_id") if self.api.name.contains("Offset") => "offsets",
             (_, "groups_names") => "offsets",
             (_, "group_id" | "group_ids") if is_consumer_protocol => "consumer",
+            (_, "group_id" | "group_ids") if is_streams_protocol => self.streams_group,
             (_, "group_id" | "groups") => "classic",
-            (_, "member_id") if is_consumer_protocol => "member",
+            (_, "member_id") if is_consumer_protocol || is_streams_protocol => "member",
             (_, "member_id") if [api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE].contains(&self.api.key) => "member",
             (_, "member_id") => "",
             (_, "protocol_type") => "consumer",
@@ -114,6 +123,9 @@ impl RequestWriter<'_> {
         match self.names() {
             // A joining member owns no partitions.
             (_, "topic_partitions") if self.api.key == api::CONSUMER_GROUP_HEARTBEAT => Some(0),
+            (_, "active_tasks" | "standby_tasks" | "warmup_tasks") => Some(0),
+            // A topology with a pattern is rejected.
+            (_, "source_topic_regex") => Some(0),
             // The request that opens a share session acknowledges nothing.
             (_, "acknowledgement_batches") if self.api.key == api::SHARE_FETCH => Some(0),
             (parent, _) if is_nullable && !parent.is_empty() => None,
