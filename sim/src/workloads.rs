@@ -53,6 +53,7 @@ mod lookup;
 mod member;
 mod minimal;
 mod mirroring;
+mod offset_transactions;
 mod one_off;
 mod operate;
 mod processing;

@@ -12,6 +12,7 @@ use super::{
     ClientSpec,
     commit::find_coordinator,
     inspect::{TIMEOUT, call, keep_pace},
+    offset_transactions::OffsetTransactions,
     tenant::pick,
 };
 use client::{
@@ -25,13 +26,12 @@ use protocol::{
         GroupId, Request, StrBytes, consumer_group_heartbeat_request::TopicPartitions,
         sync_group_request::SyncGroupRequestAssignment,
     },
-    transaction::ProducerIdAndEpoch,
 };
 use runtime::rand;
 
 /// The number of other identities that a client remembers.
 const KNOWN_MAX: usize = 4;
-/// The timeout of a rebalance and of a transaction.
+/// The timeout of a rebalance.
 const TIMEOUT_MS: i32 = 1_000;
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -61,7 +61,7 @@ struct Impostor<'a> {
     spec: &'a ClientSpec,
     cluster: Cluster,
     group: GroupId,
-    /// The transactional id, and the prefix of the member ids that the client chooses.
+    /// The prefix of the member ids that the client chooses.
     name: StrBytes,
     own: Option<Identity>,
     /// Earlier identities, and those of other members.
@@ -70,25 +70,23 @@ struct Impostor<'a> {
     owned: Vec<TopicPartitions>,
     /// The assignments for its next SyncGroup, if it has yet to send one in its generation.
     assignments: Option<Vec<SyncGroupRequestAssignment>>,
-    producer: Option<ProducerIdAndEpoch>,
-    /// Whether the producer uses transaction version 2 (KIP-890).
-    bumps_epochs: bool,
-    is_in_transaction: bool,
+    transactions: OffsetTransactions,
 }
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
+    let group = GroupId(format!("impostors-of-{}", spec.topic.name).into());
+    let name = StrBytes::from(format!("impostor-{number}"));
+    let transactions = OffsetTransactions::new(cluster.clone(), name.clone(), group.clone());
     let mut client = Impostor {
         spec,
         cluster,
-        group: GroupId(format!("impostors-of-{}", spec.topic.name).into()),
-        name: format!("impostor-{number}").into(),
+        group,
+        name,
         own: None,
         known: Vec::new(),
         owned: Vec::new(),
         assignments: None,
-        producer: None,
-        bumps_epochs: one_in(2),
-        is_in_transaction: false,
+        transactions,
     };
     client.cluster.track(&spec.topic.name);
 

@@ -11,6 +11,7 @@ use super::{
     ClientSpec,
     commit::find_coordinator,
     inspect::{TIMEOUT, ask, call, keep_pace},
+    offset_transactions::OffsetTransactions,
     tenant::pick,
 };
 use client::{
@@ -22,12 +23,13 @@ use protocol::{
     error_code::ErrorCode,
     messages::{
         DeleteGroupsRequest, GroupId, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, StrBytes,
-        StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+        StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicName,
         join_group_request::JoinGroupRequestProtocol,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_fetch_request::OffsetFetchRequestGroup,
         streams_group_heartbeat_request::{Endpoint, KeyValue, TaskIds, TaskOffset},
         streams_group_heartbeat_response,
+        txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
     },
 };
 use runtime::rand;
@@ -73,6 +75,8 @@ struct Process<'a> {
     members: u32,
     topology_epoch: i32,
     threads: Vec<Thread>,
+    /// Its producer, if the scenario has transactions.
+    transactions: Option<OffsetTransactions>,
 }
 
 pub(super) async fn run(cluster: Cluster, mut options: ClusterOptions, spec: &ClientSpec, number: u32) {
@@ -86,6 +90,7 @@ pub(super) async fn run(cluster: Cluster, mut options: ClusterOptions, spec: &Cl
         members: 0,
         topology_epoch: rand::range(0..SHAPES) as i32,
         threads: Vec::new(),
+        transactions: None,
     };
     for index in 0..rand::range(1..4) as usize {
         let instance = one_in(3).then(|| StrBytes::from(format!("instance-{number}-{index}")));
@@ -94,6 +99,11 @@ pub(super) async fn run(cluster: Cluster, mut options: ClusterOptions, spec: &Cl
     }
 
     let group = process.group();
+    if spec.has_transactions {
+        let name = StrBytes::from(format!("streams-{number}"));
+        process.transactions = Some(OffsetTransactions::new(cluster.clone(), name, group.clone()));
+    }
+
     let mut coordinator: Option<Connection> = None;
     while keep_pace(spec).await {
         if let Some(connection) = &coordinator {
@@ -179,6 +189,7 @@ impl Process<'_> {
             5..=7 => return self.leave(coordinator, index).await,
             8..=15 => return self.describe(coordinator).await,
             16..=19 => return self.fetch(coordinator, index).await,
+            20..=34 if self.transactions.is_some() => return self.transact(coordinator, index).await,
             20..=49 => return self.commit(coordinator, index).await,
             _ => {}
         }
@@ -292,15 +303,38 @@ impl Process<'_> {
         Some(described.error_code)
     }
 
-    /// Commits for one of the thread's active tasks, or for one that it may not have.
-    async fn commit(&self, coordinator: &Connection, index: usize) -> Option<i16> {
-        let thread = &self.threads[index];
+    /// Draws an input partition of one of the thread's active tasks, or of one that it may not have.
+    fn draw_input(&self, thread: &Thread) -> (TopicName, i32) {
         let mut candidates = thread.owned.active.clone();
         candidates.push(TaskIds::default().with_subtopology_id("0".into()).with_partitions(vec![0]));
         let tasks = pick(&candidates);
+        (self.application.input_of(&tasks.subtopology_id), pick(&tasks.partitions))
+    }
 
-        let partition = OffsetCommitRequestPartition::default().with_partition_index(pick(&tasks.partitions));
-        let topic = OffsetCommitRequestTopic::default().with_name(self.application.input_of(&tasks.subtopology_id));
+    /// Commits an offset as with `exactly_once_v2`, or ends the transaction.
+    async fn transact(&mut self, coordinator: &Connection, index: usize) -> Option<i16> {
+        let transactions = self.transactions.as_mut()?;
+        let Some(request) = transactions.advance().await else { return Some(0) };
+        // These versions have a member, and name their topics.
+        let version = if transactions.bumps_epochs { 5 } else { pick(&[3, 4]) };
+
+        let thread = &self.threads[index];
+        let (name, partition) = self.draw_input(thread);
+        let partition = TxnOffsetCommitRequestPartition::default().with_partition_index(partition);
+        let topic = TxnOffsetCommitRequestTopic::default().with_name(name).with_partitions(vec![partition]);
+        let request = request
+            .with_member_id(thread.id.clone())
+            .with_group_instance_id(thread.instance.clone())
+            .with_generation_id_or_member_epoch(thread.draw_epoch())
+            .with_topics(vec![topic]);
+        Some(call(coordinator, version, &request).await?.topics.first()?.partitions.first()?.error_code)
+    }
+
+    async fn commit(&self, coordinator: &Connection, index: usize) -> Option<i16> {
+        let thread = &self.threads[index];
+        let (name, partition) = self.draw_input(thread);
+        let partition = OffsetCommitRequestPartition::default().with_partition_index(partition);
+        let topic = OffsetCommitRequestTopic::default().with_name(name);
         let request = OffsetCommitRequest::default()
             .with_group_id(self.group())
             .with_member_id(thread.id.clone())

@@ -38,6 +38,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("impostors", 3, (Groups, 50), impostors),
     ("transactional-impostors", 0, (Transactions, 25), impostors),
     ("streams", 2, (Groups, 30), streams),
+    ("transactional-streams", 0, (Transactions, 10), streams),
     ("resend", 10, (Storage, 35), resend),
     ("batch-limits", 4, (Storage, 8), batch_limits),
     ("commit", 5, (Groups, 12), commit),

@@ -207,9 +207,9 @@ pub fn draw(draws: &KeyedRng, scenario: &Scenario, fault: FaultKind) -> UsedApi 
     draw_among(draws, scenario, is_possible).expect("every cluster has heartbeats")
 }
 
-/// Draws an API that a client other than a tenant sends on an open connection.
+/// Draws an API that a client sends on an open connection, and whose requests a condition can count.
 pub fn draw_client_api(draws: &KeyedRng, scenario: &Scenario) -> Option<&'static str> {
-    let is_observed = |it: &UsedApi| !matches!(it.sender, Clients([Tenant]) | Nodes(_) | NodesIf(..));
+    let is_observed = |it: &UsedApi| !matches!(it.sender, Clients([Tenant | Streams]) | Nodes(_) | NodesIf(..));
     draw_among(draws, scenario, |it| is_observed(it) && !HANDSHAKES.contains(&it.key)).map(|it| it.api)
 }
 

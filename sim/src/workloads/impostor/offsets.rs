@@ -1,24 +1,19 @@
 //! The requests with which the `impostor` workload commits, fetches and deletes offsets.
 
-use super::{
-    Identity, Impostor, TIMEOUT, TIMEOUT_MS, call, draw_version, find_coordinator, members::MISSING_TOPIC, one_in,
-    pick, send,
-};
-use crate::workloads::{inspect::ask, with_topic_id};
-use client::{Connection, PartitionName, cluster::ConnectionPurpose};
+use super::{Identity, Impostor, call, draw_version, members::MISSING_TOPIC, one_in, pick, send};
+use crate::workloads::with_topic_id;
+use client::{Connection, PartitionName};
 use protocol::{
-    ids::{PartitionIndex, ProducerEpoch, TopicId},
+    ids::{PartitionIndex, TopicId},
     messages::{
-        AddOffsetsToTxnRequest, DeleteGroupsRequest, EndTxnRequest, GroupId, InitProducerIdRequest,
-        OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, StrBytes, TopicName, TransactionalId,
-        TxnOffsetCommitRequest, WireProducerId,
+        DeleteGroupsRequest, GroupId, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, StrBytes,
+        TopicName,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
         offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics},
         topic_name,
         txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
     },
-    transaction::ProducerIdAndEpoch,
 };
 use runtime::rand;
 
@@ -84,22 +79,13 @@ impl Impostor<'_> {
         Some(call(coordinator, version, &request).await?.topics.last()?.partitions.last()?.error_code)
     }
 
-    /// Commits offsets in a transaction, or ends it. After an error from its coordinator, the producer starts over.
+    /// Commits offsets in a transaction, or ends it.
     pub(super) async fn transact(&mut self, coordinator: &Connection) -> Option<i16> {
-        let ends = self.is_in_transaction && one_in(2);
-        if ends || !self.is_in_transaction {
-            self.producer = self.begin_or_end().await;
-            self.is_in_transaction = !ends && self.producer.is_some();
-        }
-        let Some(producer) = self.producer.filter(|_| self.is_in_transaction) else { return Some(0) };
+        let Some(request) = self.transactions.advance().await else { return Some(0) };
 
-        let version = if self.bumps_epochs { pick(&[5, 6]) } else { pick(&[0, 2, 3, 3, 4, 4]) };
+        let version = if self.transactions.bumps_epochs { pick(&[5, 6]) } else { pick(&[0, 2, 3, 3, 4, 4]) };
         let sender = if version >= 3 { self.draw_identity() } else { Identity::anonymous() };
-        let mut request = TxnOffsetCommitRequest::default()
-            .with_transactional_id(TransactionalId(self.name.clone()))
-            .with_producer_id(WireProducerId(producer.id.0))
-            .with_producer_epoch(producer.epoch.0)
-            .with_group_id(self.group.clone())
+        let mut request = request
             .with_member_id(sender.member)
             .with_group_instance_id(sender.instance)
             .with_generation_id_or_member_epoch(sender.epoch);
@@ -116,46 +102,6 @@ impl Impostor<'_> {
             request.topics.push(topic);
         }
         Some(call(coordinator, version, &request).await?.topics.last()?.partitions.last()?.error_code)
-    }
-
-    /// Ends the open transaction, or else begins one. Returns the producer for the next request, unless that fails.
-    async fn begin_or_end(&self) -> Option<ProducerIdAndEpoch> {
-        let broker = find_coordinator(&self.cluster, &self.name, true).await?;
-        let coordinator = self.cluster.connection(broker, ConnectionPurpose::General, TIMEOUT).await.ok()?;
-        let id = TransactionalId(self.name.clone());
-        let received = |id: WireProducerId, epoch| ProducerIdAndEpoch { id: id.into(), epoch: ProducerEpoch(epoch) };
-
-        let producer = if let Some(producer) = self.producer {
-            producer
-        } else {
-            let request = InitProducerIdRequest::default()
-                .with_transactional_id(Some(id.clone()))
-                .with_transaction_timeout_ms(2 * TIMEOUT_MS);
-            let response = ask(&coordinator, &request).await.filter(|response| response.error_code == 0)?;
-            received(response.producer_id, response.producer_epoch)
-        };
-
-        if self.is_in_transaction {
-            let request = EndTxnRequest::default()
-                .with_transactional_id(id)
-                .with_producer_id(WireProducerId(producer.id.0))
-                .with_producer_epoch(producer.epoch.0)
-                .with_committed(!one_in(3));
-            let version = if self.bumps_epochs { 5 } else { 4 };
-            let response = call(&coordinator, version, &request).await.filter(|response| response.error_code == 0)?;
-            return Some(if self.bumps_epochs {
-                received(response.producer_id, response.producer_epoch)
-            } else {
-                producer
-            });
-        }
-
-        let request = AddOffsetsToTxnRequest::default()
-            .with_transactional_id(id)
-            .with_producer_id(WireProducerId(producer.id.0))
-            .with_producer_epoch(producer.epoch.0)
-            .with_group_id(self.group.clone());
-        (ask(&coordinator, &request).await?.error_code == 0).then_some(producer)
     }
 
     pub(super) async fn fetch(&self, coordinator: &Connection) -> Option<i16> {
