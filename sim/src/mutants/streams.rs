@@ -59,4 +59,11 @@ pub(super) const ALL: &[Mutant] = &[
         expected: &["group_coordinator_matches_model"],
         seeds_max: 400,
     },
+    Mutant {
+        name: "streams-delay-never-ends",
+        source: "GroupMetadataManager.computeDelayedTargetAssignment",
+        about: "the initial rebalance delay of a streams group does not end, so no member gets a task",
+        expected: &["background_work_is_done"],
+        seeds_max: 400,
+    },
 ];

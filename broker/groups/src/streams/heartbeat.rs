@@ -180,7 +180,8 @@ impl StreamsDraft<'_> {
     fn update_initial_delay(&mut self, context: &StreamsHeartbeatContext<'_>) {
         let now = context.clock.now;
         let delay = context.config.initial_rebalance_delay;
-        self.volatile.delayed_until = self.volatile.delayed_until.filter(|end| now < *end);
+        self.volatile.delayed_until =
+            self.volatile.delayed_until.filter(|end| mutated!("streams-delay-never-ends", now < *end, true));
         if self.state.members.is_empty() && self.volatile.delayed_until.is_none() && !delay.is_zero() {
             self.volatile.delayed_until = Some(now.plus(delay.as_millis() as u64));
         }

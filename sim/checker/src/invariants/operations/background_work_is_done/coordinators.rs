@@ -1,6 +1,6 @@
 //! Pure. The state that coordinators must drop, so that their topics stay small: idle transactional ids, the offsets of
 //! empty groups, those groups themselves, the silent members of streams groups, and the records of
-//! `__share_group_state` that a snapshot has replaced.
+//! `__share_group_state` that a snapshot has replaced. They must also end the delay of a streams group's assignment.
 
 use super::{DueWork, config_span};
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
@@ -11,7 +11,7 @@ use collections::{SortedMap, SortedSet};
 use groups::record::{CommittedOffset, Record};
 use metadata::config::{BrokerKey, broker_keys, group_keys};
 use protocol::{
-    ids::{Offset, TopicPartition},
+    ids::{BrokerId, Offset, TopicPartition},
     messages::{
         ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, StreamsGroupHeartbeatRequest,
         SyncGroupRequest,
@@ -36,6 +36,8 @@ struct MemberActivity {
     spoke_at: SimTime,
     session_timeout: Duration,
     rebalance_timeout: Duration,
+    /// How long a streams group may postpone an assignment.
+    assignment_delay: Duration,
 }
 
 impl MemberActivity {
@@ -72,6 +74,9 @@ impl CoordinatorLogs {
             let heartbeats = self.streams_heartbeats.entry(id.to_owned()).or_default();
             heartbeats.insert(heartbeat.member_id.as_str().to_owned(), ledger.now);
 
+            let members = self.members.entry(id.to_owned()).or_default();
+            members.assignment_delay = members.assignment_delay.max(assignment_delay(ledger, served.node, id));
+
             let configs = &ledger.metadata.image_of(served.node).configs;
             let own = configs.of_group(id, group_keys::STREAMS_SESSION_TIMEOUT_MS).unwrap_or_default();
             let default = longest(ledger, broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS);
@@ -90,16 +95,29 @@ impl CoordinatorLogs {
         members.rebalance_timeout = members.rebalance_timeout.max(rebalance_timeout);
     }
 
-    /// Lists the removal of each member of a streams group. A heartbeat changes its position, and so postpones it.
-    fn list_streams_members(&self, ledger: &Ledger, due: &mut DueWork) {
+    /// Lists the pending assignment of each streams group, and the removal of each member, which its heartbeats postpone.
+    fn list_streams_groups(&self, ledger: &Ledger, due: &mut DueWork) {
         for (id, heartbeats) in &self.streams_heartbeats {
             let Some(tp) = ledger.groups.partition_for(id) else { continue };
-            for member in ledger.groups.streams_group(id, Offset(i64::MAX)).members.keys() {
+            let group = ledger.groups.streams_group(id, Offset(i64::MAX));
+            let activity = self.members[id];
+            if group.epoch() > group.target_epoch() {
+                // After the delay, a heartbeat computes the assignment, or else the last session ends.
+                let work = CoordinatorWork {
+                    what: "assigned the tasks of a streams group",
+                    position: group.target_epoch().into(),
+                    warm_up: Duration::ZERO,
+                    timeout: activity.assignment_delay + activity.session_timeout,
+                };
+                add(ledger, tp, work, due);
+            }
+
+            for member in group.members.keys() {
                 let work = CoordinatorWork {
                     what: "removed a silent member of a streams group",
                     position: heartbeats.get(&**member).map_or(0, |at| at.as_nanos() as i64),
                     warm_up: Duration::ZERO,
-                    timeout: self.members[id].session_timeout,
+                    timeout: activity.session_timeout,
                 };
                 add(ledger, tp, work, due);
             }
@@ -112,7 +130,7 @@ impl CoordinatorLogs {
         }
         if ledger.clocks.are_exact() && !ledger.setup.has_service() {
             list_transactional_ids(ledger, due);
-            self.list_streams_members(ledger, due);
+            self.list_streams_groups(ledger, due);
             // A pending offset keeps its group.
             if !ledger.contents().has_transactions_in_progress() {
                 for group in ledger.groups.ids() {
@@ -126,6 +144,18 @@ impl CoordinatorLogs {
 
 fn longest(ledger: &Ledger, key: BrokerKey<Duration>) -> Duration {
     config_span(ledger.setup.property_range(key.in_millis()).1)
+}
+
+/// Returns the longer of a streams group's two delays, as a broker is now configured.
+fn assignment_delay(ledger: &Ledger, node: BrokerId, group: &str) -> Duration {
+    let configs = &ledger.metadata.image_of(node).configs;
+    let initial = configs
+        .of_group(group, group_keys::STREAMS_INITIAL_REBALANCE_DELAY_MS)
+        .unwrap_or_else(|| longest(ledger, broker_keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS));
+    let interval = configs
+        .of_group(group, group_keys::STREAMS_ASSIGNMENT_INTERVAL_MS)
+        .unwrap_or_else(|| ledger.configs().broker_value(node, broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS));
+    initial.max(interval)
 }
 
 /// Lists work for the coordinator of a partition. A new coordinator may wait for `warm_up` before its timeout starts.
@@ -246,6 +276,16 @@ mod tests {
         let joined = || leading().serve(1, heartbeat.clone()).groups(0, 0, vec![streams::thread("a")]);
         assert_eq!(idle(joined(), 40), Ok(()));
         assert_violation(idle(joined(), 120), "has not removed a silent member");
+    }
+
+    #[test]
+    fn check_fails_when_streams_group_postpones_its_assignment_for_ever() {
+        let request = StreamsGroupHeartbeatRequest::default().with_group_id(GroupId("readers".into()));
+        let heartbeat = messages(1, &request, None);
+        let records = vec![streams::thread("a"), streams::group_epoch(2, 0, 0)];
+        let assigning = || leading().serve(1, heartbeat.clone()).groups(0, 0, records.clone());
+        assert_eq!(idle(assigning(), 40), Ok(()));
+        assert_violation(idle(assigning(), 120), "has not assigned the tasks");
     }
 
     #[test]
