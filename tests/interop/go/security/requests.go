@@ -38,6 +38,9 @@ const (
 		Configs: [{Name: "retention.ms", Value: "86400000"}]}]}`
 	brokerConfig = `{ValidateOnly: true, Resources: [{ResourceType: "BROKER", ResourceName: "1",
 		Configs: [{Name: "message.max.bytes", Value: "2000000"}]}]}`
+	joinStreamsGroup = `{Group: "streams", MemberID: "m", ProcessID: "p", RebalanceTimeoutMillis: 60000,
+		Topology: {Subtopologies: [{SubtopologyID: "0", SourceTopics: ["t"]}]},
+		ActiveTasks: [], StandbyTasks: [], WarmupTasks: []}`
 	joinShareGroup       = `{GroupID: "s", MemberID: "m", SubscribedTopicNames: ["t"]}`
 	resetShareGroup      = `{GroupID: "empty", Topics: [{Topic: "t", Partitions: [{}]}]}`
 	findShareCoordinator = `{CoordinatorType: 2, CoordinatorKeys: ["s:AAAAAAAAAAAAAAAAAAALrQ:0"]}`
@@ -197,6 +200,12 @@ var apiRequests = []apiRequest{
 	{key: kmsg.WriteShareGroupState, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
 	{key: kmsg.DeleteShareGroupState, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
 	{key: kmsg.ReadShareGroupStateSummary, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
+	{key: kmsg.StreamsGroupHeartbeat, needs: "READ GROUP streams, DESCRIBE TOPIC t", body: joinStreamsGroup},
+	{key: kmsg.StreamsGroupDescribe, needs: "DESCRIBE GROUP streams, DESCRIBE TOPIC t", shown: "SourceTopics",
+		prepare: func(f *fixture) { f.do(kmsg.StreamsGroupHeartbeat, 1, joinStreamsGroup) },
+		body:    `{Groups: ["streams"]}`},
+	{key: kmsg.StreamsGroupTopologyDescriptionUpdate, needs: "READ GROUP streams",
+		body: `{Group: "streams", MemberID: "m"}`},
 	{key: kmsg.DescribeShareGroupOffsets, needs: "DESCRIBE GROUP s, DESCRIBE TOPIC t",
 		body: `{Groups: [{GroupID: "s", ` + partitionZero + `}]}`},
 	{key: kmsg.DescribeShareGroupOffsets, variant: "of all topics", needs: "DESCRIBE GROUP s, DESCRIBE TOPIC t",
