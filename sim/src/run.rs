@@ -333,7 +333,7 @@ impl Runner {
     /// Names a fault that does not end in time, for example because a node does not shut down.
     async fn heal(&mut self) -> Result<(), String> {
         let deadline = SimTime::from_nanos(self.schedule.healing_deadline(now_ns())) + self.allowance();
-        if self.scenario.budget() == Budget::Edge && !self.scenario.changes_replicas() {
+        if self.scenario.budget() == Budget::Edge && !self.scenario.may_need_any_broker() {
             self.cluster.reap_exited();
             let impaired: Vec<i32> = self.schedule.active().flat_map(|begun| begun.fault.impairs.hosts()).collect();
             self.cluster.lose_nodes(&impaired);

@@ -127,7 +127,7 @@ impl Runner {
         if self.scenario.stress {
             self.repeat_failed_changes().await?;
         }
-        if self.scenario.budget() == Budget::Edge && self.scenario.changes_replicas() {
+        if self.scenario.budget() == Budget::Edge && self.scenario.may_need_any_broker() {
             // Nodes are removed only now, because an in-flight request, such as a reassignment, may need them.
             self.unless_violated(clock::sleep(MAX_REQUEST_DELAY)).await?;
             self.cluster.lose_nodes(&[]);

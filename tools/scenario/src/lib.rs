@@ -247,6 +247,12 @@ impl Scenario {
             || self.timeline.iter().any(|step| step.operation.is_some())
     }
 
+    /// Returns whether a request may come to depend on any broker: it changes replicas, or creates the internal topics
+    /// of a streams group.
+    pub fn may_need_any_broker(&self) -> bool {
+        self.changes_replicas() || self.has_workload(&[WorkloadKind::Streams])
+    }
+
     /// Returns whether the metadata log never loses ACLs.
     pub fn can_keep_acls(&self) -> bool {
         self.timeline.iter().all(|step| step.fault != Some(fault::FaultKind::RestoreQuorum))

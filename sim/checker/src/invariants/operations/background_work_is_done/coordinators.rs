@@ -95,7 +95,7 @@ impl CoordinatorLogs {
         members.rebalance_timeout = members.rebalance_timeout.max(rebalance_timeout);
     }
 
-    /// Lists the pending assignment of each streams group, and the removal of each member, which its heartbeats postpone.
+    /// Lists the pending assignment of each streams group, and the removal of each member, which a heartbeat defers.
     fn list_streams_groups(&self, ledger: &Ledger, due: &mut DueWork) {
         for (id, heartbeats) in &self.streams_heartbeats {
             let Some(tp) = ledger.groups.partition_for(id) else { continue };
