@@ -15,6 +15,7 @@ mod file_system_sync;
 mod health;
 mod holds;
 mod lock;
+mod memory;
 mod page_cache;
 mod pinning;
 mod private;
@@ -30,6 +31,7 @@ pub use page_cache::{CacheMiss, cached_only, prefetch};
 pub use pinning::PinMode;
 
 use crate::descriptors::{self, retry_while_busy};
+use bytes::Bytes;
 use real::{RealDisk, RealFile};
 use std::{
     fmt, fs,
@@ -82,6 +84,7 @@ pub struct File(Handle, pinning::Truncations);
 #[derive(Clone)]
 enum Handle {
     Real(Arc<RealFile>),
+    Memory(Arc<Bytes>),
     #[cfg(feature = "simulation")]
     Simulated(simulated::SimFile),
 }
@@ -414,6 +417,7 @@ impl File {
     /// Any I/O error. Part of the data may then have been written beyond the length that [`Self::len`] returns.
     pub fn append(&self, data: &[u8]) -> io::Result<u64> {
         match &self.0 {
+            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
             Handle::Real(real) => real.write(data, None),
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.append(data),
@@ -445,6 +449,7 @@ impl File {
     /// Any I/O error. Part of the data may then have been written.
     pub fn write_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         match &self.0 {
+            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
             Handle::Real(real) => real.write(data, Some(position)).map(drop),
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.write_at(data, position),
@@ -458,6 +463,7 @@ impl File {
     pub fn truncate(&self, length: u64) -> io::Result<()> {
         self.1.record(length);
         match &self.0 {
+            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
             Handle::Real(real) => real.truncate(length),
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.truncate(length),
@@ -470,6 +476,7 @@ impl File {
     /// Fails only if the caller's simulated node has crashed.
     pub fn len(&self) -> io::Result<u64> {
         match &self.0 {
+            Handle::Memory(bytes) => Ok(bytes.len() as u64),
             Handle::Real(real) => Ok(real.len()),
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.len(),
@@ -482,6 +489,7 @@ impl File {
     /// Any I/O error.
     pub fn modified(&self) -> io::Result<i64> {
         match &self.0 {
+            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
             Handle::Real(real) => {
                 let since = real.call(fs::File::metadata)?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
                 Ok(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
@@ -497,6 +505,7 @@ impl File {
     /// Any I/O error.
     pub fn set_modified(&self, millis: i64) -> io::Result<()> {
         match &self.0 {
+            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
             Handle::Real(real) => {
                 let since = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
                 real.call(|file| file.set_modified(UNIX_EPOCH + since))
@@ -508,7 +517,12 @@ impl File {
 
     /// Returns whether this process has removed or replaced the file, so that only its handles keep it on the disk.
     pub fn is_removed(&self) -> bool {
-        either!(&self.0, Handle, real => real.descriptor.is_removed(), file => file.is_removed())
+        match &self.0 {
+            Handle::Memory(_) => false,
+            Handle::Real(real) => real.descriptor.is_removed(),
+            #[cfg(feature = "simulation")]
+            Handle::Simulated(file) => file.is_removed(),
+        }
     }
 
     /// Returns whether the length is zero.
@@ -528,12 +542,13 @@ impl File {
     pub fn sync(&self) -> impl Future<Output = io::Result<()>> + Send + 'static + use<> {
         #[cfg(feature = "simulation")]
         let token = match &self.0 {
-            Handle::Real(_) => None,
+            Handle::Real(_) | Handle::Memory(_) => None,
             Handle::Simulated(file) => Some(file.begin_sync()),
         };
         let handle = self.0.clone();
         async move {
             match handle {
+                Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
                 Handle::Real(real) => real.disk.clone().run(DiskWork::Sync, move || real.sync()).await?,
                 #[cfg(feature = "simulation")]
                 Handle::Simulated(file) => file.sync(token.expect("a simulated file has a sync token")).await,
@@ -541,16 +556,17 @@ impl File {
         }
     }
 
-    /// Makes a system call with the OS file, or returns `None` for a simulated file.
+    /// Makes a system call with the OS file, or returns `None` if there is none.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     pub(crate) fn call<T>(&self, call: impl FnOnce(&fs::File) -> io::Result<T>) -> Option<io::Result<T>> {
-        either!(&self.0, Handle, real => Some(real.call_unnamed(call)), _ => None)
+        let Handle::Real(real) = &self.0 else { return None };
+        Some(real.call_unnamed(call))
     }
 
     /// Returns whether the file is on a real disk.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     pub(crate) fn is_real(&self) -> bool {
-        either!(&self.0, Handle, _ => true, _ => false)
+        matches!(self.0, Handle::Real(_))
     }
 }
 
@@ -564,7 +580,12 @@ impl FileSlice {
     /// Returns the bytes for an observer of a simulation: no fault applies, and the run does not change. Returns `None`
     /// for a real file, and for one that no longer has the range.
     pub fn peek(&self) -> Option<Vec<u8>> {
-        either!(&self.file.0, Handle, _real => None, file => file.peek(self.position, self.length))
+        match &self.file.0 {
+            Handle::Memory(_) => self.read().ok(),
+            Handle::Real(_) => None,
+            #[cfg(feature = "simulation")]
+            Handle::Simulated(file) => file.peek(self.position, self.length),
+        }
     }
 
     /// Returns the length in bytes.

@@ -37,6 +37,8 @@ pub mod hold;
 pub mod http;
 pub mod log_writer;
 pub mod net;
+#[cfg(feature = "objects")]
+pub mod objects;
 pub mod observe;
 pub mod process;
 #[cfg(feature = "raft")]

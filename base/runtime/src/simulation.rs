@@ -27,6 +27,7 @@ mod executor;
 mod hold;
 pub mod net;
 mod nodes;
+pub mod objects;
 mod random;
 mod run;
 mod trace;

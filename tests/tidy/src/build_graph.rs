@@ -60,7 +60,7 @@ fn tests_reuse_development_build() {
 fn client_needs_neither_raft_nor_simulator() {
     let client = packages("--package=gregor-client --edges=no-dev");
     assert!(has(&client, "tokio"));
-    for name in ["madsim", "openraft", "openraft-rt"] {
+    for name in ["madsim", "object_store", "openraft", "openraft-rt"] {
         assert!(!has(&client, name), "{name}");
     }
 }

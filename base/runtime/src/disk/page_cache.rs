@@ -3,7 +3,7 @@
 //! Inside [`cached_only`], a read that misses the page cache fails (`RWF_NOWAIT`). The caller releases its locks,
 //! awaits [`prefetch`] and retries. On a file system without support for that flag, all reads proceed and may block.
 
-use super::{DiskWork, File, FileSlice, Handle};
+use super::{DiskWork, File, FileSlice, Handle, memory};
 use std::{
     cell::{Cell, RefCell},
     io,
@@ -65,11 +65,21 @@ pub async fn prefetch<T>(kind: DiskWork, mut reads: impl FnMut() -> T) -> Option
 /// Implements [`File::read_at`], and records the first cache miss inside [`cached_only`].
 pub(super) fn read_at(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     if !IS_CACHED_ONLY.get() {
-        return either!(&file.0, Handle, real => real.read_at(buffer, position), file => file.read_at(buffer, position));
+        return match &file.0 {
+            Handle::Memory(bytes) => Ok(memory::read_at(bytes, buffer, position)),
+            Handle::Real(real) => real.read_at(buffer, position),
+            #[cfg(feature = "simulation")]
+            Handle::Simulated(file) => file.read_at(buffer, position),
+        };
     }
     if FIRST_MISS.with_borrow(Option::is_none) {
-        match either!(&file.0, Handle, real => real.read_cached(buffer, position), file => file.read_cached(buffer, position))
-        {
+        let cached = match &file.0 {
+            Handle::Memory(bytes) => Some(Ok(memory::read_at(bytes, buffer, position))),
+            Handle::Real(real) => real.read_cached(buffer, position),
+            #[cfg(feature = "simulation")]
+            Handle::Simulated(file) => file.read_cached(buffer, position),
+        };
+        match cached {
             Some(result) => return result,
             None => {
                 FIRST_MISS.set(Some(CacheMiss(FileSlice { file: file.clone(), position, length: buffer.len() as u64 })))
@@ -94,6 +104,7 @@ impl FileSlice {
     pub async fn load(self, kind: DiskWork) -> io::Result<()> {
         let range = self.position..self.position + self.length;
         match self.file.0 {
+            Handle::Memory(_) => Ok(()),
             Handle::Real(real) => real.disk.clone().run(kind, move || real.load(range)).await?,
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.load().await,

@@ -78,6 +78,7 @@ pub(super) struct Simulation {
     pub(super) executor: RefCell<Executor>,
     pub(super) net: RefCell<Network>,
     pub(super) dns: RefCell<SortedMap<NodeId, HostDns>>,
+    pub(super) objects: RefCell<super::objects::SimObjectStore>,
     locals: RefCell<SortedMap<ProcessId, ProcessLocals>>,
     /// Reusable buffers for the deferred effects of a network operation.
     pub(super) effects: Cell<NetworkEffects>,
@@ -119,6 +120,7 @@ impl Simulation {
             executor: RefCell::default(),
             net: RefCell::default(),
             dns: RefCell::default(),
+            objects: RefCell::default(),
             locals: RefCell::default(),
             effects: Cell::default(),
             ordinals: RefCell::default(),

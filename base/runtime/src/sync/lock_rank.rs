@@ -52,6 +52,8 @@ lock_order! {
     FetcherPartitions;
     /// A replica's state and log. A broker never holds two, and needs no order among them.
     Partition;
+    /// The cache of downloads from the object store, which is read under a partition's lock.
+    RemoteCache;
     /// The batches at which reads stall.
     StalledBatches;
     /// The broker's metadata image, which is read under a partition's lock.

@@ -1,0 +1,171 @@
+//! An S3 bucket, through Apache Arrow's `object_store`.
+
+use super::{ObjectError, ObjectListing, ObjectVersion, PutCondition};
+use bytes::Bytes;
+use object_store::{
+    ClientConfigKey, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig, UpdateVersion,
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
+    path::Path,
+};
+use std::{
+    error::Error,
+    io,
+    ops::Range,
+    sync::{Arc, LazyLock},
+};
+use tokio::{runtime::Runtime, task::JoinSet};
+
+const THREADS_MAX: usize = 4;
+
+/// The requests have threads of their own, because signing a large object would hold up the broker's other tasks.
+static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    let count = crate::task::parallelism().clamp(2, THREADS_MAX);
+    tokio::runtime::Builder::new_multi_thread().worker_threads(count).thread_name("object-store").enable_all().build()
+});
+
+pub(super) struct S3Store {
+    client: Arc<AmazonS3>,
+    prefix: String,
+}
+
+impl S3Store {
+    /// `location` is the URL without its scheme.
+    pub(super) fn open(location: &str) -> Result<Self, ObjectError> {
+        let (path, query) = location.split_once('?').unwrap_or((location, ""));
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        if location.contains('@') {
+            return Err(failed("put the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, not in the URL"));
+        }
+        if bucket.is_empty() || !bucket.chars().all(|symbol| symbol.is_ascii_alphanumeric() || ".-_".contains(symbol)) {
+            return Err(failed("write s3://BUCKET/PREFIX, and the address of a server as ?endpoint=http://HOST:PORT"));
+        }
+
+        let mut builder = AmazonS3Builder::from_env()
+            .with_bucket_name(bucket)
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_disable_bulk_delete(true)
+            // The caller's timeout must be the shorter one.
+            .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), "1day");
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            builder = match parameter.split_once('=') {
+                Some(("region", region)) => builder.with_region(region),
+                Some(("endpoint", url)) if url.starts_with("https://") => builder.with_endpoint(url),
+                Some(("endpoint", url)) if url.starts_with("http://") => {
+                    builder.with_endpoint(url).with_allow_http(true)
+                }
+                _ => {
+                    return Err(failed("the parameters of the URL are region=REGION and endpoint=http(s)://HOST:PORT"));
+                }
+            };
+        }
+        Ok(Self { client: Arc::new(builder.build().map_err(convert)?), prefix: prefix.to_owned() })
+    }
+
+    fn target(&self, key: &str) -> (Arc<AmazonS3>, Path) {
+        (self.client.clone(), Path::from(format!("{}/{key}", self.prefix)))
+    }
+
+    pub(super) async fn put(
+        &self,
+        key: &str,
+        contents: Bytes,
+        condition: PutCondition,
+    ) -> Result<ObjectVersion, ObjectError> {
+        let (client, path) = self.target(key);
+        let mode = match condition {
+            PutCondition::Always => PutMode::Overwrite,
+            PutCondition::Absent => PutMode::Create,
+            PutCondition::Matches(version) => PutMode::Update(UpdateVersion { e_tag: Some(version.0), version: None }),
+        };
+        let written = run(async move { client.put_opts(&path, contents.into(), mode.into()).await }).await?;
+        version(written.e_tag)
+    }
+
+    pub(super) async fn get(&self, key: &str) -> Result<(Bytes, ObjectVersion), ObjectError> {
+        let (client, path) = self.target(key);
+        let read = run(async move {
+            let response = client.get(&path).await?;
+            let e_tag = response.meta.e_tag.clone();
+            response.bytes().await.map(|contents| (contents, e_tag))
+        });
+        let (contents, e_tag) = read.await?;
+        Ok((contents, version(e_tag)?))
+    }
+
+    pub(super) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
+        let (client, path) = self.target(key);
+        run(async move { client.get_range(&path, range).await }).await
+    }
+
+    pub(super) async fn list(&self, folder: &str) -> Result<ObjectListing, ObjectError> {
+        let (client, path) = self.target(folder);
+        let found = run(async move { client.list_with_delimiter(Some(&path)).await }).await?;
+        Ok(ObjectListing {
+            folders: found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect(),
+            objects: found.objects.iter().filter_map(|object| object.location.filename()).map(str::to_owned).collect(),
+        })
+    }
+
+    pub(super) async fn delete(&self, key: &str) -> Result<(), ObjectError> {
+        let (client, path) = self.target(key);
+        run(async move { client.delete(&path).await }).await
+    }
+}
+
+/// Runs a request on [`THREADS`]. Dropping the future aborts it.
+async fn run<T: Send + 'static>(
+    request: impl Future<Output = object_store::Result<T>> + Send + 'static,
+) -> Result<T, ObjectError> {
+    let threads = THREADS.as_ref().map_err(|error| failed(&format!("cannot start a thread: {error}")))?;
+    let mut tasks = JoinSet::new();
+    tasks.spawn_on(request, threads.handle());
+    match tasks.join_next().await {
+        Some(Ok(result)) => result.map_err(convert),
+        Some(Err(_)) | None => Err(failed("the S3 client has failed: check its endpoint, region and credentials")),
+    }
+}
+
+fn version(e_tag: Option<String>) -> Result<ObjectVersion, ObjectError> {
+    e_tag.map(ObjectVersion).ok_or_else(|| failed("the response has no ETag"))
+}
+
+fn failed(reason: &str) -> ObjectError {
+    ObjectError::Failed(reason.to_owned())
+}
+
+fn convert(error: object_store::Error) -> ObjectError {
+    let mut cause: &(dyn Error + 'static) = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    let reason = without_secrets(&cause.to_string());
+    match error {
+        _ if reason.contains("NoSuchBucket") => failed("the bucket does not exist"),
+        object_store::Error::NotFound { .. } => ObjectError::NotFound,
+        object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. } => ObjectError::Conflict,
+        _ => ObjectError::Failed(reason),
+    }
+}
+
+/// Drops URLs, and all of a response's body but S3's error code. The body may quote the key, the token and the signature.
+fn without_secrets(message: &str) -> String {
+    let before_body = message.split(['<', '{', '\n']).next().unwrap_or_default();
+    let mut words: Vec<&str> = before_body.split_whitespace().filter(|word| !word.contains("://")).collect();
+    if let Some((_, rest)) = message.split_once("<Code>")
+        && let Some((code, _)) = rest.split_once('<')
+    {
+        words.push(code);
+    }
+    words.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_keeps_code_and_drops_url_and_body() {
+        let message = "PUT https://host/a?token=x 403 Forbidden: <Error><Code>InvalidAccessKeyId</Code><Key>x</Key>";
+        assert_eq!(without_secrets(message), "PUT 403 Forbidden: InvalidAccessKeyId");
+    }
+}
