@@ -28,6 +28,8 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`; -1 means no size limit.
     pub retention_bytes: i64,
+    /// `None` unless `remote.storage.enable` is true. The two limits above then apply to both tiers together.
+    pub tiering: Option<TieringConfig>,
     /// Whether `cleanup.policy` contains `delete`.
     pub deletes: bool,
     /// Whether `cleanup.policy` contains `compact`, in which case there may be offset gaps between batches.
@@ -44,6 +46,23 @@ pub struct LogConfig {
     pub delete_retention_ms: i64,
     /// `file.delete.delay.ms`: how long a deleted partition's renamed directory is kept before it is removed.
     pub file_delete_delay_ms: u64,
+}
+
+/// The configuration of a log whose closed segments are copied to an object store. For each limit, -1 means none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TieringConfig {
+    /// Changes whenever tiered storage is enabled again, which starts with an empty remote tier.
+    pub generation: i32,
+    /// The opposite of `remote.log.copy.disable`.
+    pub copies: bool,
+    /// `local.retention.ms`
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`
+    pub local_retention_bytes: i64,
+    /// `remote.copy.lag.ms`: the age at which a closed segment is due to be copied.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`: the size of the later segments at which it is due.
+    pub copy_lag_bytes: i64,
 }
 
 impl LogConfig {
@@ -68,6 +87,7 @@ impl Default for LogConfig {
             producer_id_expiration_ms: 86_400_000,
             retention_ms: 7 * 24 * 3_600_000,
             retention_bytes: -1,
+            tiering: None,
             deletes: true,
             compacts: false,
             is_mirror: false,

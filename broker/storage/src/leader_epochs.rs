@@ -11,7 +11,7 @@ use protocol::record_batch::crc32c;
 use std::fmt::Write;
 
 /// A leader epoch and its start offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct EpochEntry {
     /// The epoch that begins at `start_offset`.
     pub leader_epoch: LeaderEpoch,
@@ -29,7 +29,7 @@ pub struct EpochEndOffset {
 }
 
 /// The leader epoch cache of one log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct LeaderEpochs {
     entries: Vec<EpochEntry>,
 }

@@ -74,10 +74,11 @@ pub mod event;
 pub mod leader_epochs;
 pub mod log;
 pub mod producer_state;
+pub mod remote;
 
 pub use checkpoint::Checkpoint;
 pub use cleaner::{CleanError, CleanedSegment, CleanerConfig, LogCompaction, policy::CleanableRange};
-pub use config::LogConfig;
+pub use config::{LogConfig, TieringConfig};
 pub use durability::SyncTask;
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs};

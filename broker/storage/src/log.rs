@@ -18,6 +18,7 @@ mod flushing;
 mod invariants;
 mod missing_start;
 mod reading;
+mod tiering;
 mod timestamps;
 mod transactions;
 mod truncation;
@@ -47,6 +48,7 @@ pub use damage::{ScrubResult, SegmentScrub, hole_batch};
 pub use deletion::DeletedFiles;
 pub use reading::{InvalidSlice, LogSlice};
 pub(crate) use reading::{read, read_valid};
+pub(crate) use timestamps::timestamps_of;
 pub use timestamps::{TimestampAndOffset, TimestampLookup};
 
 /// How the log was last shut down, which determines the recovery that it needs.
@@ -185,7 +187,7 @@ impl Log {
         &self.directory
     }
 
-    /// Returns the first readable offset.
+    /// Returns the first readable offset. With tiered storage, [`crate::remote`] may have earlier ones.
     pub fn log_start_offset(&self) -> Offset {
         self.log_start_offset
     }

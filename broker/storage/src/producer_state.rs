@@ -50,7 +50,7 @@ pub struct OpenTransaction {
 }
 
 /// A transaction whose records `read_committed` consumers skip: an entry of the transaction index (`AbortedTxn`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct AbortedTransaction {
     /// The producer that wrote the records.
     pub producer_id: ProducerId,

@@ -118,7 +118,7 @@ impl Log {
     }
 
     /// Returns the number of closed segments that end at or below `offset`.
-    fn segments_below(&self, offset: Offset) -> usize {
+    pub(super) fn segments_below(&self, offset: Offset) -> usize {
         let closed = &self.segments[..self.segments.len() - 1];
         closed.iter().take_while(|segment| segment.end_offset <= offset).count()
     }

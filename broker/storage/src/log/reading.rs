@@ -77,6 +77,19 @@ impl PreviousBatch {
 }
 
 impl LogSlice {
+    /// Wraps batches from the remote tier, which were verified when they arrived. A fetch gains nothing by waiting for
+    /// more, as at the end of a closed segment.
+    pub(crate) fn downloaded(slice: FileSlice, offsets: Range<Offset>) -> Self {
+        Self {
+            slice,
+            base_offset: offsets.start,
+            next_offset: offsets.end,
+            ends_segment: true,
+            stem: "remote".into(),
+            expected: None,
+        }
+    }
+
     /// Reads the batches and verifies their CRCs, and the header fields that no CRC covers. Data that this process
     /// wrote recently is skipped, because it is still in the page cache.
     ///

@@ -254,17 +254,22 @@ impl TimestampLookup {
                 tracing::warn!(segment = &*segment.stem, offset, %error, "offset lookup skips an undecodable batch");
             }
         });
-        let mut records =
-            unpacked.iter().flat_map(DecompressedBatch::records).flatten().map(|record| TimestampAndOffset {
-                offset: header.base_offset.plus(i64::from(record.offset_delta)),
-                timestamp: match header.timestamp_type() {
-                    TimestampType::LogAppendTime => header.max_timestamp,
-                    TimestampType::CreateTime => {
-                        WallMillis(header.base_timestamp.0.wrapping_add(record.timestamp_delta))
-                    }
-                },
-                leader_epoch: header.leader_epoch,
-            });
+        let mut records = unpacked.iter().flat_map(|batch| timestamps_of(*header, batch));
         Ok(records.find(matches))
     }
+}
+
+/// Returns the timestamp of each record of a batch, as a consumer sees it.
+pub(crate) fn timestamps_of(
+    header: BatchHeader,
+    batch: &DecompressedBatch<'_>,
+) -> impl Iterator<Item = TimestampAndOffset> {
+    batch.records().flatten().map(move |record| TimestampAndOffset {
+        offset: header.base_offset.plus(i64::from(record.offset_delta)),
+        timestamp: match header.timestamp_type() {
+            TimestampType::LogAppendTime => header.max_timestamp,
+            TimestampType::CreateTime => WallMillis(header.base_timestamp.0.wrapping_add(record.timestamp_delta)),
+        },
+        leader_epoch: header.leader_epoch,
+    })
 }
