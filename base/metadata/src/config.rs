@@ -22,6 +22,7 @@ pub mod mirror;
 mod properties;
 pub mod share;
 pub mod streams;
+pub mod tiering;
 pub mod topic;
 pub mod values;
 

@@ -11,6 +11,7 @@ use super::partitions;
 use collections::{SortedMap, SortedSet};
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::keys::{self, ConfigScope, ConfigType};
+use metadata::config::tiering::TieringRules;
 use metadata::config::values::parse_list;
 use metadata::config::{broker_keys, client_metrics, cordon, dynamic, group, limits, mirror, topic};
 use metadata::image::Image;
@@ -183,9 +184,11 @@ fn alter_one(
         };
     }
     match &resource {
-        ConfigResource::Topic(_) => {
+        ConfigResource::Topic(name) => {
+            let tiering = TieringRules { image: draft.image(), properties: draft.properties(), topic: name };
             topic::validate(&after)
                 .and_then(|()| mirror::check_change(&before, &after))
+                .and_then(|()| tiering.apply_change(&before, &mut after))
                 .and_then(|()| limits::check_topic_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
         }

@@ -13,6 +13,7 @@ use super::directories::DirectoryLoads;
 use super::draft::MetadataDraft;
 use super::placement;
 use collections::{SortedMap, SortedSet};
+use metadata::config::tiering::TieringRules;
 use metadata::config::{Properties, broker_keys};
 use metadata::image::Image;
 use metadata::record::{LeaderRecoveryState, Record};
@@ -137,6 +138,9 @@ fn create_one(
     let name = topic.name.as_str();
     check_name(draft.image(), index, name)?;
     let topic_configs = configs::read(draft.properties(), &topic.configs)?;
+    let tiering = TieringRules { image: draft.image(), properties: draft.properties(), topic: name };
+    let leader_epoch =
+        tiering.check_creation(&topic_configs).map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
     let assignments = if topic.assignments.is_empty() {
         place(draft, topic, placement_seed)?
     } else {
@@ -151,7 +155,7 @@ fn create_one(
     configs::record(draft, name, topic_configs);
     index.add(name);
     for (partition, (replicas, isr)) in (0..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
-        let placed = index.loads.place(draft.image(), new_partition(topic_id, partition, replicas, isr));
+        let placed = index.loads.place(draft.image(), new_partition(topic_id, partition, replicas, isr, leader_epoch));
         draft.push(placed);
     }
     Ok(CreatableTopicResult::default()
@@ -283,7 +287,13 @@ fn no_active_replica_error(is_manual: bool, partition: usize, replicas: &[Broker
     }
 }
 
-fn new_partition(topic_id: TopicId, partition: PartitionIndex, replicas: &[BrokerId], isr: Vec<BrokerId>) -> Record {
+fn new_partition(
+    topic_id: TopicId,
+    partition: PartitionIndex,
+    replicas: &[BrokerId],
+    isr: Vec<BrokerId>,
+    leader_epoch: LeaderEpoch,
+) -> Record {
     Record::Partition {
         topic_id,
         partition,
@@ -293,7 +303,7 @@ fn new_partition(topic_id: TopicId, partition: PartitionIndex, replicas: &[Broke
         isr,
         elr: Vec::new(),
         last_known_elr: Vec::new(),
-        leader_epoch: LeaderEpoch(0),
+        leader_epoch,
         partition_epoch: PartitionEpoch(0),
         leader_recovery_state: LeaderRecoveryState::Recovered,
     }

@@ -93,7 +93,10 @@ pub fn topic(image: &Image, properties: &Properties, name: &str) -> Vec<Describe
         let synonyms = candidates.iter().filter(is_synonym).cloned().collect();
         (!key.internal || !candidates.is_empty()).then(|| describe(key, candidates.first().cloned(), synonyms, false))
     };
-    keys::all(ConfigScope::Topic).filter_map(describe_key).collect()
+    keys::all(ConfigScope::Topic)
+        .filter(|key| !super::tiering::is_location_key(key.name))
+        .filter_map(describe_key)
+        .collect()
 }
 
 /// Describes the configs of a broker, whose static configuration must be `properties`. If `broker` is `None`, describes

@@ -8,8 +8,11 @@ const FULL_BYTES: u64 = 4 << 30;
 const LEAST_BYTES: u64 = 128 << 20;
 
 /// The broker keys whose default is a budget. That of `queued.max.request.bytes` is -1, which the server interprets.
-pub(super) const BUDGET_KEYS: [&str; 2] =
-    [broker_keys::GREGOR_PRODUCER_IDS_MAX.name(), broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name()];
+pub(super) const BUDGET_KEYS: [&str; 3] = [
+    broker_keys::GREGOR_PRODUCER_IDS_MAX.name(),
+    broker_keys::GREGOR_REMOTE_LOG_CACHE_BYTES.name(),
+    broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name(),
+];
 
 /// The memory that a node's process may use, in bytes, if that is limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

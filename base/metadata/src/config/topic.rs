@@ -2,6 +2,7 @@
 
 use super::effective::{ConfigLayers, broker_value, topic_value};
 use super::keys::ConfigScope;
+use super::tiering::TopicTiering;
 use super::values::{ConfigError, lookup_key, parse_list};
 use super::{ConfigValue, Properties, TopicKey, broker_keys, mirror, topic_keys};
 use crate::image::Image;
@@ -111,6 +112,8 @@ pub struct TopicConfig {
     pub segment_index_bytes: u64,
     /// `segment.ms`: the age at which the active segment rolls even if it is not full.
     pub segment_ms: u64,
+    /// `None` unless `remote.storage.enable` is true.
+    pub tiering: Option<TopicTiering>,
     /// The same as [`ElectionConfig::unclean_recovery_strategy`].
     pub unclean_recovery_strategy: RecoveryStrategy,
 }
@@ -218,6 +221,7 @@ impl TopicConfig {
                 .unwrap_or_else(|| topic_value(layers, topic_keys::SEGMENT_BYTES)),
             segment_index_bytes: topic_value(layers, topic_keys::SEGMENT_INDEX_BYTES),
             segment_ms: topic_value(layers, topic_keys::SEGMENT_MS.in_millis()),
+            tiering: TopicTiering::from_layers(layers),
             unclean_recovery_strategy: RecoveryStrategy::from_layers(layers),
         }
     }
@@ -285,18 +289,11 @@ pub fn validate(configs: &SortedMap<String, String>) -> Result<(), ConfigError> 
             "conflict topic config setting min.compaction.lag.ms ({min_lag}) > max.compaction.lag.ms ({max_lag})"
         )));
     }
-    if own_or_default(configs, topic_keys::REMOTE_STORAGE_ENABLE) {
-        return Err(ConfigError::Conflict(
-            "Tiered Storage functionality is disabled in the broker. \
-             Topic cannot be configured with remote log storage."
-                .to_owned(),
-        ));
-    }
     Ok(())
 }
 
 /// Reads a key from overrides that have been validated.
-fn own_or_default<T: ConfigValue>(configs: &SortedMap<String, String>, key: TopicKey<T>) -> T {
+pub(super) fn own_or_default<T: ConfigValue>(configs: &SortedMap<String, String>, key: TopicKey<T>) -> T {
     match configs.get(key.name()) {
         Some(value) => key.read(Some(value)),
         None => key.default_value(),

@@ -374,3 +374,55 @@ fn bootstrap_clears_elr_before_it_sets_lower_cluster_min_isr() {
     fixture.fail_over(&[(MIN_INSYNC_REPLICAS, "1")]);
     assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["PartitionChange", "Config"]);
 }
+
+const TIERED: (&str, &str) = ("remote.storage.enable", "true");
+
+fn with_tiered_topic() -> Fixture {
+    let mut fixture = Fixture::with_brokers(&[("remote.log.storage.system.enable", "true")], 1);
+    fixture.topic("orders", &[&[1]], &[TIERED]);
+    fixture
+}
+
+fn set_on_orders(fixture: &mut Fixture, configs: &[(&str, &str)]) -> String {
+    let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, SET, Some(*value))).collect();
+    change(fixture, vec![resource(TOPIC, "orders", &changes)])
+}
+
+#[test]
+fn tiered_topic_rejects_conflicting_configs() {
+    let cases: [(&[(&str, &str)], &str); 6] = [
+        (&[("cleanup.policy", "compact,delete")], "unsupported for compacted topics"),
+        (&[("local.retention.ms", "-1")], "exceeds retention.ms=604800000"),
+        (&[("local.retention.bytes", "2"), ("retention.bytes", "1")], "exceeds retention.bytes=1"),
+        (&[("local.retention.ms", "1"), ("remote.log.copy.disable", "true")], "set local.retention.ms=-2"),
+        (&[("remote.storage.enable", "false")], "without deleting remote data"),
+        (&[("gregor.remote.storage.generation", "7")], "cannot be set"),
+    ];
+    for (configs, reason) in cases {
+        let result = set_on_orders(&mut with_tiered_topic(), configs);
+        assert!(result.contains("INVALID_CONFIG") && result.contains(reason), "{result}");
+    }
+}
+
+#[test]
+fn topic_cannot_be_tiered_unless_cluster_is() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    fixture.topic("orders", &[&[1]], &[]);
+    assert!(set_on_orders(&mut fixture, &[TIERED]).contains("Tiered Storage functionality is disabled"));
+}
+
+#[test]
+fn tiered_topic_gets_new_generation_when_enabled_again_and_keeps_it() {
+    let mut fixture = with_tiered_topic();
+    set_on_orders(&mut fixture, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+    set_on_orders(&mut fixture, &[TIERED]);
+    replace(&mut fixture, TOPIC, "orders", &[("remote.storage.enable", Some("true"))]);
+    assert_eq!(metadata::config::tiering::generation(&fixture.image, "orders"), 1);
+}
+
+#[test]
+fn restored_topic_starts_above_leader_epochs_of_its_source() {
+    let mut fixture = with_tiered_topic();
+    fixture.topic("old", &[&[1]], &[TIERED, ("gregor.remote.storage.source", "5/AAAAAAAAAAAAAAAAAAAAAQ.0:1:1007")]);
+    assert_eq!(fixture.partition("old").leader_epoch.0, 1007);
+}

@@ -7,7 +7,10 @@ use crate::control::{
     topics,
 };
 use collections::SortedSet;
-use metadata::{config::Properties, image::Image};
+use metadata::{
+    config::{Properties, topic_keys},
+    image::Image,
+};
 use protocol::topic_name;
 use protocol::{
     error_code::ErrorCode,
@@ -36,6 +39,15 @@ pub struct CreateTopics {
     pub topic_ids: Vec<TopicId>,
     /// The random seed for replica placement.
     pub placement_seed: u64,
+}
+
+/// A restored topic has the records of another topic, which the client may not be allowed to read.
+fn authorize_restore(context: &RequestContext, topic: &CreatableTopic) -> Result<(), ErrorCode> {
+    let source = topic_keys::GREGOR_REMOTE_STORAGE_SOURCE.name();
+    if topic.configs.iter().any(|config| config.name.as_str() == source) {
+        context.authorize(AclOperation::Alter, Resource::Cluster)?;
+    }
+    Ok(())
 }
 
 impl IntoOperation for CreateTopicsRequest {
@@ -67,7 +79,10 @@ impl Operation for CreateTopics {
 
     fn authorize(&mut self, context: &RequestContext, _: &Image) -> Result<Option<Self::Response>, ErrorCode> {
         let denied = remove_denied(&mut self.request.topics, |topic| {
-            let code = context.authorize_creation(topic.name.as_str()).err()?;
+            let code = context
+                .authorize_creation(topic.name.as_str())
+                .and_then(|()| authorize_restore(context, topic))
+                .err()?;
             Some(CreatableTopicResult::default().with_name(topic.name.clone()).with_error_code(code.code()))
         });
         Ok(Some(CreateTopicsResponse::default().with_topics(denied)))

@@ -15,7 +15,7 @@ use collections::SortedSet;
 use metadata::image::{Image, TopicImage};
 use protocol::error_code::ErrorCode;
 use protocol::error_message;
-use protocol::ids::{BrokerId, PartitionIndex};
+use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
@@ -99,7 +99,7 @@ fn expand_one(
         return Err(no_active_replica_error(requested.assignments.is_some(), existing + at, &assignments[at]));
     }
     for (partition, (replicas, isr)) in (existing as i32..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
-        draft.push(loads.place(&image, new_partition(topic.id, partition, replicas, isr)));
+        draft.push(loads.place(&image, new_partition(topic.id, partition, replicas, isr, LeaderEpoch(0))));
     }
     Ok(())
 }

@@ -91,6 +91,10 @@ keys! { KEYS in BrokerScope
         "Has no effect: every listener opens as soon as it can serve requests.";
     public honoured "fetch.max.bytes" as FETCH_MAX_BYTES: usize,
         Int, Some("57671680"), AtLeast(1024), "The maximum number of bytes returned for one fetch request.";
+    public honoured "follower.fetch.last.tiered.offset.enable" as FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE: bool,
+        Boolean, Some("false"), Any,
+        "Whether an empty follower of a tiered partition copies only what is not in the object store, instead of the \
+         leader's whole local log.";
     internal honoured "gregor.config.limits" as GREGOR_CONFIG_LIMITS: String,
         Text, Some("kafka"), OneOf(&["kafka", "relaxed"]),
         "If relaxed, the node accepts smaller segments and shorter timeouts than Kafka does. Intended for \
@@ -122,6 +126,14 @@ keys! { KEYS in BrokerScope
         Long, Some("1000000"), AtLeast(1),
         "The number of producer ids in all replicas of a broker from which the partitions with the most reject new \
          producers. Specific to gregor: Kafka has no limit.";
+    public honoured "gregor.remote.log.cache.bytes" as GREGOR_REMOTE_LOG_CACHE_BYTES: usize,
+        Long, Some("268435456"), AtLeast(1),
+        "The memory for downloads from the object store, including those that responses still hold. It is scaled down \
+         in a container with little memory.";
+    public honoured "gregor.remote.log.request.timeout.ms" as GREGOR_REMOTE_LOG_REQUEST_TIMEOUT_MS: Duration,
+        Int, Some("30000"), AtLeast(1),
+        "The time after which a request to the object store fails. A large request gets one more second for each 256 \
+         KiB.";
     internal honoured "gregor.transaction.version.initial" as GREGOR_TRANSACTION_VERSION_INITIAL: i32,
         Int, Some("2"), Between(0, 2),
         "The transaction.version at which a new cluster starts. Specific to gregor.";
@@ -232,6 +244,14 @@ keys! { KEYS in BrokerScope
     public honoured "log.index.interval.bytes", Int, Some("4096"), AtLeast(0),
         "The number of log bytes between two entries of the offset index.";
     public honoured "log.index.size.max.bytes", Int, Some("10485760"), AtLeast(4), "The maximum size of a segment's index file.";
+    public honoured "log.local.retention.bytes" as LOG_LOCAL_RETENTION_BYTES: i64,
+        Long, Some("-2"), AtLeast(-2),
+        "With tiered storage, the size of the local log above which its copied segments are deleted; -2 means the \
+         total retention, and -1 no limit.";
+    public honoured "log.local.retention.ms" as LOG_LOCAL_RETENTION_MS: i64,
+        Long, Some("-2"), AtLeast(-2),
+        "With tiered storage, the age at which a copied segment is deleted locally; -2 means the total retention, and \
+         -1 no limit.";
     public honoured "log.message.timestamp.after.max.ms", Long, Some("3600000"), AtLeast(0),
         "The maximum time by which a record's timestamp may be ahead of the broker's clock.";
     public honoured "log.message.timestamp.before.max.ms", Long, Some("9223372036854775807"), AtLeast(0),
@@ -241,6 +261,13 @@ keys! { KEYS in BrokerScope
         "Whether record timestamps are set by the producer (CreateTime) or by the broker (LogAppendTime).";
     public mapped "log.preallocate", Boolean, Some("false"), Any,
         "Has no effect: segment files are not preallocated.";
+    public honoured "log.remote.copy.lag.bytes" as LOG_REMOTE_COPY_LAG_BYTES: i64,
+        Long, Some("-1"), AtLeast(-1),
+        "A closed segment is copied to tiered storage at the latest when this many bytes follow it; -1 means the \
+         local retention.";
+    public honoured "log.remote.copy.lag.ms" as LOG_REMOTE_COPY_LAG_MS: i64,
+        Long, Some("0"), AtLeast(-1),
+        "A closed segment is copied to tiered storage at the latest at this age; -1 means the local retention.";
     public honoured "log.retention.bytes" as LOG_RETENTION_BYTES: i64,
         Long, Some("-1"), Any,
         "The maximum size of a partition's log before its oldest segments are deleted; -1 means no limit.";
@@ -351,8 +378,19 @@ keys! { KEYS in BrokerScope
     public mapped "queued.max.requests" as QUEUED_MAX_REQUESTS: usize,
         Int, Some("500"), AtLeast(1),
         "The maximum number of in-flight requests per connection before the broker stops reading from it.";
-    public mapped "remote.log.storage.system.enable", Boolean, Some("false"), Any,
-        "Has no effect: tiered storage is not supported.";
+    public honoured "remote.log.manager.task.interval.ms" as REMOTE_LOG_MANAGER_TASK_INTERVAL_MS: Duration,
+        Long, Some("30000"), AtLeast(1),
+        "The interval at which a leader looks for segments to copy to the object store.";
+    public honoured "remote.log.reader.threads" as REMOTE_LOG_READER_THREADS: usize,
+        Int, Some("10"), AtLeast(1),
+        "The maximum number of concurrent downloads from the object store.";
+    public honoured "remote.log.storage.system.enable" as REMOTE_LOG_STORAGE_SYSTEM_ENABLE: bool,
+        Boolean, Some("false"), Any,
+        "Whether topics may use tiered storage. Brokers then need remote.log.storage.url.";
+    public honoured "remote.log.storage.url" as REMOTE_LOG_STORAGE_URL: String,
+        Text, None, Any,
+        "The object store of tiered storage, the same for all brokers: s3://BUCKET/PREFIX with the optional \
+         parameters region and endpoint, or file:///PATH for a shared directory.";
     public honoured "replica.fetch.backoff.ms" as REPLICA_FETCH_BACKOFF_MS: Duration,
         Int, Some("1000"), AtLeast(0),
         "The time that a follower backs off after a failed fetch.";

@@ -67,10 +67,6 @@ keys! { KEYS in BrokerScope
     public ignored "log.flush.offset.checkpoint.interval.ms", Int, Some("60000"), Any, "";
     public ignored "log.flush.start.offset.checkpoint.interval.ms", Int, Some("60000"), Any, "";
     internal ignored "log.initial.task.delay.ms", Long, Some("30000"), Any, "";
-    public ignored "log.local.retention.bytes", Long, Some("-2"), Any, "";
-    public ignored "log.local.retention.ms", Long, Some("-2"), Any, "";
-    public ignored "log.remote.copy.lag.bytes", Long, Some("-1"), Any, "";
-    public ignored "log.remote.copy.lag.ms", Long, Some("0"), Any, "";
     public ignored "metadata.log.max.snapshot.interval.ms", Long, Some("3600000"), Any, "";
     public ignored "metadata.log.segment.bytes", Int, Some("1073741824"), Any, "";
     public ignored "metadata.log.segment.ms", Long, Some("604800000"), Any, "";
@@ -95,7 +91,6 @@ keys! { KEYS in BrokerScope
     public ignored "remote.log.manager.fetch.max.bytes.per.second", Long, Some("9223372036854775807"), Any, "";
     public ignored "remote.log.manager.fetch.quota.window.num", Int, Some("11"), Any, "";
     public ignored "remote.log.manager.fetch.quota.window.size.seconds", Int, Some("1"), Any, "";
-    public ignored "remote.log.manager.task.interval.ms", Long, Some("30000"), Any, "";
     internal ignored "remote.log.manager.task.retry.backoff.max.ms", Long, Some("30000"), Any, "";
     internal ignored "remote.log.manager.task.retry.backoff.ms", Long, Some("500"), Any, "";
     internal ignored "remote.log.manager.task.retry.jitter", Double, Some("0.2"), Any, "";
@@ -107,7 +102,6 @@ keys! { KEYS in BrokerScope
     public ignored "remote.log.metadata.manager.impl.prefix", Text, Some("rlmm.config."), Any, "";
     public ignored "remote.log.metadata.manager.listener.name", Text, None, Any, "";
     public ignored "remote.log.reader.max.pending.tasks", Int, Some("100"), Any, "";
-    public ignored "remote.log.reader.threads", Int, Some("10"), Any, "";
     public ignored "remote.log.storage.manager.class.name", Text, None, Any, "";
     public ignored "remote.log.storage.manager.class.path", Text, None, Any, "";
     public ignored "remote.log.storage.manager.impl.prefix", Text, Some("rsm.config."), Any, "";

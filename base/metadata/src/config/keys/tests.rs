@@ -52,12 +52,12 @@ fn honoured_keys_have_documentation() {
 #[test]
 fn key_counts_match_kafka() {
     let count = |scope| all(scope).count();
-    // Broker keys: 368 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and 11
+    // Broker keys: 369 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and 14
     // specific to gregor. The broker and topic tables each add one key from KIP-966 that Kafka does not have yet.
-    // One topic key is specific to gregor.
+    // Three topic keys are specific to gregor.
     assert_eq!(
         (count(ConfigScope::Broker), count(ConfigScope::Topic), count(ConfigScope::Group)),
-        (368 + 3 + 3 + 11 + 1, 38 + 1 + 1, 27)
+        (369 + 3 + 3 + 14 + 1, 38 + 1 + 3, 27)
     );
 }
 

@@ -40,6 +40,12 @@ keys! { KEYS in TopicScope
     internal honoured "gregor.mirror" as GREGOR_MIRROR: Option<String>,
         Text, None, Any,
         "The source of a topic that `gregor mirror` has created. Producers cannot write to it until it is promoted.";
+    internal honoured "gregor.remote.storage.generation" as GREGOR_REMOTE_STORAGE_GENERATION: i32,
+        Int, Some("0"), AtLeast(0),
+        "How often tiered storage was enabled after the creation of the topic. Only the controller sets it.";
+    internal honoured "gregor.remote.storage.source" as GREGOR_REMOTE_STORAGE_SOURCE: String,
+        Text, None, Any,
+        "The folder in the object store from which gregor topic restore has created the topic.";
     public honoured "index.interval.bytes" as INDEX_INTERVAL_BYTES: u64,
         Int, Some("4096"), AtLeast(0),
         "The number of log bytes between two entries of the offset index.";
@@ -49,10 +55,14 @@ keys! { KEYS in TopicScope
     public honoured "leader.replication.throttled.replicas" as LEADER_REPLICATION_THROTTLED_REPLICAS: String,
         List, Some(""), Throttled,
         "The replicas whose replication is throttled on the leader side, as a list of partition:broker, or * for all.";
-    public mapped "local.retention.bytes", Long, Some("-2"), AtLeast(-2),
-        "The size of the log that is retained locally with tiered storage; -2 means retention.bytes.";
-    public mapped "local.retention.ms", Long, Some("-2"), AtLeast(-2),
-        "The time for which records are retained locally with tiered storage; -2 means retention.ms.";
+    public honoured "local.retention.bytes" as LOCAL_RETENTION_BYTES: i64,
+        Long, Some("-2"), AtLeast(-2),
+        "With tiered storage, the size of the local log above which its copied segments are deleted; -2 means the \
+         total retention, and -1 no limit.";
+    public honoured "local.retention.ms" as LOCAL_RETENTION_MS: i64,
+        Long, Some("-2"), AtLeast(-2),
+        "With tiered storage, the age at which a copied segment is deleted locally; -2 means the total retention, and \
+         -1 no limit.";
     public honoured "max.compaction.lag.ms" as MAX_COMPACTION_LAG_MS: Duration,
         Long, Some("9223372036854775807"), AtLeast(1),
         "The maximum time before a record becomes eligible for compaction, regardless of the dirty ratio.";
@@ -82,14 +92,22 @@ keys! { KEYS in TopicScope
     public mapped "preallocate" as PREALLOCATE: bool,
         Boolean, Some("false"), Any,
         "Has no effect: segment files are not preallocated.";
-    public mapped "remote.copy.lag.bytes", Long, Some("-1"), AtLeast(-1), "Has no effect: tiered storage is not supported.";
-    public mapped "remote.copy.lag.ms", Long, Some("0"), AtLeast(-1), "Has no effect: tiered storage is not supported.";
-    public mapped "remote.log.copy.disable", Boolean, Some("false"), Any,
-        "Whether uploads of segments to tiered storage are disabled.";
-    public mapped "remote.log.delete.on.disable", Boolean, Some("false"), Any,
-        "Whether remote segments are deleted when tiered storage is disabled.";
-    public mapped "remote.storage.enable" as REMOTE_STORAGE_ENABLE: bool,
-        Boolean, Some("false"), Any, "Whether tiered storage is enabled for the topic. Only false is accepted.";
+    public honoured "remote.copy.lag.bytes" as REMOTE_COPY_LAG_BYTES: i64,
+        Long, Some("-1"), AtLeast(-1),
+        "A closed segment is copied to tiered storage at the latest when this many bytes follow it; -1 means the \
+         local retention.";
+    public honoured "remote.copy.lag.ms" as REMOTE_COPY_LAG_MS: i64,
+        Long, Some("0"), AtLeast(-1),
+        "A closed segment is copied to tiered storage at the latest at this age; -1 means the local retention.";
+    public honoured "remote.log.copy.disable" as REMOTE_LOG_COPY_DISABLE: bool,
+        Boolean, Some("false"), Any,
+        "Whether no more segments are copied to tiered storage. The copied ones stay readable.";
+    public honoured "remote.log.delete.on.disable" as REMOTE_LOG_DELETE_ON_DISABLE: bool,
+        Boolean, Some("false"), Any,
+        "Whether tiered storage may be disabled for the topic, which deletes its remote segments.";
+    public honoured "remote.storage.enable" as REMOTE_STORAGE_ENABLE: bool,
+        Boolean, Some("false"), Any,
+        "Whether closed segments are copied to the object store, so that replicas keep only recent ones.";
     public honoured "retention.bytes" as RETENTION_BYTES: i64,
         Long, Some("-1"), Any,
         "The maximum size of a partition's log before its oldest segments are deleted; -1 means no limit.";

@@ -49,6 +49,7 @@ fn topic_has_kafka_defaults_without_overrides() {
         segment_bytes: 1073741824,
         segment_index_bytes: 10485760,
         segment_ms: 604800000,
+        tiering: None,
         unclean_recovery_strategy: Balanced,
     }
     ");
@@ -99,13 +100,11 @@ fn validation_rejects_invalid_topic_configs() {
         error(&[("retention.msec", "1")]),
         error(&[("retention.ms", "one")]),
         error(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")]),
-        error(&[("remote.storage.enable", "true")]),
     ];
     insta::assert_snapshot!(errors.join("\n"), @"
     Unknown topic config name: retention.msec (did you mean retention.ms?)
     Invalid value one for configuration retention.ms: Not a number of type LONG
     conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)
-    Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.
     ");
     assert_eq!(validate(&configs(&[("retention.ms", "1"), ("remote.storage.enable", "false")])), Ok(()));
 }
