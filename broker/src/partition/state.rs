@@ -84,7 +84,7 @@ pub struct PartitionState {
     min_isr_ahead: Option<usize>,
     /// When the leader of this epoch last renewed this follower's lease to serve consumers, unless it was revoked.
     lease_renewed_at: Option<MonotonicMillis>,
-    log_start_offset: Offset,
+    local_start_offset: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
     /// The first offset that must be flushed locally before it can be committed, if any.
@@ -100,7 +100,7 @@ pub fn initial_high_watermark(checkpoint: Offset, log_start_offset: Offset, log_
 impl PartitionState {
     /// Creates the state for a log that was just loaded or created, before any metadata is applied.
     pub fn new(local: BrokerId, lag_max: Duration, log: (Offset, Offset), high_watermark: Offset) -> Self {
-        let (log_start_offset, log_end_offset) = log;
+        let (local_start_offset, log_end_offset) = log;
         let state = Self {
             local,
             lag_max,
@@ -113,7 +113,7 @@ impl PartitionState {
             min_insync_replicas: 1,
             min_isr_ahead: None,
             lease_renewed_at: None,
-            log_start_offset,
+            local_start_offset,
             log_end_offset,
             high_watermark,
             unflushed_from: None,
@@ -162,9 +162,10 @@ impl PartitionState {
         self.high_watermark
     }
 
-    /// Returns the offset of the first retained record.
-    pub fn log_start_offset(&self) -> Offset {
-        self.log_start_offset
+    /// Returns the first offset of the local log. Replication and checkpoints know no other start. With tiered storage,
+    /// consumers can read earlier offsets.
+    pub fn local_start_offset(&self) -> Offset {
+        self.local_start_offset
     }
 
     /// Returns the offset after the last record.
@@ -299,6 +300,7 @@ impl PartitionState {
     /// Validates a fetch and decides how to serve it. The checks run in Kafka's order: epoch, role, sender, offset,
     /// divergence (`Partition.fetchRecords`, `readRecords`; KAFKA-12996 for the order of the last two).
     ///
+    /// `log_start_offset` is where the log starts for this reader, which may be in the remote tier.
     /// `epoch_end` returns the log's [`EpochEnd`] for an epoch. A follower serves consumers only below its own high
     /// watermark. Up to its log end a fetch waits, as in Kafka, because the leader sends consumers there. Beyond it the
     /// offset may exist on the leader, so the error is not `OFFSET_OUT_OF_RANGE` (KIP-392).
@@ -307,6 +309,7 @@ impl PartitionState {
     /// See [`FetchRejection`].
     pub fn plan_fetch(
         &self,
+        log_start_offset: Offset,
         position: &FetchPosition,
         reader: &FetchOrigin,
         last_stable_offset: Offset,
@@ -315,7 +318,6 @@ impl PartitionState {
     ) -> Result<FetchPlan, FetchRejection> {
         self.check_reader(position, reader, brokers)?;
         let offset = position.fetch_offset;
-        let log_start_offset = self.log_start_offset;
         let log_end_offset = self.log_end_offset;
         let out_of_range = FetchRejection::OffsetOutOfRange { offset, log_start_offset, log_end_offset };
         let not_available = FetchRejection::OffsetNotAvailable { offset, high_watermark: self.high_watermark };
@@ -446,7 +448,7 @@ impl PartitionState {
         assert!(matches!(self.role, ReplicaRole::Follower), "truncation in role {:?}", self.role);
         assert!(log_end_offset <= self.log_end_offset, "{log_end_offset} <= {}", self.log_end_offset);
         assert!(log_start_offset <= log_end_offset, "{log_start_offset} <= {log_end_offset}");
-        self.log_start_offset = log_start_offset;
+        self.local_start_offset = log_start_offset;
         self.log_end_offset = log_end_offset;
         self.lease_renewed_at = None;
         self.high_watermark = self.high_watermark.clamp(log_start_offset, log_end_offset);
@@ -456,7 +458,7 @@ impl PartitionState {
     /// Records a full truncation, after which the empty log starts at `offset`.
     pub fn on_restarted_at(&mut self, offset: Offset) {
         assert!(matches!(self.role, ReplicaRole::Follower), "full truncation in role {:?}", self.role);
-        self.log_start_offset = offset;
+        self.local_start_offset = offset;
         self.log_end_offset = offset;
         self.high_watermark = offset;
         self.lease_renewed_at = None;
@@ -465,9 +467,9 @@ impl PartitionState {
 
     /// Records an increase of the log start offset.
     pub fn on_log_start(&mut self, log_start_offset: Offset) {
-        assert!(log_start_offset >= self.log_start_offset, "{log_start_offset} >= {}", self.log_start_offset);
+        assert!(log_start_offset >= self.local_start_offset, "{log_start_offset} >= {}", self.local_start_offset);
         assert!(log_start_offset <= self.log_end_offset, "{log_start_offset} <= {}", self.log_end_offset);
-        self.log_start_offset = log_start_offset;
+        self.local_start_offset = log_start_offset;
         self.high_watermark = self.high_watermark.max(log_start_offset);
         self.assert_invariants();
     }

@@ -393,7 +393,7 @@ fn high_watermark_entry(replica: &Replica) -> Option<Offset> {
 }
 
 fn log_start_entry(replica: &Replica) -> Option<Offset> {
-    let start = replica.state().log_start_offset();
+    let start = replica.state().local_start_offset();
     (start > Offset::ZERO).then_some(start)
 }
 

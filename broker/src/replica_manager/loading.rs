@@ -526,7 +526,7 @@ async fn deduplicate_logs(
         // Of two logs with the same records, the one that was in use last has seen the later deletions and elections.
         let progress = |log: &Partition| {
             let replica = lock(log);
-            (replica.state().log_start_offset(), replica.log().latest_epoch())
+            (replica.state().local_start_offset(), replica.log().latest_epoch())
         };
         if supersedes(&other, &log) && !(supersedes(&log, &other) && progress(&log) > progress(&other)) {
             found.insert(other.id(), other);
@@ -559,12 +559,12 @@ async fn deduplicate_logs(
 /// counts.
 fn supersedes(log: &Partition, other: &Partition) -> bool {
     let inner = lock(other).extent();
-    let is_empty = lock(other).state().log_start_offset() == inner.end;
+    let is_empty = lock(other).state().local_start_offset() == inner.end;
     let replica = lock(log);
     let outer = replica.extent();
     let continues = inner.last_epoch.is_some() && replica.log().epoch_for(inner.end.plus(-1)) == inner.last_epoch;
     let has_deleted_all =
-        replica.state().log_start_offset() >= inner.end && replica.log().latest_epoch() >= inner.last_epoch;
+        replica.state().local_start_offset() >= inner.end && replica.log().latest_epoch() >= inner.last_epoch;
     let has_all = !replica.is_damaged() && outer.end >= inner.end && (is_empty || continues || has_deleted_all);
     log.topic() == other.topic() && mutated!("newer-duplicate-wins", has_all, inner.compare(&outer).is_le())
 }

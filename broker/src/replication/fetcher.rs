@@ -413,7 +413,7 @@ fn enclosing_batch(replica: &Replica, sent: &FollowerPosition, records: &[u8]) -
     let last_offset = first.base_offset.plus(i64::from(first.last_offset_delta));
     let is_inside = first.base_offset < sent.fetch_offset && sent.fetch_offset <= last_offset;
     let state = replica.state();
-    let is_empty = state.log_start_offset() == sent.fetch_offset && state.log_end_offset() == sent.fetch_offset;
+    let is_empty = state.local_start_offset() == sent.fetch_offset && state.log_end_offset() == sent.fetch_offset;
     (is_inside && is_empty).then_some(first.base_offset)
 }
 

@@ -71,7 +71,7 @@ impl Replica {
         if !self.is_leader_in(leader_epoch) {
             return Err(FetchRejection::NotLeader.into());
         }
-        let from = from.max(self.state.log_start_offset());
+        let from = from.max(self.state.local_start_offset());
         let generation = self.activity.generation();
         match self.log.read(from, self.state.log_end_offset(), bytes_max, true) {
             Ok(found) => Ok((!found.slice.is_empty()).then_some((found, generation))),
@@ -94,7 +94,7 @@ impl Replica {
         leader_epoch: LeaderEpoch,
         before: Offset,
     ) -> Result<(), DeleteRecordsError> {
-        if self.is_leader_in(leader_epoch) && before > self.state.log_start_offset() {
+        if self.is_leader_in(leader_epoch) && before > self.state.local_start_offset() {
             reachable!("coordinator prunes its log");
             self.delete_records(Some(before))?;
         }

@@ -196,7 +196,7 @@ impl Replica {
             compaction: follower.and_then(|_| self.compaction_from(position.fetch_offset)),
             high_watermark: self.state.high_watermark(),
             last_stable_offset,
-            log_start_offset: self.state.log_start_offset(),
+            log_start_offset: self.state.local_start_offset(),
             max_offset,
             uncached_bytes: found.uncached_bytes,
             generation: self.activity.generation(),
@@ -215,7 +215,14 @@ impl Replica {
             mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
         };
         let brokers = self.context.brokers_of(self.id);
-        let plan = self.state.plan_fetch(position, reader, last_stable_offset, epoch_end, &brokers);
+        let plan = self.state.plan_fetch(
+            self.state.local_start_offset(),
+            position,
+            reader,
+            last_stable_offset,
+            epoch_end,
+            &brokers,
+        );
         if let Ok(FetchPlan::Read { .. }) = plan {
             self.check_not_removed(position.fetch_offset, reader)?;
         }

@@ -51,7 +51,7 @@ impl Replica {
             compaction: None,
             high_watermark: self.state.high_watermark(),
             last_stable_offset: self.fetchable_stable_offset(),
-            log_start_offset: self.state.log_start_offset(),
+            log_start_offset: self.state.local_start_offset(),
             max_offset: position.fetch_offset,
             uncached_bytes: None,
             generation: self.activity.generation(),

@@ -38,14 +38,14 @@ pub(super) enum OtherCopy {
 impl Replica {
     /// Returns the first offset that is neither deleted nor removed.
     pub(super) fn first_local_offset(&self) -> Offset {
-        self.log.removed_below().unwrap_or(self.state.log_start_offset())
+        self.log.removed_below().unwrap_or(self.state.local_start_offset())
     }
 
     /// Returns the log start offset as clients see it.
     pub(super) fn earliest_offset(&self) -> Offset {
         match self.other_copy() {
             Some(OtherCopy::PerhapsOutOfSync | OtherCopy::Nowhere) => self.first_local_offset(),
-            Some(OtherCopy::InSync | OtherCopy::PerhapsInSync) | None => self.state.log_start_offset(),
+            Some(OtherCopy::InSync | OtherCopy::PerhapsInSync) | None => self.state.local_start_offset(),
         }
     }
 
@@ -103,7 +103,7 @@ impl Replica {
             if offset < log_start_offset && !self.is_copy_catching_up() {
                 self.delete_removed_records();
             }
-            log_start_offset = self.state.log_start_offset();
+            log_start_offset = self.state.local_start_offset();
         }
         if offset < log_start_offset {
             let log_end_offset = self.state.log_end_offset();

@@ -196,7 +196,7 @@ impl Replica {
     fn follow_log_start(&mut self, leader_start: Offset) -> Result<(), LogError> {
         // The leader's log start offset is below its high watermark, but this log may end before both.
         let start = leader_start.min(self.state.log_end_offset());
-        if start > self.state.log_start_offset() {
+        if start > self.state.local_start_offset() {
             self.log.set_log_start_offset(start).inspect_err(|error| self.fail(error))?;
             self.state.on_log_start(start);
         }

@@ -30,7 +30,7 @@ impl Replica {
         ReplicaStatus {
             is_leader: self.state.is_leader(),
             leader_epoch: self.state.leader_epoch(),
-            log_start_offset: self.state.log_start_offset(),
+            log_start_offset: self.state.local_start_offset(),
             high_watermark: self.state.high_watermark(),
             log_end_offset: self.state.log_end_offset(),
             size: self.log.size(),

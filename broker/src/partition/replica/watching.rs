@@ -22,7 +22,7 @@ impl Replica {
     fn is_idle(&self, condition: &IdleCondition) -> bool {
         match condition {
             IdleCondition::Leader { fetch, leader_epoch, log_start_offset } => {
-                mutated!("idle-partition-ignores-deletion", self.state.log_start_offset() == *log_start_offset, true)
+                mutated!("idle-partition-ignores-deletion", self.state.local_start_offset() == *log_start_offset, true)
                     && self.state.is_idle_for(fetch, *leader_epoch)
             }
             IdleCondition::Follower(position) => {

@@ -35,7 +35,7 @@ impl PartitionState {
     pub fn low_watermark(&self, brokers: &impl BrokerLookup) -> Result<Offset, DeleteRecordsError> {
         match &self.role {
             ReplicaRole::BecomingLeader(progress) | ReplicaRole::Leader(progress) => {
-                Ok(progress.low_watermark(self.log_start_offset, brokers))
+                Ok(progress.low_watermark(self.local_start_offset, brokers))
             }
             ReplicaRole::Follower => Err(DeleteRecordsError::NotLeader),
             ReplicaRole::Offline => Err(DeleteRecordsError::Offline),

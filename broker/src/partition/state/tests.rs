@@ -511,7 +511,14 @@ fn fetch_checks_run_in_kafka_order() {
             1 => Some(EpochEnd { leader_epoch: LeaderEpoch(1), end_offset: Offset(4) }),
             _ => Some(EpochEnd { leader_epoch: LeaderEpoch(2), end_offset: Offset(10) }),
         };
-        let plan = fixture.state.plan_fetch(&position, &reader, Offset(8), epoch_end, &fixture.cluster);
+        let plan = fixture.state.plan_fetch(
+            fixture.state.local_start_offset(),
+            &position,
+            &reader,
+            Offset(8),
+            epoch_end,
+            &fixture.cluster,
+        );
         plan.map_err(FetchRejection::error_code)
     };
     use ErrorCode as Code;
@@ -539,7 +546,14 @@ fn consumer_fetch_stops_at_high_watermark_on_leader_and_follower() {
         let position =
             FetchPosition { current_leader_epoch: None, fetch_offset: Offset(offset), last_fetched_epoch: None };
         let reader = FetchOrigin::Consumer { isolation, leader_only };
-        let plan = fixture.state.plan_fetch(&position, &reader, Offset(6), |_| None, &fixture.cluster);
+        let plan = fixture.state.plan_fetch(
+            fixture.state.local_start_offset(),
+            &position,
+            &reader,
+            Offset(6),
+            |_| None,
+            &fixture.cluster,
+        );
         plan.map_err(FetchRejection::error_code)
     };
     use IsolationLevel::{ReadCommitted, ReadUncommitted};
@@ -563,7 +577,7 @@ fn follower_caps_high_watermark_at_log_end_offset() {
     fixture.state.on_truncated(Offset(0), Offset(6));
     assert_eq!((fixture.state.high_watermark(), fixture.state.log_end_offset()), (Offset(6), Offset(6)));
     fixture.state.on_restarted_at(Offset(100));
-    assert_eq!((fixture.state.high_watermark(), fixture.state.log_start_offset()), (Offset(100), Offset(100)));
+    assert_eq!((fixture.state.high_watermark(), fixture.state.local_start_offset()), (Offset(100), Offset(100)));
 }
 
 #[test]

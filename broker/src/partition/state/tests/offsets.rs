@@ -8,7 +8,7 @@ fn follower_accepts_consumer_fetch_when_offset_is_at_high_watermark() {
     let Fixture { state, cluster, .. } = replica(&[1, 2], 10, 8).metadata(2, 0, 0, &[1, 2]);
     let position = FetchPosition { current_leader_epoch: None, fetch_offset: Offset(8), last_fetched_epoch: None };
     let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
-    let plan = state.plan_fetch(&position, &reader, Offset(8), |_| None, &cluster);
+    let plan = state.plan_fetch(state.local_start_offset(), &position, &reader, Offset(8), |_| None, &cluster);
     assert_eq!(plan, Ok(FetchPlan::Read { max_offset: Offset(8) }));
 }
 
@@ -22,9 +22,9 @@ fn read_committed_fetch_stops_at_high_watermark_when_open_transaction_starts_abo
 fn follower_moves_high_watermark_and_log_start_offset_when_one_passes_the_other() {
     let mut state = replica(&[1, 2], 10, 3).metadata(2, 0, 0, &[1, 2]).state;
     state.on_log_start(Offset(6));
-    assert_eq!((state.log_start_offset(), state.high_watermark()), (Offset(6), Offset(6)));
+    assert_eq!((state.local_start_offset(), state.high_watermark()), (Offset(6), Offset(6)));
     state.on_truncated(Offset(4), Offset(4));
-    assert_eq!((state.log_start_offset(), state.high_watermark()), (Offset(4), Offset(4)));
+    assert_eq!((state.local_start_offset(), state.high_watermark()), (Offset(4), Offset(4)));
 }
 
 #[test]

@@ -83,7 +83,9 @@ fn follower_compares_last_fetched_epoch_only_below_high_watermark() {
     let end = EpochEnd { leader_epoch: LeaderEpoch(0), end_offset: Offset(10) };
     let plan = |offset| {
         let position = FetchPosition { last_fetched_epoch: Some(LeaderEpoch(1)), ..position(1, offset) };
-        state.plan_fetch(&position, &reader, Offset(8), |_| Some(end), &cluster).map_err(FetchRejection::error_code)
+        state
+            .plan_fetch(state.local_start_offset(), &position, &reader, Offset(8), |_| Some(end), &cluster)
+            .map_err(FetchRejection::error_code)
     };
     assert_eq!([plan(8), plan(9)], [Ok(FetchPlan::Diverges(end)), Err(ErrorCode::OffsetNotAvailable)]);
 }
