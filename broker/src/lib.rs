@@ -18,6 +18,7 @@ pub mod group_coordinator;
 pub mod inter_broker;
 pub mod metrics;
 pub mod partition;
+pub mod remote_storage;
 pub mod replica_manager;
 pub mod replication;
 pub mod share_coordinator;
@@ -55,6 +56,7 @@ use metadata::image::{Image, supported_features, supported_metadata_versions};
 use metadata::record::{Endpoint, FeatureRange};
 use metadata_cache::MetadataSource;
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset};
+use remote_storage::{RemoteStorage, sweeping::FolderSweeper};
 use replica_manager::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
 use replication::{
     assignments, fetcher::FetcherConfig, fetchers::FetcherManager, isr_updates::AlterPartitionManager, log_info,
@@ -97,6 +99,9 @@ pub enum BrokerError {
     /// The configuration of TLS or SASL cannot be used.
     #[error(transparent)]
     Security(#[from] SecurityConfigError),
+    /// Tiered storage is enabled without a usable address of the object store.
+    #[error("remote.log.storage.system.enable=true needs a valid remote.log.storage.url: {0}")]
+    RemoteStorage(runtime::objects::ObjectError),
     /// A listener's address is in use, or does not belong to this host.
     #[error("cannot listen on {address}")]
     Bind {
@@ -168,6 +173,9 @@ impl Broker {
         if config.controllers.is_empty() && config.bootstrap_servers.is_empty() {
             return Err(BrokerError::NoControllers);
         }
+        if let Some(Err(error)) = RemoteStorage::open(&config.properties) {
+            return Err(BrokerError::RemoteStorage(error));
+        }
         let network = BrokerNetwork::bind(&config).await?;
         let incarnation_id = IncarnationId(rand::uuid());
         let loaded = ReplicaManager::load(partitions_config(&config, incarnation_id), disks).await?;
@@ -213,13 +221,21 @@ impl Broker {
         task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
         let repairs = partitions.clone().run_repairs(fetching.brokers.clone(), channels.repairs, stop.clone());
         let context = partitions.context().clone();
+        let sweeper = FolderSweeper::new(&context);
+        if let Some(sweeper) = &sweeper {
+            task::spawn_critical("remote-folder-sweeper", sweep(sweeper.clone(), serving.clone(), stop.clone()));
+        }
         let fetchers = FetcherManager::new(context.clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
         let voters = voter_tracking::run(voters_link, services.metadata.clone(), partitions.clone(), stop.clone());
         let assigning = assignments::run(context, controllers.clone(), channels.assignments, stop.clone());
         let clients = serve_when_unfenced(services.clone(), pending, serve_clients, failure.clone(), stop.clone());
         let tasks = vec![
-            spawn_vital("metadata-follower", &failure, follow_metadata(services.clone(), source, stop.clone())),
+            spawn_vital(
+                "metadata-follower",
+                &failure,
+                follow_metadata(services.clone(), source, sweeper, stop.clone()),
+            ),
             task::spawn_critical("replica-fetcher-manager", replicate(&services, fetchers, &serving, stop.clone())),
             task::spawn_critical("voter-tracking", voters),
             task::spawn_critical("isr-updates", isr_updates.run(stop.clone())),
@@ -470,9 +486,17 @@ async fn heartbeats(
 }
 
 /// Follows the metadata log, and applies each change to the replicas and the coordinators.
-async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: Shutdown) -> Result<(), BrokerFailure> {
+async fn follow_metadata(
+    services: Arc<Services>,
+    source: MetadataSource,
+    sweeper: Option<Arc<FolderSweeper>>,
+    stop: Shutdown,
+) -> Result<(), BrokerFailure> {
     let apply_changes = |image: &Image, changes: &MetadataChanges| {
         services.partitions.apply(image, changes);
+        if let Some(sweeper) = &sweeper {
+            sweeper.apply(image, changes);
+        }
         report_cordon(&services, image);
         services.share_coordinator.apply(image, changes);
         services.shares.apply(changes);
@@ -485,6 +509,14 @@ async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: 
         services.lifecycle.register_again(services.server_config.session_timeout).await;
     }
     followed
+}
+
+/// Deletes unused folders from the object store once the broker serves, and therefore has current metadata.
+async fn sweep(sweeper: Arc<FolderSweeper>, mut serving: watch::Receiver<bool>, stop: Shutdown) {
+    // An error means that the broker is stopping.
+    if serving.wait_for(|is_serving| *is_serving).await.is_ok() {
+        stop.unless_requested(sweeper.run()).await;
+    }
 }
 
 /// Tells the controller at once if the next image changes `cordoned.log.dirs`.

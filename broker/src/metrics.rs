@@ -64,3 +64,16 @@ pub struct VerificationMetrics {
     /// Partitions that were not verified.
     pub failures: Counter,
 }
+
+/// The counters of a broker's requests to the object store.
+#[derive(Debug, Default)]
+pub struct RemoteMetrics {
+    /// Requests that have ended.
+    pub requests: Counter,
+    /// Those that the store has refused or not answered. A missing object or an unmet condition does not count.
+    pub failed_requests: Counter,
+    /// Bytes of objects and manifests.
+    pub uploaded_bytes: Counter,
+    /// Bytes of objects, including those that were read ahead.
+    pub downloaded_bytes: Counter,
+}

@@ -14,7 +14,7 @@
 //! | Layer | Modules | What they do |
 //! |---|---|---|
 //! | Operations | [`replica`], with a file for each subject | Ask the rules, then read or write the log and wake requests |
-//! | Parts | [`purgatory`], [`idle`], [`changes`], [`producer_limit`], [`config`], [`context`], `summary` | Keep track of who waits for the replica, and of what it shares with others |
+//! | Parts | [`purgatory`], [`idle`], [`changes`], [`producer_limit`], [`config`], [`context`], `summary`, `remote_session` | Keep track of who waits for the replica, and of what it shares with others |
 //! | Pure rules | [`state`], [`isr`], `transactions` | Decide on the role, the ISR and the high watermark |
 //! | | [`activity`] | Decides what may happen to the log while it is flushed, copied or repaired |
 //! | | [`acknowledgement`] | Decides when a producer gets its response |
@@ -33,6 +33,7 @@ pub mod position;
 pub mod producer_limit;
 pub mod purgatory;
 pub mod rejection;
+mod remote_session;
 pub mod replica;
 pub mod state;
 pub(crate) mod summary;

@@ -3,6 +3,8 @@
 //!
 //! This module is read-only and on no request path. It visits every partition, so it must not run on an async thread.
 
+mod tiering;
+
 use crate::config::BrokerConfig;
 use crate::handlers::Services;
 use crate::metrics::{Counter, ReplicaTraffic};
@@ -37,6 +39,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     services.shares.write_metrics(out)?;
     cleaner(out, &services.partitions, &replicas)?;
     directories(out, &services.partitions)?;
+    tiering::write(out, &services.partitions.context().remote, &replicas)?;
     if all_partitions || counts.all <= PARTITION_SERIES_MAX {
         partitions(out, node_id, &image, &replicas)?;
     }

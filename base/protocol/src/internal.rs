@@ -17,6 +17,7 @@ mod envelope;
 mod leader_term;
 mod log_extent;
 mod registration;
+mod remote_tier;
 mod repair;
 mod transactions;
 
@@ -32,6 +33,7 @@ pub use envelope::{
 pub use leader_term::{leader_term, quorum_id, with_leader_term, with_quorum_id};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
+pub use remote_tier::RemoteTierReport;
 pub use repair::{
     DamageReport, LogCondition, LogDescription, RepairStatus, ReplicaReadRequest, ReplicaReadResponse,
     accepts_data_loss, has_strays, with_accepted_data_loss, with_strays,

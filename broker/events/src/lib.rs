@@ -5,11 +5,13 @@
 mod directories;
 mod offsets;
 mod share;
+mod tier;
 mod transaction_coordinator;
 
 pub use directories::DirectoryAction;
 pub use offsets::OffsetsAction;
 pub use share::{ChangeCause, DeliveryAction, ShareEvent};
+pub use tier::TierEvent;
 pub use transaction_coordinator::TransactionEvent;
 
 use collections::SortedSet;

@@ -98,13 +98,16 @@ async fn await_all(
     pending: Vec<PendingDeletion>,
     deadline: Instant,
 ) -> Vec<((usize, usize), Offset, ErrorCode)> {
+    let tiered: Vec<_> = pending.iter().map(|entry| entry.deletion.delete_from_tiers(deadline)).collect();
+    let tiered = join_all(tiered).await;
+
     let directories: SortedSet<usize> = pending.iter().map(|entry| entry.deletion.partition().directory()).collect();
     let mut checkpoints = Vec::new();
     for directory in directories {
         checkpoints.push((directory, services.partitions.checkpoint_log_starts(directory).await));
     }
     let checkpoints = &checkpoints;
-    let await_one = |entry: PendingDeletion| async move {
+    let await_one = |(entry, tiered): (PendingDeletion, Result<(), DeleteRecordsError>)| async move {
         let PendingDeletion { position, deletion } = entry;
         let partition = deletion.partition();
         let covers = |file: &Checkpoint| {
@@ -116,7 +119,9 @@ async fn await_all(
             // The log may have moved to another directory meanwhile.
             is_stored = covers(&Box::pin(services.partitions.checkpoint_log_starts(partition.directory())).await);
         }
-        let waited = if is_stored {
+        let waited = if let Err(error) = tiered {
+            Err(error)
+        } else if is_stored {
             deletion.wait_for_replicas(deadline).await
         } else {
             deletion.low_watermark().and(Err(DeleteRecordsError::Offline))
@@ -134,5 +139,5 @@ async fn await_all(
             }
         }
     };
-    join_all(pending.into_iter().map(await_one)).await
+    join_all(pending.into_iter().zip(tiered).map(await_one)).await
 }

@@ -123,11 +123,14 @@ fn describe_future(future: &FutureReplica) -> DescribeLogDirsPartition {
 fn describe_replica(partition: &Partition) -> Result<DescribeLogDirsPartition, Stalled> {
     let replica = partition.lock_unless_stalled()?;
     let status = replica.status();
-    let described = DescribeLogDirsPartition::default()
+    let mut described = DescribeLogDirsPartition::default()
         .with_partition_index(partition.id().partition.0)
         .with_partition_size(i64::try_from(status.size).unwrap_or(i64::MAX))
         .with_offset_lag((status.high_watermark.0 - status.log_end_offset.0).max(0))
         .with_is_future_key(false);
+    if let Some(report) = replica.remote_report() {
+        described = report.add_to(described);
+    }
     match replica.damage_report() {
         Some(report) => Ok(report.add_to(described)),
         None => Ok(described),

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::partition::{
     position::IsolationLevel,
-    replica::offset_lookup::{ListedOffset, LookupOrigin, OffsetSpec},
+    replica::offset_lookup::{ListedOffset, LookupOrigin, OffsetSpec, REMOTE_WAIT_MAX},
 };
 use collections::SortedMap;
 use metadata::image::TopicImage;
@@ -22,6 +22,7 @@ use protocol::{
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
 };
+use runtime::time::{self, Instant};
 use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
@@ -32,18 +33,7 @@ const DEBUGGING_REPLICA_ID: i32 = -2;
 /// The wire value for an unknown timestamp.
 const NO_TIMESTAMP: i64 = -1;
 
-/// The lookup that the request's timestamp selects (`ListOffsetsRequest.java`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OffsetQuery {
-    Local(OffsetSpec),
-    /// The latest offset in tiered storage, or the earliest that awaits its upload (KIP-1023). There is neither, because
-    /// tiered storage is not supported.
-    Tiered,
-    /// A special timestamp that this version does not support.
-    Unsupported,
-}
-
-/// Waits only for a lookup by timestamp, or for the leader of a new partition.
+/// Waits only for a lookup by timestamp, for the leader of a new partition, or for the object store.
 ///
 /// A duplicate partition gets one `INVALID_REQUEST`. Only a follower on the inter-broker listener and a debugging
 /// tool see offsets above the high watermark.
@@ -79,6 +69,7 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
         1 => LookupOrigin::Client(IsolationLevel::ReadCommitted),
         _ => LookupOrigin::Client(IsolationLevel::ReadUncommitted),
     };
+    let deadline = time::now() + REMOTE_WAIT_MAX;
     let counts = count_occurrences(&request);
     let mut response = ListOffsetsResponse::default();
     for topic in &request.topics {
@@ -93,7 +84,7 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
             let found = if counts[&(topic.name.as_str(), partition.partition_index)] > 1 {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                lookup(&services, authorized, partition, requester, context.api_version).await
+                lookup(&services, authorized, partition, requester, context.api_version, deadline).await
             };
             partitions.push(partition_result(partition, found, context.api_version));
         }
@@ -114,17 +105,17 @@ fn count_occurrences(request: &ListOffsetsRequest) -> SortedMap<(&str, i32), usi
     counts
 }
 
-fn parse_query(timestamp: i64, version: i16) -> OffsetQuery {
+/// Returns `None` for a special timestamp that this version does not have (`ListOffsetsRequest.java`).
+fn parse_query(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     match timestamp {
-        0.. => OffsetQuery::Local(OffsetSpec::AtTimestamp(WallMillis(timestamp))),
-        -1 => OffsetQuery::Local(OffsetSpec::Latest),
-        -2 => OffsetQuery::Local(OffsetSpec::Earliest),
-        -3 if version >= 7 => OffsetQuery::Local(OffsetSpec::MaxTimestamp),
-        // The earliest local offset. Without tiered storage it equals the log start offset (KIP-405).
-        -4 if version >= 8 => OffsetQuery::Local(OffsetSpec::Earliest),
-        -5 if version >= 9 => OffsetQuery::Tiered,
-        -6 if version >= 11 => OffsetQuery::Tiered,
-        _ => OffsetQuery::Unsupported,
+        0.. => Some(OffsetSpec::AtTimestamp(WallMillis(timestamp))),
+        -1 => Some(OffsetSpec::Latest),
+        -2 => Some(OffsetSpec::Earliest),
+        -3 if version >= 7 => Some(OffsetSpec::MaxTimestamp),
+        -4 if version >= 8 => Some(OffsetSpec::EarliestLocal),
+        -5 if version >= 9 => Some(OffsetSpec::LatestTiered),
+        -6 if version >= 11 => Some(OffsetSpec::EarliestPendingUpload),
+        _ => None,
     }
 }
 
@@ -134,18 +125,17 @@ async fn lookup(
     requested: &ListOffsetsPartition,
     requester: LookupOrigin,
     version: i16,
+    deadline: Instant,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let query = parse_query(requested.timestamp, version);
-    if query == OffsetQuery::Unsupported && topic.err() != Some(ErrorCode::TopicAuthorizationFailed) {
+    if query.is_none() && topic.err() != Some(ErrorCode::TopicAuthorizationFailed) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     let replica = locate::replica(services, topic?, PartitionIndex(requested.partition_index))?;
     let current_leader_epoch =
         (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
-    // Only a replica that could return the latest offset may say that there is no tiered one.
-    let spec = if let OffsetQuery::Local(spec) = query { spec } else { OffsetSpec::Latest };
-    let found = replica.list_offset(current_leader_epoch, spec, requester).await.map_err(|error| error.error_code())?;
-    Ok(found.filter(|_| query != OffsetQuery::Tiered))
+    let spec = query.ok_or(ErrorCode::UnsupportedVersion)?;
+    replica.list_offset_until(current_leader_epoch, spec, requester, deadline).await.map_err(|error| error.error_code())
 }
 
 fn partition_result(
@@ -181,19 +171,13 @@ mod tests {
 
     #[test]
     fn special_timestamps_are_supported_from_version_that_introduced_them() {
-        assert_eq!(parse_query(-1, 1), OffsetQuery::Local(OffsetSpec::Latest));
-        assert_eq!(parse_query(-2, 1), OffsetQuery::Local(OffsetSpec::Earliest));
-        assert_eq!(
-            (parse_query(-3, 6), parse_query(-3, 7)),
-            (OffsetQuery::Unsupported, OffsetQuery::Local(OffsetSpec::MaxTimestamp))
-        );
-        assert_eq!(
-            (parse_query(-4, 7), parse_query(-4, 8)),
-            (OffsetQuery::Unsupported, OffsetQuery::Local(OffsetSpec::Earliest))
-        );
-        assert_eq!((parse_query(-5, 8), parse_query(-5, 9)), (OffsetQuery::Unsupported, OffsetQuery::Tiered));
-        assert_eq!((parse_query(-6, 10), parse_query(-6, 11)), (OffsetQuery::Unsupported, OffsetQuery::Tiered));
-        assert_eq!(parse_query(0, 1), OffsetQuery::Local(OffsetSpec::AtTimestamp(WallMillis(0))));
+        assert_eq!(parse_query(-1, 1), Some(OffsetSpec::Latest));
+        assert_eq!(parse_query(-2, 1), Some(OffsetSpec::Earliest));
+        assert_eq!((parse_query(-3, 6), parse_query(-3, 7)), (None, Some(OffsetSpec::MaxTimestamp)));
+        assert_eq!((parse_query(-4, 7), parse_query(-4, 8)), (None, Some(OffsetSpec::EarliestLocal)));
+        assert_eq!((parse_query(-5, 8), parse_query(-5, 9)), (None, Some(OffsetSpec::LatestTiered)));
+        assert_eq!((parse_query(-6, 10), parse_query(-6, 11)), (None, Some(OffsetSpec::EarliestPendingUpload)));
+        assert_eq!(parse_query(0, 1), Some(OffsetSpec::AtTimestamp(WallMillis(0))));
     }
 
     #[test]

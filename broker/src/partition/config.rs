@@ -6,7 +6,7 @@
 
 use metadata::config::{TimestampType as TopicTimestampType, TopicConfig};
 use protocol::record_batch::TimestampType;
-use storage::LogConfig;
+use storage::{LogConfig, TieringConfig};
 
 /// The roles in which the broker's replication throttles apply to a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,8 +46,17 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
         producer_id_expiration_ms: signed(config.producer_id_expiration_ms),
         retention_ms: config.retention_ms.map_or(-1, signed),
         retention_bytes: config.retention_bytes.map_or(-1, signed),
+        tiering: config.tiering.map(|tiering| TieringConfig {
+            generation: tiering.generation,
+            copies: tiering.copies,
+            local_retention_ms: tiering.local_retention_ms.map_or(-1, signed),
+            local_retention_bytes: tiering.local_retention_bytes.map_or(-1, signed),
+            copy_lag_ms: tiering.copy_lag_ms.map_or(-1, signed),
+            copy_lag_bytes: tiering.copy_lag_bytes.map_or(-1, signed),
+        }),
         deletes: config.cleanup_policy.delete,
-        compacts: config.cleanup_policy.compact,
+        // The broker's default policy may change after a topic was tiered.
+        compacts: config.cleanup_policy.compact && config.tiering.is_none(),
         is_mirror: config.is_mirror,
         min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
         min_compaction_lag_ms: signed(config.min_compaction_lag_ms),

@@ -6,6 +6,7 @@ use super::changes::JobLists;
 use super::isr::{BrokerLookup, IsrProposal};
 use super::producer_limit::ProducerLimit;
 use crate::expiry::ExpiryClock;
+use crate::remote_storage::RemoteStorage;
 use crate::throttle::Throttles;
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MonotonicMillis, TopicPartition, WallMillis};
@@ -134,6 +135,8 @@ pub struct ReplicaContext {
     pub leader_lost: Notify,
     /// The replicas that each periodic job must visit.
     pub jobs: Arc<JobLists>,
+    /// The object store of tiered storage.
+    pub remote: Arc<RemoteStorage>,
 }
 
 impl ReplicaContext {

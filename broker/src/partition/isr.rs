@@ -234,6 +234,11 @@ impl FollowerProgress {
         self.in_flight.is_some()
     }
 
+    /// Moves the start of a leader epoch in which no follower has fetched yet.
+    pub fn restart_at(&mut self, epoch_start: Offset) {
+        self.epoch_start = epoch_start;
+    }
+
     /// Returns the start offset of the leader epoch.
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start

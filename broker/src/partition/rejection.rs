@@ -175,6 +175,9 @@ pub enum FetchRejection {
         /// This replica's high watermark.
         high_watermark: Offset,
     },
+    /// The answer needs the object store, which has failed or not responded yet (`KAFKA_STORAGE_ERROR`).
+    #[error("tiered storage is unavailable")]
+    RemoteUnavailable,
     /// The log is offline (`KAFKA_STORAGE_ERROR`).
     #[error("the log is offline")]
     Offline,
@@ -194,7 +197,7 @@ impl FetchRejection {
             | Self::StaleBrokerEpoch { .. } => ErrorCode::NotLeaderOrFollower,
             Self::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             Self::OffsetNotAvailable { .. } => ErrorCode::OffsetNotAvailable,
-            Self::Offline => ErrorCode::KafkaStorageError,
+            Self::Offline | Self::RemoteUnavailable => ErrorCode::KafkaStorageError,
         }
     }
 }

@@ -14,11 +14,13 @@ pub mod flushing;
 mod late_transactions;
 mod mirroring;
 pub mod moving;
+mod offloading;
 pub mod offset_lookup;
 mod prefetching;
 mod producers;
 mod quarantine;
 mod read_replica;
+mod remote_reads;
 mod removed_segments;
 mod repair;
 pub mod replicating;
@@ -27,6 +29,7 @@ pub mod stalls;
 pub mod status;
 mod stopping;
 mod throttling;
+mod tiering;
 pub mod transactions;
 pub mod verifying;
 mod watching;
@@ -38,6 +41,7 @@ use super::context::ReplicaContext;
 use super::idle::Watcher;
 use super::producer_limit::ProducerShare;
 use super::purgatory::Purgatory;
+use super::remote_session::RemoteSession;
 use super::state::{PartitionState, initial_high_watermark};
 use super::summary::ReplicaSummary;
 use super::transactions::LeaderTransactions;
@@ -83,6 +87,8 @@ pub struct Replica {
     activity: LogActivity,
     transactions: LeaderTransactions,
     log: TrackedLog,
+    /// `None` unless the topic is tiered and this replica is elected.
+    remote: Option<Box<RemoteSession>>,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
     /// The number of the log's truncations when the empty log was last seeded with the leader's producer state.
@@ -154,6 +160,7 @@ impl Partition {
                 activity: LogActivity::default(),
                 transactions: LeaderTransactions::default(),
                 log: TrackedLog::new(log, changes.clone()),
+                remote: None,
                 agreed_epoch: None,
                 producers_seeded: None,
                 producer_share: context.producers.new_share(),
@@ -280,6 +287,7 @@ impl Replica {
 
     /// Runs before each release of the lock, and so sees every change.
     fn before_release(&mut self) {
+        self.update_remote_session();
         self.end_watches();
         self.publish_summary();
     }

@@ -9,6 +9,7 @@ mod flushed;
 mod idle;
 mod invariants;
 mod read_replica;
+mod tiering;
 
 use super::isr::{BrokerLookup, FollowerFetch, FollowerProgress, IsrProposal};
 use super::position::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, FollowerPosition, IsolationLevel};

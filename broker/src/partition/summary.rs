@@ -12,6 +12,8 @@ pub(crate) struct ReplicaSummary {
     pub awaits_first_leadership: bool,
     pub throttled: ThrottledRoles,
     pub leader_epoch: LeaderEpoch,
+    pub is_tiered: bool,
+    /// -1 while only the manifest of a tiered partition has it.
     pub log_start_offset: Offset,
     pub last_stable_offset: Offset,
     pub high_watermark: Offset,

@@ -119,6 +119,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
         repairs: mpsc::unbounded_channel().0,
         leader_lost: Default::default(),
         jobs: Arc::default(),
+        remote: crate::remote_storage::RemoteStorage::new(Arc::new(metadata::config::Properties::new())),
     };
     (Arc::new(context), receiver)
 }

@@ -25,6 +25,7 @@ use crate::partition::{
         wall_now,
     },
 };
+use crate::remote_storage::RemoteStorage;
 use crate::throttle::Throttles;
 use crate::topic_configs::TopicConfigCache;
 use collections::{SortedMap, SortedSet};
@@ -182,6 +183,7 @@ impl ReplicaManager {
             repairs,
             leader_lost: Notify::new(),
             jobs: Arc::default(),
+            remote: RemoteStorage::new(config.properties.clone()),
         });
         let mut logs = Vec::new();
         let mut interrupted = Vec::new();

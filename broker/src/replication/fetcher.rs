@@ -33,6 +33,7 @@ use crate::partition::{
 };
 use connection::{ClientError, Connection, ConnectionOptions, PendingResponse};
 use futures_util::future::join_all;
+use metadata::config::broker_keys;
 use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -356,7 +357,13 @@ impl Fetcher {
 
     /// Handles `OFFSET_OUT_OF_RANGE`: looks up the leader's log start and end offsets, and truncates accordingly.
     async fn reset(&mut self, sent: &FollowerPosition, partition: &Partition) -> Result<(), ErrorCode> {
-        let start = self.list_offset(partition, sent.leader_epoch, -2).await?;
+        let mut start = self.list_offset(partition, sent.leader_epoch, -2).await?;
+        let is_empty = sent.log_start_offset == sent.fetch_offset;
+        let skips_copied = self.context.remote.properties.value(broker_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE);
+        if skips_copied && is_empty && sent.fetch_offset < start {
+            // The result is -1 unless the leader has a remote tier (KIP-1023).
+            start = start.max(self.list_offset(partition, sent.leader_epoch, -6).await?);
+        }
         let end = self.list_offset(partition, sent.leader_epoch, -1).await?;
         tracing::info!(
             partition = %partition.id(), offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0,
@@ -375,7 +382,7 @@ impl Fetcher {
         truncated.map(drop).map_err(|error| error.error_code())
     }
 
-    /// Requests the leader's earliest (-2) or latest (-1) offset with ListOffsets.
+    /// Requests the leader's earliest local (-2), latest (-1) or earliest uncopied (-6) offset with ListOffsets.
     async fn list_offset(
         &mut self,
         partition: &Partition,

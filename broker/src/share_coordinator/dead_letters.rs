@@ -217,8 +217,15 @@ impl DeadLetterWriter {
     async fn read_originals(&self, letters: &mut PendingLetters<'_>, record_bytes_max: usize) -> Result<(), ErrorCode> {
         let wanted = letters.range.first_offset..letters.range.last_offset.plus(1);
         let replica = self.partitions.get(letters.key.tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let leader_epoch = replica.summary().leader_epoch;
-        let read = replica.lock_unless_stalled().map_err(storage_error)?.read_in_epoch(leader_epoch, wanted.start, 1);
+        let summary = replica.summary();
+        let read = match replica.read_offloaded_batch(wanted.start).await.map_err(|error| error.error_code())? {
+            Some(batch) => Ok(Some((batch, summary.log_generation))),
+            None => replica.lock_unless_stalled().map_err(storage_error)?.read_in_epoch(
+                summary.leader_epoch,
+                wanted.start,
+                1,
+            ),
+        };
         let Some((slice, generation)) = read.map_err(|error| error.error_code())? else {
             letters.read_end = wanted.end;
             return Ok(());

@@ -14,7 +14,10 @@ use crate::partition::{
 use protocol::{error_code::ErrorCode, ids::Offset, record_batch::BatchHeader, share::StateBatch};
 use runtime::disk::{DiskWork, FileSlice};
 use shares::partition::{AcquireLimits, Acquisition, LogBatch};
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{Arc, Weak},
+};
 
 /// The most bytes that a fetch locates in one partition, which bounds the search for their aborted transactions.
 const PARTITION_BYTES_MAX: usize = 8 << 20;
@@ -155,6 +158,13 @@ impl SharePartition {
         self.emit(&|| DeliveryAction::Reading);
         let bytes = FetchLimits { bytes_max: limits.bytes.bytes_max.min(PARTITION_BYTES_MAX), ..limits.bytes };
         let Some(mut fetched) = self.locate(&read, bytes).await? else { return Ok(SharedRecords::Retry) };
+        if let Some(remote_wait) = &fetched.remote_wait {
+            self.emit(&|| DeliveryAction::Withheld);
+            for delayed in self.lock().delayed_fetches.iter().filter_map(Weak::upgrade) {
+                remote_wait.subscribe(&delayed);
+            }
+            return Ok(SharedRecords::None);
+        }
         let headers = partition.until_stalled(partition.verify_until(read.offsets.end, &mut fetched)).await;
         let headers = headers.ok_or(ErrorCode::KafkaStorageError)?.map_err(|error| error.error_code())?;
         if !partition.pin(&mut fetched) {

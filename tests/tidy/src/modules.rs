@@ -23,7 +23,16 @@ const BROKER_LAYERS: Layers = &[
         "voter_tracking",
     ],
     &["reachability", "auto_creation", "replica_manager"],
-    &["partition", "controller_link", "forwarding", "inter_broker", "metadata_cache", "config", "fetch_sessions"],
+    &[
+        "partition",
+        "remote_storage",
+        "controller_link",
+        "forwarding",
+        "inter_broker",
+        "metadata_cache",
+        "config",
+        "fetch_sessions",
+    ],
     &["controller_addresses", "batch_validation", "throttle", "topic_configs", "expiry", "failure", "metrics"],
 ];
 

@@ -15,13 +15,14 @@ const MILLISECOND: u64 = 1_000_000;
 /// The bounds of the time that a request or a response travels, in nanoseconds.
 const LATENCY_MIN: u64 = MILLISECOND;
 const LATENCY_MAX: u64 = 15 * MILLISECOND;
+const RETRANSMISSION: u64 = 1_000 * MILLISECOND;
 /// The longest delay that a fault adds, in nanoseconds.
 const DELAY_MAX: u64 = 8_000 * MILLISECOND;
 
 /// How the store treats the requests of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreFault {
-    /// No request arrives. Some fail at once, and the others are never answered.
+    /// No request arrives. Some fail at once, and the others when the fault has ended.
     Outage,
     /// Every PUT is refused.
     Full,
@@ -108,10 +109,11 @@ async fn send(node: NodeId, needs_space: bool) -> Result<Fate, ObjectError> {
     let has = |fault: StoreFault| with_store(|store| store.faults.contains(&(node, fault)));
     let soon = after_latency(node);
     if has(StoreFault::Outage) {
-        if chance(random(node), 300) {
-            return std::future::pending().await;
+        let hangs = chance(random(node), 300);
+        while hangs && has(StoreFault::Outage) {
+            sleep_until_ns(now_ns() + RETRANSMISSION).await;
         }
-        return fail_at(soon, "connection refused").await;
+        return fail_at(after_latency(node), "connection refused").await;
     }
     if needs_space && has(StoreFault::Full) {
         return fail_at(soon, "507 Insufficient Storage").await;

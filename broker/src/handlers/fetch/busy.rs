@@ -88,6 +88,9 @@ impl Fetch {
                 continue;
             }
             let Ok(fetched) = fetched else { continue };
+            if let Some(remote_wait) = &fetched.remote_wait {
+                remote_wait.subscribe(wait);
+            }
             match partition.lock_unless_busy() {
                 Ok(mut replica) => {
                     replica.delay_fetch(wait, &requested.position, &requested.reader, fetched.max_offset)

@@ -201,7 +201,7 @@ impl Replica {
             last_offset: appended.last_offset,
             leader_epoch,
             log_append_time: appended.log_append_time,
-            log_start_offset: self.state.local_start_offset(),
+            log_start_offset: self.reported_log_start(),
             duplicate: appended.duplicate,
             flush: None,
             delayed: None,

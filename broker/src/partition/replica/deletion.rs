@@ -18,6 +18,7 @@ use storage::{DeletedFiles, SyncTask};
 pub struct DelayedDeleteRecords {
     partition: Arc<Partition>,
     before: Offset,
+    is_tiered: bool,
 }
 
 impl DelayedDeleteRecords {
@@ -29,6 +30,22 @@ impl DelayedDeleteRecords {
     /// Returns the offset below which records are deleted.
     pub fn before(&self) -> Offset {
         self.before
+    }
+
+    /// In a tiered partition, deletes the records and waits until the manifest says so. This comes before all else.
+    ///
+    /// # Errors
+    /// `TimedOut` while the object store is unavailable, or if the replica is no longer the leader. The records may be deleted
+    /// all the same.
+    pub async fn delete_from_tiers(&self, deadline: Instant) -> Result<(), DeleteRecordsError> {
+        if !self.is_tiered {
+            return Ok(());
+        }
+        loop {
+            let wait = self.partition.lock()?.delete_from_tiers(self.before)?;
+            let Some(wait) = wait else { return Ok(()) };
+            time::timeout_at(deadline, wait.completed()).await.map_err(|_| DeleteRecordsError::TimedOut)?;
+        }
     }
 
     /// Returns the lowest log start offset of the live replicas.
@@ -75,12 +92,16 @@ impl Replica {
             return Err(DeleteRecordsError::Compacted);
         }
         let before = self.state.check_deletion(before)?;
+        let deletion = DelayedDeleteRecords { partition: self.partition(), before, is_tiered: self.is_tiered() };
+        if deletion.is_tiered {
+            return self.delete_from_tiers(before).map(|_| deletion);
+        }
         if let Err(error) = self.log.set_log_start_offset(before) {
             self.fail(&error);
             return Err(DeleteRecordsError::Offline);
         }
         self.state.on_log_start(self.log.log_start_offset());
-        Ok(DelayedDeleteRecords { partition: self.partition(), before })
+        Ok(deletion)
     }
 
     /// Advances the log start offset past the segments that exceed retention, and expires idle producers
@@ -99,7 +120,12 @@ impl Replica {
         self.expire_transactions();
         self.log.expire_producers(runtime::mutated!("producers-never-expire", now, protocol::ids::WallMillis(0)));
         let high_watermark = self.state.high_watermark();
-        match self.log.apply_retention(now, high_watermark) {
+        let retired = if self.is_tiered() {
+            self.apply_tiered_retention()
+        } else {
+            self.log.apply_retention(now, high_watermark)
+        };
+        match retired {
             Ok(retired) => {
                 let start = self.log.log_start_offset();
                 self.state.on_log_start(start);
@@ -129,7 +155,7 @@ impl Replica {
     /// # Errors
     /// If this replica is not the leader.
     pub fn low_watermark(&self) -> Result<Offset, DeleteRecordsError> {
-        self.state.low_watermark(&self.context.brokers_of(self.id))
+        Ok(self.state.low_watermark(&self.context.brokers_of(self.id))?.min(self.reported_log_start()))
     }
 }
 

@@ -21,6 +21,8 @@ use crate::partition::purgatory::DelayedFetch;
 use crate::partition::rejection::FetchRejection;
 use crate::partition::state::ReplicaRole;
 use crate::partition::summary::ReplicaSummary;
+use crate::remote_storage::RemoteWait;
+use crate::remote_storage::downloads::{RemoteMiss, RemoteRecords};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use protocol::internal::CompactionState;
@@ -76,13 +78,15 @@ pub struct LogReadResult {
     pub high_watermark: Offset,
     /// The exclusive upper bound for `read_committed` consumers.
     pub last_stable_offset: Offset,
-    /// The first offset that can still be fetched.
+    /// The first offset that this reader can still fetch, or -1 if that is unknown. A follower gets the local one.
     pub log_start_offset: Offset,
     /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
     pub max_offset: Offset,
     /// Set if locating the records missed the page cache. The caller should [`Partition::prefetch`] this many bytes and
     /// retry.
     pub uncached_bytes: Option<usize>,
+    /// Set if the records are on their way from the object store. A delayed fetch must subscribe to it.
+    pub remote_wait: Option<RemoteWait>,
     /// The log generation at which the records were located.
     pub(super) generation: LogGeneration,
     /// The file of the records, pinned when they were located.
@@ -96,6 +100,7 @@ struct LocatedRecords {
     aborted_transactions: Vec<(ProducerId, Offset)>,
     /// See [`LogReadResult::uncached_bytes`].
     uncached_bytes: Option<usize>,
+    remote_wait: Option<RemoteWait>,
 }
 
 impl LocatedRecords {
@@ -166,7 +171,11 @@ impl Replica {
         let offsets = position.fetch_offset..max_offset;
         let mut found = LocatedRecords::default();
         if !offsets.is_empty() && prefetch != Some(FollowerPrefetch::Running) && !self.is_throttled(reader) {
-            found = self.locate(offsets.clone(), reader, limits, attempt)?;
+            found = if offsets.start < self.state.local_start_offset() {
+                self.locate_remote(offsets.clone(), reader, limits, attempt)?
+            } else {
+                self.locate(offsets.clone(), reader, limits, attempt)?
+            };
         }
         let may_prefetch = prefetch.is_none() && matches!(attempt, FetchAttempt::First | FetchAttempt::Delayed);
         if let Some(follower) = follower
@@ -196,11 +205,21 @@ impl Replica {
             compaction: follower.and_then(|_| self.compaction_from(position.fetch_offset)),
             high_watermark: self.state.high_watermark(),
             last_stable_offset,
-            log_start_offset: self.state.local_start_offset(),
+            log_start_offset: self.log_start_for(reader),
             max_offset,
             uncached_bytes: found.uncached_bytes,
+            remote_wait: found.remote_wait,
             generation: self.activity.generation(),
         })
+    }
+
+    fn log_start_for(&self, reader: &FetchOrigin) -> Offset {
+        match reader {
+            FetchOrigin::Follower(_) => {
+                mutated!("follower-keeps-offloaded-records", self.state.local_start_offset(), self.reported_log_start())
+            }
+            FetchOrigin::Consumer { .. } => self.reported_log_start(),
+        }
     }
 
     /// Has the state validate a fetch against the log's leader epochs, and checks that the segments are still there.
@@ -211,18 +230,14 @@ impl Replica {
         last_stable_offset: Offset,
     ) -> Result<FetchPlan, FetchError> {
         let epoch_end = |requested| {
-            let end = epoch_end(&self.log, requested);
+            let is_consumer = matches!(reader, FetchOrigin::Consumer { .. });
+            let end =
+                self.remote_epoch_end(requested).filter(|_| is_consumer).or_else(|| epoch_end(&self.log, requested));
             mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
         };
         let brokers = self.context.brokers_of(self.id);
-        let plan = self.state.plan_fetch(
-            self.state.local_start_offset(),
-            position,
-            reader,
-            last_stable_offset,
-            epoch_end,
-            &brokers,
-        );
+        let start = self.log_start_for(reader).max(Offset::ZERO);
+        let plan = self.state.plan_fetch(start, position, reader, last_stable_offset, epoch_end, &brokers);
         if let Ok(FetchPlan::Read { .. }) = plan {
             self.check_not_removed(position.fetch_offset, reader)?;
         }
@@ -297,7 +312,34 @@ impl Replica {
             sometimes!(!aborted.is_empty(), "a read_committed fetch returned an aborted transaction");
             aborted_transactions = aborted.iter().map(|entry| (entry.producer_id, entry.first_offset)).collect();
         }
-        Ok(LocatedRecords { records: Some(records), aborted_transactions, uncached_bytes: None })
+        Ok(LocatedRecords { records: Some(records), aborted_transactions, ..LocatedRecords::default() })
+    }
+
+    /// Like [`Self::locate`], for a consumer below the local start offset.
+    fn locate_remote(
+        &mut self,
+        offsets: Range<Offset>,
+        reader: &FetchOrigin,
+        limits: FetchLimits,
+        attempt: FetchAttempt,
+    ) -> Result<LocatedRecords, FetchError> {
+        match self.read_remote(offsets.clone(), limits.bytes_max, limits.at_least_one) {
+            Ok(Some(RemoteRecords { records, mut aborted_transactions })) => {
+                if !matches!(reader, FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. }) {
+                    aborted_transactions.clear();
+                }
+                Ok(LocatedRecords { records, aborted_transactions, ..LocatedRecords::default() })
+            }
+            Ok(None) => {
+                let from = self.state.local_start_offset();
+                self.check_not_removed(from, reader)?;
+                Ok(self.locate(from..offsets.end, reader, limits, attempt)?)
+            }
+            Err(RemoteMiss::Pending(wait)) => {
+                Ok(LocatedRecords { remote_wait: Some(wait), ..LocatedRecords::default() })
+            }
+            Err(RemoteMiss::Failed(_)) => Err(FetchRejection::RemoteUnavailable.into()),
+        }
     }
 
     /// Handles a failed read of `offsets`. A corrupt header may belong to a later batch, so the first is tried alone.
@@ -375,6 +417,7 @@ impl Partition {
             log_start_offset,
             max_offset: position.fetch_offset,
             uncached_bytes: None,
+            remote_wait: None,
             generation: summary.log_generation,
             pinned: None,
         })

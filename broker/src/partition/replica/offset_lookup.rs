@@ -9,16 +9,28 @@ use crate::partition::position::{EpochEnd, IsolationLevel};
 use crate::partition::rejection::FetchRejection;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use runtime::disk::DiskWork;
+use runtime::time::{self, Instant};
 use runtime::{disk, mutated, sometimes};
 use std::ops::ControlFlow;
+use std::time::Duration;
 use storage::ReadError;
 use storage::log::TimestampAndOffset;
+
+/// How long a request waits for the object store, and holds up the later responses on its connection. Its downloads go on,
+/// so a retry gets further.
+pub const REMOTE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The offset that a ListOffsets request looks up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The log start offset (-2, and also -4 because there is no tiered storage).
+    /// The log start offset (-2). Only a client sees the remote tier.
     Earliest,
+    /// The local start offset (-4, KIP-405).
+    EarliestLocal,
+    /// The last offset in the remote tier (-5, KIP-1005).
+    LatestTiered,
+    /// The first offset that is yet to be copied to it (-6, KIP-1023).
+    EarliestPendingUpload,
     /// The offset after the last record that is visible to the requester (-1).
     Latest,
     /// The offset of the record with the largest timestamp (-3, KIP-734).
@@ -60,13 +72,48 @@ impl Partition {
         spec: OffsetSpec,
         origin: LookupOrigin,
     ) -> Result<Option<ListedOffset>, FetchError> {
+        self.list_offset_until(current_leader_epoch, spec, origin, time::now() + REMOTE_WAIT_MAX).await
+    }
+
+    /// Like [`Self::list_offset`], but waits for the object store only until `deadline`.
+    ///
+    /// # Errors
+    /// A [`FetchRejection`], or an I/O error.
+    pub async fn list_offset_until(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        spec: OffsetSpec,
+        origin: LookupOrigin,
+        deadline: Instant,
+    ) -> Result<Option<ListedOffset>, FetchError> {
+        let sees_remote_tier = || matches!(origin, LookupOrigin::Client(_)) && self.summary().is_tiered;
+        let needs_manifest = match spec {
+            OffsetSpec::Latest | OffsetSpec::EarliestLocal => false,
+            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => true,
+            OffsetSpec::Earliest | OffsetSpec::MaxTimestamp | OffsetSpec::AtTimestamp(_) => {
+                self.summary().log_start_offset == Offset::UNKNOWN
+            }
+        };
+        if needs_manifest && sees_remote_tier() {
+            self.wait_for_manifest(deadline).await;
+        }
+
         let timestamp = match spec {
+            OffsetSpec::EarliestLocal => {
+                return self.lock()?.list_earliest_local(current_leader_epoch, origin).map(Some);
+            }
+            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => {
+                return self.lock()?.list_remote_end(current_leader_epoch, spec, origin);
+            }
             OffsetSpec::Earliest => return self.lock()?.list_earliest(current_leader_epoch, origin).map(Some),
             OffsetSpec::Latest => return self.lock()?.list_latest(current_leader_epoch, origin).map(Some),
             OffsetSpec::MaxTimestamp => None,
             OffsetSpec::AtTimestamp(timestamp) => Some(timestamp),
         };
-        let found = self.find_timestamp(current_leader_epoch, timestamp, origin).await?;
+        let mut found = self.find_timestamp(current_leader_epoch, timestamp, origin).await?;
+        if sees_remote_tier() {
+            found = Box::pin(self.search_remote(timestamp, found, deadline)).await?;
+        }
 
         let replica = self.lock()?;
         let visible_end = replica.check_lookup(current_leader_epoch, origin)?;
@@ -129,14 +176,49 @@ impl Replica {
         leader_epoch: LeaderEpoch,
     ) -> Result<Option<EpochEnd>, FetchRejection> {
         self.state.check_epoch(current_leader_epoch, true)?;
-        Ok(epoch_end(&self.log, leader_epoch))
+        self.check_epoch_is_known(leader_epoch)?;
+        Ok(self.remote_epoch_end(leader_epoch).or_else(|| epoch_end(&self.log, leader_epoch)))
     }
 
     /// Looks up [`OffsetSpec::Earliest`].
     ///
     /// # Errors
-    /// If this replica is not the leader in that epoch.
+    /// If this replica is not the leader in that epoch, or has yet to read the manifest of a tiered partition.
     pub fn list_earliest(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        origin: LookupOrigin,
+    ) -> Result<ListedOffset, FetchError> {
+        let local = self.list_earliest_local(current_leader_epoch, origin)?;
+        if !self.is_tiered() || !matches!(origin, LookupOrigin::Client(_)) {
+            return Ok(local);
+        }
+        Ok(self.listed(self.log_start_offset().ok_or(FetchRejection::RemoteUnavailable)?))
+    }
+
+    /// Looks up [`OffsetSpec::LatestTiered`] or [`OffsetSpec::EarliestPendingUpload`] (`UnifiedLog.fetchOffsetByTimestamp`).
+    fn list_remote_end(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        spec: OffsetSpec,
+        origin: LookupOrigin,
+    ) -> Result<Option<ListedOffset>, FetchError> {
+        // Only a replica that could return the latest offset may say that there is no tiered one.
+        self.list_latest(current_leader_epoch, origin)?;
+        let offset = match self.tier() {
+            Some(tier) if spec == OffsetSpec::EarliestPendingUpload => Some(tier.end_offset()),
+            Some(tier) => tier.objects_from(Offset::ZERO).last().map(|last| last.end_offset.plus(-1)),
+            None => None,
+        };
+        Ok(offset.map(|offset| self.listed(offset)))
+    }
+
+    fn listed(&self, offset: Offset) -> ListedOffset {
+        let leader_epoch = self.log.epoch_for(offset).or_else(|| self.tier()?.epochs().epoch_for(offset));
+        ListedOffset { offset, timestamp: None, leader_epoch }
+    }
+
+    fn list_earliest_local(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
         origin: LookupOrigin,
@@ -144,9 +226,9 @@ impl Replica {
         self.check_lookup(current_leader_epoch, origin)?;
         let offset = match origin {
             LookupOrigin::Replica | LookupOrigin::Debugger => self.log.log_start_offset(),
-            LookupOrigin::Client(_) => self.earliest_offset(),
+            LookupOrigin::Client(_) => self.earliest_local_offset(),
         };
-        Ok(ListedOffset { offset, timestamp: None, leader_epoch: self.log.epoch_for(offset) })
+        Ok(self.listed(offset))
     }
 
     /// Looks up [`OffsetSpec::Latest`].

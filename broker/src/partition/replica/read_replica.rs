@@ -51,9 +51,10 @@ impl Replica {
             compaction: None,
             high_watermark: self.state.high_watermark(),
             last_stable_offset: self.fetchable_stable_offset(),
-            log_start_offset: self.state.local_start_offset(),
+            log_start_offset: self.reported_log_start(),
             max_offset: position.fetch_offset,
             uncached_bytes: None,
+            remote_wait: None,
             generation: self.activity.generation(),
             pinned: None,
         }

@@ -14,6 +14,8 @@
 //! election can elect it again, and it then hands over again, until retention or DeleteRecords has passed the offsets.
 //! A move to another log directory, or the repair of other damage, copies the records back.
 //!
+//! With tiered storage, all this moves only the local start offset, and clients never get `OFFSET_OUT_OF_RANGE` for it.
+//!
 //! A running broker notices the removal at its next retention check, or when it has to open such a file again.
 
 use super::Replica;
@@ -43,6 +45,11 @@ impl Replica {
 
     /// Returns the log start offset as clients see it.
     pub(super) fn earliest_offset(&self) -> Offset {
+        if self.is_tiered() { self.reported_log_start() } else { self.earliest_local_offset() }
+    }
+
+    /// Returns the local start offset, or the end of removed segments that no in-sync replica has.
+    pub(super) fn earliest_local_offset(&self) -> Offset {
         match self.other_copy() {
             Some(OtherCopy::PerhapsOutOfSync | OtherCopy::Nowhere) => self.first_local_offset(),
             Some(OtherCopy::InSync | OtherCopy::PerhapsInSync) | None => self.state.local_start_offset(),
@@ -95,12 +102,12 @@ impl Replica {
 
     /// Fails a fetch of removed records, which is no sign of corruption.
     pub(super) fn check_not_removed(&mut self, offset: Offset, reader: &FetchOrigin) -> Result<(), FetchError> {
-        if offset >= self.first_local_offset() {
+        if !(self.state.local_start_offset()..self.first_local_offset()).contains(&offset) {
             return Ok(());
         }
         let mut log_start_offset = self.earliest_offset();
         if let FetchOrigin::Follower(_) = reader {
-            if offset < log_start_offset && !self.is_copy_catching_up() {
+            if offset < self.earliest_local_offset() && !self.is_copy_catching_up() {
                 self.delete_removed_records();
             }
             log_start_offset = self.state.local_start_offset();

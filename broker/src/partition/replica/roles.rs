@@ -13,7 +13,7 @@ use crate::partition::state::{ReplicaEffects, RoleTransition};
 use crate::partition::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch};
-use runtime::{buggify, mutated, observe, rand, sometimes, time};
+use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::SyncTask;
@@ -291,8 +291,22 @@ impl Replica {
         }
     }
 
-    /// Starts to serve as the leader, unless `leader_epoch` has ended.
+    /// Finishes an election that has waited for the manifest of a tiered partition.
+    pub(super) fn resume_election(&self) {
+        let election = PendingElection {
+            partition: self.partition(),
+            leader_epoch: self.state.leader_epoch(),
+            durable: self.log.flush(),
+            directory: self.directory(),
+        };
+        task::spawn("leader-transition", election.finish());
+    }
+
+    /// Starts to serve as the leader, unless `leader_epoch` has ended or the election waits for a manifest.
     fn become_leader(&mut self, leader_epoch: LeaderEpoch) {
+        if self.holds_election() {
+            return;
+        }
         let brokers = self.context.brokers_of(self.id);
         let high_watermark = self.state.high_watermark();
         let Some(effects) = self.state.on_epoch_durable(leader_epoch, monotonic_now(), &brokers) else { return };

@@ -14,7 +14,7 @@ pub struct ReplicaStatus {
     pub is_leader: bool,
     /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The offset of the first retained record.
+    /// The offset of the first retained record that the replica knows of.
     pub log_start_offset: Offset,
     /// The offset after the last committed record.
     pub high_watermark: Offset,
@@ -30,7 +30,7 @@ impl Replica {
         ReplicaStatus {
             is_leader: self.state.is_leader(),
             leader_epoch: self.state.leader_epoch(),
-            log_start_offset: self.state.local_start_offset(),
+            log_start_offset: self.log_start_offset().unwrap_or(self.state.local_start_offset()),
             high_watermark: self.state.high_watermark(),
             log_end_offset: self.state.log_end_offset(),
             size: self.log.size(),
@@ -55,6 +55,9 @@ impl Replica {
         self.producer_share.set(self.log.producers().count());
         let summary = self.summary();
         if summary != self.published {
+            if summary.is_tiered != self.published.is_tiered {
+                self.emit_tier();
+            }
             self.published = summary;
             *self.shared.summary.lock() = summary;
         }
@@ -68,6 +71,7 @@ impl Replica {
                 && state.leader_epoch() <= LeaderEpoch(0),
             throttled: self.throttled,
             leader_epoch: state.leader_epoch(),
+            is_tiered: self.is_tiered(),
             log_start_offset: self.earliest_offset(),
             last_stable_offset: self.log.last_stable_offset(state.high_watermark()),
             high_watermark: state.high_watermark(),

@@ -178,7 +178,7 @@ impl Replica {
                 last_offset: offset,
                 leader_epoch,
                 log_append_time: None,
-                log_start_offset: self.state.local_start_offset(),
+                log_start_offset: self.reported_log_start(),
                 duplicate: true,
                 flush: None,
                 delayed: Some(self.delay_produce(offset, offset, true)),

@@ -193,6 +193,12 @@ impl RemoteTier {
         due
     }
 
+    /// Returns whether [`Self::next_manifest`] would change nothing without an upload.
+    pub fn is_written(&self, quarantined_since: WallMillis) -> bool {
+        self.is_deleted_below(self.log_start_offset)
+            && self.manifest.quarantined.iter().all(|(_, since)| *since >= quarantined_since)
+    }
+
     /// Returns the next version of the manifest: with the objects that were `uploaded` from [`Self::end_offset`] on, and
     /// without those that are deleted or were quarantined before `quarantined_since`.
     pub fn next_manifest(&self, uploaded: &[RemoteObject], quarantined_since: WallMillis) -> Manifest {
@@ -202,7 +208,7 @@ impl RemoteTier {
             assert!(object.id.start_offset >= next.end_offset(), "{} overlaps {}", object.id, next.end_offset());
             next.objects.push(*object);
         }
-        next.log_start_offset = self.log_start_offset;
+        next.log_start_offset = mutated!("objects-deleted-before-start", self.log_start_offset, next.log_start_offset);
         next.objects.retain(|object| object.end_offset > self.log_start_offset);
         next.quarantined.retain(|(_, since)| *since >= quarantined_since);
 

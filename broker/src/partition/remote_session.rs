@@ -1,0 +1,72 @@
+//! What the leader of a tiered partition keeps for one leader epoch. Dropping it stops the task that copies its segments,
+//! and wakes the requests that wait for that task.
+
+use crate::remote_storage::{RemoteWait, downloads::RemoteReader};
+use protocol::ids::LeaderEpoch;
+use runtime::sync::{Notify, ShutdownTrigger};
+use runtime::time::Instant;
+use std::sync::Arc;
+use storage::remote::RemoteTier;
+
+/// Tells a replica's sessions apart. The task of an old one runs on until it next waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RemoteSessionId {
+    pub leader_epoch: LeaderEpoch,
+    /// See [`storage::TieringConfig::generation`].
+    pub generation: i32,
+}
+
+pub(super) struct RemoteSession {
+    pub id: RemoteSessionId,
+    /// `None` until the manifest has been read.
+    pub loaded: Option<LoadedTier>,
+    /// Whether the replica must not lead yet. Its log is empty, and the manifest may say that it starts later.
+    pub holds_election: bool,
+    /// Why the task's last round failed.
+    pub failure: Option<String>,
+    /// Why a read has last failed, and when.
+    pub read_failure: Option<(String, Instant)>,
+    /// Since when each round has found segments that are due to be copied.
+    pub behind_since: Option<Instant>,
+    progress: RemoteWait,
+    wake_task: Arc<Notify>,
+    _stop_task: ShutdownTrigger,
+}
+
+#[derive(Clone)]
+pub(super) struct LoadedTier {
+    pub tier: RemoteTier,
+    pub reader: RemoteReader,
+}
+
+impl RemoteSession {
+    pub fn new(id: RemoteSessionId, holds_election: bool, wake_task: Arc<Notify>, stop_task: ShutdownTrigger) -> Self {
+        Self {
+            id,
+            loaded: None,
+            holds_election,
+            failure: None,
+            read_failure: None,
+            behind_since: None,
+            progress: RemoteWait::default(),
+            wake_task,
+            _stop_task: stop_task,
+        }
+    }
+
+    /// Makes the task read or write the manifest soon, and returns the wait for that attempt.
+    pub fn request_progress(&self) -> RemoteWait {
+        self.wake_task.notify_one();
+        self.progress.clone()
+    }
+
+    pub fn notify_progress(&mut self) {
+        std::mem::take(&mut self.progress).complete();
+    }
+}
+
+impl Drop for RemoteSession {
+    fn drop(&mut self) {
+        self.progress.complete();
+    }
+}

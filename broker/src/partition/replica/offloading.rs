@@ -1,0 +1,433 @@
+//! The task with which a leader copies its segments to the object store and deletes objects, for one leader epoch.
+//!
+//! It is the only writer of the partition's folder, and sends one request at a time. A round has these steps:
+//!
+//! 1. Claim the manifest: read it, cut it to this leader's history, and write it with this leader epoch.
+//! 2. Upload the segments that are due, under new names.
+//! 3. Write the manifest, if it has new objects or the log start offset has moved.
+//! 4. Delete the objects that it no longer lists. Now and then, list the folder to find orphans.
+//!
+//! The task may end after any request, and that request may arrive much later. It does no harm then: an object that
+//! nothing lists is an orphan, no name is used again after its deletion, and a manifest fails its condition.
+//!
+//! The first step is repeated only after a write of the manifest has failed. That tells whether the write took effect,
+//! and keeps it from doing so later.
+
+use super::{Partition, Replica};
+use crate::partition::remote_session::RemoteSessionId;
+use crate::remote_storage::{RemoteError, RemoteStorage, downloads::RemoteReader};
+use metadata::config::tiering::{self, RestoreSource, TopicFolder};
+use protocol::error_code::ErrorCode;
+use protocol::ids::{LeaderEpoch, Offset, WallMillis};
+use runtime::disk::{self, DiskWork};
+use runtime::objects::{ObjectVersion, PutCondition};
+use runtime::sync::{LockGuard, Notify, Shutdown};
+use runtime::time::{self, Instant};
+use runtime::{buggify, mutated, rand, sometimes, task};
+use std::{ops::Range, sync::Arc, time::Duration};
+use storage::remote::{LocalSegment, Manifest, ManifestTopic, ObjectBuilder, ObjectId, RemoteObject, RemoteTier};
+use storage::{AbortedTransaction, ProducerState};
+
+/// An object is built in memory and sent with one request, so a large segment becomes several objects.
+const OBJECT_BYTES_MAX: usize = 32 << 20;
+/// A block fills a consumer's default `max.partition.fetch.bytes`.
+const BLOCK_BYTES_MAX: u64 = 1 << 20;
+/// The limits of one round, after which other partitions and the other steps get their turn.
+const ROUND_UPLOADS_MAX: usize = 32;
+const ROUND_DELETIONS_MAX: usize = 64;
+/// The pause after a failed round doubles from here up to the task interval.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// A waiting request shortens that pause to this.
+const URGENT_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The pause between two listings doubles up to this. A former leader's upload can arrive at any time.
+const LISTING_PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
+/// How often an empty leader tries to read the producer snapshot before it leads without.
+const SNAPSHOT_ATTEMPTS: u32 = 8;
+
+#[derive(Debug, thiserror::Error)]
+enum OffloadError {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error("the manifest in {0} belongs to a later leader, or to a topic that was restored from it")]
+    Fenced(Arc<str>),
+    #[error("the object store has no manifest in {0}: check that all brokers have the same remote.log.storage.url")]
+    MissingManifest(Arc<str>),
+    #[error("the local log is damaged or unavailable")]
+    LocalLog,
+    /// Nothing is wrong: the leadership, the topic or the log has changed during the round.
+    #[error("the round was interrupted")]
+    Interrupted,
+}
+
+/// What the metadata says about the partition's place in the store.
+struct Placement {
+    folder: Arc<str>,
+    probe_folder: String,
+    topic: ManifestTopic,
+    /// `None` unless this partition was restored.
+    source: Option<RestoreSource>,
+}
+
+struct Offloader {
+    partition: Arc<Partition>,
+    remote: Arc<RemoteStorage>,
+    session: RemoteSessionId,
+    wake: Arc<Notify>,
+    /// The version of the manifest that the replica has, unless a later write may have taken effect.
+    claim: Option<ObjectVersion>,
+    /// Objects that no manifest will list again.
+    garbage: Vec<ObjectId>,
+    next_listing: Instant,
+    listing_pause: Duration,
+    /// Whether this round has done work and may have left more.
+    is_busy: bool,
+}
+
+impl Partition {
+    pub(super) fn start_offloading(self: Arc<Self>, session: RemoteSessionId, wake: Arc<Notify>, stop: Shutdown) {
+        let offloader = Offloader {
+            remote: self.context.remote.clone(),
+            partition: self,
+            session,
+            wake,
+            claim: None,
+            garbage: Vec::new(),
+            next_listing: time::now(),
+            listing_pause: Duration::ZERO,
+            is_busy: false,
+        };
+        task::spawn_critical("remote-log-manager", async move {
+            stop.unless_requested(offloader.run()).await;
+        });
+    }
+}
+
+impl Offloader {
+    async fn run(mut self) {
+        let interval = self.remote.task_interval();
+        let mut backoff = Duration::ZERO;
+        loop {
+            self.is_busy = false;
+            // Boxed, so that an idle partition does not hold the memory of a round.
+            let failure = Box::pin(self.round()).await.err();
+            self.report(failure.as_ref());
+            if failure.is_none() || self.is_busy {
+                backoff = Duration::ZERO;
+            } else {
+                backoff = (backoff * 2).max(BACKOFF_MIN).min(interval);
+                time::sleep(backoff.min(URGENT_BACKOFF_MAX)).await;
+            }
+
+            if !self.is_busy {
+                let pause = if failure.is_none() { interval } else { backoff.saturating_sub(URGENT_BACKOFF_MAX) };
+                let _ = time::timeout(pause, self.wake.notified()).await;
+            }
+        }
+    }
+
+    async fn round(&mut self) -> Result<(), OffloadError> {
+        let placement = self.placement().ok_or(OffloadError::Interrupted)?;
+        if self.claim.is_none() {
+            self.claim_manifest(&placement).await?;
+        }
+        // A DeleteRecords request may be waiting.
+        self.commit(&placement, &[]).await?;
+
+        let mut uploaded = Vec::new();
+        let copied = self.copy_due_segments(&placement, &mut uploaded).await;
+        if copied.is_err() {
+            self.expect_orphans();
+        }
+        self.commit(&placement, &uploaded).await?;
+        self.is_busy |= !uploaded.is_empty();
+
+        // A store that is full accepts no upload until objects are deleted.
+        let deleted = self.delete_garbage(&placement).await;
+        copied.and(deleted)
+    }
+
+    /// Locks the replica if this task's session still lasts. Until then its log has only grown at the end.
+    fn lock(&self) -> Result<LockGuard<'_, Replica>, OffloadError> {
+        let replica = self.partition.lock_unless_stalled().map_err(|_| OffloadError::LocalLog)?;
+        let is_current = replica.remote.as_ref().is_some_and(|session| session.id == self.session);
+        if is_current { Ok(replica) } else { Err(OffloadError::Interrupted) }
+    }
+
+    fn tier(&self) -> Result<RemoteTier, OffloadError> {
+        self.lock()?.tier().cloned().ok_or(OffloadError::Interrupted)
+    }
+
+    fn now(&self) -> WallMillis {
+        self.partition.context.expiry.now()
+    }
+
+    fn report(&self, failure: Option<&OffloadError>) {
+        if matches!(failure, Some(OffloadError::Interrupted)) {
+            return;
+        }
+        let Ok(mut replica) = self.lock() else { return };
+        let Some(session) = &mut replica.remote else { return };
+        let partition = self.partition.directory_name();
+        match (failure, &session.failure) {
+            (Some(error), None) => tracing::warn!(partition, %error, "tiered storage fails: records stay on the disk"),
+            (None, Some(_)) => tracing::info!(partition, "tiered storage works again"),
+            (Some(_), Some(_)) | (None, None) => {}
+        }
+        session.failure = failure.map(ToString::to_string);
+        session.notify_progress();
+    }
+
+    /// Returns `None` if the metadata is about to end the session.
+    fn placement(&self) -> Option<Placement> {
+        let context = &self.partition.context;
+        let index = self.partition.id.partition;
+        let image = context.image.get();
+        let topic = image.topic(self.partition.id.topic_id)?;
+        if tiering::generation(&image, &topic.name) != self.session.generation {
+            return None;
+        }
+        Some(Placement {
+            folder: format!("{}/{index}", TopicFolder::of(&image, topic)?).into(),
+            probe_folder: format!("{}/probes/{}", image.quorum_id()?, context.local),
+            topic: ManifestTopic {
+                id: topic.id,
+                name: topic.name.to_string(),
+                partition_count: topic.partition_count(),
+                configs: tiering::configs_to_restore(&image, &self.remote.properties, &topic.name),
+            },
+            source: RestoreSource::of(&image, &topic.name).filter(|source| (index.0 as usize) < source.partition_count),
+        })
+    }
+
+    async fn claim_manifest(&mut self, placement: &Placement) -> Result<(), OffloadError> {
+        let (mut manifest, condition) = match self.remote.read_manifest(&placement.folder).await? {
+            Some((manifest, version)) => (manifest, PutCondition::Matches(version)),
+            None => (self.first_manifest(placement).await?, PutCondition::Absent),
+        };
+        let first_epoch = placement.source.map_or(LeaderEpoch(0), |source| source.first_epoch);
+        if !manifest.admits(placement.topic.id, self.session.leader_epoch, first_epoch) {
+            return Err(OffloadError::Fenced(placement.folder.clone()));
+        }
+        manifest.topic = placement.topic.clone();
+        manifest.leader_epoch = self.session.leader_epoch;
+        manifest.counter += 1;
+
+        let local = self.lock()?.log.local_history();
+        let adopts = self.lock()?.holds_election() && local.offsets.end == Offset::ZERO;
+        if !adopts && let Some(from) = manifest.cut_to(&local, self.now()) {
+            tracing::warn!(
+                partition = self.partition.directory_name(), %from,
+                "leader quarantines records in tiered storage: its log lacks them after an unclean election"
+            );
+        }
+        let manifest = Arc::new(manifest);
+        let reader = RemoteReader { storage: self.remote.clone(), folder: placement.folder.clone() };
+        if !adopts && condition != PutCondition::Absent {
+            self.lock()?.on_manifest_read(manifest.clone(), reader.clone());
+        }
+
+        self.remote.check_contract(&placement.probe_folder).await?;
+        let version = self.remote.write_manifest(&placement.folder, &manifest, condition).await?;
+        if adopts && manifest.end_offset() > Offset::ZERO {
+            self.adopt(placement, &manifest).await?;
+        }
+        self.lock()?.on_manifest_read(manifest.clone(), reader);
+        self.lock()?.on_manifest_written(manifest);
+        self.claim = Some(version);
+        self.expect_orphans();
+        Ok(())
+    }
+
+    /// Fails if the partition must have had a manifest. A new one would hide its records, and make them orphans.
+    async fn first_manifest(&self, placement: &Placement) -> Result<Manifest, OffloadError> {
+        let log_start_offset = self.lock()?.state.local_start_offset();
+        // A partition that has always been tiered deletes nothing without a manifest.
+        let has_deleted = self.session.generation == 0 && log_start_offset > Offset::ZERO;
+        let names = self.remote.list(&placement.folder).await?.objects;
+        let has_objects = names.iter().any(|name| ObjectId::parse(name).is_some());
+        if has_deleted || has_objects || placement.source.is_some() || self.lock()?.tier().is_some() {
+            return Err(OffloadError::MissingManifest(placement.folder.clone()));
+        }
+        Ok(Manifest { topic: placement.topic.clone(), log_start_offset, ..Manifest::default() })
+    }
+
+    /// Continues the empty log at the end of the manifest.
+    async fn adopt(&self, placement: &Placement, manifest: &Manifest) -> Result<(), OffloadError> {
+        let offset = manifest.end_offset();
+        let producers = match manifest.objects.last() {
+            Some(last) => self.read_producers(placement, last).await,
+            None => ProducerState::new(offset),
+        };
+        let synced = self.lock()?.adopt_history(producers).map_err(|_| OffloadError::LocalLog)?;
+        tracing::warn!(partition = self.partition.directory_name(), %offset, "empty leader continues after the records in tiered storage");
+        // A failed sync takes the replica offline, which ends the session.
+        let _ = synced.await;
+        Ok(())
+    }
+
+    async fn read_producers(&self, placement: &Placement, object: &RemoteObject) -> ProducerState {
+        let key = format!("{}/{}", placement.folder, object.id);
+        for attempt in 1..=SNAPSHOT_ATTEMPTS {
+            if let Ok(snapshot) = self.remote.get_range(&key, object.snapshot_positions()).await
+                && let Ok(producers) = object.decode_producers(&snapshot, self.now())
+            {
+                return producers;
+            }
+            time::sleep(BACKOFF_MIN * attempt).await;
+        }
+        tracing::warn!(
+            key,
+            "leader cannot read a producer snapshot: it will not recognize retries of the earlier batches"
+        );
+        ProducerState::new(object.end_offset)
+    }
+
+    /// Writes the manifest if anything in it has changed.
+    async fn commit(&mut self, placement: &Placement, uploaded: &[RemoteObject]) -> Result<(), OffloadError> {
+        // After a failure here, a new claim finds the uploaded objects as orphans.
+        let version = self.claim.take().expect("each round begins with a claim");
+        let tier = self.tier()?;
+        let quarantined_since = WallMillis(self.now().0.saturating_sub(self.remote.stray_retention_ms()));
+        if uploaded.is_empty() && tier.is_written(quarantined_since) && tier.manifest().topic == placement.topic {
+            self.claim = Some(version);
+            return Ok(());
+        }
+
+        let next = Manifest { topic: placement.topic.clone(), ..tier.next_manifest(uploaded, quarantined_since) };
+        let condition = mutated!("manifest-is-overwritten", PutCondition::Matches(version), PutCondition::Always);
+        let written = self.remote.write_manifest(&placement.folder, &next, condition).await;
+        sometimes!(written.is_err(), "a write of a manifest failed");
+        let version = written?;
+
+        let kept = next.referenced();
+        let known = tier.manifest().referenced().into_iter().chain(uploaded.iter().map(|object| object.id));
+        self.garbage.extend(known.filter(|id| !kept.contains(id)));
+        self.lock()?.on_manifest_written(Arc::new(next));
+        self.claim = Some(version);
+        Ok(())
+    }
+
+    /// Returns the due segments whose records are final: committed, decided by their transactions, and safe from a power loss.
+    fn copyable_segments(&self) -> Result<Vec<LocalSegment>, OffloadError> {
+        let mut replica = self.lock()?;
+        let mut due = replica.due_segments();
+        if let Some(session) = &mut replica.remote {
+            session.behind_since = (!due.is_empty()).then_some(session.behind_since.unwrap_or_else(time::now));
+        }
+
+        let log = &replica.log;
+        let stable = mutated!(
+            "unstable-records-are-copied",
+            log.last_stable_offset(replica.state.high_watermark()),
+            log.log_end_offset()
+        );
+        due.retain(|segment| segment.end_offset <= stable.min(log.recovery_point()));
+        Ok(due)
+    }
+
+    /// Adds each object to `uploaded`, so that a failure loses none before it.
+    async fn copy_due_segments(
+        &mut self,
+        placement: &Placement,
+        uploaded: &mut Vec<RemoteObject>,
+    ) -> Result<(), OffloadError> {
+        if self.copyable_segments()?.is_empty() {
+            return Ok(());
+        }
+        let remote = self.remote.clone();
+        let permit = runtime::select! {
+            permit = remote.uploads.acquire() => Some(permit),
+            () = self.wake.notified() => None,
+        };
+        if permit.is_none() {
+            self.is_busy = true;
+            return Ok(());
+        }
+
+        for mut segment in self.copyable_segments()? {
+            while segment.start_offset < segment.end_offset {
+                let object = self.upload(placement, &segment).await?;
+                segment.start_offset = object.end_offset;
+                uploaded.push(object);
+
+                let tier = self.tier()?;
+                if uploaded.len() == ROUND_UPLOADS_MAX || !tier.is_deleted_below(tier.log_start_offset()) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Uploads an object with the first batches of `segment`.
+    async fn upload(&self, placement: &Placement, segment: &LocalSegment) -> Result<RemoteObject, OffloadError> {
+        let start_offset = segment.start_offset;
+        let id = ObjectId { start_offset, leader_epoch: self.session.leader_epoch, uuid: rand::uuid() };
+        let block_bytes_max = if buggify!("small-remote-blocks") { 500 } else { BLOCK_BYTES_MAX };
+        let expected_bytes = segment.size.min(OBJECT_BYTES_MAX as u64 + BLOCK_BYTES_MAX) as usize;
+        let mut builder = ObjectBuilder::new(id, expected_bytes, block_bytes_max);
+
+        let mut end_offset = start_offset;
+        while end_offset < segment.end_offset && builder.size() < OBJECT_BYTES_MAX {
+            let reading = self.partition.read_for_copy(end_offset..segment.end_offset);
+            let read = match self.partition.until_stalled(reading).await {
+                Some(Ok(read)) if read.next_offset > end_offset && read.next_offset <= segment.end_offset => read,
+                Some(Err(ErrorCode::OffsetOutOfRange)) => return Err(OffloadError::Interrupted),
+                Some(_) | None => return Err(OffloadError::LocalLog),
+            };
+            builder.push(&read.records).map_err(|_| OffloadError::LocalLog)?;
+            end_offset = read.next_offset;
+        }
+
+        let aborted = self.aborted_transactions(start_offset..end_offset).await?;
+        let producers = self.lock()?.log.producers_below(end_offset);
+        let timestamp = segment.largest_timestamp;
+        let finished = task::blocking(move || builder.finish(aborted, &producers, timestamp)).await;
+        let (object, contents) = finished.map_err(|_| OffloadError::LocalLog)?;
+
+        let key = format!("{}/{id}", placement.folder);
+        self.remote.put(&key, contents, PutCondition::Always).await?;
+        Ok(object)
+    }
+
+    async fn aborted_transactions(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, OffloadError> {
+        let collect = || -> Result<_, OffloadError> {
+            let replica = self.lock()?;
+            if offsets.start < replica.first_local_offset() {
+                return Err(OffloadError::Interrupted);
+            }
+            Ok((replica.log.aborted_transactions(offsets.clone()), replica.activity.generation()))
+        };
+        let (aborted, generation) = disk::prefetch(DiskWork::InternalRead, collect).await.unwrap_or_else(collect)?;
+        if let Err(error) = &aborted {
+            self.partition.on_read_error(error, generation);
+        }
+        aborted.map_err(|_| OffloadError::LocalLog)
+    }
+
+    /// Schedules listings after something that may have left orphans, or may still do so (KAFKA-17428).
+    fn expect_orphans(&mut self) {
+        self.listing_pause = self.remote.task_interval();
+        self.next_listing = self.next_listing.min(time::now() + self.listing_pause);
+    }
+
+    async fn delete_garbage(&mut self, placement: &Placement) -> Result<(), OffloadError> {
+        if time::now() >= self.next_listing {
+            self.next_listing = time::now() + self.remote.task_interval();
+            let names = self.remote.list(&placement.folder).await?.objects;
+            let local_start_offset = self.lock()?.state.local_start_offset();
+            self.garbage = self.tier()?.orphans(&names, local_start_offset);
+            self.next_listing = time::now() + self.listing_pause;
+            self.listing_pause = (self.listing_pause * 2).min(LISTING_PAUSE_MAX);
+        }
+
+        for _ in 0..ROUND_DELETIONS_MAX {
+            let Some(id) = self.garbage.last() else { return Ok(()) };
+            let key = format!("{}/{id}", placement.folder);
+            self.remote.delete(key).await?;
+            self.garbage.pop();
+        }
+        self.is_busy = true;
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! The broker's side of the object store of tiered storage (KIP-405): requests with timeouts, and limits on how many run.
+//!
+//! - `broker/storage/src/remote.rs` has the formats, and the rules for copying and retention.
+//! - `broker/src/partition/replica/offloading.rs` is a leader's task that applies them to the store.
+//! - `broker/src/partition/replica/tiering.rs` applies them to the local log.
+//! - [`downloads`] serves reads, and [`sweeping`] deletes the folders of deleted topics.
+//!
+//! No request runs under a lock, and neither a produce request, a follower nor a read of the local log waits for one.
+
+mod cache;
+pub mod downloads;
+pub mod sweeping;
+mod wait;
+
+pub use wait::RemoteWait;
+
+use crate::metrics::RemoteMetrics;
+use bytes::Bytes;
+use cache::DownloadCaches;
+use metadata::config::effective::{ConfigLayers, broker_value};
+use metadata::config::{Properties, broker_keys};
+use metadata::image::Image;
+use runtime::objects::{ObjectError, ObjectListing, ObjectStore, ObjectVersion, PutCondition};
+use runtime::sync::{Lock, LockRank, OnceCell, Semaphore};
+use runtime::time;
+use std::{ops::Range, sync::Arc, time::Duration};
+use storage::remote::{MANIFEST_NAME, Manifest, RemoteFormatError};
+
+/// The number of partitions that upload at a time. Each holds one object in memory.
+const UPLOADS_MAX: usize = 4;
+/// The limit on the requests that neither upload nor download records. A failover causes two for each partition.
+const SMALL_REQUESTS_MAX: usize = 32;
+/// The number of lookups by timestamp that decompress a batch at a time.
+const SEARCHES_MAX: usize = 2;
+/// The size for which a listing gets time: that of a partition with several terabytes.
+const LISTING_BYTES: u64 = 64 << 20;
+/// The slowest transfer that does not time out.
+const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
+
+/// The reason why the object store could not be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    /// A request has failed or timed out. If it was a write, it may still take effect.
+    #[error("cannot {action} {key} in the object store: {cause}")]
+    Request {
+        /// A verb.
+        action: &'static str,
+        /// The object or the folder.
+        key: String,
+        /// The store's error.
+        cause: ObjectError,
+    },
+    /// The store has returned bytes that fail verification.
+    #[error("cannot use {key} from the object store: {cause}")]
+    Format {
+        /// The object.
+        key: String,
+        /// What is wrong with the bytes.
+        cause: RemoteFormatError,
+    },
+}
+
+/// The object store of a broker, which all its replicas share.
+pub struct RemoteStorage {
+    /// The static broker configuration.
+    pub properties: Arc<Properties>,
+    /// The counters of requests.
+    pub metrics: RemoteMetrics,
+    /// A partition holds a permit while it builds and uploads objects.
+    pub uploads: Semaphore,
+    store: Result<ObjectStore, ObjectError>,
+    request_timeout: Duration,
+    small_requests: Semaphore,
+    downloads: Semaphore,
+    searches: Arc<Semaphore>,
+    has_kept_contract: OnceCell<()>,
+    caches: Lock<DownloadCaches>,
+}
+
+impl RemoteStorage {
+    /// Sends no request and starts no task. Without a valid configuration, each later request fails and says so.
+    pub fn new(properties: Arc<Properties>) -> Arc<Self> {
+        let disabled =
+            || Err(ObjectError::Failed("this broker lacks remote.log.storage.system.enable=true".to_owned()));
+        let no_metadata = Image::default();
+        let layers = ConfigLayers::for_broker(&no_metadata, &properties, None);
+        let caches = DownloadCaches::new(broker_value(&layers, broker_keys::GREGOR_REMOTE_LOG_CACHE_BYTES));
+        Arc::new(Self {
+            metrics: RemoteMetrics::default(),
+            uploads: Semaphore::new(properties.memory_limit.scale(UPLOADS_MAX).max(1)),
+            store: Self::open(&properties).unwrap_or_else(disabled),
+            request_timeout: properties.value(broker_keys::GREGOR_REMOTE_LOG_REQUEST_TIMEOUT_MS),
+            small_requests: Semaphore::new(SMALL_REQUESTS_MAX),
+            downloads: Semaphore::new(properties.value(broker_keys::REMOTE_LOG_READER_THREADS)),
+            searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
+            has_kept_contract: OnceCell::new(),
+            caches: Lock::new(LockRank::RemoteCache, caches),
+            properties,
+        })
+    }
+
+    /// Creates a client for the configured store, or returns `None` if tiered storage is disabled.
+    pub fn open(properties: &Properties) -> Option<Result<ObjectStore, ObjectError>> {
+        let is_enabled = properties.value(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
+        is_enabled.then(|| ObjectStore::open(&properties.value(broker_keys::REMOTE_LOG_STORAGE_URL)))
+    }
+
+    /// Returns whether the broker has an object store.
+    pub fn is_enabled(&self) -> bool {
+        self.store.is_ok()
+    }
+
+    /// Returns `remote.log.manager.task.interval.ms`.
+    pub fn task_interval(&self) -> Duration {
+        self.properties.value(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS)
+    }
+
+    /// Returns `log.stray.retention.ms`, or `i64::MAX` for no limit.
+    pub fn stray_retention_ms(&self) -> i64 {
+        let configured = self.properties.value(broker_keys::LOG_STRAY_RETENTION_MS);
+        if configured < 0 { i64::MAX } else { configured }
+    }
+
+    fn store(&self) -> Result<&ObjectStore, ObjectError> {
+        self.store.as_ref().map_err(Clone::clone)
+    }
+
+    async fn timed<T>(
+        &self,
+        action: &'static str,
+        key: &str,
+        bytes: u64,
+        request: impl Future<Output = Result<T, ObjectError>>,
+    ) -> Result<T, RemoteError> {
+        let limit = self.request_timeout + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
+        let result = match time::timeout(limit, Box::pin(request)).await {
+            Ok(result) => result,
+            Err(_) => Err(ObjectError::Failed(format!("no response within {} ms", limit.as_millis()))),
+        };
+        self.metrics.requests.add(1);
+        self.metrics.failed_requests.add(matches!(result, Err(ObjectError::Failed(_))).into());
+        result.map_err(|cause| RemoteError::Request { action, key: key.to_owned(), cause })
+    }
+
+    /// Checks once that the store honours conditional writes, without which two leaders would overwrite each other.
+    pub(crate) async fn check_contract(&self, folder: &str) -> Result<(), RemoteError> {
+        let check = || self.timed("test", folder, 0, async move { self.store()?.check_contract(folder).await });
+        self.has_kept_contract.get_or_try_init(check).await.copied()
+    }
+
+    /// Returns `None` if the store has no such object.
+    async fn get(&self, key: &str) -> Result<Option<(Bytes, ObjectVersion)>, RemoteError> {
+        let _permit = self.small_requests.acquire().await;
+        match self.timed("read", key, 0, async { self.store()?.get(key).await }).await {
+            Err(RemoteError::Request { cause: ObjectError::NotFound, .. }) => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Returns the manifest in the folder of a partition, if there is one.
+    pub(crate) async fn read_manifest(&self, folder: &str) -> Result<Option<(Manifest, ObjectVersion)>, RemoteError> {
+        let key = format!("{folder}/{MANIFEST_NAME}");
+        let Some((bytes, version)) = self.get(&key).await? else { return Ok(None) };
+        let manifest = Manifest::decode(&bytes).map_err(|cause| RemoteError::Format { key, cause })?;
+        Ok(Some((manifest, version)))
+    }
+
+    pub(crate) async fn write_manifest(
+        &self,
+        folder: &str,
+        manifest: &Manifest,
+        condition: PutCondition,
+    ) -> Result<ObjectVersion, RemoteError> {
+        let _permit = self.small_requests.acquire().await;
+        let key = format!("{folder}/{MANIFEST_NAME}");
+        self.put(&key, manifest.encode().into(), condition).await
+    }
+
+    pub(crate) async fn put(
+        &self,
+        key: &str,
+        contents: Bytes,
+        condition: PutCondition,
+    ) -> Result<ObjectVersion, RemoteError> {
+        let bytes = contents.len() as u64;
+        let request = async move { self.store()?.put(key, contents, condition).await };
+        self.timed("write", key, bytes, request).await.inspect(|_| self.metrics.uploaded_bytes.add(bytes))
+    }
+
+    /// The timeout includes the wait for a turn, so that no backlog builds up during an outage.
+    pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, RemoteError> {
+        let bytes = range.end - range.start;
+        let request = async move {
+            let _permit = self.downloads.acquire().await;
+            self.store()?.get_range(key, range).await
+        };
+        self.timed("read", key, bytes, request).await.inspect(|_| self.metrics.downloaded_bytes.add(bytes))
+    }
+
+    pub(crate) async fn list(&self, folder: &str) -> Result<ObjectListing, RemoteError> {
+        let _permit = self.small_requests.acquire().await;
+        self.timed("list", folder, LISTING_BYTES, async { self.store()?.list(folder).await }).await
+    }
+
+    pub(crate) async fn delete(&self, key: String) -> Result<(), RemoteError> {
+        let _permit = self.small_requests.acquire().await;
+        self.timed("delete", &key, 0, async { self.store()?.delete(&key).await }).await
+    }
+}

@@ -1,0 +1,247 @@
+//! Reads of the remote tier: fetches and lookups by timestamp.
+//!
+//! A fetch only looks into memory. On a miss it starts a download, which outlives it, and waits as it would for new
+//! records. So all its partitions load at once, and those with local records are not held up.
+
+use super::cache::{CacheKey, Download};
+use super::{RemoteError, RemoteStorage, RemoteWait};
+use protocol::ids::{MonotonicMillis, Offset, ProducerId};
+use runtime::{reachable, task, time};
+use std::{ops::Range, sync::Arc, time::Duration};
+use storage::LogSlice;
+use storage::log::TimestampAndOffset;
+use storage::remote::{Block, BlockEntry, ObjectIndex, RemoteObject, RemoteSearch};
+
+/// The number of downloads that a reader may be ahead of its position.
+const READ_AHEAD: usize = 8;
+/// How long a failure is held back. Clients repeat a failed fetch at once.
+const FAILURE_DELAY: Duration = Duration::from_millis(500);
+/// How long readers pause when the cache has no room.
+const FULL_PAUSE: Duration = Duration::from_millis(20);
+
+/// Batches of one block.
+#[derive(Debug)]
+pub struct RemoteRecords {
+    /// `None` if the next batch exceeds the limits of the read.
+    pub records: Option<LogSlice>,
+    /// The producer id and the first offset of each aborted transaction in them.
+    pub aborted_transactions: Vec<(ProducerId, Offset)>,
+}
+
+/// The reason why a read has no result now.
+#[derive(Debug)]
+pub enum RemoteMiss {
+    /// Try again after this.
+    Pending(RemoteWait),
+    /// A download has failed. The next read starts it again.
+    Failed(RemoteError),
+}
+
+/// Reads the objects of one partition.
+#[derive(Clone)]
+pub struct RemoteReader {
+    /// The broker's object store.
+    pub storage: Arc<RemoteStorage>,
+    /// The partition's folder in it.
+    pub folder: Arc<str>,
+}
+
+impl RemoteStorage {
+    /// Returns the memory that downloads take, in bytes.
+    pub fn cached_bytes(&self) -> usize {
+        self.caches.lock().used_bytes()
+    }
+}
+
+impl RemoteReader {
+    /// Like [`storage::Log::read`], for the `objects` that end after the start of `offsets`. Returns `None` if they have no
+    /// batch from there on. It never blocks.
+    ///
+    /// # Errors
+    /// If the batches are not in memory.
+    pub fn read(
+        &self,
+        objects: &[RemoteObject],
+        offsets: Range<Offset>,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<Option<RemoteRecords>, RemoteMiss> {
+        for (position, object) in objects.iter().enumerate() {
+            let index = self.index(object)?;
+            let Some(entry) = index.blocks_from(offsets.start).first() else { continue };
+            let block = self.block(object, entry)?;
+            if !block.has_batch_in(offsets.start..object.end_offset) {
+                continue;
+            }
+
+            self.read_ahead(&objects[position..], entry.offsets.end);
+            let records = block.read(offsets.start..offsets.end.min(object.end_offset), bytes_max, at_least_one);
+            let aborted = records.as_ref().map(|found| index.aborted_transactions(offsets.start..found.next_offset));
+            return Ok(Some(RemoteRecords { records, aborted_transactions: aborted.unwrap_or_default() }));
+        }
+        Ok(None)
+    }
+
+    /// Completes a lookup by timestamp.
+    ///
+    /// # Errors
+    /// If a download fails.
+    pub async fn search(
+        &self,
+        objects: &[RemoteObject],
+        mut search: RemoteSearch,
+    ) -> Result<Option<TimestampAndOffset>, RemoteError> {
+        for object in search.candidate_objects(objects) {
+            if !search.needs_object(&object) {
+                continue;
+            }
+            reachable!("a lookup by timestamp searched an object");
+            let index = when_loaded(|| self.index(&object)).await?;
+            for entry in search.candidate_blocks(&index) {
+                if search.needs_block(&entry) {
+                    let block = when_loaded(|| self.block(&object, &entry)).await?;
+                    search = self.scan(search, object, block).await?;
+                }
+            }
+        }
+        Ok(search.best)
+    }
+
+    async fn scan(
+        &self,
+        search: RemoteSearch,
+        object: RemoteObject,
+        block: Arc<Block>,
+    ) -> Result<RemoteSearch, RemoteError> {
+        // Clients must not choose how many batches are decompressed at once.
+        let permit = self.storage.searches.clone().acquire_owned().await;
+        let scanned = task::blocking(move || {
+            let _permit = permit;
+            search.scan(&object, &block)
+        });
+        scanned.await.map_err(|error| RemoteError::Request {
+            action: "search",
+            key: self.key(&object),
+            cause: error.into(),
+        })
+    }
+
+    fn key(&self, object: &RemoteObject) -> String {
+        format!("{}/{}", self.folder, object.id)
+    }
+
+    fn index(&self, object: &RemoteObject) -> Result<Arc<ObjectIndex>, RemoteMiss> {
+        let Download::Index(index) = self.get(object, None)? else { unreachable!("no block starts at the index") };
+        Ok(index)
+    }
+
+    fn block(&self, object: &RemoteObject, entry: &BlockEntry) -> Result<Arc<Block>, RemoteMiss> {
+        let Download::Block(block) = self.get(object, Some(entry))? else {
+            unreachable!("no block starts at the index")
+        };
+        Ok(block)
+    }
+
+    /// Returns a block, or the index for `None`.
+    fn get(&self, object: &RemoteObject, block: Option<&BlockEntry>) -> Result<Download, RemoteMiss> {
+        let (key, bytes) = locate(object, block);
+        let mut caches = self.storage.caches.lock();
+        match caches.select(block).read(key, now()) {
+            Some(Download::Running(wait)) => return Err(RemoteMiss::Pending(wait)),
+            Some(Download::Failed(error)) => return Err(RemoteMiss::Failed(error)),
+            Some(arrived) => return Ok(arrived),
+            None => {}
+        }
+        if let Some(pause) = &caches.pause {
+            return Err(RemoteMiss::Pending(pause.clone()));
+        }
+        if let Some(wait) = caches.select(block).reserve(key, bytes, false, now()) {
+            self.start_download(*object, block.cloned(), wait.clone());
+            return Err(RemoteMiss::Pending(wait));
+        }
+
+        let pause = caches.pause.insert(RemoteWait::default()).clone();
+        task::spawn_critical("remote-cache-pause", end_pause(self.storage.clone(), pause.clone()));
+        Err(RemoteMiss::Pending(pause))
+    }
+
+    /// Starts the downloads of the next blocks after `offset`, and of the indexes that locate them.
+    fn read_ahead(&self, objects: &[RemoteObject], offset: Offset) {
+        let mut caches = self.storage.caches.lock();
+        let mut wanted = Vec::new();
+        for object in objects.iter().take(READ_AHEAD) {
+            match caches.select(None).peek(locate(object, None).0) {
+                Some(Download::Index(index)) => {
+                    let blocks = index.blocks_from(offset).iter().take(READ_AHEAD);
+                    wanted.extend(blocks.map(|block| (*object, Some(block.clone()))));
+                }
+                Some(_) | None => wanted.push((*object, None)),
+            }
+        }
+
+        for (object, block) in wanted.into_iter().take(READ_AHEAD) {
+            let (key, bytes) = locate(&object, block.as_ref());
+            let cache = caches.select(block.as_ref());
+            if cache.peek(key).is_none() {
+                let Some(wait) = cache.reserve(key, bytes, true, now()) else { return };
+                self.start_download(object, block, wait);
+            }
+        }
+    }
+
+    fn start_download(&self, object: RemoteObject, block: Option<BlockEntry>, wait: RemoteWait) {
+        let reader = self.clone();
+        task::spawn_critical("remote-download", async move {
+            let download = reader.download(&object, block.as_ref()).await.unwrap_or_else(Download::Failed);
+            if let Download::Failed(error) = &download {
+                reachable!("a download from the object store failed");
+                tracing::warn!(%error, "broker cannot read from tiered storage");
+                time::sleep(FAILURE_DELAY).await;
+            }
+            let (key, _) = locate(&object, block.as_ref());
+            reader.storage.caches.lock().select(block.as_ref()).finish(key, download, now());
+            wait.complete();
+        });
+    }
+
+    async fn download(&self, object: &RemoteObject, block: Option<&BlockEntry>) -> Result<Download, RemoteError> {
+        let key = self.key(object);
+        let bytes = self.storage.get_range(&key, positions(object, block)).await?;
+        let verified = match block {
+            Some(entry) => Block::decode(entry, bytes).map(Arc::new).map(Download::Block),
+            None => ObjectIndex::decode(object.id, &bytes).map(Arc::new).map(Download::Index),
+        };
+        verified.map_err(|cause| RemoteError::Format { key, cause })
+    }
+}
+
+fn positions(object: &RemoteObject, block: Option<&BlockEntry>) -> Range<u64> {
+    block.map_or(object.index_positions(), |entry| entry.positions.clone())
+}
+
+/// Returns the key and the size of a download.
+fn locate(object: &RemoteObject, block: Option<&BlockEntry>) -> (CacheKey, usize) {
+    let Range { start, end } = positions(object, block);
+    ((object.id, start), (end - start) as usize)
+}
+
+fn now() -> MonotonicMillis {
+    MonotonicMillis(time::now().as_millis())
+}
+
+async fn end_pause(storage: Arc<RemoteStorage>, pause: RemoteWait) {
+    time::sleep(FULL_PAUSE).await;
+    storage.caches.lock().pause = None;
+    pause.complete();
+}
+
+async fn when_loaded<T>(attempt: impl Fn() -> Result<T, RemoteMiss>) -> Result<T, RemoteError> {
+    loop {
+        let wait = match attempt() {
+            Ok(loaded) => return Ok(loaded),
+            Err(RemoteMiss::Failed(error)) => return Err(error),
+            Err(RemoteMiss::Pending(wait)) => wait,
+        };
+        wait.completed().await;
+    }
+}

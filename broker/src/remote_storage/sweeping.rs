@@ -1,0 +1,204 @@
+//! Deletes the folders in the object store that no topic uses any more. No leader is left to do that.
+//!
+//! | The folder's topic | The folder is deleted |
+//! |---|---|
+//! | Was deleted, or had tiered storage disabled, while a broker watched | At once |
+//! | Exists, and the metadata shows that it has left the folder | At once |
+//! | Is unknown, perhaps because the metadata is a restored backup | `log.stray.retention.ms` after that was noticed |
+//! | Was restored, and the new topic has claimed a manifest | Only by the cluster of the new topic |
+//!
+//! The active broker with the lowest id does this. It may have missed a deletion, so each of the others follows later
+//! for the deletions that it has seen. The time since when a folder is unknown is in a *marker* object.
+
+use super::{RemoteError, RemoteStorage};
+use crate::partition::context::ReplicaContext;
+use collections::{SortedMap, SortedSet};
+use metadata::config::tiering::{self, TopicFolder};
+use metadata::delta::MetadataChanges;
+use metadata::image::Image;
+use metadata::record::ConfigResource;
+use protocol::ids::{MetadataOffset, TermId, TopicId};
+use runtime::objects::PutCondition;
+use runtime::sync::{Lock, LockRank};
+use runtime::time;
+use std::sync::Arc;
+use storage::remote::MANIFEST_NAME;
+
+/// The number of rounds by which each broker follows the previous one.
+const ROUNDS_PER_BROKER: usize = 4;
+/// How often a broker empties a folder, because an upload of a former leader may arrive late.
+const SWEEPS: usize = 10;
+
+/// The task that deletes unused folders.
+pub struct FolderSweeper {
+    context: Arc<ReplicaContext>,
+    watched: Lock<SortedMap<TopicFolder, WatchedFolder>>,
+}
+
+/// A folder that this process has seen in use.
+#[derive(Clone, Copy)]
+struct WatchedFolder {
+    owner: TopicId,
+    /// An image before this offset says nothing about it.
+    seen_at: MetadataOffset,
+    unused_rounds: usize,
+    sweeps: usize,
+}
+
+impl FolderSweeper {
+    /// Returns `None` if the broker has no object store.
+    pub fn new(context: &Arc<ReplicaContext>) -> Option<Arc<Self>> {
+        let watched = Lock::new(LockRank::Innermost, SortedMap::new());
+        context.remote.is_enabled().then(|| Arc::new(Self { context: context.clone(), watched }))
+    }
+
+    /// Notes the folders that topics begin to use. It must see every image.
+    pub fn apply(&self, image: &Image, changes: &MetadataChanges) {
+        let reconfigured = changes.configs.iter().filter_map(|resource| match resource {
+            ConfigResource::Topic(name) => image.topic_by_name(name),
+            _ => None,
+        });
+        for topic in changes.topics_created.iter().filter_map(|id| image.topic(*id)).chain(reconfigured) {
+            if let Some(folder) = TopicFolder::of(image, topic) {
+                let watched = WatchedFolder { owner: topic.id, seen_at: image.offset(), unused_rounds: 0, sweeps: 0 };
+                self.watched.lock().insert(folder, watched);
+            }
+        }
+    }
+
+    /// Sweeps for ever. The broker's metadata must have caught up first.
+    pub async fn run(&self) {
+        loop {
+            time::sleep(self.remote().task_interval()).await;
+            let image = self.context.image.get();
+            let Some(rank) = self.rank(&image) else { continue };
+            let used = used_folders(&image);
+
+            for (folder, owner) in self.abandoned_folders(&image, &used, rank) {
+                let deleted = self.delete_folder(folder, owner).await;
+                if let Some(watched) = self.watched.lock().get_mut(&folder) {
+                    watched.sweeps += usize::from(deleted.is_ok());
+                }
+                warn_on_failure(deleted);
+            }
+            if let (0, Some(quorum_id)) = (rank, image.quorum_id()) {
+                warn_on_failure(self.sweep_listed_folders(quorum_id).await);
+            }
+        }
+    }
+
+    fn remote(&self) -> &RemoteStorage {
+        &self.context.remote
+    }
+
+    /// Returns how many active brokers have a lower id, if this one is active.
+    fn rank(&self, image: &Image) -> Option<usize> {
+        image.brokers().filter(|(id, _)| image.is_active(*id)).position(|(id, _)| id == self.context.local)
+    }
+
+    /// Counts a round, and returns the watched folders whose turn it is, each with its last owner.
+    fn abandoned_folders(
+        &self,
+        image: &Image,
+        used: &SortedSet<TopicFolder>,
+        rank: usize,
+    ) -> Vec<(TopicFolder, TopicId)> {
+        let mut folders = self.watched.lock();
+        folders.retain(|_, watched| watched.sweeps < SWEEPS);
+        let mut due = Vec::new();
+        for (folder, watched) in folders.iter_mut() {
+            if watched.seen_at <= image.offset() && !used.contains(folder) {
+                watched.unused_rounds += 1;
+                if watched.unused_rounds > rank * ROUNDS_PER_BROKER {
+                    due.push((*folder, watched.owner));
+                }
+            }
+        }
+        due
+    }
+
+    async fn sweep_listed_folders(&self, quorum_id: TermId) -> Result<(), RemoteError> {
+        let root = quorum_id.to_string();
+        let markers = format!("{root}/strays");
+        let names = self.remote().list(&root).await?.folders;
+        let mut marked = self.remote().list(&markers).await?.objects;
+        let image = self.context.image.get();
+        let used = used_folders(&image);
+
+        for name in names {
+            let Some(folder) = TopicFolder::parse(&format!("{root}/{name}")) else { continue };
+            if used.contains(&folder) || self.watched.lock().contains_key(&folder) {
+                continue;
+            }
+            let topic = image.topic(folder.topic_id);
+            let is_left = topic.is_some_and(|topic| tiering::generation(&image, &topic.name) >= folder.generation);
+            if is_left || self.has_expired(&markers, folder, &mut marked).await? {
+                warn_on_failure(self.delete_folder(folder, folder.topic_id).await);
+            }
+        }
+
+        // Their folders are gone or in use, and must get the full time if they are unknown again.
+        for marker in marked {
+            let key = format!("{markers}/{marker}");
+            self.remote().delete(key).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a folder has been unknown for long enough. Removes its marker from `marked`, or creates one. The
+    /// marker's name is that of the folder, `_`, and the time in milliseconds.
+    async fn has_expired(
+        &self,
+        markers: &str,
+        folder: TopicFolder,
+        marked: &mut Vec<String>,
+    ) -> Result<bool, RemoteError> {
+        let now = self.context.expiry.now().0;
+        let prefix = format!("{}_", folder.name());
+        if let Some(position) = marked.iter().position(|marker| marker.starts_with(&prefix)) {
+            let since = marked.remove(position)[prefix.len()..].parse().unwrap_or(now);
+            return Ok(now.saturating_sub(since) > self.remote().stray_retention_ms());
+        }
+
+        tracing::warn!(%folder, "object store has an unknown topic: it is deleted after log.stray.retention.ms unless it is restored");
+        let key = format!("{markers}/{prefix}{now}");
+        self.remote().put(&key, bytes::Bytes::new(), PutCondition::Always).await?;
+        Ok(false)
+    }
+
+    /// Deletes a folder, unless another topic than `owner` has claimed one of its partitions.
+    async fn delete_folder(&self, folder: TopicFolder, owner: TopicId) -> Result<(), RemoteError> {
+        let path = folder.to_string();
+        let partitions = self.remote().list(&path).await?.folders;
+        let partitions: Vec<String> = partitions.iter().map(|index| format!("{path}/{index}")).collect();
+        for partition in &partitions {
+            if self.remote().read_manifest(partition).await?.is_some_and(|(manifest, _)| manifest.topic.id != owner) {
+                return Ok(());
+            }
+        }
+
+        // The manifests go first, so that a topic cannot be restored from half a folder.
+        for partition in &partitions {
+            let key = format!("{partition}/{MANIFEST_NAME}");
+            self.remote().delete(key).await?;
+        }
+        for partition in &partitions {
+            for name in self.remote().list(partition).await?.objects {
+                let key = format!("{partition}/{name}");
+                self.remote().delete(key).await?;
+            }
+            tracing::info!(folder = %partition, "broker deleted an unused partition from tiered storage");
+        }
+        Ok(())
+    }
+}
+
+fn used_folders(image: &Image) -> SortedSet<TopicFolder> {
+    image.topics().filter_map(|topic| TopicFolder::of(image, topic)).collect()
+}
+
+fn warn_on_failure(result: Result<(), RemoteError>) {
+    if let Err(error) = result {
+        tracing::warn!(%error, "broker cannot delete unused topics from tiered storage");
+    }
+}
