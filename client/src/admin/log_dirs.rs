@@ -6,6 +6,7 @@ use crate::PartitionName;
 use crate::wire::indexes_by_topic;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, PartitionIndex};
+use protocol::internal::RemoteTierReport;
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
@@ -46,6 +47,32 @@ impl Admin {
         ClientError::check(response.error_code, None)?;
         let mut online = response.results.iter().filter(|directory| directory.error_code == 0).peekable();
         Ok(online.peek().is_some() && online.all(|directory| directory.is_cordoned))
+    }
+
+    /// Describes the tiers of those `partitions` that are tiered and that a broker leads. Apache Kafka describes none.
+    ///
+    /// # Errors
+    /// When the broker does not respond, or rejects the request.
+    pub async fn remote_tiers(
+        &self,
+        broker: BrokerId,
+        partitions: &[PartitionName],
+    ) -> Result<SortedMap<PartitionName, RemoteTierReport>, ClientError> {
+        let topic = |name, indexes| DescribableLogDirTopic::default().with_topic(name).with_partitions(indexes);
+        let request = DescribeLogDirsRequest::default().with_topics(Some(indexes_by_topic(partitions, topic)));
+        let response = self.call_broker(broker, &request, time::now() + self.timeout).await?;
+        ClientError::check(response.error_code, None)?;
+
+        let mut reports = SortedMap::new();
+        for topic in response.results.iter().flat_map(|directory| &directory.topics) {
+            for log in &topic.partitions {
+                if let Some(report) = RemoteTierReport::of(log) {
+                    reports
+                        .insert(PartitionName::new(topic.name.as_str(), PartitionIndex(log.partition_index)), report);
+                }
+            }
+        }
+        Ok(reports)
     }
 
     /// Returns the size in bytes of a broker's logs: of all, or only of those of some partitions.

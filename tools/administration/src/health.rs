@@ -11,6 +11,7 @@ pub mod leaderless;
 mod local;
 mod probe;
 mod problems;
+pub mod tiering;
 
 pub use internal_topics::UncreatableTopics;
 pub use local::{LocalNodes, NodeState};

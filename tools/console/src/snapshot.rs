@@ -95,6 +95,8 @@ pub(crate) struct PartitionStatus {
     pub(crate) end: Option<Offset>,
     /// The size of each replica's log, in bytes.
     pub(crate) sizes: SortedMap<BrokerId, u64>,
+    /// The bytes in the object store, if the partition is tiered.
+    pub(crate) remote_bytes: Option<u64>,
     /// Records per second, averaged over a few seconds.
     pub(crate) rate: f64,
 }

@@ -171,9 +171,14 @@ impl LocalCluster {
         cluster.assign_ports(plan.ports, plan.has_proxy)?;
         cluster.check_ports()?;
         cluster.security().prepare(&cluster.bootstrap().join(","))?;
+        // Apache Kafka would need a plug-in.
+        let object_store = match &cluster.kafka {
+            Some(_) => Vec::new(),
+            None => crate::create_object_store(&cluster.folder.join(crate::object_store::DIRECTORY))?,
+        };
         for node in &cluster.nodes {
-            let security = cluster.security().node_properties().into_iter();
-            cluster.write_properties(node, security.chain(plan.spec.properties_of(node.id)))?;
+            let defaults = cluster.security().node_properties().into_iter().chain(object_store.clone());
+            cluster.write_properties(node, defaults.chain(plan.spec.properties_of(node.id)))?;
             if let Some(kafka) = &cluster.kafka {
                 kafka.format(&cluster.node_folder(node.id), &cluster.cluster_id).await?;
             }
@@ -319,7 +324,7 @@ impl LocalCluster {
         let credentials = self.security.is_enabled().then_some(credentials::DIRECTORY);
         let of_supervisor =
             [detached::LOG_FILE, detached::CONSOLE_FILE, crate::schema_registry::URL_FILE, detached::ADDRESS_FILE];
-        let others = credentials.into_iter().chain(of_supervisor).chain([STATE_FILE]);
+        let others = credentials.into_iter().chain(of_supervisor).chain([crate::object_store::DIRECTORY, STATE_FILE]);
         self.nodes.iter().map(|node| self.node_folder(node.id)).chain(others.map(|it| self.folder.join(it))).collect()
     }
 

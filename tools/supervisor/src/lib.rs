@@ -20,6 +20,7 @@ mod files;
 mod identity;
 mod kafka;
 mod monitor;
+mod object_store;
 mod player;
 mod ports;
 pub mod proxy;
@@ -39,6 +40,7 @@ pub use external::{ExternalListener, LISTEN_VARIABLE};
 pub use identity::shares_pid_namespace;
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};
+pub use object_store::create_object_store;
 pub use player::{
     ClientFault, ClientProcesses, EventPrinter, PLAYER_TICK, PlayedTimeline, Player, PlayerSetup, ProcessFault,
     SentOperation,

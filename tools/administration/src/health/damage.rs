@@ -9,7 +9,7 @@ use collections::{SortedMap, SortedSet};
 use futures_util::future::join_all;
 use protocol::{
     ids::Offset,
-    internal::{DamageReport, RepairStatus, has_strays, with_accepted_data_loss},
+    internal::{DamageReport, RemoteTierReport, RepairStatus, has_strays, with_accepted_data_loss},
     messages::{
         AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
         alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
@@ -28,6 +28,8 @@ const RANGES_MAX: usize = 8;
 pub struct DamageSurvey {
     /// Each replica that its broker has described, with its damage.
     pub(super) logs: SortedMap<PartitionName, SortedMap<BrokerId, Option<DamageReport>>>,
+    /// What the leaders of the tiered partitions have reported.
+    pub(super) tiers: SortedMap<PartitionName, RemoteTierReport>,
     /// The brokers at which the request has failed.
     pub failures: SortedMap<BrokerId, ClientError>,
     /// The log directories that have quarantined data.
@@ -43,6 +45,9 @@ impl DamageSurvey {
         for topic in response.results.iter().flat_map(|directory| &directory.topics) {
             for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
                 let tp = PartitionName::new(topic.name.as_str(), PartitionIndex(log.partition_index));
+                if let Some(report) = RemoteTierReport::of(log) {
+                    self.tiers.insert(tp.clone(), report);
+                }
                 self.logs.entry(tp).or_default().insert(broker, DamageReport::of(log));
             }
         }
@@ -57,7 +62,7 @@ impl DamageSurvey {
                  with `gregor log dump`, and then delete them"
             )
         };
-        self.quarantines.iter().map(describe).collect()
+        self.quarantines.iter().map(describe).chain(super::tiering::warnings(&self.tiers)).collect()
     }
 
     fn of(&self, topic: &str, partition: &PartitionDescription) -> PartitionDamage {

@@ -113,6 +113,7 @@ impl ClusterHealth {
         let of_groups = self.uncreatable_topics.get(&protocol::topic_name::OFFSETS_TOPIC);
         problems.extend(of_groups.map(|message| Problem::unavailable(message.clone(), false)));
         problems.extend(self.damaged_partitions());
+        problems.extend(super::tiering::problems(&self.damage.tiers).into_iter().map(Problem::degraded));
         problems.extend(self.unchecked_brokers());
         problems.extend(self.missing_nodes().into_iter().map(Problem::degraded));
         problems.extend(self.under_replicated_partitions());

@@ -27,6 +27,10 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
     let security = LocalSecurity::new(flags, &std::path::absolute(&folder)?);
     security.prepare("localhost:9092")?;
     set_defaults(&mut properties, [9092, 9093], &data, &security)?;
+    // It cannot be inside the log directory.
+    for (key, value) in supervisor::create_object_store(&std::path::absolute(format!("{folder}-objects"))?)? {
+        properties.set(&key, &value, PropertyOrigin::DevelopmentMode)?;
+    }
     let node = node_process::configure(&properties)?;
     block_on_real(async {
         let existing = MetaProperties::read(&Disk::real(Path::new(&data))?)?;

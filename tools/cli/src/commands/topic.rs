@@ -1,11 +1,13 @@
 //! `gregor topic`: topic administration, covering the common uses of `kafka-topics`.
 
 mod repair;
+mod restore;
+mod tiers;
 
 use super::{
     BootstrapArgs,
     moves::MoveArgs,
-    partition_table::{self, InternalTopics, is_internal},
+    partition_table::{InternalTopics, is_internal},
 };
 use crate::{
     output::{self, ChangeReport, CliError, OutputFormat},
@@ -126,6 +128,7 @@ enum Command {
         before_offset: i64,
     },
     Repair(repair::RepairArgs),
+    Restore(restore::RestoreArgs),
     /// Delete topics and all of their records
     Delete {
         /// Topics to delete
@@ -162,7 +165,9 @@ impl Command {
     /// Returns `None` for a command that says itself what it waits for.
     fn dependency(&self) -> Option<Dependency> {
         Some(match self {
-            Self::Repair(_) | Self::Reassign { .. } | Self::Alter { partitions: None, .. } => return None,
+            Self::Repair(_) | Self::Restore(_) | Self::Reassign { .. } | Self::Alter { partitions: None, .. } => {
+                return None;
+            }
             Self::List { .. } | Self::Describe { .. } => Dependency::Brokers,
             Self::Create { .. } | Self::Alter { .. } | Self::Elect { .. } | Self::Delete { .. } => {
                 Dependency::Controller
@@ -226,6 +231,7 @@ impl Command {
                 output::print_changes(format, outcomes)
             }
             Self::Repair(args) => Box::pin(args.run(session, format)).await,
+            Self::Restore(args) => Box::pin(args.run(session, format)).await,
             Self::Delete { names, internal } => {
                 if !internal && let Some(name) = names.iter().find(|name| is_internal(name)) {
                     return Err(CliError::usage(format!(
@@ -344,7 +350,8 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
         topics.insert(name, topic);
     }
     let shown = || topics.iter().filter(|(name, _)| !(summarizes && is_internal(name)));
-    output::print_rows(format, &partition_table::HEADINGS, &partition_table::rows(shown(), format))?;
+    let reports = Box::pin(tiers::survey(session, &topics)).await;
+    tiers::print_partitions(shown().collect(), &reports, format)?;
     if summarizes {
         InternalTopics::of(&topics).print();
     }

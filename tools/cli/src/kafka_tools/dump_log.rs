@@ -14,7 +14,7 @@ pub const TOOL: Tool = Tool {
     unsupported: &[
         ("--offsets-decoder", "use --print-data-log: __consumer_offsets records are not decoded"),
         ("--cluster-metadata-decoder", "use --print-data-log: the metadata log is not in Kafka's format"),
-        ("--remote-log-metadata-decoder", "use --print-data-log: tiered storage is not supported"),
+        ("--remote-log-metadata-decoder", "use --print-data-log: gregor keeps this metadata in the object store"),
         ("--key-decoder-class", "use --print-data-log: keys are printed as text"),
         ("--value-decoder-class", "use --print-data-log: values are printed as text"),
         ("--max-message-size", "omit it: batches of up to 100 MiB are read"),

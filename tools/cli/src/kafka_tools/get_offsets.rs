@@ -37,7 +37,8 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(
         &["--time"],
         "TIME",
-        "The offset to get: latest, earliest, max-timestamp, or a Unix timestamp in milliseconds. Default: latest.",
+        "The offset to get: latest, earliest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload, or \
+         a Unix timestamp in milliseconds. Default: latest.",
     ),
     OptionSpec::flag(&["--exclude-internal-topics"], "Exclude internal topics."),
 ];
@@ -147,9 +148,9 @@ fn time(text: &str) -> Result<WallMillis, CliError> {
         "latest" => Ok(WallMillis(-1)),
         "earliest" => Ok(WallMillis(-2)),
         "max-timestamp" => Ok(WallMillis(-3)),
-        "earliest-local" | "latest-tiered" | "-4" | "-5" => Err(command_error(&format!(
-            "'{text}' requires tiered storage, which is not supported: use earliest or latest"
-        ))),
+        "earliest-local" => Ok(WallMillis(-4)),
+        "latest-tiered" => Ok(WallMillis(-5)),
+        "earliest-pending-upload" => Ok(WallMillis(-6)),
         number => number.parse().map(WallMillis).map_err(|_| {
             command_error(&format!(
                 "Malformed time argument {text}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp, or a \

@@ -13,6 +13,7 @@ use client::{
 };
 use collections::SortedMap;
 use futures_util::future::join_all;
+use protocol::internal::RemoteTierReport;
 use protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse,
     StrBytes, describe_configs_request::DescribeConfigsResource, describe_topic_partitions_request::TopicRequest,
@@ -217,6 +218,10 @@ impl Sampler {
                 for replica in listed.partitions.iter().filter(|replica| !replica.is_future_key) {
                     if let Some(partition) = topic.partitions.get_mut(replica.partition_index as usize) {
                         partition.sizes.insert(id, replica.partition_size.max(0).unsigned_abs());
+                        if partition.description.leader == Some(id) {
+                            let report = RemoteTierReport::of(replica).filter(|report| report.remote_offsets.is_some());
+                            partition.remote_bytes = report.map(|report| report.remote_bytes);
+                        }
                     }
                 }
             }
@@ -240,6 +245,7 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
                     start: None,
                     end: None,
                     sizes: SortedMap::new(),
+                    remote_bytes: None,
                     rate: 0.0,
                 };
             };

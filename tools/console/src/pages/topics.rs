@@ -118,6 +118,8 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
         ("Messages", url("/messages", &[("topic", name)])),
         ("Timeline", url("/timeline", &[("partition", &format!("{name}-0"))])),
     ];
+    let remote_bytes =
+        topic.partitions.iter().filter_map(|partition| partition.remote_bytes).reduce(u64::saturating_add);
     let min_isr = html! { "min.insync.replicas " (known(topic.min_isr.map(number))) };
     let page = html! {
         (widgets::heading(name, back, buttons))
@@ -126,6 +128,9 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
             (tile("Replicas", &number(topic.replication_factor()), Tone::Neutral, min_isr))
             (tile("Records", &known(topic.records.map(number)), Tone::Neutral, html! { "by their offsets" }))
             (tile("Size", &known(topic.bytes.map(format::bytes)), Tone::Neutral, html! { "of one replica" }))
+            @if let Some(bytes) = remote_bytes {
+                (tile("Remote size", &format::bytes(bytes), Tone::Neutral, html! { "in tiered storage" }))
+            }
             (tile("Records per second", &format::rate(topic.rate), Tone::Neutral, html! { "produced" }))
         }
         nav.tabs aria-label="This topic" {
@@ -194,7 +199,10 @@ fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &Par
             td.number.optional { (described.leader_epoch) }
             td.number.optional { (known(partition.start.map(number))) }
             td.number.optional { (known(partition.end.map(number))) }
-            td.number.optional { (known(partition.bytes().map(format::bytes))) }
+            td.number.optional {
+                (known(partition.bytes().map(format::bytes)))
+                @if let Some(bytes) = partition.remote_bytes { " local, " (format::bytes(bytes)) " remote" }
+            }
             td.number.optional { (format::rate(partition.rate)) }
             td.state {
                 (partition_badge(state))

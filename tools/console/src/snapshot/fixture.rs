@@ -22,6 +22,7 @@ pub(crate) fn cluster(at: i64, isrs: &[&[i32]]) -> ClusterSnapshot {
         start: Some(Offset(0)),
         end: Some(Offset(at)),
         sizes: SortedMap::new(),
+        remote_bytes: None,
         rate: 0.0,
     };
     let topic =

@@ -134,6 +134,10 @@ impl LocalCluster {
         self.nodes.iter().try_for_each(|node| {
             let mut pairs = self.read_properties(node.id)?;
             for (_, value) in pairs.iter_mut().filter(|(_, value)| value.contains(&before)) {
+                if let Some(rest) = value.strip_prefix("file://").and_then(|path| path.strip_prefix(&before)) {
+                    *value = format!("file://{after}{rest}");
+                    continue;
+                }
                 let moved =
                     |path: &str| path.strip_prefix(&before).map_or(path.to_owned(), |rest| after.clone() + rest);
                 *value = file::split_list(value).map(moved).collect::<Vec<_>>().join(",");
