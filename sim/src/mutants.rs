@@ -15,6 +15,7 @@ mod security;
 mod shares;
 mod storage;
 mod streams;
+mod tiering;
 mod transactions;
 
 /// A bug that can be injected to test the simulator.
@@ -41,6 +42,7 @@ impl Mutant {
             && (scenario.has_workload(&[scenario::WorkloadKind::Streams]) || !self.needs_streams_group())
             && (scenario.cluster.secured || !self.needs_security())
             && (scenario.has_workload(&[scenario::WorkloadKind::Mirror]) || !self.needs_mirror())
+            && (scenario.topics.iter().any(scenario::TopicSpec::is_tiered) || !self.needs_tiered_topic())
     }
 
     /// Returns whether only transactions execute the mutated code.
@@ -50,6 +52,10 @@ impl Mutant {
 
     fn needs_mirror(&self) -> bool {
         mirrors::ALL.iter().any(|mutant| mutant.name == self.name)
+    }
+
+    fn needs_tiered_topic(&self) -> bool {
+        tiering::ALL.iter().any(|mutant| mutant.name == self.name)
     }
 
     fn needs_share_group(&self) -> bool {
@@ -72,6 +78,7 @@ pub fn all() -> impl Iterator<Item = &'static Mutant> {
         replication::ALL,
         requests::ALL,
         storage::ALL,
+        tiering::ALL,
         cleanup::ALL,
         controller::ALL,
         groups::ALL,

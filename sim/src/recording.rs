@@ -276,7 +276,8 @@ impl Recording {
             AnyEvent::Simulator(event) => self.simulator_event(at, event, ledger),
             // The recording has the same messages as network events.
             AnyEvent::Exchange(_) | AnyEvent::Handler(_) => {}
-            AnyEvent::Inspection(_) => {}
+            // A late write to the object store belongs to no node.
+            AnyEvent::Inspection(_) | AnyEvent::Object(_) => {}
             AnyEvent::Replica(ReplicaEvent::HighWatermark {
                 partition,
                 leader_epoch,

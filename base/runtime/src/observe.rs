@@ -14,6 +14,8 @@ use std::{
 };
 
 #[cfg(feature = "simulation")]
+pub use crate::simulation::objects::ObjectEvent;
+#[cfg(feature = "simulation")]
 pub use instrumentation::sites::{Site, SiteKind, sites};
 pub use instrumentation::{Digest, Event, emit, is_observed};
 #[cfg(feature = "simulation")]

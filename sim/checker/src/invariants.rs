@@ -30,6 +30,7 @@ mod replication;
 mod security;
 mod shares;
 mod storage;
+mod tiering;
 mod transactions;
 
 use checks::{Check, CheckSource};
@@ -153,6 +154,7 @@ pub fn all() -> Vec<Invariant> {
         shares::ALL,
         storage::ALL,
         mirrors::ALL,
+        tiering::ALL,
         security::ALL,
         liveness::ALL,
         operations::ALL,

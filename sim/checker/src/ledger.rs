@@ -14,6 +14,7 @@
 //! | [`ServedRequests`] | Which requests the nodes are handling, and which one has caused the latest event |
 //! | [`CommittedLogs`] | Which batches are committed, and which were deleted |
 //! | [`WrittenBatches`] | The size of each batch, and the timestamps of its records |
+//! | [`StoredObjects`] | What the object store of tiered storage has, and when it had faults |
 //! | [`Compactions`] | What log compaction has removed or rewritten |
 //! | [`MinIsrHistory`] | How many copies an acknowledged record must have had |
 //! | [`Mirrors`] | Which topics get their records from another one |
@@ -67,6 +68,7 @@ mod metadata;
 mod min_isr;
 mod mirrors;
 mod nodes;
+mod objects;
 mod questions;
 mod quorum;
 mod raft;
@@ -100,6 +102,7 @@ pub use metadata::MetadataHistory;
 pub use min_isr::MinIsrHistory;
 pub use mirrors::{MirrorTopic, Mirrors};
 pub use nodes::{Node, Nodes};
+pub use objects::{StoredObject, StoredObjects};
 pub use questions::{
     AnswerSource, Availability, ConfigView, CoreStatus, Excuses, FaultBudget, LastingFaults, LogContents,
     LogDivergence, ReplicationView, ServedLog,
@@ -138,6 +141,8 @@ pub struct Ledger {
     pub committed: CommittedLogs,
     /// The contents of the batches.
     pub written: WrittenBatches,
+    /// The object store.
+    pub objects: StoredObjects,
     /// The changes that log compaction has made.
     pub compaction: Compactions,
     /// The values that `min.insync.replicas` has had.

@@ -242,7 +242,7 @@ impl Causes {
                     .entry(*partition)
                     .or_default()
                     .starts
-                    .push((at, ledger.committed.deleted_below(*partition)));
+                    .push((at, ledger.committed.expired_below(*partition)));
             }
             AnyEvent::Log(LogEvent::Opened { partition, log_end_offset, .. }) => {
                 if let Some(at) = self.power_losses.get(&broker).copied() {
@@ -370,7 +370,7 @@ impl Causes {
     pub fn removal(&self, ledger: &Ledger, record: &MeasuredRecord) -> TopicRemoval {
         let named = ledger.metadata.resolve_topic_id(&record.partition);
         let tp = named.by_id();
-        let start = ledger.committed.deleted_below(named.by_id());
+        let start = ledger.committed.expired_below(named.by_id());
         let Some(offset) = record.known_offset() else {
             return TopicRemoval { deletes: start > Offset::ZERO, compacts: ledger.compaction.is_any_removed(&named) };
         };
@@ -396,7 +396,7 @@ impl Causes {
                 crc.is_none_or(|crc| crc == batch.crc) && !ledger.corruption.is_corrupt_at(*id, tp, batch.base_offset)
             }),
         };
-        let is_deleted = record.offset.is_some_and(|offset| offset < ledger.committed.deleted_below(tp));
+        let is_deleted = record.offset.is_some_and(|offset| offset < ledger.committed.expired_below(tp));
         is_deleted || ledger.metadata.is_topic_deleted(tp) || ledger.nodes.ids().any(|id| remains(id) && has_it(&id))
     }
 }

@@ -51,6 +51,18 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
         AnyEvent::Handler(event) => {
             EventText { event: event.kind(), partition: None, what: event.kind().into(), notable: false }
         }
+        AnyEvent::Tier(event) => {
+            let what = match &event.tier {
+                Some(tier) => {
+                    format!("has offsets {} to {} in the object store", tier.log_start_offset(), tier.end_offset())
+                }
+                None => "has no manifest".to_owned(),
+            };
+            EventText { event: event.kind(), partition: Some(event.partition), what, notable: false }
+        }
+        AnyEvent::Object(event) => {
+            EventText { event: event.kind(), partition: None, what: event.key.clone(), notable: false }
+        }
         AnyEvent::Inspection(_) => {
             EventText { event: "inspected", partition: None, what: "is inspected".into(), notable: false }
         }

@@ -301,7 +301,7 @@ impl Explainer<'_> {
             "The log lost records that the group had read, and new records took their offsets below its position."
         } else if affected.records[0].transaction.is_some() && !self.why_broken().is_empty() {
             return self.why_broken();
-        } else if self.ledger.committed.deleted_below(affected.tp) > Offset::ZERO {
+        } else if self.ledger.committed.expired_below(affected.tp) > Offset::ZERO {
             "The group's position was deleted or its offsets had expired, so it restarted at the end."
         } else if affected.group.is_some_and(|group| self.ledger.reads.has_deleted_offsets(group)) {
             "The group's offsets had expired, so it restarted at the end."
@@ -328,7 +328,7 @@ impl Explainer<'_> {
             let last_sent_at = SimTime::from_nanos(lost.records[lost.records.len() - 1].sent_at);
             let period = self.period(first_sent_at, last_sent_at);
             // Without offsets, only the number of lost records is known, but not which were removed on purpose.
-            let is_ambiguous = self.ledger.committed.deleted_below(lost.tp) > Offset::ZERO
+            let is_ambiguous = self.ledger.committed.expired_below(lost.tp) > Offset::ZERO
                 || self
                     .ledger
                     .compaction

@@ -19,6 +19,7 @@ mod features;
 mod given;
 mod senders;
 mod shares;
+mod tiering;
 mod timeline;
 mod transactions;
 mod variation;
@@ -71,6 +72,7 @@ pub fn scenario(seed: u64) -> Scenario {
     let count = draws.between("steps", 0, 4, 14);
     let end_ms = millis(scenario.duration) - QUIET_MS;
     timeline::extend(draws, &actions::choose(draws, &scenario), count, end_ms, &mut scenario);
+    tiering::add(draws, end_ms, &mut scenario);
     scenario
 }
 
@@ -159,7 +161,7 @@ mod tests {
             (0..1_000).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
         // Generated scenarios lose nodes through the budget `edge`, after their timeline.
         let kinds = faults::INJECTABLE.iter().copied().filter(|kind| *kind != FaultKind::NodeLoss);
-        assert_eq!(drawn, kinds.collect());
+        assert_eq!(drawn, kinds.chain(tiering::FAULTS).collect());
     }
 
     #[test]

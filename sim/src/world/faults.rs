@@ -44,6 +44,7 @@ mod lost_files;
 mod maintenance;
 mod narrow_link;
 mod node_loss;
+mod object_store;
 mod one_way_cut;
 mod partition;
 mod pause;
@@ -205,6 +206,10 @@ macro_rules! injectors {
                 $(FaultKind::$kind => Some(&$injector),)*
                 // The random search has members with `churn` instead, which close and return on their own.
                 FaultKind::ClientRestart => Some(&client_restart::INJECTOR),
+                // It draws these only for a tiered topic.
+                FaultKind::StoreOutage => Some(&object_store::OUTAGE),
+                FaultKind::StoreFull => Some(&object_store::FULL),
+                FaultKind::StoreFlaky => Some(&object_store::FLAKY),
                 FaultKind::LoseResponse | FaultKind::RejectRequest | FaultKind::AbortedInput => None,
             }
         }

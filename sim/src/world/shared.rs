@@ -121,6 +121,10 @@ impl RunObservers {
             AnyEvent::Tenant(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Mirror(event)
+        } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Tier(event)
+        } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Object(event)
         } else {
             if let Some(event) = any.downcast_ref() {
                 self.observe_network(SimTime::from_nanos(envelope.at), event);

@@ -279,8 +279,17 @@ fn merge(findings: Findings, options: &ReadOptions) -> Result<Reading, ScenarioE
 
     keys::remove_unresolved(&mut deployment);
     keys::remove_secrets(&mut deployment);
+    imply_tiered_storage(&mut deployment);
     remove_repetitions(&mut deployment);
     Ok(Reading { deployment, before: None, skipped, files: Vec::new() })
+}
+
+/// A tiered topic shows that its cluster has tiered storage, although the files of a managed one do not say so.
+fn imply_tiered_storage(deployment: &mut Deployment) {
+    let mut stated = deployment.topics.iter().filter_map(|topic| topic.config.get("remote.storage.enable"));
+    if let Some(enabled) = stated.find(|setting| setting.value.eq_ignore_ascii_case("true")) {
+        deployment.config.entry("remote.log.storage.system.enable".into()).or_insert_with(|| enabled.clone());
+    }
 }
 
 fn add_topic(deployment: &mut Deployment, topic: Topic) -> Result<(), ScenarioError> {

@@ -61,6 +61,8 @@ enum Condition {
     /// The scenario describes an older version than this.
     Before(KafkaVersion),
     In(Situation),
+    /// A topic has tiered storage.
+    Tiered,
 }
 
 impl Condition {
@@ -72,6 +74,7 @@ impl Condition {
                 stated.extend(scenario.topics.iter().flat_map(|topic| topic.configs().into_keys()));
                 names.iter().any(|name| stated.contains(*name))
             }
+            Self::Tiered => scenario.topics.iter().any(crate::TopicSpec::is_tiered),
             Self::Elapses(config) => {
                 let values = scenario.values_of(&format!("topic.{config}"));
                 let mut times_ms = values.iter().filter_map(|value| value.trim().parse::<u128>().ok());
@@ -95,6 +98,7 @@ impl Condition {
             Self::Zero(name) => format!("`{}` is 0", name.key()),
             Self::Before(version) => format!("`kafka` is below {version}"),
             Self::In(situation) => situation.describe().into(),
+            Self::Tiered => "a topic has `remote.storage.enable`".into(),
         }
     }
 }

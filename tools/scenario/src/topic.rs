@@ -35,7 +35,16 @@ pub struct TopicSpec {
     pub properties: PropertyMap,
 }
 
+fn is_true(value: Option<&String>) -> bool {
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
 impl TopicSpec {
+    /// Returns whether the topic starts with `remote.storage.enable=true`.
+    pub fn is_tiered(&self) -> bool {
+        is_true(self.properties.get(topic_keys::REMOTE_STORAGE_ENABLE.name()))
+    }
+
     /// Returns a topic that inherits everything else from the cluster.
     pub fn new(name: &str, partitions: i32) -> Self {
         Self {
@@ -139,6 +148,13 @@ impl Scenario {
             PropertyOwner::Topic
                 .check_used(key, value)
                 .map_err(|message| InvalidValue::at(&["properties", key], message))?;
+        }
+        let system_key = broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name();
+        if topic.is_tiered() && !is_true(self.cluster.properties_of(1).get(system_key)) {
+            return fail(
+                "properties",
+                format!("a tiered topic needs \"{system_key}\" = true in the cluster's properties"),
+            );
         }
         metadata::config::topic::validate(&topic.configs()).or_else(|error| fail("properties", error.to_string()))
     }

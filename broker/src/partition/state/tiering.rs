@@ -22,7 +22,7 @@ impl PartitionState {
         }
         self.local_start_offset = offset;
         self.log_end_offset = offset;
-        self.high_watermark = offset;
+        self.high_watermark = runtime::mutated!("hw-below-local-start", offset, self.high_watermark);
         self.assert_invariants();
     }
 }

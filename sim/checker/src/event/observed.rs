@@ -7,9 +7,10 @@ use crate::{
     },
     time::SimTime,
 };
-use broker_events::{ReplicaEvent, ShareEvent, TransactionEvent as CoordinatorEvent};
+use broker_events::{ReplicaEvent, ShareEvent, TierEvent, TransactionEvent as CoordinatorEvent};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
+use runtime::observe::ObjectEvent;
 use storage::event::LogEvent;
 
 /// A reference to an event of any type that invariants check.
@@ -23,6 +24,10 @@ pub enum AnyEvent<'a> {
     Coordinator(&'a CoordinatorEvent),
     /// An event from the leader or the coordinator of a share partition.
     Share(&'a ShareEvent),
+    /// A change of a replica's view of the remote tier.
+    Tier(&'a TierEvent),
+    /// A change in the object store. Its node is any that has used the store next.
+    Object(&'a ObjectEvent),
     /// An event from a controller.
     Controller(&'a ControllerEvent),
     /// A client's request or its result.
@@ -87,6 +92,8 @@ pub enum EventKind {
     Exchange,
     /// The results of inspections.
     Inspection,
+    /// Changes of remote tiers and of the object store.
+    Tier,
     /// The polls of request handlers, which are the most frequent events.
     Handler,
 }
@@ -96,7 +103,7 @@ impl EventKind {
     pub const COUNT: usize = Self::ALL_BUT_HANDLER.len() + 1;
 
     /// Every kind but [`Self::Handler`], whose events change nothing in the cluster.
-    pub const ALL_BUT_HANDLER: [Self; 12] = [
+    pub const ALL_BUT_HANDLER: [Self; 13] = [
         Self::Log,
         Self::Replica,
         Self::Fetch,
@@ -109,6 +116,7 @@ impl EventKind {
         Self::Tenant,
         Self::Exchange,
         Self::Inspection,
+        Self::Tier,
     ];
 }
 
@@ -171,6 +179,7 @@ impl AnyEvent<'_> {
             Self::Replica(ReplicaEvent::FollowerFetched { .. }) => EventKind::Fetch,
             Self::Replica(_) | Self::Coordinator(_) => EventKind::Replica,
             Self::Share(_) => EventKind::Share,
+            Self::Tier(_) | Self::Object(_) => EventKind::Tier,
             Self::Controller(_) => EventKind::Controller,
             Self::Client(_) | Self::Mirror(_) => EventKind::Client,
             Self::Member(_) | Self::ShareClient(_) => EventKind::Member,

@@ -33,6 +33,7 @@ mod script;
 pub mod shares;
 pub mod streams;
 mod tenants;
+pub mod tiers;
 mod transactions;
 
 pub use exchanges::{

@@ -73,6 +73,8 @@ pub struct CommittedLogs {
     logs: SortedMap<TopicPartition, CommittedLog>,
     /// The highest log start offset that any replica of each partition has advanced to.
     pub deleted: SortedMap<TopicPartition, Offset>,
+    /// The same for consumers. It is lower where tiered storage has the records in between.
+    expired: SortedMap<TopicPartition, Offset>,
     /// The batches that the latest event committed, each with its partition.
     pub new_batches: Vec<(TopicPartition, Batch)>,
 }
@@ -102,7 +104,12 @@ impl CommittedLogs {
         self.logs.get(&tp).map_or(Offset::ZERO, |committed| committed.true_high_watermark)
     }
 
-    /// Returns the offset below which records were deleted from a partition.
+    /// Returns the offset below which consumers may find no records.
+    pub fn expired_below(&self, tp: TopicPartition) -> Offset {
+        self.expired.get(&tp).copied().unwrap_or(Offset::ZERO)
+    }
+
+    /// Returns the offset below which records were deleted from the log of a replica.
     pub fn deleted_below(&self, tp: TopicPartition) -> Offset {
         self.deleted.get(&tp).copied().unwrap_or(Offset::ZERO)
     }
@@ -153,6 +160,11 @@ impl CommittedLogs {
         committed.log.push(*batch);
         committed.transactions.push(batch);
         self.new_batches.push((tp, *batch));
+    }
+
+    pub(super) fn expire_below(&mut self, tp: TopicPartition, log_start_offset: Offset) {
+        let expired = self.expired.entry(tp).or_default();
+        *expired = (*expired).max(log_start_offset);
     }
 
     pub(super) fn delete_below(&mut self, tp: TopicPartition, log_start_offset: Offset) {

@@ -4,15 +4,19 @@ use super::{Batch, Batches, CompactionHistory};
 use crate::time::SimTime;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
-use storage::{event::LogEvent, leader_epochs::EpochEntry};
+use storage::{event::LogEvent, leader_epochs::EpochEntry, remote::RemoteTier};
 
 /// The state of one replica, reconstructed from its events.
 #[derive(Clone, Debug, Default)]
 pub struct Replica {
     /// The batches in the log.
     pub log: Batches,
-    /// The offset at which the log starts.
+    /// The offset at which the local log starts.
     pub log_start_offset: Offset,
+    /// Whether the replica goes by `remote.storage.enable=true`.
+    pub is_tiered: bool,
+    /// The remote tier that it serves. `objects_match_log` and `deletion_is_allowed` check it when it changes.
+    pub tier: Option<RemoteTier>,
     /// The log end offset. It differs from the end of `log` if the log was reset to an offset and is still empty.
     pub log_end_offset: Offset,
     /// The offset below which the log is durable, according to its latest events.
@@ -83,6 +87,8 @@ impl Replica {
     }
 
     pub(super) fn stop_serving(&mut self) {
+        self.is_tiered = false;
+        self.tier = None;
         self.leading = None;
         self.leader_epoch = None;
     }
@@ -112,7 +118,15 @@ impl Replica {
     /// Returns this backup as a restored replica. The records that `before` had appended since the backup are lost.
     pub(super) fn restored(&self, before: &Self) -> Self {
         let Self { lost_below, .. } = before.lost();
-        Self { leading: None, leader_epoch: None, unclean: true, lost_data: true, lost_below, ..self.clone() }
+        Self {
+            tier: None,
+            leading: None,
+            leader_epoch: None,
+            unclean: true,
+            lost_data: true,
+            lost_below,
+            ..self.clone()
+        }
     }
 
     pub(super) fn joined_isr(&mut self) {
@@ -145,6 +159,20 @@ impl Replica {
 
 /// The log.
 impl Replica {
+    /// Returns the log start offset for clients, or -1 if it is in a manifest that the replica has not read.
+    pub fn client_start(&self) -> Offset {
+        match &self.tier {
+            Some(tier) => tier.log_start_offset(),
+            None if self.is_tiered && self.log_start_offset > Offset::ZERO => Offset::UNKNOWN,
+            None => self.log_start_offset,
+        }
+    }
+
+    /// Returns whether a read at `offset` needs the object store.
+    pub fn is_offloaded(&self, offset: Offset) -> bool {
+        self.is_tiered && offset < self.log_start_offset
+    }
+
     /// Records that the log is now a synced copy, which has no truncated bytes.
     pub(super) fn replaced_by_copy(&mut self) {
         self.compacted_records.clear();
@@ -297,6 +325,7 @@ impl Replica {
                 *self = Replica {
                     log_start_offset: *at,
                     log_end_offset: *at,
+                    is_tiered: self.is_tiered,
                     leader_epoch: self.leader_epoch,
                     unclean: self.unclean,
                     lost_data: self.lost_data,

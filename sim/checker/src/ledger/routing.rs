@@ -10,6 +10,7 @@ mod cluster;
 mod logs;
 mod records;
 mod replicas;
+mod tiers;
 
 impl Ledger {
     /// Takes the properties and timeouts of a run from its scenario.
@@ -40,7 +41,12 @@ impl Ledger {
                 self.quorum.observe(node, event);
                 self.raft.observe(node, event);
             }
-            AnyEvent::Simulator(event) => self.cluster_event(event),
+            AnyEvent::Simulator(event) => {
+                self.objects.cluster_event(event, self.now);
+                self.cluster_event(event);
+            }
+            AnyEvent::Tier(event) => self.tier_event(node, event),
+            AnyEvent::Object(event) => self.objects.observe(event, self.now),
             AnyEvent::Client(event) => {
                 self.sent.observe(event, self.now);
                 self.reads.client_event(event);

@@ -1,7 +1,7 @@
 //! Pure. The table of the known differences between a run and Apache Kafka.
 
 use super::{
-    Condition::{self, Before, Elapses, Fault, In, Outcome, Property, Zero},
+    Condition::{self, Before, Elapses, Fault, In, Outcome, Property, Tiered, Zero},
     Difference,
     Treatment::{Harsher, Keeps, Kinder, Sets, Varies},
 };
@@ -90,6 +90,20 @@ pub(super) const ALL: &[Difference] = &[
         gregor: "rejects new producers in the partitions with the most",
         kafka: "accepts them until its heap is full",
         treatment: Keeps("gregor.producer.ids.max"),
+    },
+    // `DelayedRemoteFetch`.
+    Difference {
+        subject: "many consumers that read from tiered storage",
+        gregor: "makes them wait for memory",
+        kafka: "reads into its heap",
+        treatment: Keeps("gregor.remote.log.cache.bytes"),
+    },
+    // `RemoteStorageManager`.
+    Difference {
+        subject: "a request to the object store that hangs",
+        gregor: "repeats it after 30 s",
+        kafka: "leaves that to its plug-in",
+        treatment: Keeps("gregor.remote.log.request.timeout.ms"),
     },
     // `BrokerSecurityConfigs`.
     Difference {
@@ -288,6 +302,32 @@ pub(super) const ALL: &[Difference] = &[
         treatment: Kinder {
             id: "dns",
             when: &[Fault(&[FaultKind::DnsSlow, FaultKind::DnsFailure, FaultKind::DnsStale])],
+            outcomes: AVAILABILITY,
+            bound_ms: None,
+            remedy: MEASURE,
+        },
+    },
+    // `RemoteLogReader`.
+    Difference {
+        subject: "reads from tiered storage",
+        gregor: "reads ahead from a simulated store that responds within 30 ms",
+        kafka: "depends on its plug-in and the real store",
+        treatment: Kinder {
+            id: "remote.storage.enable",
+            when: &[Tiered],
+            outcomes: SPEED,
+            bound_ms: None,
+            remedy: MEASURE,
+        },
+    },
+    // `RemoteLogManager`.
+    Difference {
+        subject: "an object store that fails",
+        gregor: "delays only the requests for offloaded records",
+        kafka: "depends on its plug-in, which is not calibrated",
+        treatment: Kinder {
+            id: "object-store",
+            when: &[Fault(&[FaultKind::StoreOutage, FaultKind::StoreFull, FaultKind::StoreFlaky])],
             outcomes: AVAILABILITY,
             bound_ms: None,
             remedy: MEASURE,

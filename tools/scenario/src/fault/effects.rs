@@ -65,6 +65,8 @@ pub enum NetworkEffect {
     Reset,
     /// Name resolution delays or fails new connections. Open connections work.
     DnsFaulty,
+    /// Requests to the object store of tiered storage fail or are late. Those between hosts do not.
+    StoreFaulty,
     /// The messages of one API are held back, and may arrive long after the fault has ended.
     MessagesHeld,
     /// Requests of one API get an error, or no response.
@@ -81,6 +83,7 @@ impl NetworkEffect {
             | Self::Unreliable
             | Self::Reset
             | Self::DnsFaulty
+            | Self::StoreFaulty
             | Self::MessagesHeld
             | Self::RequestsFail => false,
         }

@@ -368,4 +368,16 @@ faults! {
     /// all controllers are backed up; at the end they restart with that backup
     RestoreQuorum = internal("restore-quorum", Cluster),
         process: Restarted, network: None, disk: MetadataReplaced, clock: None;
+
+    /// the broker cannot reach the object store of tiered storage
+    StoreOutage = fault("store-outage", Broker),
+        process: None, network: StoreFaulty, disk: None, clock: None;
+
+    /// the object store refuses the broker's writes; reads and deletions work
+    StoreFull = fault("store-full", Broker),
+        process: None, network: StoreFaulty, disk: None, clock: None;
+
+    /// half of the broker's requests to the object store fail, take effect late, or return corrupt data
+    StoreFlaky = fault("store-flaky", Broker),
+        process: None, network: StoreFaulty, disk: None, clock: None;
 }

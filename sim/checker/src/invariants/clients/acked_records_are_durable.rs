@@ -37,11 +37,11 @@ fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
     // count as lost.
     let lost = missing.filter(|(_, partition, offset)| match offset {
         Some(offset) => {
-            *offset >= ledger.committed.deleted_below(partition.by_id())
+            *offset >= ledger.committed.expired_below(partition.by_id())
                 && !ledger.compaction.is_removed(partition, *offset)
         }
         None => {
-            ledger.committed.deleted_below(partition.by_id()) == Offset::ZERO
+            ledger.committed.expired_below(partition.by_id()) == Offset::ZERO
                 && !ledger.compaction.is_any_removed(partition)
         }
     });

@@ -48,7 +48,7 @@ impl Check for PollsInOrder {
         }
         let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
         let is_removed = |skipped: Offset| {
-            skipped < ledger.committed.deleted_below(from.by_id()) || ledger.compaction.is_removed(from, skipped)
+            skipped < ledger.committed.expired_below(from.by_id()) || ledger.compaction.is_removed(from, skipped)
         };
         let is_hidden = |skipped: Offset| match ledger.committed.visibility(from.by_id(), skipped) {
             Visibility::Marker => true,

@@ -55,7 +55,9 @@ fn shortest(ledger: &Ledger, key: BrokerKey<Duration>) -> Duration {
 fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
     let is_calm_since = |at: SimTime| ledger.health.metadata_changed_at + SECOND < at;
     match observed.event {
-        AnyEvent::Exchange(exchange) if is_calm_since(exchange.sent_at) => {
+        AnyEvent::Exchange(exchange)
+            if is_calm_since(exchange.sent_at) && ledger.objects.healthy_since() <= exchange.sent_at =>
+        {
             let failed = exchange.answers().into_iter().find(|entry| entry.error() == ErrorCode::KafkaStorageError);
             failed.map_or(Ok(()), |entry| Err(format!("{exchange} got a storage error for {entry} from a slow disk")))
         }

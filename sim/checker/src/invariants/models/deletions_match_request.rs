@@ -48,6 +48,8 @@ struct Deletion {
     target: Option<(TopicPartition, Offset)>,
     /// The highest low watermark that the live replicas have allowed in any poll.
     low_watermark_max: Offset,
+    /// Whether the partition is tiered, and no manifest has had the requested offset as its start.
+    is_missing_from_manifest: bool,
 }
 
 impl Deletion {
@@ -94,6 +96,9 @@ impl Deletion {
             Some(_) if low_watermark > self.low_watermark_max => {
                 Err(format!("low watermark {low_watermark}, but a live replica starts at {}", self.low_watermark_max))
             }
+            Some(_) if self.is_missing_from_manifest => {
+                Err("success, but the manifest still has the records".to_owned())
+            }
             Some(_) => Ok(()),
         }
     }
@@ -109,7 +114,7 @@ impl RecordDeletions {
     /// Returns the lowest log start offset of the leader, and of the replicas that are live by its metadata.
     fn low_watermark(&self, ledger: &Ledger, leader: BrokerId, tp: TopicPartition) -> Offset {
         let Some(replica) = ledger.nodes.replica(leader, tp) else { return Offset::ZERO };
-        let mut lowest = replica.log_start_offset;
+        let mut lowest = replica.client_start();
         let image = ledger.metadata.image_of(leader);
         let Some(state) = image.partition(tp) else { return lowest };
         for &broker in state.replicas.iter().filter(|broker| image.is_active(**broker)) {
@@ -124,7 +129,8 @@ impl RecordDeletions {
 
     fn update_low_watermarks(&self, ledger: &Ledger, leader: BrokerId, deletions: &mut [Deletion]) {
         for deletion in deletions {
-            if let Some((tp, _)) = deletion.target {
+            if let Some((tp, offset)) = deletion.target {
+                deletion.is_missing_from_manifest = ledger.is_tiered(tp) && ledger.objects.highest_start(tp) < offset;
                 deletion.low_watermark_max = deletion.low_watermark_max.max(self.low_watermark(ledger, leader, tp));
             }
         }

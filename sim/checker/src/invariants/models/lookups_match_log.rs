@@ -7,10 +7,11 @@
 //! | Timestamp | Answer | Leader epoch |
 //! |---|---|---|
 //! | -1 | The end of what the sender sees | The current one |
-//! | -2, -4 | The log start offset | That of the offset |
+//! | -2 | The log start offset; for a follower or a debugging tool, the local one | That of the offset |
+//! | -4 | The local start offset | That of the offset |
 //! | -3 | The first record with the largest timestamp of the whole log, if the sender sees it | That of the record |
 //! | From 0 | The first record with at least that timestamp, if the sender sees it | That of the record |
-//! | -5, -6 | No offset, because there is no tiered storage | |
+//! | -5, -6 | The last offset in the remote tier and the first after it, if the replica has one | That of the offset |
 //!
 //! Until a new leader's high watermark reaches the start of its epoch, a client gets `OFFSET_NOT_AVAILABLE` in place of
 //! the end, and in place of no offset (KIP-207).
@@ -99,8 +100,10 @@ impl fmt::Display for Answer {
 enum Query {
     Latest,
     Earliest,
+    EarliestLocal,
     Record(SearchTarget),
-    Tiered,
+    LatestTiered,
+    EarliestPendingUpload,
 }
 
 impl Query {
@@ -109,9 +112,11 @@ impl Query {
         match (timestamp, version) {
             (0.., _) => Some(Self::Record(SearchTarget::AtLeast(WallMillis(timestamp)))),
             (-1, _) => Some(Self::Latest),
-            (-2, _) | (-4, 8..) => Some(Self::Earliest),
+            (-2, _) => Some(Self::Earliest),
+            (-4, 8..) => Some(Self::EarliestLocal),
             (-3, 7..) => Some(Self::Record(SearchTarget::Largest)),
-            (-5, 9..) | (-6, 11..) => Some(Self::Tiered),
+            (-5, 9..) => Some(Self::LatestTiered),
+            (-6, 11..) => Some(Self::EarliestPendingUpload),
             _ => None,
         }
     }
@@ -163,6 +168,7 @@ impl Lookup {
         };
         let is_debugger = body.replica_id.0 == DEBUGGER;
         let sees_all = is_debugger || body.replica_id.0 >= 0 && request.plane == Plane::InterBroker;
+        let query = if sees_all && matches!(query, Query::Earliest) { Query::EarliestLocal } else { query };
 
         let log = ServedLog::find_by_name(ledger, request.node, topic, asked.partition_index);
         for log in self.admit(log, asked.current_leader_epoch, !is_debugger) {
@@ -173,8 +179,9 @@ impl Lookup {
             };
             let is_behind = !sees_all && log.high_watermark() < log.replica.epoch_start_offset;
             if let Query::Record(target) = query {
-                self.search.run(ledger, log, target);
-                self.is_unknown |= log.is_damaged();
+                let start = if sees_all { log.replica.log_start_offset } else { log.replica.client_start() };
+                self.search.run(ledger, log, target, start);
+                self.is_unknown |= log.is_damaged() || log.has_unknown_remote_tier();
             }
             for answer in self.answers_to(query, log, &visible_ends, is_behind) {
                 self.allow(answer.in_version(request.version()));
@@ -190,14 +197,24 @@ impl Lookup {
         is_behind: bool,
     ) -> Vec<Answer> {
         let not_found = if is_behind { Answer::Error(ErrorCode::OffsetNotAvailable) } else { NO_OFFSET };
-        let start = log.replica.log_start_offset;
+        let at = |offset: Offset| Answer::offset(offset, NO_TIMESTAMP, log.epoch_at(offset));
+        let tier = log.replica.tier.as_ref().filter(|_| !is_behind);
         match query {
-            Query::Earliest => vec![Answer::offset(start, NO_TIMESTAMP, log.epoch_at(start))],
+            Query::Earliest if log.replica.client_start() == Offset::UNKNOWN => {
+                vec![Answer::Error(ErrorCode::KafkaStorageError)]
+            }
+            Query::Earliest => vec![at(log.replica.client_start())],
+            Query::EarliestLocal => vec![at(log.replica.log_start_offset)],
+            Query::EarliestPendingUpload => vec![tier.map_or(not_found, |tier| at(tier.end_offset()))],
+            Query::LatestTiered => {
+                let filled = tier.filter(|tier| tier.end_offset() > tier.log_start_offset());
+                vec![filled.map_or(not_found, |tier| at(tier.end_offset().plus(-1)))]
+            }
             Query::Latest if !is_behind => {
                 let ends = ends.start().0..=ends.end().0;
                 ends.map(|end| Answer::offset(Offset(end), NO_TIMESTAMP, log.leader_epoch)).collect()
             }
-            Query::Latest | Query::Tiered => vec![not_found],
+            Query::Latest => vec![not_found],
             Query::Record(_) => {
                 let mut answers = Vec::new();
                 for result in &self.search.results {
@@ -244,7 +261,7 @@ impl Lookups {
                 let lookup = self.entry(&topic.topic, asked.partition, asked.leader_epoch.into());
                 let log = ServedLog::find_by_name(ledger, request.node, &topic.topic, asked.partition);
                 for log in lookup.admit(log, asked.current_leader_epoch, true) {
-                    let end = log.epoch_end(LeaderEpoch(asked.leader_epoch));
+                    let end = log.client_epoch_end(LeaderEpoch(asked.leader_epoch));
                     lookup.allow(
                         end.map_or(NO_OFFSET, |end| Answer::offset(end.end_offset, NO_TIMESTAMP, end.leader_epoch)),
                     );

@@ -52,7 +52,7 @@ fn usable_topic(ledger: &Ledger, broker: BrokerId, group: &str) -> Option<TopicI
 fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
     let Some(topic) = ledger.metadata.image.topic(topic_id) else { return true };
     topic.partitions().map(|(partition, _)| TopicPartition { topic_id, partition }).any(|tp| {
-        ledger.committed.deleted_below(tp) > Offset::ZERO
+        ledger.committed.expired_below(tp) > Offset::ZERO
             || ledger.compaction.history(tp).is_some_and(|cleaned| cleaned.has_removals())
             || !ledger.guarantees.is_durable(tp) && ledger.excuses().covers_offsets_from(tp, Offset::ZERO)
     })

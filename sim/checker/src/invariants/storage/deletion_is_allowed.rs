@@ -6,6 +6,9 @@
 //! - No replica that was running and in the ISR when DeleteRecords was acknowledged later leads with the deleted records,
 //!   unless it has crashed, or its disk or its log was replaced.
 //!
+//! In a tiered topic the first rule is about the start of the remote tier. `offloaded_records_are_stored` says how far a
+//! local log may go beyond it.
+//!
 //! The first broker to delete a record must go by its own `cleanup.policy` and retention limits. The others may follow it
 //! much later, so for them the smallest limits count that the topic has had on any broker. Only records that were
 //! acknowledged with `acks=all` have a known age, and a wrong clock can excuse an early deletion. A request to delete all
@@ -16,7 +19,7 @@ use crate::event::{ClientEvent, ClusterEvent, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use crate::time::{SimTime, whole_millis};
-use broker_events::ReplicaEvent;
+use broker_events::{ReplicaEvent, TierEvent};
 use collections::SortedMap;
 use metadata::config::{ConfigValue, TopicKey, topic_keys};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
@@ -38,6 +41,7 @@ pub const INVARIANT: Invariant = Invariant {
         EventKind::Replica,
         EventKind::Client,
         EventKind::Simulator,
+        EventKind::Tier,
     ])
 };
 
@@ -154,6 +158,41 @@ impl DeletionIsAllowed {
         if before.is_some_and(|before| before > to) {
             return Err(format!("{tp}: log start offset of broker {broker} decreased from {before:?} to {to}"));
         }
+        if ledger.is_tiered(tp) || to <= ledger.objects.highest_end(tp) {
+            return Ok(());
+        }
+        self.check_cause(ledger, broker, tp, (to, kept_bytes))
+    }
+
+    /// Checks the log start offset of a remote tier. After a loss, it also skips the offsets that neither tier has.
+    fn check_remote_start(
+        &mut self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        tp: TopicPartition,
+        to: Offset,
+    ) -> Result<(), String> {
+        let is_new = to > self.max_deleted.get(&tp).copied().unwrap_or_default();
+        let Some(replica) = ledger.nodes.replica(broker, tp).filter(|_| is_new && !ledger.losses.has_loss(tp)) else {
+            return Ok(());
+        };
+
+        let local_from = to.max(replica.log_start_offset);
+        let remote = ledger.batches_from(tp, replica, to).between(to, local_from);
+        let kept = remote.iter().chain(replica.log.between(local_from, replica.log_end_offset));
+        let kept_bytes: usize =
+            kept.filter_map(|batch| ledger.written.get(tp, batch)).map(|written| written.header.size()).sum();
+        self.check_cause(ledger, broker, tp, (to, kept_bytes as u64))
+    }
+
+    /// Checks that a request or retention explains a deletion.
+    fn check_cause(
+        &mut self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        tp: TopicPartition,
+        (to, kept_bytes): (Offset, u64),
+    ) -> Result<(), String> {
         if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
             self.note_request(tp, to);
         }
@@ -328,6 +367,9 @@ impl Check for DeletionIsAllowed {
             }
             AnyEvent::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
                 self.check_start_advanced(ledger, broker, *partition, (*to, *kept_bytes))
+            }
+            AnyEvent::Tier(TierEvent { partition, tier: Some(tier), .. }) => {
+                self.check_remote_start(ledger, broker, *partition, tier.log_start_offset())
             }
             AnyEvent::Log(LogEvent::Restarted { partition, at })
                 if *at > ledger.committed.deleted_below(*partition) =>

@@ -22,7 +22,7 @@ impl<'a> LogContents<'a> {
     /// that `read_committed` consumers do not skip.
     pub fn has_records(self, tp: TopicPartition, from: Offset, to: Offset) -> bool {
         let Some(committed) = self.ledger.committed.get(tp) else { return false };
-        let from = from.max(self.ledger.committed.deleted_below(tp));
+        let from = from.max(self.ledger.committed.expired_below(tp));
         let first_batch = committed.log.containing(from);
         let later_batches = committed.log.between(from.plus(1), to);
 
@@ -45,7 +45,7 @@ impl<'a> LogContents<'a> {
     pub(in crate::ledger) fn may_be_removed(self, tp: &NamedPartition, offset: Option<Offset>) -> bool {
         let ledger = self.ledger;
         let tp = ledger.metadata.resolve_topic_id(tp);
-        let deleted_below = ledger.committed.deleted_below(tp.by_id());
+        let deleted_below = ledger.committed.expired_below(tp.by_id());
         ledger.metadata.is_topic_deleted(tp.by_id())
             || match offset {
                 Some(offset) => offset < deleted_below || ledger.compaction.is_removed(&tp, offset),

@@ -15,7 +15,7 @@ impl Ledger {
             return None;
         }
         let mut read = self.reads.read.get_mut(group)?.remove(tp).unwrap_or_default();
-        read.skip(self.committed.deleted_below(tp.by_id()), |offset| self.is_unreadable(tp, offset));
+        read.skip(self.committed.expired_below(tp.by_id()), |offset| self.is_unreadable(tp, offset));
         let below = read.below;
         self.reads.read.get_mut(group)?.insert(tp.clone(), read);
         Some(below)

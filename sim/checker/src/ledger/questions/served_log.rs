@@ -3,7 +3,7 @@
 //! The high watermark and the leader epoch cache are those of the replica's events. Other invariants check them when they
 //! change: `high_watermark_is_covered`, `follower_high_watermark_is_committed` and `epoch_cache_matches_log`.
 
-use crate::ledger::{Ledger, PartitionTransaction, Replica};
+use crate::ledger::{Batches, Ledger, PartitionTransaction, Replica};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicPartition},
@@ -23,6 +23,17 @@ pub struct ServedLog<'a> {
     pub replica: &'a Replica,
     /// The leader epoch against which the replica checks requests.
     pub leader_epoch: LeaderEpoch,
+}
+
+impl Ledger {
+    /// Returns the batches that a replica serves from `offset` on. A read of the remote tier must return what an untiered
+    /// log would have kept: the committed batches.
+    pub fn batches_from<'a>(&'a self, tp: TopicPartition, replica: &'a Replica, offset: Offset) -> &'a Batches {
+        match self.committed.get(tp) {
+            Some(committed) if replica.is_offloaded(offset) => &committed.log,
+            _ => &replica.log,
+        }
+    }
 }
 
 impl<'a> ServedLog<'a> {
@@ -117,8 +128,26 @@ impl<'a> ServedLog<'a> {
         }
     }
 
+    /// Returns whether the remote tier may be of another history than the committed log, after a loss of records.
+    pub fn has_unknown_remote_tier(self) -> bool {
+        self.replica.is_tiered && self.ledger.losses.has_loss(self.tp)
+    }
+
+    /// Like [`Self::epoch_end`], with the epochs of the remote tier, which only clients see.
+    pub fn client_epoch_end(self, requested: LeaderEpoch) -> Option<EpochEndOffset> {
+        match &self.replica.tier {
+            Some(tier) if self.epochs().all(|entry| entry.leader_epoch > requested) => {
+                tier.epochs().end_offset_for(requested, self.replica.log_end_offset)
+            }
+            _ => self.epoch_end(requested),
+        }
+    }
+
     /// Returns the leader epoch in which an offset was written, or will be.
     pub fn epoch_at(self, offset: Offset) -> LeaderEpoch {
+        if let Some(tier) = self.replica.tier.as_ref().filter(|_| self.replica.is_offloaded(offset)) {
+            return tier.epochs().epoch_for(offset).unwrap_or(LeaderEpoch::UNKNOWN);
+        }
         let entry = self.epochs().rfind(|entry| entry.start_offset <= offset);
         entry.map_or(LeaderEpoch::UNKNOWN, |entry| entry.leader_epoch)
     }

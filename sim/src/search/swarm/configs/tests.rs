@@ -15,11 +15,14 @@ use std::sync::LazyLock;
 type Reasons = &'static [(&'static str, &'static [&'static str])];
 
 const THROTTLE: &str = "the operation `throttle` sets it";
+const TIERING: &str = "a topic keeps the tiered storage that it starts with; the broker's cluster tests change it";
 const HANGS: &str = "without it a late write opens a transaction that never ends, as in Kafka";
 const REJECTS: &str = "it only rejects requests, and the checks require that the workloads make progress";
 
 /// The broker keys with which no generated scenario starts.
 const BROKER_KEYS: Reasons = &[
+    ("every URL stands for the simulated store", &["remote.log.storage.url"]),
+    ("a tiered topic has its own value", &["log.local.retention.", "log.remote.copy.lag."]),
     (
         "it follows from the simulated hosts and disks",
         &[
@@ -109,6 +112,7 @@ const BROKER_KEYS: Reasons = &[
 
 /// The topic keys with which no generated scenario starts.
 const TOPIC_KEYS: Reasons = &[
+    (TIERING, &["gregor.remote.storage.", "remote.log."]),
     ("it is another name for segment.bytes", &["internal.segment.bytes"]),
     ("the workload `mirror` sets it", &["gregor.mirror"]),
     ("the search sets its broker key", &["unclean.recovery.strategy"]),
@@ -122,6 +126,7 @@ const GROUP_KEYS: Reasons =
 
 /// The dynamic broker keys that no timeline changes.
 const UNCHANGED_BROKER_KEYS: Reasons = &[
+    (TIERING, &["log.local.retention.", "log.remote.copy.lag."]),
     (HANGS, &["transaction.partition.verification.enable"]),
     (
         REJECTS,
@@ -138,6 +143,7 @@ const UNCHANGED_BROKER_KEYS: Reasons = &[
 
 /// The topic keys that no timeline changes.
 const UNCHANGED_TOPIC_KEYS: Reasons = &[
+    (TIERING, &["gregor.remote.storage.", "local.retention.", "remote."]),
     ("it is another name for segment.bytes", &["internal.segment.bytes"]),
     ("the workload `mirror` sets it", &["gregor.mirror"]),
     (REJECTS, &["max.decompressed.message.bytes", "message.timestamp.after.max.ms", "message.timestamp.before.max.ms"]),

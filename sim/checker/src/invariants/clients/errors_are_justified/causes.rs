@@ -64,6 +64,20 @@ impl<'a> ErrorResponse<'a> {
         Self { ledger, exchange, entry, acknowledged, from: exchange.sent_at.saturating_sub(SECOND) }
     }
 
+    /// Neither a produce request nor a fetch of records that every replica has may fail with the store.
+    fn may_need_object_store(&self) -> bool {
+        let Self { ledger, exchange, .. } = *self;
+        let Some(tp) = self.entry.partition_in(&ledger.metadata.image).filter(|tp| ledger.is_tiered(*tp)) else {
+            return false;
+        };
+        if exchange.is(&[api::FETCH]) {
+            // An incremental fetch need not repeat its offset.
+            let asked = exchange.request_for(&self.entry);
+            return asked.is_none_or(|asked| asked.number("fetch_offset") < ledger.committed.deleted_below(tp).0);
+        }
+        exchange.is(&[api::LIST_OFFSETS, api::OFFSET_FOR_LEADER_EPOCH, api::DELETE_RECORDS, api::SHARE_FETCH])
+    }
+
     pub(super) fn has(&self, cause: Cause) -> bool {
         let Self { ledger, exchange, from, .. } = *self;
         match cause {
@@ -88,6 +102,7 @@ impl<'a> ErrorResponse<'a> {
             Cause::NewMetadata => self.has_new_metadata(),
             Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
             Cause::Corruption => ledger.health.has_corruption && !exchange.is(&[api::PRODUCE]),
+            Cause::StoreFault => ledger.objects.healthy_since() > from && self.may_need_object_store(),
             Cause::OversizedBatch => self.may_be_oversized(),
             Cause::CompactedTopic => exchange.is(&[api::PRODUCE]) && ledger.health.compacts,
             Cause::UntimelyBatch => self.may_be_untimely(),

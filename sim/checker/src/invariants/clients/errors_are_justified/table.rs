@@ -41,6 +41,8 @@ pub(super) enum Cause {
     NewMetadata,
     /// The broker is under a fault, or has just started.
     BrokerDisturbed,
+    /// The request may need the object store, which has a fault.
+    StoreFault,
     /// A fault has damaged data on the broker's disks, or has made them fail.
     Corruption,
     /// The batch is larger than some topic has allowed.
@@ -123,12 +125,18 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::NotEnoughReplicasAfterAppend], &[NotCommitting, FormerLeader]),
     (
         &[E::RequestTimedOut],
-        &[NotCommitting, FormerLeader, CoordinatorUnreachable, ControllerUnreachable, InjectedDelay],
+        &[NotCommitting, FormerLeader, CoordinatorUnreachable, ControllerUnreachable, InjectedDelay, StoreFault],
     ),
     (&[E::NetworkException], &[CoordinatorUnreachable]),
     (
         &[E::KafkaStorageError],
-        &[NotLeading, BrokerDisturbed, Corruption, AnswerOf(&[api::DESCRIBE_LOG_DIRS, api::ALTER_REPLICA_LOG_DIRS])],
+        &[
+            NotLeading,
+            StoreFault,
+            BrokerDisturbed,
+            Corruption,
+            AnswerOf(&[api::DESCRIBE_LOG_DIRS, api::ALTER_REPLICA_LOG_DIRS]),
+        ],
     ),
     (&[E::CorruptMessage], &[Corruption]),
     (&[E::MessageTooLarge, E::RecordListTooLarge], &[OversizedBatch]),

@@ -130,7 +130,7 @@ impl AppendModel {
         if view.replica.leading.is_none() {
             return;
         }
-        allow(&mut batch.log_start_offsets, view.replica.log_start_offset.0);
+        allow(&mut batch.log_start_offsets, view.replica.client_start().0);
         for lacks_replicas in rules.lacks_replicas(view.replica) {
             if lacks_replicas && batch.acks == ACKS_ALL {
                 batch.allow_error(ErrorCode::NotEnoughReplicas);

@@ -63,6 +63,11 @@ impl Fetcher {
         }
     }
 
+    /// With tiered storage, a follower sees only the local log.
+    fn log_start(self, log: ServedLog<'_>) -> Offset {
+        if self.follower.is_some() { log.replica.log_start_offset } else { log.replica.client_start() }
+    }
+
     /// Returns whether the broker may take the fetch for one of the follower's earlier incarnations (KIP-903).
     pub fn may_be_stale(self, ledger: &Ledger) -> bool {
         let Some(follower) = self.follower else { return false };
@@ -134,7 +139,7 @@ pub(super) struct FetchAnswer {
 
 impl FetchAnswer {
     pub fn new(log: ServedLog<'_>, fetcher: Fetcher, asked: &SessionPartition) -> Self {
-        let log_start_offset = log.replica.log_start_offset;
+        let log_start_offset = fetcher.log_start(log);
         let last_stable_offsets = log.last_stable_offsets();
         let end = match fetcher.follower {
             Some(_) => log.replica.log_end_offset,
@@ -149,7 +154,7 @@ impl FetchAnswer {
             && asked.last_fetched_epoch < log.leader_epoch;
         Self {
             tp: log.tp,
-            outcome: rejection.map_or_else(|| check_position(log, asked, end), FetchOutcome::Error),
+            outcome: rejection.map_or_else(|| check_position(log, fetcher, asked, end), FetchOutcome::Error),
             offsets: LogOffsets { log_start_offset, high_watermark: log.high_watermark() },
             last_stable_offsets,
             has_gap: !log.replica.damaged.is_empty(),
@@ -199,16 +204,20 @@ impl FetchAnswer {
     }
 }
 
-fn check_position(log: ServedLog<'_>, asked: &SessionPartition, end: Offset) -> FetchOutcome {
+fn check_position(log: ServedLog<'_>, fetcher: Fetcher, asked: &SessionPartition, end: Offset) -> FetchOutcome {
     let offset = asked.fetch_offset;
-    if offset < log.replica.log_start_offset {
+    if offset < fetcher.log_start(log).max(Offset::ZERO) {
         return FetchOutcome::Error(ErrorCode::OffsetOutOfRange);
     }
     let beyond_log =
         FetchOutcome::Error(if log.is_leader() { ErrorCode::OffsetOutOfRange } else { ErrorCode::OffsetNotAvailable });
     if asked.last_fetched_epoch.0 >= 0 {
         let is_comparable = log.is_leader() || offset <= log.high_watermark();
-        let Some(epoch_end) = log.epoch_end(asked.last_fetched_epoch).filter(|_| is_comparable) else {
+        let epoch_end = match fetcher.follower {
+            Some(_) => log.epoch_end(asked.last_fetched_epoch),
+            None => log.client_epoch_end(asked.last_fetched_epoch),
+        };
+        let Some(epoch_end) = epoch_end.filter(|_| is_comparable) else {
             return beyond_log;
         };
         if epoch_end.leader_epoch < asked.last_fetched_epoch || epoch_end.end_offset < offset {

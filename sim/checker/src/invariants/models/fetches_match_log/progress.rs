@@ -5,6 +5,8 @@
 //!   wait. It must not keep doing so while the response is empty, or has room for the next batch.
 //! - A waiting fetch is woken when one of its partitions gets records (`DelayedFetch`).
 //!
+//! Offloaded records come when their download ends, and the final drain shows that it does.
+//!
 //! None of this holds while a fault slows the broker, or while a replication throttle may apply. For consumers it does
 //! not hold while any client has a `consumer_byte_rate`, or just after a change of users, ACLs or quotas.
 
@@ -126,7 +128,8 @@ fn withheld_batch<'a>(ledger: &'a Ledger, fetcher: Fetcher, partition: &Partitio
         return None;
     }
     let log = ServedLog::find(ledger, fetcher.broker, partition.answers[0].tp)?;
-    next_batch(ledger, log, offset).filter(|batch| batch.end() <= end && !log.is_damaged())
+    next_batch(ledger, log, offset)
+        .filter(|batch| batch.end() <= end && !log.is_damaged() && !log.replica.is_offloaded(offset))
 }
 
 fn has_room(ledger: &Ledger, fetcher: Fetcher, partition: &PartitionFetch, response_bytes: usize, size: usize) -> bool {

@@ -14,8 +14,8 @@ pub(super) fn bytes_of(entry: &PartitionData) -> &[u8] {
 }
 
 /// Returns the first batch that ends after `offset`, and that the cleaner has removed from no replica.
-pub(super) fn next_batch<'a>(ledger: &Ledger, log: ServedLog<'a>, offset: Offset) -> Option<&'a Batch> {
-    let all = log.replica.log.all();
+pub(super) fn next_batch<'a>(ledger: &'a Ledger, log: ServedLog<'a>, offset: Offset) -> Option<&'a Batch> {
+    let all = ledger.batches_from(log.tp, log.replica, offset).all();
     let later = &all[all.partition_point(|batch| batch.last_offset < offset)..];
     later.iter().find(|batch| !ledger.compaction.is_compacted_away(log.tp, batch))
 }
@@ -27,7 +27,7 @@ pub(super) fn check_batches(
     bytes: &[u8],
 ) -> Result<(), String> {
     // A bit may flip after the broker has verified it. `corruption_is_never_served` knows when that is excused.
-    if log.is_damaged() {
+    if log.is_damaged() || log.has_unknown_remote_tier() && log.replica.is_offloaded(offsets.start) {
         return Ok(());
     }
 
@@ -42,6 +42,8 @@ pub(super) fn check_batches(
         if header.base_offset > position
             && let Some(skipped) =
                 next_batch(ledger, log, position).filter(|next| next.base_offset < header.base_offset)
+// A leader may have deleted it while the store was down, and its successor then has a hole.
+&& !(log.replica.is_offloaded(position) && header.base_offset <= ledger.committed.expired_below(log.tp))
         {
             return Err(format!("skips the batch at {}", skipped.base_offset));
         }
@@ -54,7 +56,9 @@ pub(super) fn check_batches(
 }
 
 fn is_in_log(ledger: &Ledger, log: ServedLog<'_>, header: &BatchHeader, bytes: &[u8]) -> bool {
-    let Some(held) = log.replica.log.at(header.base_offset) else { return false };
+    let Some(held) = ledger.batches_from(log.tp, log.replica, header.base_offset).at(header.base_offset) else {
+        return false;
+    };
     held.leader_epoch == header.leader_epoch
         && held.last_offset == header.last_offset()
         && held.crc == ledger.compaction.written_crc(log.tp, header.base_offset, header.crc)

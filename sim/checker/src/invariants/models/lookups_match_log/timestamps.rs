@@ -31,20 +31,18 @@ struct StoredRecord {
 }
 
 impl RecordSearch {
-    pub fn run(&mut self, ledger: &Ledger, log: ServedLog<'_>, target: SearchTarget) {
+    pub fn run(&mut self, ledger: &Ledger, log: ServedLog<'_>, target: SearchTarget, start: Offset) {
         let replica = log.replica;
-        let state = Some((replica.log_start_offset..replica.log_end_offset, replica.compacted_records.len()));
+        let state = Some((start..replica.log_end_offset, replica.compacted_records.len()));
         if self.scanned == state {
             return;
         }
         self.scanned = state;
 
-        let mut candidates = stored_records(ledger, log);
+        let mut candidates = stored_records(ledger, log, start);
         match target {
             SearchTarget::AtLeast(timestamp) => {
-                candidates.retain(|stored| {
-                    stored.record.timestamp >= timestamp && stored.record.offset >= replica.log_start_offset
-                });
+                candidates.retain(|stored| stored.record.timestamp >= timestamp && stored.record.offset >= start);
             }
             SearchTarget::Largest => {
                 let certain = candidates.iter().filter(|stored| stored.is_certain);
@@ -65,10 +63,14 @@ impl RecordSearch {
 }
 
 /// Returns the records that the replica may have, in the order of their offsets.
-fn stored_records(ledger: &Ledger, log: ServedLog<'_>) -> Vec<StoredRecord> {
+fn stored_records(ledger: &Ledger, log: ServedLog<'_>, start: Offset) -> Vec<StoredRecord> {
     let compaction = ledger.compaction.history(log.tp);
     let mut records = Vec::new();
-    for batch in log.replica.log.all() {
+    let local = log.replica.log.all();
+    let first_local = local.first().map_or(log.replica.log_end_offset, |batch| batch.base_offset);
+    let offloaded = ledger.batches_from(log.tp, log.replica, start).between(Offset::ZERO, first_local);
+    let certain_from = ledger.committed.expired_below(log.tp).min(log.replica.log_start_offset).max(start);
+    for batch in offloaded.iter().chain(local) {
         let Some(written) = ledger.written.get(log.tp, batch) else { continue };
         for &(offset, timestamp) in &written.timestamps {
             if log.replica.compacted_records.contains(&offset) {
@@ -77,7 +79,7 @@ fn stored_records(ledger: &Ledger, log: ServedLog<'_>) -> Vec<StoredRecord> {
             let may_be_compacted = compaction.is_some_and(|history| history.is_record_removed(offset));
             records.push(StoredRecord {
                 record: TimestampAndOffset { offset, timestamp, leader_epoch: batch.leader_epoch },
-                is_certain: !may_be_compacted && offset >= log.replica.log_start_offset,
+                is_certain: !may_be_compacted && offset >= certain_from,
             });
         }
     }

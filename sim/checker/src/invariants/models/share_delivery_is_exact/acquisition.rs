@@ -60,8 +60,12 @@ impl<'a> SharedLog<'a> {
         Some(Self { ledger: leader.ledger, tp, replica: leader.ledger.nodes.replica(leader.broker, tp)? })
     }
 
+    pub fn batch_with(&self, offset: Offset) -> Option<&'a Batch> {
+        self.ledger.batches_from(self.tp, self.replica, offset).containing(offset)
+    }
+
     pub fn content(&self, offset: Offset, read: LogRead) -> Content {
-        match self.replica.log.containing(offset) {
+        match self.batch_with(offset) {
             _ if offset < read.log_start_offset => Content::Deleted,
             _ if offset >= self.replica.high_watermark => Content::Uncommitted,
             None | Some(Batch { kind: BatchKind::Control(_), .. }) => Content::NoRecord,
@@ -77,7 +81,10 @@ impl<'a> SharedLog<'a> {
     }
 
     fn result_of(&self, batch: &Batch) -> Content {
-        let later = self.replica.log.between(batch.end(), self.replica.high_watermark);
+        let later = self
+            .ledger
+            .batches_from(self.tp, self.replica, batch.end())
+            .between(batch.end(), self.replica.high_watermark);
         let ends_it =
             |next: &&Batch| next.producer_id == batch.producer_id && matches!(next.kind, BatchKind::Control(_));
         match later.iter().find(ends_it).map(Batch::marker) {
@@ -91,7 +98,7 @@ impl<'a> SharedLog<'a> {
     /// Returns whether a group may pass an offset without processing it. The ledger has each log as it was written, and
     /// knows only that some replica has compacted a record away, or has given it up as damaged.
     pub fn may_skip(&self, offset: Offset, is_read_committed: bool) -> bool {
-        let read = LogRead { from: offset, log_start_offset: self.replica.log_start_offset, is_read_committed };
+        let read = LogRead { from: offset, log_start_offset: self.replica.client_start(), is_read_committed };
         !matches!(self.content(offset, read), Content::Record | Content::Uncommitted)
             || self.ledger.compaction.history(self.tp).is_some_and(|history| history.is_record_removed(offset))
             || self.ledger.excuses().covers_offset(self.tp, offset)
@@ -122,7 +129,7 @@ impl<'a> SharedLog<'a> {
         mut budget: RecordBudget,
     ) -> Vec<Offset> {
         let last_read = reported.last().map_or(read.from, |range| range.last_offset);
-        let read_end = self.replica.log.containing(last_read).map_or(last_read.plus(1), Batch::end);
+        let read_end = self.batch_with(last_read).map_or(last_read.plus(1), Batch::end);
         let limit = window.limit(leader);
 
         let mut selected = Vec::<Offset>::new();
@@ -136,7 +143,7 @@ impl<'a> SharedLog<'a> {
                 if !has_same_count && piece_size(leader, before).or(piece_size(leader, record)).is_some() {
                     break;
                 }
-                let batch = self.replica.log.containing(previous);
+                let batch = self.batch_with(previous);
                 finishes_batch = !budget.is_strict && batch.is_some_and(|batch| offset <= batch.last_offset);
                 extends_range = finishes_batch && has_same_count && offset == previous.plus(1);
             } else if let Some(size) = piece_size(leader, record) {

@@ -144,7 +144,7 @@ impl ShareExchange {
         if let Some((fetch, log)) = self.fetches.get_mut(&window.tp).zip(SharedLog::of(leader, window.tp)) {
             fetch.read = Some(LogRead {
                 from: window.first_available(),
-                log_start_offset: log.replica.log_start_offset,
+                log_start_offset: log.replica.client_start(),
                 is_read_committed: leader.settings.is_read_committed,
             });
         }
@@ -174,7 +174,7 @@ impl ShareExchange {
                 return Err(format!("lends offset {offset}, but the last stable offset is {end}"));
             }
             if batches.last().is_none_or(|last| last.last_offset < offset) {
-                batches.push(*log.replica.log.containing(offset).expect("a record is in a batch"));
+                batches.push(*log.batch_with(offset).expect("a record is in a batch"));
             }
         }
 

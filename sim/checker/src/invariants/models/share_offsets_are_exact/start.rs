@@ -40,18 +40,13 @@ impl StartLookup {
             None if configured.trim() == "earliest" => Strategy::Earliest,
             None => Strategy::Latest,
         };
-        Self {
-            tp: key.tp,
-            strategy,
-            log_start_offset: replica.log_start_offset,
-            high_watermark: replica.high_watermark,
-        }
+        Self { tp: key.tp, strategy, log_start_offset: replica.client_start(), high_watermark: replica.high_watermark }
     }
 
     pub fn check(&self, ledger: &Ledger, replica: &Replica, chosen: Offset) -> Result<(), String> {
         let ends = (self.high_watermark, replica.high_watermark);
         let (lowest, highest) = match self.strategy {
-            Strategy::Earliest => (self.log_start_offset, replica.log_start_offset),
+            Strategy::Earliest => (self.log_start_offset, replica.client_start()),
             Strategy::Latest => ends,
             Strategy::Since(time) => {
                 self.first_since(ledger, replica, time, chosen).map_or(ends, |first| (first, first))
@@ -65,13 +60,13 @@ impl StartLookup {
 
     /// Returns the first record since `time` that the leader has chosen, or cannot have missed.
     fn first_since(&self, ledger: &Ledger, replica: &Replica, time: WallMillis, chosen: Offset) -> Option<Offset> {
-        let batches = replica.log.between(Offset::ZERO, replica.high_watermark);
+        let batches = ledger.batches_from(self.tp, replica, Offset::ZERO).between(Offset::ZERO, replica.high_watermark);
         let records =
             batches.iter().filter_map(|batch| ledger.written.get(self.tp, batch)).flat_map(|batch| &batch.timestamps);
         let recent = records.filter(|(offset, timestamp)| *offset >= self.log_start_offset && *timestamp >= time);
 
         let is_certain = |offset: Offset| {
-            (replica.log_start_offset..self.high_watermark).contains(&offset)
+            (replica.client_start()..self.high_watermark).contains(&offset)
                 && !ledger.compaction.history(self.tp).is_some_and(|history| history.is_record_removed(offset))
                 && !ledger.excuses().covers_offset(self.tp, offset)
         };

@@ -150,7 +150,8 @@ impl OpenLogs {
                     add("flushed its log in the background", replica.synced, SimTime::START, two_rounds + TICK);
                 }
             }
-            if config.cleanup_policy.delete && !ledger.setup.has_service() {
+            // `tiers_meet_retention` has the deadlines of a tiered topic.
+            if config.cleanup_policy.delete && config.tiering.is_none() && !ledger.setup.has_service() {
                 let interval =
                     config_span(properties.value(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS.in_millis())) + TICK;
                 let start = replica.log_start_offset;

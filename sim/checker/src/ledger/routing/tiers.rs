@@ -1,0 +1,42 @@
+//! Pure. Routes what moves the two start offsets of a partition.
+
+use crate::ledger::Ledger;
+use broker_events::TierEvent;
+use metadata::config::topic_keys;
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+
+impl Ledger {
+    /// Returns whether the partition exists and has tiered storage, by the latest metadata.
+    pub fn is_tiered(&self, tp: TopicPartition) -> bool {
+        let image = &self.metadata.image;
+        let topic = image.topic(tp.topic_id);
+        topic.is_some_and(|topic| image.configs.of_topic(&topic.name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true))
+    }
+
+    pub(super) fn tier_event(&mut self, broker: BrokerId, event: &TierEvent) {
+        let tp = event.partition;
+        if let Some(replica) = self.nodes.node_mut(broker).replicas.get_mut(&tp) {
+            replica.is_tiered = event.is_tiered;
+            replica.tier.clone_from(&event.tier);
+        }
+        if let Some(tier) = &event.tier {
+            self.committed.expire_below(tp, tier.log_start_offset());
+        } else if !self.is_tiered(tp) {
+            self.local_start_advanced(tp, self.committed.deleted_below(tp));
+        }
+    }
+
+    pub(super) fn local_start_advanced(&mut self, tp: TopicPartition, to: Offset) {
+        self.committed.delete_below(tp, to);
+        if !self.is_tiered(tp) {
+            self.committed.expire_below(tp, to);
+        }
+    }
+
+    /// An empty replica may skip what a manifest has listed, although no replica has deleted it.
+    pub(super) fn log_emptying(&mut self, tp: TopicPartition, at: Offset) {
+        if Offset::ZERO < at && at <= self.objects.highest_end(tp) {
+            self.local_start_advanced(tp, at);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Pure. Gives some finished scenarios tiered storage: short local retention, a reader of old records, and faults of the
+//! store. It comes last, because it must know that nothing will compact the topic.
+
+use super::{Focus, KeyedRng, ORDERS, features::add_client};
+use crate::world::faults;
+use scenario::{PropertyMap, Scenario, TimeSpan, TimelineStep, WorkloadKind, fault::FaultKind};
+
+pub(super) const FAULTS: [FaultKind; 3] = [FaultKind::StoreOutage, FaultKind::StoreFull, FaultKind::StoreFlaky];
+
+/// The local retention, in milliseconds or bytes. It is below any total retention that the search draws.
+const LOCAL_RETENTION: (u64, u64) = (50, 500);
+
+pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
+    let percent = if Focus::of(scenario) == Focus::Storage { 30 } else { 8 };
+    if !draws.chance("tiered", 0, percent) || scenario.to_toml().contains("cleanup.policy") {
+        return;
+    }
+
+    let draws = &draws.fork("tiering", 0);
+    configure_cluster(draws, &mut scenario.cluster.properties);
+    configure_topic(draws, &mut scenario.topics[0].properties);
+    let reads_committed = scenario.has_transactions();
+    let reader = add_client(scenario, WorkloadKind::Reread, ORDERS);
+    if reads_committed {
+        reader.properties.set("isolation.level", "read_committed");
+    }
+
+    for nth in 0..draws.between("faults", 0, 0, 3) {
+        let kind = *draws.pick("fault", nth, &FAULTS);
+        let duration_ms_max = faults::injector(kind).expect("the simulator has an object store").max_duration_ms;
+        let one_broker = draws.between("broker", nth, 1, scenario.cluster.brokers as u64).to_string();
+        scenario.timeline.push(TimelineStep {
+            at: Some(TimeSpan::millis(draws.between("at", nth, 1_000, end_ms))),
+            fault: Some(kind),
+            node: Some(if draws.chance("everywhere", nth, 60) { "brokers".to_owned() } else { one_broker }),
+            duration: Some(TimeSpan::millis(draws.log_between("lasts", nth, 500, duration_ms_max))),
+            ..TimelineStep::default()
+        });
+    }
+}
+
+fn configure_cluster(draws: &KeyedRng, properties: &mut PropertyMap) {
+    properties.set("remote.log.storage.system.enable", true);
+    properties.set("remote.log.manager.task.interval.ms", draws.log_between("interval", 0, 100, 1_000));
+    properties.set("gregor.remote.log.request.timeout.ms", draws.between("timeout", 0, 1_000, 3_000));
+    properties.set("gregor.remote.log.cache.bytes", draws.log_between("cache", 0, 16 << 10, 1 << 20));
+    properties.set("remote.log.reader.threads", draws.between("downloads", 0, 2, 10));
+    properties.set("follower.fetch.last.tiered.offset.enable", draws.chance("last-tiered", 0, 40));
+    properties.set("log.retention.check.interval.ms", 1_000);
+}
+
+fn configure_topic(draws: &KeyedRng, properties: &mut PropertyMap) {
+    properties.set("remote.storage.enable", true);
+    let limit = *draws.pick("limit", 0, &["local.retention.ms", "local.retention.bytes"]);
+    properties.set(limit, draws.log_between("local", 0, LOCAL_RETENTION.0, LOCAL_RETENTION.1));
+    if !properties.contains_key("segment.ms") {
+        properties.set("segment.ms", draws.log_between("segment", 0, 300, 2_000));
+    }
+    if draws.chance("lag", 0, 20) {
+        properties.set("remote.copy.lag.ms", draws.between("lag-ms", 0, 1, 1_000));
+        properties.set("remote.copy.lag.bytes", draws.between("lag-bytes", 0, 1, 1_000));
+    }
+}
