@@ -180,3 +180,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
+      - alert: GregorTieredStorageFailing
+        expr: gregor_remote_failing_partitions > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the object store, so its disks fill up. `gregor doctor` has the error."
+      - alert: GregorTieredStorageBehind
+        expr: gregor_remote_copy_lag_seconds > 900
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has had segments to copy for 15 minutes. Look for an open transaction or a slow store."
+      - alert: GregorTieredStorageHole
+        expr: gregor_remote_holes > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "Consumers of {{ $labels.instance }} skip offsets that are in neither tier. `gregor doctor` lists them."

@@ -18,7 +18,7 @@ const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 
 /// Sets one config of a resource with IncrementalAlterConfigs, or deletes it if `value` is `None`.
-async fn set(connection: &Connection, kind: i8, name: &str, key: &str, value: Option<&str>) -> ErrorCode {
+pub(crate) async fn set(connection: &Connection, kind: i8, name: &str, key: &str, value: Option<&str>) -> ErrorCode {
     let change = AlterableConfig::default()
         .with_name(text(key))
         .with_config_operation(i8::from(value.is_none()))

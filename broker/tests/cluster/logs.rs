@@ -26,13 +26,13 @@ use runtime::{
 };
 use std::time::Duration;
 
-fn admin(nodes: i32) -> Admin {
+pub(crate) fn admin(nodes: i32) -> Admin {
     let options = ClusterOptions::new((1..=nodes).map(Cluster::address));
     Admin::new(client::Cluster::new(options), Duration::from_secs(25))
 }
 
 /// Sends DeleteRecords in every version, and returns the error code, which must be the same in all.
-async fn delete(connection: &Connection, topic: &str, offset: i64) -> ErrorCode {
+pub(crate) async fn delete(connection: &Connection, topic: &str, offset: i64) -> ErrorCode {
     let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(offset);
     let topic = DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
     let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);

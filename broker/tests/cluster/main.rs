@@ -31,6 +31,7 @@ mod share_delivery;
 mod share_groups;
 mod streams_groups;
 mod support;
+mod tiering;
 mod transaction_coordinator;
 mod transactions;
 mod unsupported_features;

@@ -61,6 +61,9 @@ pub struct VerifyArgs {
     /// Replication factor; -1 uses the broker's default
     #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
     replicas: i16,
+    /// Set a config of the topics, such as remote.storage.enable=true; can be repeated
+    #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = super::topic::pair)]
+    topic_configs: Vec<(String, String)>,
     /// How long to produce
     #[arg(long = "for", default_value = "30s", value_parser = duration::parse, value_name = "TIME")]
     length: Duration,
@@ -244,8 +247,13 @@ impl VerifyArgs {
         let name = self.topic.as_ref().unwrap_or(&group);
         let topics: Vec<String> = suffixes.iter().map(|suffix| format!("{name}{suffix}")).collect();
         let create = async {
-            let wanted: Vec<_> =
-                topics.iter().map(|topic| NewTopic::new(topic, self.partitions, self.replicas)).collect();
+            let wanted: Vec<_> = topics
+                .iter()
+                .map(|topic| NewTopic {
+                    configs: self.topic_configs.iter().cloned().collect(),
+                    ..NewTopic::new(topic, self.partitions, self.replicas)
+                })
+                .collect();
             // Validation comes first, so that one topic is not left behind when the other exists.
             for validate_only in [true, false] {
                 for (name, outcome) in session.admin.create_topics(&wanted, validate_only).await? {

@@ -1,0 +1,201 @@
+//! Tests of tiered storage that no scenario has: changes of its configuration, and a store that an operator has edited.
+
+use crate::configs::set;
+use crate::data::{fetch_request, values};
+use crate::logs::{admin, delete};
+use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run};
+use client::Connection;
+use metadata::config::tiering::{RestoreSource, TopicFolder};
+use protocol::error_code::ErrorCode;
+use protocol::ids::{LeaderEpoch, TermId, TopicId};
+use runtime::objects::{ObjectStore, PutCondition};
+use runtime::simulation::objects::{StoreFault, add_fault};
+use runtime::time;
+use std::time::Duration;
+
+const TOPIC: i8 = 2;
+const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
+const TIERED: (&str, &str) = ("remote.storage.enable", "true");
+const ALL: [&str; 3] = ["a", "b", "c"];
+
+/// Three brokers with the topic `orders`, whose records are all offloaded.
+struct Offloaded {
+    cluster: Cluster,
+    to_leader: Connection,
+    store: ObjectStore,
+    folder: TopicFolder,
+}
+
+impl Offloaded {
+    async fn start() -> Self {
+        let cluster = Cluster::start_with(
+            3,
+            &[
+                ("remote.log.storage.system.enable", "true"),
+                ("remote.log.manager.task.interval.ms", "500"),
+                ("log.retention.check.interval.ms", "1000"),
+                ("log.stray.retention.ms", "20000"),
+            ],
+        );
+        let connection = cluster.connect_when_ready().await;
+        let topic_id = create_topic(&connection, "orders", 1, 3, &[TIERED, ("local.retention.ms", "1")]).await;
+        let to_leader = connect_to_leader(&connection, "orders").await;
+        for value in ALL {
+            assert_eq!(produce(&to_leader, "orders", 0, batch(&[value]), -1).await.error_code, 0);
+        }
+        eventually("an empty local log", async || {
+            list_offset(&to_leader, "orders", EARLIEST_LOCAL, 11).await == (0, 3)
+        })
+        .await;
+        time::sleep(Duration::from_secs(2)).await;
+
+        let folder = TopicFolder { quorum_id: cluster.broker(1).image().quorum_id().unwrap(), topic_id, generation: 0 };
+        Self { cluster, to_leader, store: ObjectStore::open("").unwrap(), folder }
+    }
+
+    async fn offset(&self, timestamp: i64) -> (i16, i64) {
+        list_offset(&self.to_leader, "orders", timestamp, 11).await
+    }
+
+    async fn set(&self, key: &str, value: &str) {
+        assert_eq!(set(&self.to_leader, TOPIC, "orders", key, Some(value)).await, ErrorCode::None);
+    }
+
+    async fn objects(&self, folder: TopicFolder) -> Vec<String> {
+        self.store.list(&format!("{folder}/0")).await.unwrap().objects
+    }
+
+    async fn copy_folder(&self, to: TopicFolder) {
+        for name in self.objects(self.folder).await {
+            let (contents, _) = self.store.get(&format!("{}/0/{name}", self.folder)).await.unwrap();
+            self.store.put(&format!("{to}/0/{name}"), contents, PutCondition::Absent).await.unwrap();
+        }
+    }
+
+    fn break_store(&self, fault: StoreFault) {
+        for id in 1..=3 {
+            add_fault(self.cluster.host(id), fault);
+        }
+    }
+
+    async fn fail_over(&mut self) {
+        let old = leader(&self.to_leader, "orders", 0).await;
+        self.cluster.stop(old).await;
+        time::sleep(Duration::from_secs(5)).await;
+        self.to_leader = connect_to_leader(&Cluster::connect(old % 3 + 1).await, "orders").await;
+    }
+}
+
+/// Fetches until a response has no records.
+async fn read(connection: &Connection, topic: &str, from: i64) -> Vec<String> {
+    let mut all = Vec::new();
+    loop {
+        let request = fetch_request(topic, TopicId::ZERO, from + all.len() as i64, 1, 500);
+        let found = values(&connection.call_at(10, &request).await.unwrap());
+        if found.is_empty() {
+            return all;
+        }
+        all.extend(found);
+    }
+}
+
+#[test]
+fn new_leader_serves_offloaded_records_while_store_is_full() {
+    run(1, || async {
+        let mut orders = Offloaded::start().await;
+        orders.break_store(StoreFault::Full);
+        orders.fail_over().await;
+
+        assert_eq!(read(&orders.to_leader, "orders", 0).await, ALL);
+        for (timestamp, offset) in [(EARLIEST, 0), (EARLIEST_LOCAL, 3), (-5, 2), (-6, 3), (1, 0)] {
+            assert_eq!(orders.offset(timestamp).await, (0, offset), "{timestamp}");
+        }
+    });
+}
+
+#[test]
+fn new_leader_serves_only_local_log_during_outage() {
+    run(2, || async {
+        let mut orders = Offloaded::start().await;
+        orders.break_store(StoreFault::Outage);
+        orders.fail_over().await;
+
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.base_offset, 3);
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(read(&orders.to_leader, "orders", 3).await, ["d"]);
+        assert!(read(&orders.to_leader, "orders", 0).await.is_empty());
+        assert_eq!(orders.offset(EARLIEST).await.0, ErrorCode::KafkaStorageError.code());
+    });
+}
+
+#[test]
+fn deleted_remote_records_stay_deleted_after_failover() {
+    run(3, || async {
+        let mut orders = Offloaded::start().await;
+        assert_eq!(delete(&orders.to_leader, "orders", 2).await, ErrorCode::None);
+        orders.fail_over().await;
+        assert_eq!(orders.offset(EARLIEST).await, (0, 2));
+        assert_eq!(read(&orders.to_leader, "orders", 2).await, ["c"]);
+    });
+}
+
+#[test]
+fn leader_neither_replaces_missing_manifest_nor_deletes_its_objects() {
+    run(4, || async {
+        let mut orders = Offloaded::start().await;
+        orders.store.delete(&format!("{}/0/manifest", orders.folder)).await.unwrap();
+        let before = orders.objects(orders.folder).await;
+        orders.fail_over().await;
+
+        assert_eq!(orders.offset(EARLIEST).await.0, ErrorCode::KafkaStorageError.code());
+        assert_eq!(orders.objects(orders.folder).await, before);
+    });
+}
+
+#[test]
+fn records_do_not_return_when_tiered_storage_is_disabled_and_enabled_again() {
+    run(5, || async {
+        let orders = Offloaded::start().await;
+        orders.set("remote.log.delete.on.disable", "true").await;
+        orders.set("remote.storage.enable", "false").await;
+        orders.set("remote.storage.enable", "true").await;
+
+        eventually("an empty folder", async || orders.objects(orders.folder).await.is_empty()).await;
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 4)).await;
+        assert_eq!(orders.offset(EARLIEST).await, (0, 3));
+        assert_eq!(read(&orders.to_leader, "orders", 3).await, ["d"]);
+    });
+}
+
+#[test]
+fn folder_of_deleted_topic_goes_at_once_and_unknown_one_after_stray_retention() {
+    run(6, || async {
+        let orders = Offloaded::start().await;
+        let unknown = TopicFolder { generation: 9, ..orders.folder };
+        orders.copy_folder(unknown).await;
+        admin(3).delete_topics(&["orders".to_owned()]).await.unwrap();
+
+        time::sleep(Duration::from_secs(10)).await;
+        assert!(orders.objects(orders.folder).await.is_empty());
+        assert!(!orders.objects(unknown).await.is_empty());
+        eventually("an empty folder", async || orders.objects(unknown).await.is_empty()).await;
+    });
+}
+
+#[test]
+fn restored_topic_continues_folder_of_another_cluster() {
+    run(7, || async {
+        let orders = Offloaded::start().await;
+        let folder = TopicFolder { quorum_id: TermId(1), ..orders.folder };
+        orders.copy_folder(folder).await;
+        let source: &str =
+            RestoreSource { folder, partition_count: 1, first_epoch: LeaderEpoch(1_000) }.to_string().leak();
+        create_topic(&orders.to_leader, "restored", 1, 3, &[TIERED, ("gregor.remote.storage.source", source)]).await;
+
+        let restored = connect_to_leader(&orders.to_leader, "restored").await;
+        assert_eq!(produce(&restored, "restored", 0, batch(&["d"]), -1).await.base_offset, 3);
+        assert_eq!(read(&restored, "restored", 0).await, ["a", "b", "c", "d"]);
+    });
+}

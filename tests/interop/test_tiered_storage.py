@@ -1,0 +1,235 @@
+"""Other clients read offloaded records from MinIO (KIP-405), through kills, a new disk, an outage and a restore."""
+
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import time
+import urllib.request
+from pathlib import Path
+
+import confluent_kafka as kafka
+import pytest
+
+from processes import LocalCluster, run
+
+pytestmark = pytest.mark.tiered_storage
+
+KAFKA_TOOL = Path(__file__).resolve().parent / "kafka/tool"
+CONFIGS = ["remote.storage.enable=true", "segment.bytes=1048576", "local.retention.ms=1000"]
+SECRET = "not-in-any-message"
+TRANSACTION_RECORDS = 700
+
+
+def eventually(what, condition):
+    deadline = time.monotonic() + 90
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.3)
+
+
+def repeated(option, values):
+    return [word for value in values for word in (option, value)]
+
+
+class Minio:
+    """A server with one bucket."""
+
+    def __init__(self, directory, port):
+        self.directory = directory
+        self.address = f"127.0.0.1:{port}"
+        self.url = f"s3://records/prefix?endpoint=http://{self.address}"
+        (directory / "records").mkdir(parents=True)
+        self.start()
+
+    def start(self):
+        login = {"MINIO_ROOT_USER": "gregor", "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off"}
+        command = ["minio", "server", "--quiet", "--address", self.address, self.directory]
+        self.process = subprocess.Popen(command, env=os.environ | login)
+        eventually("MinIO", self.is_ready)
+
+    def is_ready(self):
+        with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{self.address}/minio/health/cluster", timeout=5):
+            return True
+        return False
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def names(self):
+        """Returns the names of the objects of all partitions. MinIO keeps each in a directory."""
+        return sorted(path.parent.name for path in self.directory.glob("records/prefix/*/*.*/*/*/xl.meta"))
+
+
+class Orders:
+    """A tiered topic with one partition. Its values are numbers, and each has a timestamp of its own."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.first_timestamp = int(time.time() * 1000) - 3_600_000
+        self.written = 0
+        self.committed = []
+        self.command("create", "-p", 1, "-r", 3, *repeated("--config", CONFIGS))
+
+    def command(self, name, *arguments):
+        return run(self.cluster.gregor, "topic", "-b", self.cluster.bootstrap, name, "orders", *arguments)
+
+    def describe(self):
+        return json.loads(self.command("describe", "-o", "json"))[0]
+
+    def write(self, transactions):
+        """Aborts every third transaction. Most of them span two segments."""
+        producer = kafka.Producer({"bootstrap.servers": self.cluster.bootstrap, "transactional.id": "w", "batch.size": 50_000})
+        producer.init_transactions(60)
+        for index in range(transactions):
+            numbers = range(self.written, self.written + TRANSACTION_RECORDS)
+            self.written = numbers.stop
+            producer.begin_transaction()
+            for number in numbers:
+                producer.produce("orders", str(number), key=bytes(1000), timestamp=self.first_timestamp + number)
+            assert producer.flush(60) == 0
+            if index % 3 == 1:
+                producer.abort_transaction(60)
+            else:
+                producer.commit_transaction(60)
+                self.committed.extend(numbers)
+
+    def await_offloaded(self):
+        """Returns the log end offset, once the local log is empty."""
+
+        def is_offloaded():
+            local = self.describe().get("local_offsets")
+            return local and local["start"] == local["end"]
+
+        eventually("an empty local log", is_offloaded)
+        return self.describe()["local_offsets"]["end"]
+
+    def committed_since(self, number):
+        return [value for value in self.committed if value >= number]
+
+    def assert_librdkafka_reads(self, since=0, offset=None):
+        expected = self.committed_since(since)
+        settings = {"bootstrap.servers": self.cluster.bootstrap, "group.id": "unused", "auto.offset.reset": "error"}
+        with contextlib.closing(kafka.Consumer(settings | {"enable.auto.commit": False, "check.crcs": True})) as consumer:
+            if offset is None:
+                wanted = kafka.TopicPartition("orders", 0, self.first_timestamp + since)
+                offset = consumer.offsets_for_times([wanted], 60)[0].offset
+            consumer.assign([kafka.TopicPartition("orders", 0, offset)])
+            messages = consumer.consume(len(expected), 60)
+            assert [message.error() or int(message.value()) for message in messages] == expected
+
+
+def start_cluster(gregor, directory, port, minio):
+    cluster = LocalCluster(gregor, directory, port)
+    overrides = [
+        f"remote.log.storage.url={minio.url}",
+        "remote.log.manager.task.interval.ms=500",
+        "log.retention.check.interval.ms=1000",
+    ]
+    cluster.control("start", "-n", 3, "--base-port", port, *repeated("--override", overrides))
+    return cluster
+
+
+def doctor(cluster):
+    result = subprocess.run([cluster.gregor, "doctor", "-b", cluster.bootstrap], capture_output=True, text=True, timeout=60)
+    return result.stdout + result.stderr
+
+
+@pytest.fixture
+def minio(require, work, port, monkeypatch):
+    require("minio")
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "gregor")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
+    server = Minio(work / "minio", port + 800)
+    yield server
+    server.kill()
+
+
+@pytest.fixture
+def cluster(gregor, work, port, minio):
+    return start_cluster(gregor, work / "cluster", port, minio)
+
+
+def assert_all_clients_read(orders, downloads):
+    bootstrap = orders.cluster.bootstrap
+    java = ["--bootstrap-server", bootstrap, "--topic", "orders"]
+    for since in 0, 1_000:
+        expected = [str(value) for value in orders.committed_since(since)]
+        timestamp = orders.first_timestamp + since
+        orders.assert_librdkafka_reads(since)
+        assert run(downloads / "go/since", bootstrap, "orders", timestamp, len(expected)).split() == expected
+
+        offset = run(KAFKA_TOOL, "GetOffsetShell", *java, "--time", timestamp).strip().split(":")[-1]
+        position = ["--partition", 0, "--offset", offset, "--max-messages", len(expected)]
+        values = run(KAFKA_TOOL, "consumer.ConsoleConsumer", *java, *position, "--isolation-level", "read_committed")
+        assert values.split() == expected
+
+
+def test_clients_read_offloaded_records_through_faults(cluster, minio, require, downloads, check):
+    require("java")
+    require("go")
+    orders = Orders(cluster)
+    orders.write(9)
+    first = orders.describe()["leader"]
+
+    with check("a new leader serves the records of a killed one"):
+        cluster.control("kill", first)
+        orders.write(3)
+        end = orders.await_offloaded()
+        assert_all_clients_read(orders, downloads)
+
+    with check("Kafka's tool gets the offsets of both tiers"):
+        options = ["--bootstrap-server", cluster.bootstrap, "--topic", "orders"]
+        for name, offset in {"earliest": 0, "earliest-local": end, "latest-tiered": end - 1, "latest": end}.items():
+            assert run(KAFKA_TOOL, "GetOffsetShell", *options, "--time", name).strip() == f"orders:0:{offset}"
+
+    with check("a broker with a new disk copies only the local tier"):
+        data = cluster.directory / f"node-{first}" / "data"
+        shutil.rmtree(data)
+        cluster.control("restart", first)
+        eventually("a full ISR", lambda: len(orders.describe()["isr"]) == 3)
+        assert [path.stat().st_size for path in data.glob("orders-0/*.log")] == [0]
+        orders.command("elect")
+        eventually("the preferred leader", lambda: orders.describe()["leader"] == first)
+
+    with check("an outage delays neither writes nor local reads, and is reported"):
+        minio.kill()
+        since = orders.written
+        orders.write(3)
+        orders.assert_librdkafka_reads(since, offset=end)
+        eventually("the doctor's line", lambda: "tiered storage of orders-0" in doctor(cluster))
+        assert SECRET not in doctor(cluster)
+        minio.start()
+        orders.await_offloaded()
+        assert_all_clients_read(orders, downloads)
+
+    with check("the bucket has no orphan"):
+        assert len(minio.names()) > 5
+        orders.command("delete-records", "--partition", 0, "--before-offset", -1)
+        eventually("only the manifest", lambda: minio.names() == ["manifest"])
+        orders.command("delete")
+        eventually("an empty bucket", lambda: not minio.names())
+
+
+@pytest.mark.parametrize("mode", [[], ["--transactions"]])
+def test_verify_reads_offloaded_records_through_kills(cluster, minio, mode):
+    configs = repeated("--topic-config", [*CONFIGS, "segment.ms=1000"])
+    options = ["--dir", cluster.directory, "--for", "20s", "--rate", 500, "--kill-every", "6s", "--keep"]
+    run(cluster.gregor, "verify", *options, *configs, *mode, timeout=300)
+    assert set(minio.names()) - {"manifest"}
+
+
+def test_topic_is_restored_after_all_nodes_were_deleted(cluster, minio, work, port):
+    orders = Orders(cluster)
+    orders.write(6)
+    end = orders.await_offloaded()
+    cluster.control("stop")
+    cluster.control("purge")
+
+    orders.cluster = start_cluster(cluster.gregor, work / "second", port, minio)
+    orders.command("restore", "--from", minio.url, "-r", 3)
+    orders.write(3)
+    assert orders.await_offloaded() > end
+    orders.assert_librdkafka_reads()
