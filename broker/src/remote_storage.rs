@@ -4,11 +4,13 @@
 //! - `broker/src/partition/replica/offloading.rs` is a leader's task that applies them to the store.
 //! - `broker/src/partition/replica/tiering.rs` applies them to the local log.
 //! - [`downloads`] serves reads, and [`sweeping`] deletes the folders of deleted topics.
+//! - `broker/src/remote_storage/ownership.rs` keeps a copy of the cluster from changing the store.
 //!
 //! No request runs under a lock, and neither a produce request, a follower nor a read of the local log waits for one.
 
 mod cache;
 pub mod downloads;
+pub(crate) mod ownership;
 pub mod sweeping;
 mod wait;
 
@@ -58,6 +60,22 @@ pub enum RemoteError {
         /// What is wrong with the bytes.
         cause: RemoteFormatError,
     },
+    /// The owner record has a position that this broker's metadata lacks.
+    #[error(
+        "the objects belong to a cluster with other or newer metadata, so this one only reads them: if you have \
+         restored a backup and no other copy of the cluster runs, delete the object {key}"
+    )]
+    OtherOwner {
+        /// The owner record.
+        key: String,
+    },
+}
+
+impl RemoteError {
+    /// Returns whether a write has lost against that of another broker.
+    pub(crate) fn is_conflict(&self) -> bool {
+        matches!(self, Self::Request { cause: ObjectError::Conflict, .. })
+    }
 }
 
 /// The object store of a broker, which all its replicas share.
@@ -74,6 +92,7 @@ pub struct RemoteStorage {
     downloads: Semaphore,
     searches: Arc<Semaphore>,
     has_kept_contract: OnceCell<()>,
+    is_owner: OnceCell<()>,
     caches: Lock<DownloadCaches>,
 }
 
@@ -94,6 +113,7 @@ impl RemoteStorage {
             downloads: Semaphore::new(properties.value(broker_keys::REMOTE_LOG_READER_THREADS)),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             has_kept_contract: OnceCell::new(),
+            is_owner: OnceCell::new(),
             caches: Lock::new(LockRank::RemoteCache, caches),
             properties,
         })

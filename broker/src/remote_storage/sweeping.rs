@@ -10,9 +10,11 @@
 //! The active broker with the lowest id does this. It may have missed a deletion, so each of the others follows later
 //! for the deletions that it has seen. The time since when a folder is unknown is in a *marker* object.
 
+use super::ownership::{self, used_folders};
 use super::{RemoteError, RemoteStorage};
 use crate::partition::context::ReplicaContext;
 use collections::{SortedMap, SortedSet};
+use futures_util::future::join;
 use metadata::config::tiering::{self, TopicFolder};
 use metadata::delta::MetadataChanges;
 use metadata::image::Image;
@@ -66,22 +68,27 @@ impl FolderSweeper {
         }
     }
 
-    /// Sweeps for ever. The broker's metadata must have caught up first.
+    /// Sweeps, and renews the owner record, for ever. The broker's metadata must have caught up first.
     pub async fn run(&self) {
+        join(Box::pin(self.keep_sweeping()), Box::pin(ownership::keep_renewing(&self.context))).await;
+    }
+
+    async fn keep_sweeping(&self) {
         loop {
             time::sleep(self.remote().task_interval()).await;
             let image = self.context.image.get();
             let Some(rank) = self.rank(&image) else { continue };
+            let Some(quorum_id) = image.quorum_id() else { continue };
             let used = used_folders(&image);
 
             for (folder, owner) in self.abandoned_folders(&image, &used, rank) {
-                let deleted = self.delete_folder(folder, owner).await;
+                let deleted = self.delete_folder(quorum_id, folder, owner).await;
                 if let Some(watched) = self.watched.lock().get_mut(&folder) {
                     watched.sweeps += usize::from(deleted.is_ok());
                 }
                 warn_on_failure(deleted);
             }
-            if let (0, Some(quorum_id)) = (rank, image.quorum_id()) {
+            if rank == 0 {
                 warn_on_failure(self.sweep_listed_folders(quorum_id).await);
             }
         }
@@ -121,6 +128,11 @@ impl FolderSweeper {
         let root = quorum_id.to_string();
         let markers = format!("{root}/strays");
         let names = self.remote().list(&root).await?.folders;
+        if names.is_empty() {
+            return Ok(());
+        }
+        ownership::check(&self.context, quorum_id).await?;
+
         let mut marked = self.remote().list(&markers).await?.objects;
         let image = self.context.image.get();
         let used = used_folders(&image);
@@ -133,7 +145,7 @@ impl FolderSweeper {
             let topic = image.topic(folder.topic_id);
             let is_left = topic.is_some_and(|topic| tiering::generation(&image, &topic.name) >= folder.generation);
             if is_left || self.has_expired(&markers, folder, &mut marked).await? {
-                warn_on_failure(self.delete_folder(folder, folder.topic_id).await);
+                warn_on_failure(self.delete_folder(quorum_id, folder, folder.topic_id).await);
             }
         }
 
@@ -167,7 +179,8 @@ impl FolderSweeper {
     }
 
     /// Deletes a folder, unless another topic than `owner` has claimed one of its partitions.
-    async fn delete_folder(&self, folder: TopicFolder, owner: TopicId) -> Result<(), RemoteError> {
+    async fn delete_folder(&self, quorum_id: TermId, folder: TopicFolder, owner: TopicId) -> Result<(), RemoteError> {
+        ownership::renew(&self.context, quorum_id).await?;
         let path = folder.to_string();
         let partitions = self.remote().list(&path).await?.folders;
         let partitions: Vec<String> = partitions.iter().map(|index| format!("{path}/{index}")).collect();
@@ -191,10 +204,6 @@ impl FolderSweeper {
         }
         Ok(())
     }
-}
-
-fn used_folders(image: &Image) -> SortedSet<TopicFolder> {
-    image.topics().filter_map(|topic| TopicFolder::of(image, topic)).collect()
 }
 
 fn warn_on_failure(result: Result<(), RemoteError>) {

@@ -13,18 +13,20 @@
 
 mod manifest;
 mod object;
+mod owner;
 mod search;
 mod tier;
 
 pub use manifest::{LocalHistory, MANIFEST_NAME, Manifest, ManifestTopic, ObjectId, RemoteObject};
 pub use object::{Block, BlockEntry, ObjectBuilder, ObjectIndex};
+pub use owner::{OWNER_NAME, OwnerRecord};
 pub use search::RemoteSearch;
 pub use tier::{LocalSegment, RemoteTier};
 
 use protocol::record_batch::crc32c;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The first byte of a manifest and of an index. A test has the bytes of this version.
+/// The first byte of a manifest, an index and an owner record. A test has the bytes of this version.
 const FORMAT_VERSION: u8 = 1;
 
 /// The reason why bytes from the object store cannot be used.

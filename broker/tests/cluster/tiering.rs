@@ -7,11 +7,13 @@ use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually
 use client::Connection;
 use metadata::config::tiering::{RestoreSource, TopicFolder};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, TermId, TopicId};
+use protocol::ids::{LeaderEpoch, TermId, TopicId, WallMillis};
+use protocol::internal::MetadataPosition;
 use runtime::objects::{ObjectStore, PutCondition};
 use runtime::simulation::objects::{StoreFault, add_fault};
 use runtime::time;
 use std::time::Duration;
+use storage::remote::OwnerRecord;
 
 const TOPIC: i8 = 2;
 const EARLIEST: i64 = -2;
@@ -71,6 +73,24 @@ impl Offloaded {
             let (contents, _) = self.store.get(&format!("{}/0/{name}", self.folder)).await.unwrap();
             self.store.put(&format!("{to}/0/{name}"), contents, PutCondition::Absent).await.unwrap();
         }
+    }
+
+    fn owner_key(&self) -> String {
+        format!("{}/owner", self.folder.quorum_id)
+    }
+
+    async fn owner(&self) -> OwnerRecord {
+        let (bytes, _) = self.store.get(&self.owner_key()).await.unwrap();
+        OwnerRecord::decode(&bytes).unwrap()
+    }
+
+    async fn restart_all(&mut self) {
+        for id in 1..=3 {
+            self.cluster.stop(id).await;
+            self.cluster.boot(id);
+            time::sleep(Duration::from_secs(15)).await;
+        }
+        self.to_leader = connect_to_leader(&self.cluster.connect_when_ready().await, "orders").await;
     }
 
     fn break_store(&self, fault: StoreFault) {
@@ -197,5 +217,51 @@ fn restored_topic_continues_folder_of_another_cluster() {
         let restored = connect_to_leader(&orders.to_leader, "restored").await;
         assert_eq!(produce(&restored, "restored", 0, batch(&["d"]), -1).await.base_offset, 3);
         assert_eq!(read(&restored, "restored", 0).await, ["a", "b", "c", "d"]);
+    });
+}
+
+#[test]
+fn idle_cluster_leaves_earlier_copies_of_its_metadata_behind() {
+    run(8, || async {
+        let orders = Offloaded::start().await;
+        let copied = orders.cluster.broker(1).image().history();
+        assert!(copied.contains(orders.owner().await.position()));
+
+        time::sleep(Duration::from_secs(65)).await;
+        let owner = orders.owner().await;
+        assert!(!copied.contains(owner.position()));
+        assert!(owner.uses(&orders.folder.to_string(), WallMillis(time::wall_now())));
+    });
+}
+
+#[test]
+fn copy_of_cluster_deletes_nothing_until_owner_record_is_removed() {
+    run(9, || async {
+        let mut orders = Offloaded::start().await;
+        let position = MetadataPosition { term_id: Some(TermId(1)), ..orders.owner().await.position() };
+        let original = OwnerRecord::new(position, Vec::new(), WallMillis(0));
+        orders.store.put(&orders.owner_key(), original.encode().into(), PutCondition::Always).await.unwrap();
+        orders.restart_all().await;
+        let before = orders.objects(orders.folder).await;
+        assert_eq!(read(&orders.to_leader, "orders", 0).await, ALL);
+
+        orders.set("retention.ms", "1").await;
+        time::sleep(Duration::from_secs(10)).await;
+        admin(3).delete_topics(&["orders".to_owned()]).await.unwrap();
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(orders.objects(orders.folder).await, before);
+
+        orders.store.delete(&orders.owner_key()).await.unwrap();
+        eventually("an empty folder", async || orders.objects(orders.folder).await.is_empty()).await;
+    });
+}
+
+#[test]
+fn deleted_topic_leaves_store_that_is_full() {
+    run(10, || async {
+        let orders = Offloaded::start().await;
+        orders.break_store(StoreFault::Full);
+        admin(3).delete_topics(&["orders".to_owned()]).await.unwrap();
+        eventually("an empty folder", async || orders.objects(orders.folder).await.is_empty()).await;
     });
 }

@@ -25,7 +25,7 @@ mod replica_log_info;
 mod unregister_broker;
 mod update_features;
 
-pub use internal::{BalanceLeaders, Bootstrap, FenceBroker};
+pub use internal::{AdvanceLog, BalanceLeaders, Bootstrap, FenceBroker};
 pub use update_features::ControllerFeatures;
 #[cfg(test)]
 pub use {

@@ -12,12 +12,12 @@ use super::{
 use crate::{
     control::{
         ControllerState, ProbeResult, SessionEffect,
-        operations::{BalanceLeaders, Bootstrap, FenceBroker, Operation},
+        operations::{AdvanceLog, BalanceLeaders, Bootstrap, FenceBroker, Operation},
     },
     event::ControllerEvent,
     raft::{CommitError, LeadershipWatch, Raft},
 };
-use metadata::record::Record;
+use metadata::{config::tiering::TopicFolder, record::Record};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerEpoch, BrokerId, MetadataOffset, MonotonicMillis, TermId},
@@ -46,6 +46,8 @@ const QUEUE_CAPACITY: usize = 1_024;
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 /// The backoff before a leader retries a failed activation.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// The interval between two [`AdvanceLog`] operations while a topic is tiered.
+const LOG_ADVANCE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An input to the controller's event loop.
 pub enum ControllerCommand {
@@ -248,7 +250,13 @@ impl ActiveController {
         let effects = self.control.activate(&self.raft.applied().image(), now());
         self.apply_effects(effects, queue);
         let mut timers = Timers { sleep: time::sleep(RETRY_BACKOFF), balance: self.next_balance() };
+        let mut advanced_at = time::now();
         loop {
+            // This needs no timer: it matters only while brokers run, and their heartbeats wake the loop.
+            if advanced_at.elapsed() >= LOG_ADVANCE_INTERVAL {
+                advanced_at = time::now();
+                self.advance_log(queue);
+            }
             if in_flight.is_none() && !queue.is_empty() {
                 if !leadership.current().is_leader {
                     return ResignReason::LeadershipLost;
@@ -393,6 +401,13 @@ impl ActiveController {
         let first = first.unwrap_or_else(|| time::now() + Duration::from_secs(3_600));
         if timers.sleep.deadline() != first {
             timers.sleep.reset(first);
+        }
+    }
+
+    fn advance_log(&self, queue: &mut RequestQueue) {
+        let image = self.raft.applied().image();
+        if image.topics().any(|topic| TopicFolder::of(&image, topic).is_some()) {
+            queue.push_internal(AdvanceLog);
         }
     }
 

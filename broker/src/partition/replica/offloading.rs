@@ -15,10 +15,10 @@
 
 use super::{Partition, Replica};
 use crate::partition::remote_session::RemoteSessionId;
-use crate::remote_storage::{RemoteError, RemoteStorage, downloads::RemoteReader};
+use crate::remote_storage::{RemoteError, RemoteStorage, downloads::RemoteReader, ownership};
 use metadata::config::tiering::{self, RestoreSource, TopicFolder};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, Offset, WallMillis};
+use protocol::ids::{LeaderEpoch, Offset, TermId, WallMillis};
 use runtime::disk::{self, DiskWork};
 use runtime::objects::{ObjectVersion, PutCondition};
 use runtime::sync::{LockGuard, Notify, Shutdown};
@@ -48,7 +48,7 @@ const SNAPSHOT_ATTEMPTS: u32 = 8;
 enum OffloadError {
     #[error(transparent)]
     Remote(#[from] RemoteError),
-    #[error("the manifest in {0} belongs to a later leader, or to a topic that was restored from it")]
+    #[error("the manifest in {0} belongs to a later leader, to another copy of the cluster, or to a restored topic")]
     Fenced(Arc<str>),
     #[error("the object store has no manifest in {0}: check that all brokers have the same remote.log.storage.url")]
     MissingManifest(Arc<str>),
@@ -62,7 +62,7 @@ enum OffloadError {
 /// What the metadata says about the partition's place in the store.
 struct Placement {
     folder: Arc<str>,
-    probe_folder: String,
+    quorum_id: TermId,
     topic: ManifestTopic,
     /// `None` unless this partition was restored.
     source: Option<RestoreSource>,
@@ -188,7 +188,7 @@ impl Offloader {
         }
         Some(Placement {
             folder: format!("{}/{index}", TopicFolder::of(&image, topic)?).into(),
-            probe_folder: format!("{}/probes/{}", image.quorum_id()?, context.local),
+            quorum_id: image.quorum_id()?,
             topic: ManifestTopic {
                 id: topic.id,
                 name: topic.name.to_string(),
@@ -226,8 +226,7 @@ impl Offloader {
             self.lock()?.on_manifest_read(manifest.clone(), reader.clone());
         }
 
-        self.remote.check_contract(&placement.probe_folder).await?;
-        let version = self.remote.write_manifest(&placement.folder, &manifest, condition).await?;
+        let version = self.write_claim(placement, &manifest, condition).await?;
         if adopts && manifest.end_offset() > Offset::ZERO {
             self.adopt(placement, &manifest).await?;
         }
@@ -236,6 +235,19 @@ impl Offloader {
         self.claim = Some(version);
         self.expect_orphans();
         Ok(())
+    }
+
+    async fn write_claim(
+        &self,
+        placement: &Placement,
+        manifest: &Manifest,
+        condition: PutCondition,
+    ) -> Result<ObjectVersion, RemoteError> {
+        let context = &self.partition.context;
+        let probe_folder = format!("{}/probes/{}", placement.quorum_id, context.local);
+        ownership::check(context, placement.quorum_id).await?;
+        self.remote.check_contract(&probe_folder).await?;
+        self.remote.write_manifest(&placement.folder, manifest, condition).await
     }
 
     /// Fails if the partition must have had a manifest. A new one would hide its records, and make them orphans.

@@ -77,6 +77,21 @@ impl Operation for FenceBroker {
     fn error_response(&self, _: ErrorCode) {}
 }
 
+/// Writes a record that no earlier copy of the metadata log has. By that, `broker/src/remote_storage/ownership.rs` tells
+/// even an idle cluster from its copies.
+#[derive(Clone, Debug)]
+pub struct AdvanceLog;
+
+impl Operation for AdvanceLog {
+    type Response = ();
+
+    fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) {
+        draft.push(Record::NoOp);
+    }
+
+    fn error_response(&self, _: ErrorCode) {}
+}
+
 /// Runs the periodic preferred leader election (`auto.leader.rebalance.enable`).
 #[derive(Clone, Debug)]
 pub struct BalanceLeaders;

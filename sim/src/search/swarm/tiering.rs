@@ -12,7 +12,9 @@ const LOCAL_RETENTION: (u64, u64) = (50, 500);
 
 pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
     let percent = if Focus::of(scenario) == Focus::Storage { 30 } else { 8 };
-    if !draws.chance("tiered", 0, percent) || scenario.to_toml().contains("cleanup.policy") {
+    // Tiered storage would wait for an operator afterwards.
+    let restores = scenario.timeline.iter().any(|step| step.fault == Some(FaultKind::RestoreQuorum));
+    if !draws.chance("tiered", 0, percent) || restores || scenario.to_toml().contains("cleanup.policy") {
         return;
     }
 

@@ -1,0 +1,86 @@
+//! Keeps a copy of the cluster, made from its disks or from a backup of its metadata, from changing the object store.
+//!
+//! A copy has all the ids of the original, but lacks the metadata records that the original has written since. There is
+//! one at least every minute. So the brokers keep their position in the metadata log in the [`OwnerRecord`], and a broker
+//! changes nothing in the store until its own metadata contains that position.
+//!
+//! A cluster whose metadata was restored cannot be told from a copy. It waits for an operator to delete the record.
+
+use super::RemoteError;
+use crate::partition::context::{ReplicaContext, wall_now};
+use collections::SortedSet;
+use metadata::config::tiering::TopicFolder;
+use metadata::image::Image;
+use protocol::ids::TermId;
+use runtime::objects::PutCondition;
+use runtime::time;
+use std::time::Duration;
+use storage::remote::{OWNER_NAME, OwnerRecord};
+
+/// Another broker may write at the same moment, or have metadata that is about to arrive here.
+const RETRIES: usize = 3;
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// Fails unless this process has once found that its cluster owns the folder `quorum_id`.
+pub(crate) async fn check(context: &ReplicaContext, quorum_id: TermId) -> Result<(), RemoteError> {
+    context.remote.is_owner.get_or_try_init(|| renew(context, quorum_id)).await.copied()
+}
+
+/// Keeps the owner record current for ever, while the cluster has tiered topics.
+pub(super) async fn keep_renewing(context: &ReplicaContext) {
+    loop {
+        let image = context.image.get();
+        if let Some(quorum_id) = image.quorum_id()
+            && !used_folders(&image).is_empty()
+            && let Err(error) = renew(context, quorum_id).await
+        {
+            tracing::warn!(%error, "broker cannot renew the owner record in tiered storage");
+        }
+        time::sleep(context.remote.task_interval().min(RENEWAL_PAUSE_MAX)).await;
+    }
+}
+
+/// Fails unless the cluster owns the folder `quorum_id` now. Brings the record up to date if the store accepts that.
+pub(super) async fn renew(context: &ReplicaContext, quorum_id: TermId) -> Result<(), RemoteError> {
+    let key = format!("{quorum_id}/{OWNER_NAME}");
+    for _ in 0..RETRIES {
+        match try_renew(context, &key).await {
+            Err(RemoteError::OtherOwner { .. }) => {}
+            Err(error) if error.is_conflict() => {}
+            result => return result,
+        }
+        time::sleep(RETRY_PAUSE).await;
+    }
+    try_renew(context, &key).await
+}
+
+async fn try_renew(context: &ReplicaContext, key: &str) -> Result<(), RemoteError> {
+    let stored = context.remote.get(key).await?;
+    let image = context.image.get();
+    let history = image.history();
+
+    let mut condition = PutCondition::Absent;
+    if let Some((bytes, version)) = &stored {
+        let record = OwnerRecord::decode(bytes).map_err(|cause| RemoteError::Format { key: key.to_owned(), cause })?;
+        if !history.contains(record.position()) {
+            return Err(RemoteError::OtherOwner { key: key.to_owned() });
+        }
+        if record.is_current(history.position(), wall_now()) {
+            return Ok(());
+        }
+        condition = PutCondition::Matches(version.clone());
+    }
+
+    let folders = used_folders(&image).iter().map(ToString::to_string).collect();
+    let record = OwnerRecord::new(history.position(), folders, wall_now());
+    match context.remote.put(key, record.encode().into(), condition).await {
+        // The owner must be able to delete topics from a store that is full.
+        Err(error) if stored.is_some() && !error.is_conflict() => Ok(()),
+        written => written.map(drop),
+    }
+}
+
+pub(super) fn used_folders(image: &Image) -> SortedSet<TopicFolder> {
+    image.topics().filter_map(|topic| TopicFolder::of(image, topic)).collect()
+}
