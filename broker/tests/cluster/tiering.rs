@@ -265,3 +265,24 @@ fn deleted_topic_leaves_store_that_is_full() {
         eventually("an empty folder", async || orders.objects(orders.folder).await.is_empty()).await;
     });
 }
+
+#[test]
+fn empty_store_does_not_hide_records_of_topic_that_was_tiered_after_its_creation() {
+    run(11, || async {
+        let mut orders = Offloaded::start().await;
+        orders.set("remote.log.delete.on.disable", "true").await;
+        orders.set("remote.storage.enable", "false").await;
+        orders.set("remote.storage.enable", "true").await;
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 4)).await;
+        time::sleep(Duration::from_secs(2)).await;
+
+        let folder = TopicFolder { generation: 1, ..orders.folder };
+        for name in orders.objects(folder).await {
+            orders.store.delete(&format!("{folder}/0/{name}")).await.unwrap();
+        }
+        orders.restart_all().await;
+        assert_eq!(orders.offset(EARLIEST).await.0, ErrorCode::KafkaStorageError.code());
+        assert!(orders.objects(folder).await.is_empty());
+    });
+}

@@ -253,8 +253,7 @@ impl Offloader {
     /// Fails if the partition must have had a manifest. A new one would hide its records, and make them orphans.
     async fn first_manifest(&self, placement: &Placement) -> Result<Manifest, OffloadError> {
         let log_start_offset = self.lock()?.state.local_start_offset();
-        // A partition that has always been tiered deletes nothing without a manifest.
-        let has_deleted = self.session.generation == 0 && log_start_offset > Offset::ZERO;
+        let has_deleted = log_start_offset > self.lock()?.tiered_from;
         let names = self.remote.list(&placement.folder).await?.objects;
         let has_objects = names.iter().any(|name| ObjectId::parse(name).is_some());
         if has_deleted || has_objects || placement.source.is_some() || self.lock()?.tier().is_some() {

@@ -20,7 +20,7 @@ use runtime::task::JoinHandle;
 use runtime::{mutated, observe, sometimes};
 use std::{sync::Arc, time::Duration};
 use storage::remote::{LocalSegment, Manifest, RemoteTier};
-use storage::{LogError, ProducerState};
+use storage::{LogConfig, LogError, ProducerState};
 
 /// For how long a failed read is reported to operators.
 const READ_FAILURE_SHOWN: Duration = Duration::from_secs(60);
@@ -51,6 +51,15 @@ impl Replica {
     /// Returns the log start offset for a response to a client.
     pub(super) fn reported_log_start(&self) -> Offset {
         self.log_start_offset().unwrap_or(Offset::UNKNOWN)
+    }
+
+    /// Must precede the change to the configuration `next`.
+    pub(super) fn note_tiering_change(&mut self, next: &LogConfig) {
+        let generation = |config: &LogConfig| config.tiering.map(|tiering| tiering.generation);
+        // Before its first metadata, a log has the broker's defaults, although its topic may have been tiered for years.
+        if self.state.leader().is_some() && generation(next) != generation(self.log.config()) {
+            self.tiered_from = self.state.local_start_offset();
+        }
     }
 
     /// Starts or ends the session after a change of the role or the configuration.
