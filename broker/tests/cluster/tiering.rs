@@ -286,3 +286,18 @@ fn empty_store_does_not_hide_records_of_topic_that_was_tiered_after_its_creation
         assert!(orders.objects(folder).await.is_empty());
     });
 }
+
+#[test]
+fn partition_without_records_fails_over_while_store_is_full() {
+    run(12, || async {
+        let mut orders = Offloaded::start().await;
+        create_topic(&orders.to_leader, "empty", 1, 3, &[TIERED]).await;
+        let old = leader(&orders.to_leader, "empty", 0).await;
+        orders.break_store(StoreFault::Full);
+        orders.cluster.stop(old).await;
+        time::sleep(Duration::from_secs(5)).await;
+
+        let to_leader = connect_to_leader(&Cluster::connect(old % 3 + 1).await, "empty").await;
+        assert_eq!(produce(&to_leader, "empty", 0, batch(&["a"]), -1).await.error_code, 0);
+    });
+}

@@ -226,7 +226,12 @@ impl Offloader {
             self.lock()?.on_manifest_read(manifest.clone(), reader.clone());
         }
 
-        let version = self.write_claim(placement, &manifest, condition).await?;
+        let claimed = self.write_claim(placement, &manifest, condition).await;
+        // With no records to continue, producers need not wait for a store that is full.
+        if manifest.end_offset() == Offset::ZERO && claimed.as_ref().is_err_and(|error| !error.is_conflict()) {
+            self.lock()?.release_election();
+        }
+        let version = claimed?;
         if adopts && manifest.end_offset() > Offset::ZERO {
             self.adopt(placement, &manifest).await?;
         }

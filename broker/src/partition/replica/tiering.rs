@@ -119,6 +119,11 @@ impl Replica {
 
     pub(super) fn on_manifest_written(&mut self, manifest: Arc<Manifest>) {
         self.change_tier(|tier| tier.on_written(manifest));
+        self.release_election();
+    }
+
+    /// Lets the replica lead, if it has waited for the manifest.
+    pub(super) fn release_election(&mut self) {
         if let Some(session) = &mut self.remote
             && std::mem::take(&mut session.holds_election)
         {
