@@ -11,9 +11,11 @@
 mod cache;
 pub mod downloads;
 pub(crate) mod ownership;
+mod quota;
 pub mod sweeping;
 mod wait;
 
+pub use quota::TransferQuota;
 pub use wait::RemoteWait;
 
 use crate::metrics::RemoteMetrics;
@@ -86,6 +88,10 @@ pub struct RemoteStorage {
     pub metrics: RemoteMetrics,
     /// A partition holds a permit while it builds and uploads objects.
     pub uploads: Semaphore,
+    /// `remote.log.manager.copy.max.bytes.per.second`
+    pub copy_quota: TransferQuota,
+    /// `remote.log.manager.fetch.max.bytes.per.second`
+    pub fetch_quota: TransferQuota,
     store: Result<ObjectStore, ObjectError>,
     request_timeout: Duration,
     small_requests: Semaphore,
@@ -107,6 +113,8 @@ impl RemoteStorage {
         Arc::new(Self {
             metrics: RemoteMetrics::default(),
             uploads: Semaphore::new(properties.memory_limit.scale(UPLOADS_MAX).max(1)),
+            copy_quota: TransferQuota::default(),
+            fetch_quota: TransferQuota::default(),
             store: Self::open(&properties).unwrap_or_else(disabled),
             request_timeout: properties.value(broker_keys::GREGOR_REMOTE_LOG_REQUEST_TIMEOUT_MS),
             small_requests: Semaphore::new(SMALL_REQUESTS_MAX),

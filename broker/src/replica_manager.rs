@@ -393,6 +393,8 @@ impl ReplicaManager {
         self.context.throttles.leaders.set_rate(rate(broker_keys::LEADER_REPLICATION_THROTTLED_RATE));
         self.context.throttles.followers.set_rate(rate(broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE));
         self.context.throttles.moves.set_rate(rate(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND));
+        self.context.remote.copy_quota.set_rate(rate(broker_keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND));
+        self.context.remote.fetch_quota.set_rate(rate(broker_keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND));
         self.context.producers.set_max(broker_value(&layers, broker_keys::GREGOR_PRODUCER_IDS_MAX));
     }
 

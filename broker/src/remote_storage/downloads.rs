@@ -206,7 +206,9 @@ impl RemoteReader {
 
     async fn download(&self, object: &RemoteObject, block: Option<&BlockEntry>) -> Result<Download, RemoteError> {
         let key = self.key(object);
-        let bytes = self.storage.get_range(&key, positions(object, block)).await?;
+        let range = positions(object, block);
+        self.storage.fetch_quota.admit(range.end - range.start).await;
+        let bytes = self.storage.get_range(&key, range).await?;
         let verified = match block {
             Some(entry) => Block::decode(entry, bytes).map(Arc::new).map(Download::Block),
             None => ObjectIndex::decode(object.id, &bytes).map(Arc::new).map(Download::Index),

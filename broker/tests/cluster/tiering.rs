@@ -16,6 +16,7 @@ use std::time::Duration;
 use storage::remote::OwnerRecord;
 
 const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
 const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
@@ -73,6 +74,11 @@ impl Offloaded {
             let (contents, _) = self.store.get(&format!("{}/0/{name}", self.folder)).await.unwrap();
             self.store.put(&format!("{to}/0/{name}"), contents, PutCondition::Absent).await.unwrap();
         }
+    }
+
+    async fn set_on_brokers(&self, key: &str, value: Option<&str>) {
+        assert_eq!(set(&self.to_leader, BROKER, "", key, value).await, ErrorCode::None);
+        time::sleep(Duration::from_secs(2)).await;
     }
 
     fn owner_key(&self) -> String {
@@ -299,5 +305,26 @@ fn partition_without_records_fails_over_while_store_is_full() {
 
         let to_leader = connect_to_leader(&Cluster::connect(old % 3 + 1).await, "empty").await;
         assert_eq!(produce(&to_leader, "empty", 0, batch(&["a"]), -1).await.error_code, 0);
+    });
+}
+
+#[test]
+fn quotas_hold_transfers_back_until_they_are_lifted() {
+    run(13, || async {
+        let orders = Offloaded::start().await;
+        let keys = ["remote.log.manager.copy.max.bytes.per.second", "remote.log.manager.fetch.max.bytes.per.second"];
+        for key in keys {
+            orders.set_on_brokers(key, Some("1")).await;
+        }
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
+        time::sleep(Duration::from_secs(15)).await;
+        assert_eq!(orders.offset(EARLIEST_LOCAL).await, (0, 3));
+        assert!(read(&orders.to_leader, "orders", 0).await.is_empty());
+
+        for key in keys {
+            orders.set_on_brokers(key, None).await;
+        }
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 4)).await;
+        assert_eq!(read(&orders.to_leader, "orders", 0).await, ["a", "b", "c", "d"]);
     });
 }

@@ -34,6 +34,7 @@ const OBJECT_BYTES_MAX: usize = 32 << 20;
 const BLOCK_BYTES_MAX: u64 = 1 << 20;
 /// The limits of one round, after which other partitions and the other steps get their turn.
 const ROUND_UPLOADS_MAX: usize = 32;
+const ROUND_UPLOAD_TIME_MAX: Duration = Duration::from_secs(30);
 const ROUND_DELETIONS_MAX: usize = 64;
 /// The pause after a failed round doubles from here up to the task interval.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -360,6 +361,7 @@ impl Offloader {
             return Ok(());
         }
 
+        let started_at = time::now();
         for mut segment in self.copyable_segments()? {
             while segment.start_offset < segment.end_offset {
                 let object = self.upload(placement, &segment).await?;
@@ -367,7 +369,8 @@ impl Offloader {
                 uploaded.push(object);
 
                 let tier = self.tier()?;
-                if uploaded.len() == ROUND_UPLOADS_MAX || !tier.is_deleted_below(tier.log_start_offset()) {
+                let is_turn_over = uploaded.len() == ROUND_UPLOADS_MAX || started_at.elapsed() >= ROUND_UPLOAD_TIME_MAX;
+                if is_turn_over || !tier.is_deleted_below(tier.log_start_offset()) {
                     return Ok(());
                 }
             }
@@ -402,6 +405,7 @@ impl Offloader {
         let (object, contents) = finished.map_err(|_| OffloadError::LocalLog)?;
 
         let key = format!("{}/{id}", placement.folder);
+        self.remote.copy_quota.admit(contents.len() as u64).await;
         self.remote.put(&key, contents, PutCondition::Always).await?;
         Ok(object)
     }

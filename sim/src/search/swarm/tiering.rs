@@ -46,6 +46,9 @@ fn configure_cluster(draws: &KeyedRng, properties: &mut PropertyMap) {
     properties.set("remote.log.manager.task.interval.ms", draws.log_between("interval", 0, 100, 1_000));
     properties.set("gregor.remote.log.request.timeout.ms", draws.between("timeout", 0, 1_000, 3_000));
     properties.set("gregor.remote.log.cache.bytes", draws.log_between("cache", 0, 16 << 10, 1 << 20));
+    properties.set("remote.log.manager.copy.max.bytes.per.second", draws.log_between("copy-rate", 0, 4 << 20, 1 << 30));
+    properties
+        .set("remote.log.manager.fetch.max.bytes.per.second", draws.log_between("fetch-rate", 0, 4 << 20, 1 << 30));
     properties.set("remote.log.reader.threads", draws.between("downloads", 0, 2, 10));
     properties.set("follower.fetch.last.tiered.offset.enable", draws.chance("last-tiered", 0, 40));
     properties.set("log.retention.check.interval.ms", 1_000);

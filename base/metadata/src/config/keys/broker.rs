@@ -378,6 +378,12 @@ keys! { KEYS in BrokerScope
     public mapped "queued.max.requests" as QUEUED_MAX_REQUESTS: usize,
         Int, Some("500"), AtLeast(1),
         "The maximum number of in-flight requests per connection before the broker stops reading from it.";
+    public honoured "remote.log.manager.copy.max.bytes.per.second" as REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND: u64,
+        Long, Some("9223372036854775807"), AtLeast(1),
+        "The maximum rate at which a broker uploads records to the object store.";
+    public honoured "remote.log.manager.fetch.max.bytes.per.second" as REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND: u64,
+        Long, Some("9223372036854775807"), AtLeast(1),
+        "The maximum rate at which a broker downloads records from the object store.";
     public honoured "remote.log.manager.task.interval.ms" as REMOTE_LOG_MANAGER_TASK_INTERVAL_MS: Duration,
         Long, Some("30000"), AtLeast(1),
         "The interval at which a leader looks for segments to copy to the object store.";

@@ -84,11 +84,9 @@ keys! { KEYS in BrokerScope
     public ignored "remote.list.offsets.request.timeout.ms", Long, Some("30000"), Any, "";
     public ignored "remote.log.index.file.cache.total.size.bytes", Long, Some("1073741824"), Any, "";
     public ignored "remote.log.manager.copier.thread.pool.size", Int, Some("10"), Any, "";
-    public ignored "remote.log.manager.copy.max.bytes.per.second", Long, Some("9223372036854775807"), Any, "";
     public ignored "remote.log.manager.copy.quota.window.num", Int, Some("11"), Any, "";
     public ignored "remote.log.manager.copy.quota.window.size.seconds", Int, Some("1"), Any, "";
     public ignored "remote.log.manager.expiration.thread.pool.size", Int, Some("10"), Any, "";
-    public ignored "remote.log.manager.fetch.max.bytes.per.second", Long, Some("9223372036854775807"), Any, "";
     public ignored "remote.log.manager.fetch.quota.window.num", Int, Some("11"), Any, "";
     public ignored "remote.log.manager.fetch.quota.window.size.seconds", Int, Some("1"), Any, "";
     internal ignored "remote.log.manager.task.retry.backoff.max.ms", Long, Some("30000"), Any, "";

@@ -126,7 +126,7 @@ const GROUP_KEYS: Reasons =
 
 /// The dynamic broker keys that no timeline changes.
 const UNCHANGED_BROKER_KEYS: Reasons = &[
-    (TIERING, &["log.local.retention.", "log.remote.copy.lag."]),
+    (TIERING, &["log.local.retention.", "log.remote.copy.lag.", "remote.log.manager."]),
     (HANGS, &["transaction.partition.verification.enable"]),
     (
         REJECTS,
