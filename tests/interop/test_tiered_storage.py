@@ -229,7 +229,9 @@ def test_topic_is_restored_after_all_nodes_were_deleted(cluster, minio, work, po
     cluster.control("purge")
 
     orders.cluster = start_cluster(cluster.gregor, work / "second", port, minio)
-    orders.command("restore", "--from", minio.url, "-r", 3)
+    restore = [cluster.gregor, "topic", "-b", orders.cluster.bootstrap, "restore", "orders", "--from", minio.url]
+    assert "a cluster has used it" in subprocess.run(restore, capture_output=True, text=True, timeout=60).stderr
+    orders.command("restore", "--from", minio.url, "-r", 3, "--force")
     orders.write(3)
     assert orders.await_offloaded() > end
     orders.assert_librdkafka_reads()

@@ -22,7 +22,10 @@ pub fn warnings(reports: &TierReports) -> Option<String> {
     summarize(reports, |report| {
         (report.quarantined_objects > 0).then(|| {
             let objects = counted(report.quarantined_objects, "object");
-            format!("an unclean election has cut records off {objects}, which stay for log.stray.retention.ms")
+            format!(
+                "an unclean election has cut records off {objects}, which stay for log.stray.retention.ms: keep them \
+                 with `gregor topic restore --save-quarantined`"
+            )
         })
     })
 }

@@ -14,21 +14,24 @@ use metadata::config::{
     tiering::{RestoreSource, TopicFolder},
     topic_keys,
 };
-use protocol::ids::LeaderEpoch;
+use protocol::ids::{LeaderEpoch, WallMillis};
+use runtime::disk::Disk;
 use runtime::objects::{ObjectError, ObjectStore};
 use runtime::time;
 use serde_json::json;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use storage::remote::{MANIFEST_NAME, Manifest};
+use storage::remote::{MANIFEST_NAME, Manifest, OWNER_NAME, OwnerRecord, RemoteObject};
 
 /// For the elections that never reached a manifest, but whose leader epochs clients may have seen.
 const LEADER_EPOCH_MARGIN: i32 = 1_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the leaders may take to claim their manifests.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 const CLAIM_PAUSE: Duration = Duration::from_millis(200);
 
-/// Create a topic from what a lost cluster has left in tiered storage; a cluster that still has the topic loses those records
+/// Create a topic from what a lost cluster has left in tiered storage
 #[derive(clap::Args)]
 pub(super) struct RestoreArgs {
     /// Topic name (default: list the topics in the object store, and change nothing)
@@ -45,6 +48,12 @@ pub(super) struct RestoreArgs {
     /// Override a topic config, such as a retention.ms that the records have exceeded by now; can be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
     configs: Vec<(String, String)>,
+    /// Restore although a cluster has used the topic in the last ten minutes; if that one still runs, it loses the records
+    #[arg(long, requires = "name")]
+    force: bool,
+    /// Create no topic: save the objects that an unclean election has cut off, as segment files in this directory
+    #[arg(long, value_name = "DIR", requires = "name", conflicts_with_all = ["force", "configs"])]
+    save_quarantined: Option<PathBuf>,
 }
 
 /// A topic as its manifests describe it.
@@ -59,6 +68,10 @@ struct StoredTopic {
     has_gap: bool,
     leader_epoch_max: LeaderEpoch,
     bytes: u64,
+    /// `None` if there are no records.
+    largest_timestamp: Option<WallMillis>,
+    /// Each with the index of its partition.
+    quarantined: Vec<(usize, RemoteObject)>,
 }
 
 impl RestoreArgs {
@@ -66,14 +79,32 @@ impl RestoreArgs {
         let store =
             ObjectStore::open(&self.from).map_err(|error| CliError::usage(format!("invalid --from: {error}")))?;
         let mut topics = Vec::new();
+        let mut failure = None;
         for folder in list_folders(&store).await? {
             if self.folder.as_ref().is_none_or(|wanted| *wanted == folder.to_string()) {
-                topics.extend(read_topic(&store, folder).await?);
+                match read_topic(&store, folder).await {
+                    Ok(topic) => topics.extend(topic),
+                    // One damaged topic must not hide the folders of the others.
+                    Err(error) if self.name.is_none() => failure = Some(error),
+                    Err(error) => return Err(error),
+                }
             }
         }
-        let Some(name) = self.name else { return print_topics(&topics, format) };
+        let Some(name) = self.name else {
+            print_topics(&topics, format)?;
+            return failure.map_or(Ok(()), Err);
+        };
         topics.retain(|topic| self.folder.is_some() || topic.name == name);
         let stored = choose(&name, &topics)?;
+        if let Some(directory) = &self.save_quarantined {
+            return save_quarantined(&store, stored, directory, format).await;
+        }
+
+        let now = WallMillis(time::wall_now());
+        check_retention(stored, &self.configs, now)?;
+        if !self.force {
+            check_unused(&store, stored, now).await?;
+        }
 
         let first_epoch = LeaderEpoch(stored.leader_epoch_max.0.saturating_add(LEADER_EPOCH_MARGIN));
         let source = RestoreSource { folder: stored.folder, partition_count: stored.manifest_count, first_epoch };
@@ -107,6 +138,63 @@ fn choose<'a>(name: &str, candidates: &'a [StoredTopic]) -> Result<&'a StoredTop
         _ => "several topics have had this name: omit it to list them, and choose one with --folder".to_owned(),
     };
     Err(CliError::new(format!("cannot restore {name}: {reason}")))
+}
+
+/// Fails if the topic's old `retention.ms` would delete all that is restored.
+fn check_retention(topic: &StoredTopic, overrides: &[(String, String)], now: WallMillis) -> Result<(), CliError> {
+    let key = topic_keys::RETENTION_MS.name();
+    if overrides.iter().any(|(name, _)| name == key) {
+        return Ok(());
+    }
+    if let Some((_, value)) = topic.configs.iter().find(|(name, _)| name == key)
+        && let Ok(retention_ms @ 0..) = value.parse::<i64>()
+        && topic.largest_timestamp.is_some_and(|largest| now.0.saturating_sub(largest.0) > retention_ms)
+    {
+        return Err(CliError::new(format!(
+            "cannot restore {}: {key}={value} would delete all its records at once: add --config {key}=-1",
+            topic.name
+        )));
+    }
+    Ok(())
+}
+
+/// Fails if a running cluster has the topic. That need not be the one in whose folder it is.
+async fn check_unused(store: &ObjectStore, topic: &StoredTopic, now: WallMillis) -> Result<(), CliError> {
+    for cluster in subfolders(store, "").await? {
+        let key = format!("{cluster}/{OWNER_NAME}");
+        let Some((bytes, _)) = request(store.get(&key)).await? else { continue };
+        let owner = OwnerRecord::decode(&bytes).map_err(|error| CliError::new(format!("cannot use {key}: {error}")))?;
+        if owner.uses(&topic.folder.to_string(), now) {
+            return Err(CliError::new(format!(
+                "cannot restore {}: a cluster has used it in the last ten minutes, and would lose its records: if that \
+                 cluster is gone, wait or add --force",
+                topic.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Gives each object a directory, because several may start at one offset.
+async fn save_quarantined(
+    store: &ObjectStore,
+    topic: &StoredTopic,
+    directory: &Path,
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    let mut rows = Vec::new();
+    for (index, object) in &topic.quarantined {
+        let key = format!("{}/{index}/{}", topic.folder, object.id);
+        let contents = request_within(DOWNLOAD_TIMEOUT, store.get(&key)).await?;
+        let batches = contents.as_ref().and_then(|(bytes, _)| bytes.get(..object.batch_bytes as usize));
+        let batches = batches.ok_or_else(|| CliError::new(format!("{key} is missing or incomplete")))?;
+
+        let parent = directory.join(format!("{index}-{}", object.id.uuid.simple()));
+        let name = format!("{:020}.log", object.id.start_offset.0);
+        Disk::real(&parent)?.write_atomically(&name, batches).await?;
+        rows.push(vec![json!(index), json!(parent.join(name).display().to_string())]);
+    }
+    output::print_rows(format, &["PARTITION", "FILE"], &rows)
 }
 
 fn print_topics(topics: &[StoredTopic], format: OutputFormat) -> Result<(), CliError> {
@@ -145,7 +233,14 @@ async fn wait_for_claims(store: &ObjectStore, source: RestoreSource) -> Result<(
 
 /// Returns `None` if the store has no such object.
 async fn request<T>(request: impl Future<Output = Result<T, ObjectError>>) -> Result<Option<T>, CliError> {
-    match time::timeout(REQUEST_TIMEOUT, Box::pin(request)).await {
+    request_within(REQUEST_TIMEOUT, request).await
+}
+
+async fn request_within<T>(
+    timeout: Duration,
+    request: impl Future<Output = Result<T, ObjectError>>,
+) -> Result<Option<T>, CliError> {
+    match time::timeout(timeout, Box::pin(request)).await {
         Ok(Ok(response)) => Ok(Some(response)),
         Ok(Err(ObjectError::NotFound)) => Ok(None),
         Ok(Err(error)) => Err(CliError::new(format!("cannot read the object store: {error}"))),
@@ -169,7 +264,9 @@ async fn list_folders(store: &ObjectStore) -> Result<Vec<TopicFolder>, CliError>
 async fn read_manifest(store: &ObjectStore, folder: TopicFolder, index: usize) -> Result<Option<Manifest>, CliError> {
     let key = format!("{folder}/{index}/{MANIFEST_NAME}");
     let Some((bytes, _)) = request(store.get(&key)).await? else { return Ok(None) };
-    Manifest::decode(&bytes).map(Some).map_err(|error| CliError::new(format!("cannot use {key}: {error}")))
+    Manifest::decode(&bytes)
+        .map(Some)
+        .map_err(|error| CliError::new(format!("cannot use {key}: {error}; restore other topics with --folder")))
 }
 
 /// Returns `None` if the first partition has no manifest, as while the topic is being deleted.
@@ -184,10 +281,17 @@ async fn read_topic(store: &ObjectStore, folder: TopicFolder) -> Result<Option<S
         has_gap: false,
         leader_epoch_max: LeaderEpoch(0),
         bytes: 0,
+        largest_timestamp: None,
+        quarantined: Vec::new(),
     };
 
     let mut next = Some(first);
     while let Some(manifest) = next {
+        for (object, _) in &manifest.quarantined {
+            topic.quarantined.push((topic.manifest_count, *object));
+        }
+        let largest_timestamp = manifest.objects.iter().map(|object| object.largest_timestamp).max();
+        topic.largest_timestamp = topic.largest_timestamp.max(largest_timestamp);
         topic.manifest_count += 1;
         topic.partition_count = topic.partition_count.max(manifest.topic.partition_count);
         topic.leader_epoch_max = topic.leader_epoch_max.max(manifest.leader_epoch);
@@ -196,4 +300,80 @@ async fn read_topic(store: &ObjectStore, folder: TopicFolder) -> Result<Option<S
     }
     topic.has_gap = subfolders(store, &folder.to_string()).await?.len() > topic.manifest_count;
     Ok(Some(topic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use protocol::ids::{Offset, TermId, TopicId};
+    use protocol::internal::MetadataPosition;
+    use runtime::{objects::PutCondition, task::block_on_real};
+    use storage::remote::{ManifestTopic, ObjectBuilder, ObjectId};
+    use storage::{ProducerState, log::hole_batch};
+
+    const FOLDER: TopicFolder = TopicFolder { quorum_id: TermId(1), topic_id: TopicId::ZERO, generation: 0 };
+
+    fn retention(value: &str) -> Vec<(String, String)> {
+        vec![("retention.ms".to_owned(), value.to_owned())]
+    }
+
+    async fn put(store: &ObjectStore, key: &str, contents: impl Into<Bytes>) {
+        store.put(key, contents.into(), PutCondition::Always).await.unwrap();
+    }
+
+    /// Stores a topic with one object from the time 5, which is both listed and quarantined.
+    async fn stored_topic(root: &Path) -> (ObjectStore, StoredTopic) {
+        let id = ObjectId { start_offset: Offset(0), leader_epoch: LeaderEpoch(0), uuid: TopicId::ZERO.0 };
+        let mut builder = ObjectBuilder::new(id, 0, 1);
+        builder.push(&hole_batch(Offset(0), LeaderEpoch(0))).unwrap();
+        let (object, contents) = builder.finish(Vec::new(), &ProducerState::new(Offset(1)), WallMillis(5));
+        let manifest = Manifest {
+            topic: ManifestTopic { configs: retention("10"), ..ManifestTopic::default() },
+            objects: vec![RemoteObject { largest_timestamp: WallMillis(5), ..object }],
+            quarantined: vec![(object, WallMillis(5))],
+            ..Manifest::default()
+        };
+
+        let store = ObjectStore::open(&format!("file://{}", root.display())).unwrap();
+        put(&store, &format!("{FOLDER}/0/{id}"), contents).await;
+        put(&store, &format!("{FOLDER}/0/{MANIFEST_NAME}"), manifest.encode()).await;
+        let topic = read_topic(&store, FOLDER).await.unwrap().unwrap();
+        (store, topic)
+    }
+
+    #[test]
+    fn restore_refuses_expired_records_unless_retention_is_given() {
+        let root = tempfile::tempdir().unwrap();
+        let (_, topic) = block_on_real(stored_topic(root.path()));
+        check_retention(&topic, &[], WallMillis(15)).unwrap();
+        check_retention(&topic, &retention("10"), WallMillis(16)).unwrap();
+        let error = check_retention(&topic, &[], WallMillis(16)).unwrap_err();
+        assert!(error.to_string().contains("add --config retention.ms=-1"), "{error}");
+    }
+
+    #[test]
+    fn restore_refuses_topic_that_any_running_cluster_uses() {
+        let root = tempfile::tempdir().unwrap();
+        block_on_real(async {
+            let (store, topic) = stored_topic(root.path()).await;
+            let owner = OwnerRecord::new(MetadataPosition::default(), vec![FOLDER.to_string()], WallMillis(0));
+            put(&store, "2/owner", owner.encode()).await;
+
+            let error = check_unused(&store, &topic, WallMillis(1)).await.unwrap_err();
+            assert!(error.to_string().contains("--force"), "{error}");
+            check_unused(&store, &topic, WallMillis(3_600_000)).await.unwrap();
+        });
+    }
+
+    #[test]
+    fn quarantined_object_is_saved_without_its_index() {
+        let root = tempfile::tempdir().unwrap();
+        block_on_real(async {
+            let (store, topic) = stored_topic(root.path()).await;
+            save_quarantined(&store, &topic, root.path(), OutputFormat::Table).await.unwrap();
+            let (saved, _) = store.get(&format!("0-{:032}/{:020}.log", 0, 0)).await.unwrap();
+            assert_eq!(saved, hole_batch(Offset(0), LeaderEpoch(0)).freeze());
+        });
+    }
 }
