@@ -59,6 +59,10 @@ fn has_small_batches(scenario: &Scenario) -> bool {
     allows_small_segments(scenario) && scenario.workloads.iter().all(is_small)
 }
 
+fn may_be_compacted(scenario: &Scenario) -> bool {
+    has_only_keyed_records(scenario) && !scenario.topics.iter().any(|topic| topic.is_tiered())
+}
+
 /// A compacted topic rejects a record without a key.
 fn has_only_keyed_records(scenario: &Scenario) -> bool {
     let mut producers = scenario.workloads.iter().filter(|load| load.kind.produces());
@@ -201,7 +205,7 @@ pub(super) const TOPIC: &[Row] = &[
 
 /// The topic keys that a timeline changes besides those of [`TOPIC`], or with other values.
 pub(super) const CHANGED_TOPIC: &[Row] = &[
-    one_of("cleanup.policy", &["delete", "compact", "compact,delete"]).often().only_if(has_only_keyed_records),
+    one_of("cleanup.policy", &["delete", "compact", "compact,delete"]).often().only_if(may_be_compacted),
     between("delete.retention.ms", 50, 10_000).often().only_if(may_expire_tombstones),
     between("retention.bytes", 1_000, 16_000).often(),
     between("retention.ms", 1_000, 16_000).often(),

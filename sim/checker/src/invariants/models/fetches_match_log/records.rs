@@ -39,11 +39,13 @@ pub(super) fn check_batches(
         if header.next_offset() <= position {
             return Err(format!("returns the batch at {}, which ends before {position}", header.base_offset));
         }
+        // A leader may have deleted batches while the store was down, and its successor then has a hole.
+        let is_hole =
+            log.replica.is_offloaded(position) && header.base_offset <= ledger.committed.expired_below(log.tp);
         if header.base_offset > position
+            && !is_hole
             && let Some(skipped) =
                 next_batch(ledger, log, position).filter(|next| next.base_offset < header.base_offset)
-// A leader may have deleted it while the store was down, and its successor then has a hole.
-&& !(log.replica.is_offloaded(position) && header.base_offset <= ledger.committed.expired_below(log.tp))
         {
             return Err(format!("skips the batch at {}", skipped.base_offset));
         }
