@@ -60,6 +60,9 @@ pub enum AppendRejection {
     /// A copier has asked for the end of the log, which a failover could still change (`OFFSET_NOT_AVAILABLE`).
     #[error("the last batch is not committed yet")]
     EndNotCommitted,
+    /// The leader of a tiered mirror cannot tell a copier its log start offset (`OFFSET_NOT_AVAILABLE`).
+    #[error("the leader has not read the manifest in tiered storage yet")]
+    StartUnknown,
 }
 
 impl AppendRejection {
@@ -73,7 +76,7 @@ impl AppendRejection {
             Self::Unverified => ErrorCode::InvalidTxnState,
             Self::Mirror | Self::NotMirror => ErrorCode::PolicyViolation,
             Self::NotAtLogEnd { .. } => ErrorCode::OffsetOutOfRange,
-            Self::EndNotCommitted => ErrorCode::OffsetNotAvailable,
+            Self::EndNotCommitted | Self::StartUnknown => ErrorCode::OffsetNotAvailable,
         }
     }
 }

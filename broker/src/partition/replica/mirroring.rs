@@ -64,13 +64,17 @@ impl Replica {
         if self.state.high_watermark() < self.log.log_end_offset() {
             return Err(AppendRejection::EndNotCommitted);
         }
-        Ok(self.state.log_start_offset()..self.log.log_end_offset())
+        Ok(self.reported_log_start()..self.log.log_end_offset())
     }
 
     fn check_leads_mirror(&self) -> Result<(), AppendRejection> {
         self.state.check_append(false)?;
         if !self.is_mirror() {
             return Err(AppendRejection::NotMirror);
+        }
+        // The copier moves the offsets of groups up to the start that it is told, so no guess will do.
+        if self.log_start_offset().is_none() {
+            return Err(AppendRejection::StartUnknown);
         }
         self.state.check_append(true).map(drop)
     }

@@ -69,3 +69,26 @@ fn promotion_admits_producers_and_excludes_copiers() {
         assert_eq!(fixture.append(Acks::All).unwrap().base_offset, Offset(5));
     });
 }
+
+#[test]
+fn tiered_mirror_never_reports_its_local_start_as_its_start() {
+    run(|| async {
+        let fixture = mirror(&[1]).await;
+        assert_eq!(copy(&fixture, &[0, 3, 5]), Ok(5));
+        fixture.partition.locked().delete_records(Some(Offset(3))).unwrap();
+        let tiering = storage::TieringConfig {
+            generation: 1,
+            copies: true,
+            local_retention_ms: -1,
+            local_retention_bytes: -1,
+            copy_lag_ms: 0,
+            copy_lag_bytes: -1,
+        };
+        let log = LogConfig { is_mirror: true, tiering: Some(tiering), ..LogConfig::default() };
+        let config = ReplicaConfig { log, min_insync_replicas: 1, throttled: ThrottledRoles::default() };
+        fixture.partition.locked().set_config(config);
+
+        assert_eq!(fixture.partition.locked().mirrored_offsets(), Err(AppendRejection::StartUnknown));
+        assert_eq!(copy(&fixture, &[5, 6]), Err(ErrorCode::OffsetNotAvailable));
+    });
+}

@@ -54,7 +54,7 @@ impl MirroredOffsetsSkipNothing {
         let end = ledger.committed.get(tp).map_or(Offset::ZERO, |committed| committed.highest_high_watermark);
         let what = if offset > end {
             format!("but the mirror ends at {end}")
-        } else if offset > in_source.max(ledger.committed.deleted_below(tp)) {
+        } else if offset > in_source.max(ledger.committed.expired_below(tp)) {
             format!("but has reached only {in_source} in the source")
         } else if commit.leader_epoch.is_some() {
             "with a leader epoch".to_owned()

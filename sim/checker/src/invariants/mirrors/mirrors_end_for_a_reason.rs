@@ -69,7 +69,7 @@ impl MirrorsEndForAReason {
             MirrorClaim::SourceDeleted => ledger.metadata.image.topic(mirror.origin.topic_id).is_none(),
             MirrorClaim::Diverged(index) => ledger.losses.has_loss(source(index)),
             MirrorClaim::Overtaken(index) => {
-                ledger.committed.deleted_below(source(index)) > ledger.committed.true_high_watermark(target(index))
+                ledger.committed.expired_below(source(index)) > ledger.committed.true_high_watermark(target(index))
             }
             MirrorClaim::MissedTombstones(index) => {
                 let uncopied = ledger.committed.true_high_watermark(target(index)).0

@@ -79,7 +79,7 @@ impl Comparison<'_> {
         }
 
         // A copier that starts cannot know a batch that the mirror's retention has deleted.
-        let deleted_below = self.ledger.committed.deleted_below(self.write.tp);
+        let deleted_below = self.ledger.committed.expired_below(self.write.tp);
         let previous = self.write.earlier.last().filter(|last| last.end() > deleted_below && last.base_sequence.0 >= 0);
         if self.has_source_epoch(batch) == Some(true)
             && previous.and_then(|last| self.has_source_epoch(last)) == Some(false)
@@ -101,7 +101,7 @@ impl Comparison<'_> {
     fn check_lead_in(&self) -> Result<(), String> {
         let MirrorWrite { batch, earlier, .. } = self.write;
         let is_first = earlier.iter().all(|earlier| earlier.base_sequence.0 < 0);
-        if is_first && batch.is_gap_marker() && batch.end() <= self.ledger.committed.deleted_below(self.source) {
+        if is_first && batch.is_gap_marker() && batch.end() <= self.ledger.committed.expired_below(self.source) {
             return Ok(());
         }
         Err("has no source epoch, but does not lead up to the source's log start offset".to_owned())
@@ -154,7 +154,7 @@ impl Comparison<'_> {
         let has_key = |record: &WrittenRecord| record.contents.key == tombstone.contents.key;
         let is_replaced = self.unaborted(tombstone.offset.plus(1), log.end()).iter().any(has_key);
         let held = records_of(ledger, write.tp, write.earlier).into_iter().rfind(has_key);
-        let held = held.filter(|record| record.offset >= ledger.committed.deleted_below(write.tp));
+        let held = held.filter(|record| record.offset >= ledger.committed.expired_below(write.tp));
         !is_replaced && held.is_some_and(|record| record.contents.value.is_some())
     }
 }
