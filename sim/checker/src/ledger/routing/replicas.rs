@@ -53,7 +53,7 @@ impl Ledger {
                 self.accept_loss(leader, tp, Offset(i64::MAX));
             } else if is_unclean {
                 // A log whose records were all deleted has no leader epoch, so unclean recovery prefers a longer one.
-                self.accept_loss(leader, tp, self.committed.deleted_below(tp));
+                self.accept_loss(leader, tp, self.committed.expired_below(tp));
             }
         }
         if is_unclean {
