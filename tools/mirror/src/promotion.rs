@@ -47,10 +47,6 @@ impl Mirror {
         let partitions = self.progress.partitions();
         let topics = self.topics.send_replace(MirroredTopics::new());
         Box::pin(promote_all(&self.target, &topics, &self.options)).await?;
-        if self.options.purpose == MirrorPurpose::OneTimeCopy {
-            // A later migration would take a topic with the key for one that has already moved.
-            Box::pin(alter_key(&self.target, &topics, &self.options, AlterConfigOp::Delete)).await?;
-        }
         Ok(partitions)
     }
 
@@ -180,7 +176,7 @@ async fn promote_all(target: &Cluster, topics: &MirroredTopics, options: &Mirror
     for topic in topics.values() {
         target.track(&topic.target);
     }
-    alter_key(target, topics, options, AlterConfigOp::Set(mirror::PROMOTED.to_owned())).await?;
+    alter_key(target, topics, options).await?;
 
     let mut patience = Patience::new(options);
     while let Err(error) = check_promoted(target, topics).await {
@@ -193,12 +189,12 @@ async fn alter_key(
     target: &Cluster,
     topics: &MirroredTopics,
     options: &MirrorOptions,
-    operation: AlterConfigOp,
 ) -> Result<(), MirrorError> {
-    let change = AlterConfigOps::from([(mirror::KEY.to_owned(), operation)]);
     let mut changes = SortedMap::new();
     for topic in topics.values() {
-        changes.insert(ConfigResource::Topic(topic.target.to_string()), change.clone());
+        let operation = if topic.origin.is_one_time { AlterConfigOp::Delete } else { AlterConfigOp::Set(mirror::PROMOTED.to_owned()) };
+    let change = AlterConfigOps::from([(mirror::KEY.to_owned(), operation)]);
+        changes.insert(ConfigResource::Topic(topic.target.to_string()), change);
     }
 
     let mut patience = Patience::new(options);

@@ -3,6 +3,8 @@
 //!
 //! A topic is a mirror from its creation until the key is set to [`PROMOTED`]. Only then can the key be deleted, so that a
 //! tool which removes the keys that it does not know cannot end a migration.
+//!
+//! A one-time copy ends with the deletion of the key instead, so that it never passes for a topic that has moved.
 
 use super::{ConfigError, topic_keys};
 use collections::SortedMap;
@@ -65,9 +67,12 @@ pub(super) fn validate(configs: &SortedMap<String, String>) -> Result<(), Config
 pub fn check_change(before: &SortedMap<String, String>, after: &SortedMap<String, String>) -> Result<(), ConfigError> {
     let old = before.get(KEY).map(String::as_str);
     let new = after.get(KEY).map(String::as_str);
+    let is_one_time = old.and_then(MirrorOrigin::parse).is_some_and(|origin| origin.is_one_time);
     let why = match (old, new) {
         _ if old == new => return Ok(()),
-        (Some(_), Some(PROMOTED)) | (Some(PROMOTED), None) => return Ok(()),
+        (Some(PROMOTED), None) => return Ok(()),
+        (Some(_), None) if is_one_time => return Ok(()),
+        (Some(_), Some(PROMOTED)) if !is_one_time => return Ok(()),
         (None | Some(PROMOTED), _) => "an existing topic cannot become a mirror",
         (Some(_), _) => "keep it as it is, or run `gregor mirror promote`",
     };
@@ -78,7 +83,7 @@ pub fn check_change(before: &SortedMap<String, String>, after: &SortedMap<String
 mod tests {
     use super::*;
 
-    const MIRROR: &str = "once:5:q1Sh-9_ISia_zwGINzRvyQ:a:b";
+    const MIRROR: &str = "continuous:5:q1Sh-9_ISia_zwGINzRvyQ:a:b";
 
     fn configs(value: Option<&str>) -> SortedMap<String, String> {
         value.map(|value| (KEY.to_owned(), value.to_owned())).into_iter().collect()
@@ -89,6 +94,13 @@ mod tests {
         assert_eq!(MirrorOrigin::parse(MIRROR).unwrap().to_string(), MIRROR);
         assert!(validate(&configs(Some(PROMOTED))).is_ok());
         assert!(validate(&configs(Some("true"))).is_err());
+    }
+
+    #[test]
+    fn one_time_copy_ends_without_key() {
+        let copy = configs(Some("once:5:q1Sh-9_ISia_zwGINzRvyQ:a"));
+        assert!(check_change(&copy, &configs(None)).is_ok());
+        assert!(check_change(&copy, &configs(Some(PROMOTED))).is_err());
     }
 
     #[test]
