@@ -89,7 +89,7 @@ impl Operator {
             let _ = copier.sync_groups().await;
             match rand::range(0..200) {
                 0 => drop(promote_without_source(cluster, &self.options).await),
-                1..6 => drop(self.promote(self.options.groups.clone()).await),
+                1..6 => drop(self.promote(self.options.clone()).await),
                 6..14 => {
                     drop(copier);
                     time::sleep(Duration::from_millis(rand::range(0..4_000))).await;
@@ -119,10 +119,10 @@ impl Operator {
         ask(&connection, &request).await.map(drop)
     }
 
-    async fn promote(&self, groups: NamePatterns) -> Result<(), MirrorError> {
+    async fn promote(&self, options: MirrorOptions) -> Result<(), MirrorError> {
         let began_at = time::now();
         let mut promotion =
-            self.start(MirrorOptions { purpose: MirrorPurpose::Promotion, groups, ..self.options.clone() });
+            self.start(MirrorOptions { purpose: MirrorPurpose::Promotion, ..options });
         if !promotion.promote().await?.is_empty() {
             self.report(began_at.elapsed(), MirrorClaim::Complete);
         }
@@ -132,15 +132,20 @@ impl Operator {
     /// Repeats the promotion until it succeeds, or until the source is to blame.
     async fn cut_over(&self, last_error: &mut Option<MirrorError>) {
         let began_at = time::now();
-        let mut groups = self.options.groups.clone();
-        while let Err(error) = self.promote(groups.clone()).await {
+        let mut options = self.options.clone();
+        while let Err(error) = self.promote(options.clone()).await {
             if let Some(claim) = claim_of(&error) {
                 return self.report(began_at.elapsed(), claim);
             }
             *last_error = match error {
                 // The member of a killed process stays until its session ends.
                 MirrorError::ActiveGroup(_) => {
-                    groups = NamePatterns::default();
+                    options.groups = NamePatterns::default();
+                    None
+                }
+                // The source's retention has changed, or the clocks differ.
+                MirrorError::LaterStart(..) => {
+                    options.accepts_later_start = true;
                     None
                 }
                 MirrorError::NoMirror(_) => self.start(self.options.clone()).sync_topics().await.err(),

@@ -102,6 +102,12 @@ pub enum MirrorError {
     /// This partition of the source has grown during a promotion.
     #[error("{0} is still being written in the source: stop its producers")]
     StillWritten(PartitionName),
+    /// The source retains this partition from the first offset on, and its mirror starts at the second.
+    #[error(
+        "{0} has records from offset {1} in the source, but its mirror starts at {2}: delete the mirror to copy it \
+         again, or give --accept-later-start"
+    )]
+    LaterStart(PartitionName, Offset, Offset),
     /// This group of the source may still commit offsets.
     #[error("the group {0} still has members in the source: stop them, or leave it out of --groups")]
     ActiveGroup(String),

@@ -39,6 +39,8 @@ pub struct MirrorOptions {
     pub copies_acls: bool,
     /// Whether a compacted topic's copy goes on although it may keep keys that the source has deleted.
     pub accepts_missed_tombstones: bool,
+    /// Whether a mirror is promoted although it lacks the oldest records that the source retains.
+    pub accepts_later_start: bool,
     /// How long a one-time copy or a promotion may make no progress.
     pub patience: Duration,
 }
@@ -57,6 +59,7 @@ impl MirrorOptions {
             configs: SortedMap::new(),
             copies_acls: false,
             accepts_missed_tombstones: false,
+accepts_later_start: false,
             patience: Duration::from_secs(60),
         }
     }

@@ -239,6 +239,7 @@ impl PartitionCopy {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::configs::Retention;
     use metadata::config::mirror::MirrorOrigin;
     use protocol::{
         compression::Compression,
@@ -255,6 +256,8 @@ mod tests {
             origin: MirrorOrigin::parse("continuous:1000:q1Sh-9_ISia_zwGINzRvyQ:cluster").unwrap(),
             partitions: 1,
             tombstone_lifetime_ms: Some(100),
+retention: Retention::default(),
+source_retention: Retention::default(),
         };
         PartitionCopy::new(Arc::new(topic), PartitionIndex(0))
     }

@@ -16,7 +16,7 @@ use client::{
 };
 use collections::SortedMap;
 use metadata::config::mirror;
-use protocol::ids::{BrokerId, Offset, TopicPartition};
+use protocol::ids::{BrokerId, Offset, TopicPartition, WallMillis};
 use runtime::{
     mutated,
     time::{self, Instant},
@@ -78,15 +78,49 @@ impl Mirror {
 
         // The last check comes right before the promotion, because either side may have changed during a long copy.
         if is_one_time {
-            return self.catch_up(&stable_ends).await;
+            self.catch_up(&stable_ends).await?;
+            return Box::pin(self.check_starts()).await;
         }
         Box::pin(self.check_unchanged(&ends)).await
     }
 
-    /// Checks that the source has got no new topic, partition or record, and has lost none.
+    /// Checks that no mirror starts after a record that the source retains. Expired records do not count, because each
+    /// cluster deletes them with its own segments.
+    async fn check_starts(&mut self) -> Result<(), MirrorError> {
+        let topics = MirroredTopics::clone(&self.topics.borrow());
+        let now = WallMillis(time::wall_now());
+        let mut starts_by_cutoff: SortedMap<Option<WallMillis>, SortedMap<PartitionName, Offset>> = SortedMap::new();
+        for PartitionProgress { source, status, .. } in self.progress.partitions() {
+            let Some(offsets) = status.offsets.filter(|offsets| offsets.start > Offset::ZERO) else { continue };
+            let cutoff = topics[&*source.topic].source_retention.cutoff(now).max(self.options.since);
+            starts_by_cutoff.entry(cutoff).or_default().insert(source, offsets.start);
+        }
+
+        let mut failures = Vec::new();
+        for (cutoff, starts) in starts_by_cutoff {
+            let names = Vec::from_iter(starts.keys().cloned());
+            let retained = Box::pin(requests::first_offsets(&self.source, &names, cutoff)).await;
+            for (name, first) in retained.map_err(|error| Source.failed("look up the start offsets", error))? {
+                let start = starts[&name];
+                if first >= start {
+                    continue;
+                }
+                let topic = &topics[&*name.topic];
+                if self.options.accepts_later_start || topic.retention.shares_size_limit_of(topic.source_retention) {
+                    self.note(format!("{name} starts at offset {start}, and at {first} in the source"));
+                } else {
+                    failures.push(MirrorError::LaterStart(name, first, start));
+                }
+            }
+        }
+        self.last_of(failures)
+    }
+
+    /// Checks that the source has got no new topic, partition or record, and that neither side has lost any.
     async fn check_unchanged(&mut self, ends: &Ends) -> Result<(), MirrorError> {
         self.sync_topics().await?;
         self.catch_up(ends).await?;
+        Box::pin(self.check_starts()).await?;
         for (name, end) in self.source_ends(IsolationLevel::ReadUncommitted).await? {
             if mutated!("mirror-promotes-while-source-grows", ends.get(&name) != Some(&end), false) {
                 return Err(MirrorError::StillWritten(name));

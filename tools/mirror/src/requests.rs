@@ -1,10 +1,11 @@
 //! The copier's requests to one leader. They name topics by id, so that none reaches a recreated topic.
 
+use crate::STEP_TIMEOUT;
 use bytes::Bytes;
-use client::{ClientError, Cluster, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, cluster::ConnectionPurpose};
+use client::{ClientError, Cluster, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, PartitionName, cluster::ConnectionPurpose};
 use collections::SortedMap;
 use protocol::{
-    ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
+    ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
     messages::{
         FetchRequest, ProduceRequest,
         fetch_request::{FetchPartition, FetchTopic},
@@ -134,6 +135,26 @@ async fn send_append(
     }
     Ok(results)
 }
+
+/// Returns the first offset of each partition from a time on, or without one, its log start offset.
+pub(crate) async fn first_offsets(
+        cluster: &Cluster,
+        names: &[PartitionName],
+        since: Option<WallMillis>,
+    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
+        let lookup = offset_lookup(cluster, IsolationLevel::ReadCommitted);
+        let Some(since) = since else { return lookup.beginning_offsets(names, STEP_TIMEOUT).await };
+
+        // The end counts if no record is that recent. Asked second, it could be past a record that has just arrived.
+        let mut offsets = lookup.end_offsets(names, STEP_TIMEOUT).await?;
+        let timestamps = SortedMap::from_iter(names.iter().map(|name| (name.clone(), since)));
+        for (name, found) in lookup.offsets_for_times(timestamps, STEP_TIMEOUT).await? {
+            if let Some(found) = found {
+                offsets.insert(name, found.offset);
+            }
+        }
+        Ok(offsets)
+    }
 
 /// Returns a consumer that only looks up offsets.
 pub(crate) fn offset_lookup(cluster: &Cluster, isolation_level: IsolationLevel) -> Consumer {

@@ -3,13 +3,13 @@
 
 use crate::{
     ClusterRole::{self, Source, Target},
-    Obstacle, STEP_TIMEOUT, StopReason, admin,
+    Obstacle, StopReason, admin,
     conversion::{self, MirroredBatches},
     partition::{NextStep, PartitionCopy},
-    requests::{self, ENTRIES_MAX, FetchEntry, offset_lookup},
+    requests::{self, ENTRIES_MAX, FetchEntry},
 };
 use bytes::Bytes;
-use client::{ClientError, Cluster, ErrorCode, IsolationLevel, PartitionName};
+use client::{ClientError, Cluster, ErrorCode};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, WallMillis};
 use runtime::time;
@@ -185,7 +185,7 @@ impl CopyContext {
             return found;
         }
         let names = Vec::from_iter(copies.iter().map(|copy| copy.name_in(Source)));
-        let offsets = Box::pin(self.first_offsets(&names, since)).await;
+        let offsets = Box::pin(requests::first_offsets(&self.source, &names, since)).await;
         for (copy, name) in copies.into_iter().zip(&names) {
             match offsets.as_ref().map(|offsets| offsets.get(name)) {
                 Ok(Some(offset)) => found.push((copy, *offset)),
@@ -194,25 +194,6 @@ impl CopyContext {
             }
         }
         found
-    }
-
-    async fn first_offsets(
-        &self,
-        names: &[PartitionName],
-        since: Option<WallMillis>,
-    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
-        let lookup = offset_lookup(&self.source, IsolationLevel::ReadCommitted);
-        let Some(since) = since else { return lookup.beginning_offsets(names, STEP_TIMEOUT).await };
-
-        // The end counts if no record is that recent. Asked second, it could be past a record that has just arrived.
-        let mut offsets = lookup.end_offsets(names, STEP_TIMEOUT).await?;
-        let timestamps = SortedMap::from_iter(names.iter().map(|name| (name.clone(), since)));
-        for (name, found) in lookup.offsets_for_times(timestamps, STEP_TIMEOUT).await? {
-            if let Some(found) = found {
-                offsets.insert(name, found.offset);
-            }
-        }
-        Ok(offsets)
     }
 
     async fn lead_in(&self, route: Route, copies: &mut [PartitionCopy]) {

@@ -6,7 +6,7 @@
 use crate::{
     ClusterRole::{self, Source, Target},
     Mirror, MirrorError, MirrorOptions, MirrorPurpose, STEP_TIMEOUT, admin,
-    configs::{self, ConfigPlan, DescribedConfigs},
+    configs::{self, ConfigPlan, DescribedConfigs, Retention},
     requests::{ENTRIES_MAX, FETCH_VERSION_MIN},
 };
 use client::{ClientError, Cluster, NewTopic, PartitionName, admin::ConfigResource};
@@ -31,6 +31,9 @@ pub(crate) struct MirroredTopic {
     pub partitions: i32,
     /// The source's `delete.retention.ms`, if a missed tombstone must stop the copy.
     pub tombstone_lifetime_ms: Option<i64>,
+    /// The mirror's own limits. It counts as unlimited until it has been described.
+    pub retention: Retention,
+    pub source_retention: Retention,
 }
 
 impl MirroredTopic {
@@ -69,8 +72,10 @@ impl FoundTopic {
             target_id: self.id,
             origin: MirrorOrigin::parse(configs::value(&self.configs, mirror::KEY)?)?,
             partitions: self.partitions,
+retention: Retention::of(&self.configs),
             // Without the source's configs, the mirror's are the best guess.
             tombstone_lifetime_ms: self.tombstone_lifetime_ms(options),
+source_retention: Retention::of(&self.configs),
         })
     }
 
@@ -171,6 +176,7 @@ impl Mirror {
             }
             if let Some(source) = sources.get(name).filter(|source| source.id == topic.origin.topic_id) {
                 topic.tombstone_lifetime_ms = source.tombstone_lifetime_ms(&self.options);
+topic.source_retention = Retention::of(&source.configs);
                 if source.partitions > topic.partitions {
                     topic.partitions = source.partitions;
                     plan.to_grow.insert(topic.target.to_string(), source.partitions);
@@ -266,6 +272,8 @@ impl Mirror {
             origin,
             partitions: source.partitions,
             tombstone_lifetime_ms: source.tombstone_lifetime_ms(&self.options),
+retention: Retention::default(),
+source_retention: Retention::of(&source.configs),
         })
     }
 

@@ -99,6 +99,9 @@ struct SelectionArgs {
     /// Go on with a compacted topic although its mirror may keep keys that the source has deleted
     #[arg(long)]
     accept_missed_tombstones: bool,
+    /// Promote a mirror although it lacks the source's oldest records, as after --since or with a shorter retention
+    #[arg(long)]
+    accept_later_start: bool,
 }
 
 // Not a doc comment, for the same reason.
@@ -126,6 +129,7 @@ impl SelectionArgs {
             prefix: self.prefix.clone().unwrap_or_default(),
             copies_acls: self.acls,
             accepts_missed_tombstones: self.accept_missed_tombstones,
+accepts_later_start: self.accept_later_start,
             patience: defaults.patience.max(target.wait.unwrap_or_default()),
             ..defaults
         })

@@ -63,7 +63,9 @@ fn copier_serves_metrics_until_promotion_which_needs_its_groups() {
     let promote = format!("gregor mirror promote {selection}");
     assert!(errors_of(&target, &format!("{promote} --groups biling")).contains("correct --groups"));
     errors_of(&target, "echo early | gregor produce orders -b $SERVER");
-    ok(&target, &promote);
+    target.ok("topic delete-records orders -p 0 --before-offset 1");
+    assert!(errors_of(&target, &promote).contains("from offset 0 in the source, but its mirror starts at 1"));
+    ok(&target, &format!("{promote} --accept-later-start"));
     let rest = Vec::from_iter(lines);
     assert!(copier.0.wait().unwrap().success(), "{rest:?}");
 }
