@@ -21,6 +21,9 @@ use std::{ops::Range, sync::Arc};
 
 const RETRY_MS: u64 = 300;
 const RETRY_AFTER_STOP_MS: u64 = 3_000;
+/// After this many fetches in a row without anything to copy, a partition is fetched only every [`QUIET_PERIOD_MS`].
+const QUIET_AFTER_FETCHES: u32 = 25;
+const QUIET_PERIOD_MS: u64 = 2_000;
 
 /// How far the copy of a partition is.
 #[derive(Clone, Debug, Default)]
@@ -111,6 +114,9 @@ pub(crate) struct PartitionCopy {
     pub retry_at: MonotonicMillis,
     /// Whether the current round has appended anything.
     pub has_advanced: bool,
+    /// The source's last stable offset at the last fetch.
+    stable_end: Offset,
+    idle_fetches: u32,
     /// Whether an attempt since the last successful one has found a reason to stop.
     may_stop: bool,
 }
@@ -125,6 +131,8 @@ impl PartitionCopy {
             status: CopyStatus::default(),
             retry_at: MonotonicMillis(0),
             has_advanced: false,
+stable_end: Offset::ZERO,
+idle_fetches: 0,
             may_stop: false,
         }
     }
@@ -136,6 +144,11 @@ impl PartitionCopy {
     pub fn id_in(&self, cluster: ClusterRole) -> TopicPartition {
         self.topic.id_in(cluster, self.index)
     }
+
+    /// Returns whether the source is known to have more to copy.
+    pub fn is_behind(&self) -> bool {
+ self.end.offset < self.stable_end
+}
 
     pub fn on_offsets_found(&mut self, offsets: Range<Offset>) {
         if offsets.end == self.end.offset && self.end.source_epoch.is_some() {
@@ -183,6 +196,7 @@ impl PartitionCopy {
             return Err(StopReason::Diverged);
         }
         self.status.source_end = Some(Offset(data.high_watermark));
+self.stable_end = Offset(data.last_stable_offset);
 
         let fetched = data.records.as_deref().unwrap_or_default();
         let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
@@ -220,6 +234,13 @@ impl PartitionCopy {
         self.status.verified_at = Some(fetched_at);
         self.status.obstacle = None;
         self.may_stop = false;
+
+        let is_idle = !self.has_advanced && !self.is_behind();
+        self.idle_fetches = if is_idle { self.idle_fetches.saturating_add(1) } else { 0 };
+        if self.idle_fetches >= QUIET_AFTER_FETCHES {
+            // All quiet partitions are due at the same times, and so share their requests.
+            self.retry_at = MonotonicMillis((fetched_at.0 + 1).next_multiple_of(QUIET_PERIOD_MS));
+        }
     }
 
     pub fn fail(&mut self, obstacle: Obstacle, now: MonotonicMillis) {
@@ -319,6 +340,19 @@ source_retention: Retention::default(),
         assert_eq!(copy.status.stop_reason(), Some(&StopReason::Diverged));
         copy.on_copied(now);
         assert_eq!(copy.status.obstacle, None);
+    }
+
+    #[test]
+    fn copy_slows_down_only_while_source_has_nothing_more() {
+        for (stable_end, retry_at) in [(10, QUIET_PERIOD_MS), (11, 0)] {
+            let mut copy = restarted(7, 0);
+            copy.on_fetched(&PartitionData::default().with_last_stable_offset(stable_end), WallMillis(0)).unwrap();
+            for _ in 0..QUIET_AFTER_FETCHES {
+                assert_eq!(copy.retry_at, MonotonicMillis(0));
+                copy.on_copied(MonotonicMillis(5));
+            }
+            assert_eq!(copy.retry_at, MonotonicMillis(retry_at));
+        }
     }
 
     #[test]

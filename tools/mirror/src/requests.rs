@@ -21,6 +21,7 @@ pub(crate) const ENTRIES_MAX: usize = 500;
 /// The first version of Fetch with topic ids (KIP-516).
 pub(crate) const FETCH_VERSION_MIN: i16 = 13;
 const FETCH_BYTES_MAX: i32 = 4 << 20;
+const FETCH_WAIT_MS: i32 = 1_000;
 const APPEND_TIMEOUT_MS: i32 = 10_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_COMMITTED: i8 = 1;
@@ -47,16 +48,21 @@ pub(crate) struct FetchEntry {
     pub offset: Offset,
     pub current_leader_epoch: LeaderEpoch,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// Whether the leader is known to have records at the offset.
+    pub expects_records: bool,
 }
 
-/// Fetches committed records, the first partitions first. It does not wait for any, because other routes share the
-/// connection.
+/// Fetches committed records, the first partitions first. It waits only for records that exist, as in tiered storage,
+/// because other routes share the connection.
 pub(crate) async fn fetch(
     cluster: &Cluster,
     leader: BrokerId,
     entries: &[FetchEntry],
 ) -> PartitionResults<PartitionData> {
     let mut request = FetchRequest::default().with_max_bytes(FETCH_BYTES_MAX).with_isolation_level(READ_COMMITTED);
+if entries.iter().any(|entry| entry.expects_records) {
+request = request.with_min_bytes(1).with_max_wait_ms(FETCH_WAIT_MS);
+}
     for entry in entries {
         let partition = FetchPartition::default()
             .with_partition(entry.tp.partition.0)

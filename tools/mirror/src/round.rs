@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// The pause after a round that has copied nothing, and so about the delay of a new record.
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
+/// The longest pause of a route with no partition due, and so the delay of a partition that joins it.
+const PAUSE_MS_MAX: u64 = 1_000;
 
 /// The leaders of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +60,12 @@ impl CopyContext {
     pub async fn run(&self, route: Option<Route>, copies: Vec<PartitionCopy>) -> Vec<PartitionCopy> {
         let began_at = now();
         let (mut due, mut later): (Vec<_>, Vec<_>) = copies.into_iter().partition(|copy| copy.retry_at <= began_at);
+        if due.is_empty() {
+            let pause_ms = later.iter().map(|copy| copy.retry_at.0 - began_at.0).fold(PAUSE_MS_MAX, u64::min);
+            time::sleep(Duration::from_millis(pause_ms)).await;
+            return later;
+        }
+
         for chunk in due.chunks_mut(ENTRIES_MAX) {
             match route {
                 Some(route) => Box::pin(self.advance(route, chunk)).await,
@@ -142,6 +150,7 @@ impl CopyContext {
             offset,
             current_leader_epoch: leader.map_or(LeaderEpoch::UNKNOWN, |leader| leader.leader_epoch),
             last_fetched_epoch: copy.end.source_epoch.filter(|_| role == Source),
+expects_records: role == Target || copy.is_behind(),
         }
     }
 
