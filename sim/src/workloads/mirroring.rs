@@ -121,8 +121,7 @@ impl Operator {
 
     async fn promote(&self, options: MirrorOptions) -> Result<(), MirrorError> {
         let began_at = time::now();
-        let mut promotion =
-            self.start(MirrorOptions { purpose: MirrorPurpose::Promotion, ..options });
+        let mut promotion = self.start(MirrorOptions { purpose: MirrorPurpose::Promotion, ..options });
         if !promotion.promote().await?.is_empty() {
             self.report(began_at.elapsed(), MirrorClaim::Complete);
         }

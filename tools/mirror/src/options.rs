@@ -59,7 +59,7 @@ impl MirrorOptions {
             configs: SortedMap::new(),
             copies_acls: false,
             accepts_missed_tombstones: false,
-accepts_later_start: false,
+            accepts_later_start: false,
             patience: Duration::from_secs(60),
         }
     }

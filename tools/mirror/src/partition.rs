@@ -131,8 +131,8 @@ impl PartitionCopy {
             status: CopyStatus::default(),
             retry_at: MonotonicMillis(0),
             has_advanced: false,
-stable_end: Offset::ZERO,
-idle_fetches: 0,
+            stable_end: Offset::ZERO,
+            idle_fetches: 0,
             may_stop: false,
         }
     }
@@ -147,8 +147,8 @@ idle_fetches: 0,
 
     /// Returns whether the source is known to have more to copy.
     pub fn is_behind(&self) -> bool {
- self.end.offset < self.stable_end
-}
+        self.end.offset < self.stable_end
+    }
 
     pub fn on_offsets_found(&mut self, offsets: Range<Offset>) {
         if offsets.end == self.end.offset && self.end.source_epoch.is_some() {
@@ -196,7 +196,7 @@ idle_fetches: 0,
             return Err(StopReason::Diverged);
         }
         self.status.source_end = Some(Offset(data.high_watermark));
-self.stable_end = Offset(data.last_stable_offset);
+        self.stable_end = Offset(data.last_stable_offset);
 
         let fetched = data.records.as_deref().unwrap_or_default();
         let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
@@ -277,8 +277,8 @@ mod tests {
             origin: MirrorOrigin::parse("continuous:1000:q1Sh-9_ISia_zwGINzRvyQ:cluster").unwrap(),
             partitions: 1,
             tombstone_lifetime_ms: Some(100),
-retention: Retention::default(),
-source_retention: Retention::default(),
+            retention: Retention::default(),
+            source_retention: Retention::default(),
         };
         PartitionCopy::new(Arc::new(topic), PartitionIndex(0))
     }

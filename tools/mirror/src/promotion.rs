@@ -219,15 +219,15 @@ async fn promote_all(target: &Cluster, topics: &MirroredTopics, options: &Mirror
     Ok(())
 }
 
-async fn alter_key(
-    target: &Cluster,
-    topics: &MirroredTopics,
-    options: &MirrorOptions,
-) -> Result<(), MirrorError> {
+async fn alter_key(target: &Cluster, topics: &MirroredTopics, options: &MirrorOptions) -> Result<(), MirrorError> {
     let mut changes = SortedMap::new();
     for topic in topics.values() {
-        let operation = if topic.origin.is_one_time { AlterConfigOp::Delete } else { AlterConfigOp::Set(mirror::PROMOTED.to_owned()) };
-    let change = AlterConfigOps::from([(mirror::KEY.to_owned(), operation)]);
+        let operation = if topic.origin.is_one_time {
+            AlterConfigOp::Delete
+        } else {
+            AlterConfigOp::Set(mirror::PROMOTED.to_owned())
+        };
+        let change = AlterConfigOps::from([(mirror::KEY.to_owned(), operation)]);
         changes.insert(ConfigResource::Topic(topic.target.to_string()), change);
     }
 

@@ -2,7 +2,10 @@
 
 use crate::STEP_TIMEOUT;
 use bytes::Bytes;
-use client::{ClientError, Cluster, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, PartitionName, cluster::ConnectionPurpose};
+use client::{
+    ClientError, Cluster, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, PartitionName,
+    cluster::ConnectionPurpose,
+};
 use collections::SortedMap;
 use protocol::{
     ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
@@ -60,9 +63,9 @@ pub(crate) async fn fetch(
     entries: &[FetchEntry],
 ) -> PartitionResults<PartitionData> {
     let mut request = FetchRequest::default().with_max_bytes(FETCH_BYTES_MAX).with_isolation_level(READ_COMMITTED);
-if entries.iter().any(|entry| entry.expects_records) {
-request = request.with_min_bytes(1).with_max_wait_ms(FETCH_WAIT_MS);
-}
+    if entries.iter().any(|entry| entry.expects_records) {
+        request = request.with_min_bytes(1).with_max_wait_ms(FETCH_WAIT_MS);
+    }
     for entry in entries {
         let partition = FetchPartition::default()
             .with_partition(entry.tp.partition.0)
@@ -144,23 +147,23 @@ async fn send_append(
 
 /// Returns the first offset of each partition from a time on, or without one, its log start offset.
 pub(crate) async fn first_offsets(
-        cluster: &Cluster,
-        names: &[PartitionName],
-        since: Option<WallMillis>,
-    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
-        let lookup = offset_lookup(cluster, IsolationLevel::ReadCommitted);
-        let Some(since) = since else { return lookup.beginning_offsets(names, STEP_TIMEOUT).await };
+    cluster: &Cluster,
+    names: &[PartitionName],
+    since: Option<WallMillis>,
+) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
+    let lookup = offset_lookup(cluster, IsolationLevel::ReadCommitted);
+    let Some(since) = since else { return lookup.beginning_offsets(names, STEP_TIMEOUT).await };
 
-        // The end counts if no record is that recent. Asked second, it could be past a record that has just arrived.
-        let mut offsets = lookup.end_offsets(names, STEP_TIMEOUT).await?;
-        let timestamps = SortedMap::from_iter(names.iter().map(|name| (name.clone(), since)));
-        for (name, found) in lookup.offsets_for_times(timestamps, STEP_TIMEOUT).await? {
-            if let Some(found) = found {
-                offsets.insert(name, found.offset);
-            }
+    // The end counts if no record is that recent. Asked second, it could be past a record that has just arrived.
+    let mut offsets = lookup.end_offsets(names, STEP_TIMEOUT).await?;
+    let timestamps = SortedMap::from_iter(names.iter().map(|name| (name.clone(), since)));
+    for (name, found) in lookup.offsets_for_times(timestamps, STEP_TIMEOUT).await? {
+        if let Some(found) = found {
+            offsets.insert(name, found.offset);
         }
-        Ok(offsets)
     }
+    Ok(offsets)
+}
 
 /// Returns a consumer that only looks up offsets.
 pub(crate) fn offset_lookup(cluster: &Cluster, isolation_level: IsolationLevel) -> Consumer {

@@ -150,7 +150,7 @@ impl CopyContext {
             offset,
             current_leader_epoch: leader.map_or(LeaderEpoch::UNKNOWN, |leader| leader.leader_epoch),
             last_fetched_epoch: copy.end.source_epoch.filter(|_| role == Source),
-expects_records: role == Target || copy.is_behind(),
+            expects_records: role == Target || copy.is_behind(),
         }
     }
 

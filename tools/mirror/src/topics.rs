@@ -72,10 +72,10 @@ impl FoundTopic {
             target_id: self.id,
             origin: MirrorOrigin::parse(configs::value(&self.configs, mirror::KEY)?)?,
             partitions: self.partitions,
-retention: Retention::of(&self.configs),
+            retention: Retention::of(&self.configs),
             // Without the source's configs, the mirror's are the best guess.
             tombstone_lifetime_ms: self.tombstone_lifetime_ms(options),
-source_retention: Retention::of(&self.configs),
+            source_retention: Retention::of(&self.configs),
         })
     }
 
@@ -176,7 +176,7 @@ impl Mirror {
             }
             if let Some(source) = sources.get(name).filter(|source| source.id == topic.origin.topic_id) {
                 topic.tombstone_lifetime_ms = source.tombstone_lifetime_ms(&self.options);
-topic.source_retention = Retention::of(&source.configs);
+                topic.source_retention = Retention::of(&source.configs);
                 if source.partitions > topic.partitions {
                     topic.partitions = source.partitions;
                     plan.to_grow.insert(topic.target.to_string(), source.partitions);
@@ -272,8 +272,8 @@ topic.source_retention = Retention::of(&source.configs);
             origin,
             partitions: source.partitions,
             tombstone_lifetime_ms: source.tombstone_lifetime_ms(&self.options),
-retention: Retention::default(),
-source_retention: Retention::of(&source.configs),
+            retention: Retention::default(),
+            source_retention: Retention::of(&source.configs),
         })
     }
 

@@ -405,6 +405,8 @@ impl Partition {
         let summary @ ReplicaSummary { log_start_offset, last_stable_offset, high_watermark, .. } = self.summary();
         let is_valid = (summary.is_leader || !leader_only)
             && position.current_leader_epoch.is_none_or(|epoch| epoch == summary.leader_epoch)
+            // Only the log shows where an earlier epoch ends.
+            && position.last_fetched_epoch.is_none_or(|epoch| epoch == summary.leader_epoch)
             && (log_start_offset..=high_watermark).contains(&position.fetch_offset);
         is_valid.then(|| LogReadResult {
             records: None,

@@ -129,7 +129,7 @@ impl SelectionArgs {
             prefix: self.prefix.clone().unwrap_or_default(),
             copies_acls: self.acls,
             accepts_missed_tombstones: self.accept_missed_tombstones,
-accepts_later_start: self.accept_later_start,
+            accepts_later_start: self.accept_later_start,
             patience: defaults.patience.max(target.wait.unwrap_or_default()),
             ..defaults
         })
