@@ -162,11 +162,18 @@ impl Replica {
             && first.producer_id.0 >= 0
             && self.state.is_leader()
         {
+            // As in Kafka, a small ISR comes before the producer's errors: the client can simply retry.
+            self.check_in_sync_replicas(acks)?;
             self.admit_producer(first)?;
             self.record_stalled_batches();
             self.check_tentative_sequence(first).map_err(storage::AppendError::from)?;
         }
         self.append_from(NOT_TRANSACTIONAL, batches, headers, acks)
+    }
+
+    /// Checks that this replica leads with enough in-sync replicas for `acks`, and returns its leader epoch.
+    fn check_in_sync_replicas(&self, acks: Acks) -> Result<LeaderEpoch, AppendRejection> {
+        self.state.check_append(mutated!("rejected-after-append", acks == Acks::All, false))
     }
 
     /// The part of an append that is the same for clients, coordinators and markers.
@@ -177,7 +184,7 @@ impl Replica {
         headers: &[BatchHeader],
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
-        let leader_epoch = self.state.check_append(mutated!("rejected-after-append", acks == Acks::All, false))?;
+        let leader_epoch = self.check_in_sync_replicas(acks)?;
         if mutated!("mirror-accepts-produce", self.is_mirror() && source != AppendSource::Mirror, false) {
             return Err(AppendRejection::Mirror.into());
         }

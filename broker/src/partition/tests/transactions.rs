@@ -112,6 +112,28 @@ fn pipelined_batch_does_not_overtake_retry_of_producer_without_state() {
 }
 
 #[test]
+fn leader_reports_small_isr_first_when_idempotent_batch_overtakes_retry() {
+    run(|| async {
+        let fixture = Fixture::leading(&[1, 2]).await;
+        fixture.append(Acks::Leader).unwrap();
+        fixture.partition.expect_retry_after_stall(&batch(10).1);
+
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(WallMillis(0), None, Some(b"value"), &[]);
+        let mut bytes = builder.finish(PRODUCER.id, PRODUCER.epoch, Sequence(11)).to_vec();
+        let header = BatchHeader::parse(&bytes).unwrap();
+        let mut rejection = || {
+            let appended = fixture.partition.locked().append_as_leader(&mut bytes, &[header], Acks::All);
+            appended.unwrap_err().error_code()
+        };
+
+        assert_eq!(rejection(), ErrorCode::OutOfOrderSequenceNumber);
+        assert!(matches!(fixture.update(1, 0, 1, &[1]), UpdateResult::StillLeader));
+        assert_eq!(rejection(), ErrorCode::NotEnoughReplicas);
+    });
+}
+
+#[test]
 fn late_marker_does_not_end_next_transaction() {
     run(|| async {
         let fixture = Fixture::leading(&[1]).await;
