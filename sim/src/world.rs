@@ -318,6 +318,11 @@ impl SimCluster {
                 disk.power_loss();
             }
         }
+
+        let has_hung = self.disks.end_process(id);
+        if has_stopped && has_hung {
+            self.report_unfinished_shutdown(id);
+        }
         true
     }
 

@@ -1,7 +1,7 @@
 //! Disk faults on simulated hosts, and the data loss that they cause.
 
-use super::{Absence, OVER_BUDGET, SimCluster, file_kinds::FileKind, refusals::CorruptFile};
-use crate::event::ClusterEvent;
+use super::{Absence, OVER_BUDGET, SimCluster, file_kinds::FileKind, maintenance::emit_change, refusals::CorruptFile};
+use crate::event::{ClusterEvent, DiskChange};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::BrokerId;
 use runtime::{
@@ -32,6 +32,8 @@ pub(super) struct DiskFaultState {
     active: SortedMap<i32, Vec<(DiskSelector, DiskFaults)>>,
     /// The faults of each host that may make its process exit at any time.
     failing: SortedMap<i32, Vec<IoErrorFault>>,
+    /// The hosts that are shutting down, and whose disks hung for a part of that time.
+    hung_in_shutdown: SortedSet<i32>,
     /// The hosts whose start is deferred until their disks work again.
     waiting: SortedSet<i32>,
     /// The hosts that currently have another host's disks.
@@ -58,10 +60,23 @@ impl DiskFaultState {
         self.waiting.insert(id);
     }
 
-    /// Returns the nodes whose process may exit at any time, and for each whether it may lose unsynced data.
+    /// Returns the nodes whose process may end as in a crash at any time, and for each whether it may lose unsynced data.
     pub fn at_risk(&self) -> SortedMap<BrokerId, bool> {
-        let failing = self.failing.iter().filter(|(_, faults)| !faults.is_empty());
-        failing.map(|(id, faults)| (BrokerId(*id), faults.iter().any(|fault| fault.loses_unsynced))).collect()
+        let mut at_risk = SortedMap::new();
+        for id in self.hung_in_shutdown.iter().copied() {
+            at_risk.insert(BrokerId(id), false);
+        }
+        for (id, faults) in self.failing.iter().filter(|(_, faults)| !faults.is_empty()) {
+            at_risk.insert(BrokerId(*id), faults.iter().any(|fault| fault.loses_unsynced));
+        }
+        at_risk
+    }
+
+    /// Records the end of a host's process, and returns whether a disk hangs now or hung during its shutdown.
+    pub fn end_process(&mut self, id: i32) -> bool {
+        let has_hung = self.hung_in_shutdown.remove(&id);
+        let mut failing = self.failing.get(&id).into_iter().flatten();
+        has_hung || failing.any(|fault| fault.faults.hung)
     }
 }
 
@@ -115,6 +130,11 @@ impl SimCluster {
     /// failed in the meantime.
     pub fn stop_disk_errors(&mut self, id: i32, faults: DiskFaults) {
         self.repair_disks(id, faults);
+        let is_shutting_down = self.hosts.get(&id).is_some_and(|host| host.running && host.stop.is_none());
+        if faults.hung && is_shutting_down {
+            self.disks.hung_in_shutdown.insert(id);
+        }
+
         let io_errors = self.io_errors(id);
         let all = self.disks.failing.entry(id).or_default();
         let Some(at) = all.iter().position(|one| one.faults == faults) else { return };
@@ -127,6 +147,18 @@ impl SimCluster {
         if self.disks.waiting.remove(&id) || has_failed {
             self.start(id);
         }
+    }
+
+    /// Reports a graceful shutdown that has given up on a hung log directory. No operation has failed, but the clean
+    /// shutdown file is missing, so the controller takes the next start for one after a crash.
+    pub(super) fn report_unfinished_shutdown(&self, id: i32) {
+        let is_proof = |path: &String| matches!(FileKind::of(path), Some(FileKind::CleanShutdown));
+        let host = &self.hosts[&id];
+        if !host.is_broker || host.log_disks.iter().all(|disk| disk.files().iter().any(is_proof)) {
+            return;
+        }
+        let partitions = (0..host.log_disks.len()).flat_map(|number| self.partitions_on(id, number));
+        emit_change(id, DiskChange::ProofLost(partitions.collect()));
     }
 
     /// Records the processes that have exited on their own, and restarts those that shut down in order to restart. A

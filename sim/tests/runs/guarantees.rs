@@ -1,4 +1,5 @@
-//! Tests that a loss of data switches off only the invariants of the partitions that it affects.
+//! Tests that a loss of data switches off only the invariants of the partitions that it affects, and that the
+//! fault budget withholds a loss that a partition cannot tolerate.
 
 use gregor_sim::{
     run::{self, FailureKind, RunOptions},
@@ -31,6 +32,20 @@ timeline = [{ at = "3s", fault = "disk-replaced", node = 1, duration = "1s" }]
 expect = { lost = { min = 1 } }
 "#;
 
+const HUNG_SHUTDOWN: &str = r#"
+title = "A broker shuts down while its disks hang, and then the other replica's disk is to be replaced"
+duration = "12s"
+generated = { budget = "within" }
+cluster = { brokers = 2, combined = false, defaults = "short", properties.gregor.log.dir.io.timeout.ms = 30000 }
+topic = [{ name = "orders", partitions = 1, replicas = 2, min_insync_replicas = 2 }]
+workload = [{ kind = "produce", topic = "orders" }]
+timeline = [
+  { at = "1s", fault = "disk-hang", node = 1, duration = "6s" },
+  { at = "1100ms", fault = "restart", node = 1, duration = "8s" },
+  { at = "7500ms", fault = "stop-and-replace-disk", node = 2, duration = "1s" },
+]
+"#;
+
 #[test]
 fn bug_in_one_partition_is_caught_after_another_has_lost_its_guarantee() {
     let scenario = Scenario::parse(TWO_TOPICS).expect("the scenario is valid");
@@ -47,4 +62,12 @@ fn coordinator_that_loads_a_lost_log_violates_no_invariant() {
     let outcome =
         run::run(&Scenario::parse(LOST_COORDINATOR).expect("the scenario is valid"), 1, RunOptions::default());
     assert!(outcome.failure.is_none(), "{}", outcome.verdict());
+}
+
+#[test]
+fn fault_budget_counts_a_shutdown_on_hung_disks_as_a_crash() {
+    let scenario = Scenario::parse(HUNG_SHUTDOWN).expect("the scenario is valid");
+    let outcome = run::run(&scenario, 1, RunOptions::default());
+    assert!(outcome.failure.is_none(), "{}", outcome.verdict());
+    assert_eq!(outcome.withheld_faults.get("stop-and-replace-disk"), Some(&1), "{:?}", outcome.omitted_steps);
 }
