@@ -69,7 +69,7 @@ const INERT: &[&str] = &[
     "group.consumer.min.assignment.interval.ms",
     "group.share.max.groups",
     // Features that the clients of a run do not use, and the switches of previews.
-    "*.warmup.replicas",
+    "*.num.warmup.replicas",
     "*message.downconversion.enable",
     "eligible.leader.replicas.enable",
     "group.coordinator.new.enable",

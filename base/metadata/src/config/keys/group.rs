@@ -65,7 +65,9 @@ keys! { KEYS in GroupScope
     public honoured "streams.num.standby.replicas" as STREAMS_NUM_STANDBY_REPLICAS: usize,
         Int, Some("0"), AtLeast(0),
         "The number of standbys of each stateful task of this streams group.";
-    internal ignored "streams.num.warmup.replicas", Int, Some("2"), AtLeast(0), "";
+    internal mapped "streams.num.warmup.replicas" as STREAMS_NUM_WARMUP_REPLICAS: usize,
+        Int, Some("2"), AtLeast(0),
+        "Has no effect: like Kafka 4.4, gregor assigns no warm-up tasks.";
     public honoured "streams.rack.aware.assignment.tags" as STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String>,
         List, Some(""), Any,
         "The client tags that the members of this streams group should have. The assignor does not read them.";
@@ -97,6 +99,7 @@ pub(in crate::config) const LIMITS: &[Limit] = &[
         None,
         broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS.as_number(),
     ),
+    (group_keys::STREAMS_NUM_WARMUP_REPLICAS.as_number(), None, broker_keys::GROUP_STREAMS_MAX_WARMUP_REPLICAS.as_number()),
 ];
 
 /// A group key with the broker key of its default.

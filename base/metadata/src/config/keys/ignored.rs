@@ -54,7 +54,6 @@ keys! { KEYS in BrokerScope
     internal ignored "group.share.persister.class.name", Text, Some("org.apache.kafka.server.share.persister.DefaultStatePersister"), Any,
         "";
     internal ignored "group.streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
-    internal ignored "group.streams.max.warmup.replicas", Int, Some("20"), Any, "";
     internal ignored "group.streams.num.warmup.replicas", Int, Some("2"), Any, "";
     public ignored "initial.broker.registration.timeout.ms", Int, Some("60000"), Any, "";
     internal ignored "internal.metadata.delete.delay.millis", Long, Some("60000"), Any, "";

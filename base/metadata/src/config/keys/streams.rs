@@ -33,6 +33,9 @@ keys! { KEYS in BrokerScope
     public honoured "group.streams.max.standby.replicas" as GROUP_STREAMS_MAX_STANDBY_REPLICAS: usize,
         Int, Some("2"), AtLeast(0),
         "The maximum streams.num.standby.replicas, for both group overrides and the broker default.";
+    internal honoured "group.streams.max.warmup.replicas" as GROUP_STREAMS_MAX_WARMUP_REPLICAS: usize,
+        Int, Some("20"), AtLeast(0),
+        "The maximum streams.num.warmup.replicas of a group.";
     public honoured "group.streams.min.assignment.interval.ms" as GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS: Duration,
         Int, Some("0"), AtLeast(0),
         "The minimum streams.assignment.interval.ms, for both group overrides and the broker default.";
