@@ -153,6 +153,29 @@ fn validate_heartbeat(group: &LoggedStreamsGroup, sender: Identity<'_>, owned: O
     }
 }
 
+/// Returns whether a member of a ready group only renews its session, and reports tasks that it has been given. Such a
+/// heartbeat must not be rejected as invalid, which would end the application.
+fn is_routine(group: &LoggedStreamsGroup, request: &StreamsGroupHeartbeatRequest) -> bool {
+    let Some(member) = group.members.get(request.member_id.as_str()) else { return false };
+    let changes_metadata = request.topology.is_some()
+        || request.instance_id.as_deref() != member.instance.as_deref()
+        || request.rack_id.is_some()
+        || request.process_id.is_some()
+        || request.user_endpoint.is_some()
+        || request.client_tags.is_some();
+
+    let held = group.held(request.member_id.as_str());
+    let reports_own_tasks = match reported_tasks(request) {
+        Some(owned) => owned.keys().all(|task| held.contains_key(task)),
+        None => request.active_tasks.is_none() && request.standby_tasks.is_none() && request.warmup_tasks.is_none(),
+    };
+    let repeats_offset = request.task_offsets.iter().chain(&request.task_end_offsets).any(|offsets| {
+        let tasks: SortedSet<_> = offsets.iter().map(|sent| (sent.subtopology_id.as_str(), sent.partition)).collect();
+        tasks.len() < offsets.len()
+    });
+    state(group) != "NotReady" && request.member_epoch > 0 && reports_own_tasks && !changes_metadata && !repeats_offset
+}
+
 /// Checks a StreamsGroupHeartbeat (`streamsGroupHeartbeat`, `streamsGroupLeave`).
 pub(super) fn check_heartbeat(decision: Decision<'_>) -> Result<(), String> {
     let Some((request, response)) = decision.messages::<StreamsGroupHeartbeatRequest>() else { return Ok(()) };
@@ -171,6 +194,11 @@ pub(super) fn check_heartbeat(decision: Decision<'_>) -> Result<(), String> {
         Protocol::Classic | Protocol::Consumer | Protocol::Share => vec![ErrorCode::GroupIdNotFound],
     };
     decision.check_code(response.error_code, &allowed).map_err(|what| sender.blame(&what))?;
+    let error = ErrorCode::from_wire(response.error_code);
+    let is_invalid = matches!(error, ErrorCode::InvalidRequest | ErrorCode::StreamsInvalidTopology);
+    if is_invalid && is_routine(&group.streams, request) {
+        return Err(sender.blame(&format!("returned {error} for a valid heartbeat")));
+    }
     if response.error_code != 0 {
         return Ok(());
     }

@@ -61,3 +61,11 @@ fn check_fails_when_stable_group_is_described_as_not_ready() {
         StreamsGroupDescribeResponse::default().with_groups(vec![described.with_group_state("NotReady".into())]);
     assert_violation(stable().serve(1, messages(1, &request, Some(response))).verdict, "returned the state");
 }
+
+#[test]
+fn check_fails_when_valid_heartbeat_is_rejected_as_invalid() {
+    let invalid = || Some(accepted().with_error_code(ErrorCode::InvalidRequest.code()));
+    let with_one_list = request(5).with_active_tasks(Some(vec![]));
+    assert_eq!(stable().serve(1, messages(1, &with_one_list, invalid())).verdict, Ok(()));
+    assert_violation(stable().serve(1, messages(1, &request(5), invalid())).verdict, "for a valid heartbeat");
+}
