@@ -153,9 +153,9 @@ fn to_request(tasks: &[streams_group_heartbeat_response::TaskIds]) -> Vec<TaskId
 }
 
 /// Returns the offset of a task that may not exist.
-fn draw_offset() -> TaskOffset {
+fn draw_offset(subtopology: &'static str) -> TaskOffset {
     TaskOffset::default()
-        .with_subtopology_id(pick(&["0", "1", "9"]).into())
+        .with_subtopology_id(subtopology.into())
         .with_partition(rand::range(0..4) as i32)
         .with_offset(rand::range(0..100) as i64)
 }
@@ -226,8 +226,8 @@ impl Process<'_> {
             request.standby_tasks = Some(thread.owned.standby.clone());
             request.warmup_tasks = Some(Vec::new());
         }
-        request.task_offsets = one_in(4).then(|| vec![draw_offset(), draw_offset()]);
-        request.task_end_offsets = one_in(8).then(|| vec![draw_offset()]);
+        request.task_offsets = one_in(4).then(|| vec![draw_offset("0"), draw_offset(pick(&["1", "9"]))]);
+        request.task_end_offsets = one_in(8).then(|| vec![draw_offset("1")]);
         request
     }
 

@@ -14,6 +14,7 @@ CONFIGS = {
     "streams.heartbeat.interval.ms": [4999, 5000, 15000, 15001],
     "streams.session.timeout.ms": [44999, 45000, 1_800_001],
     "streams.num.standby.replicas": [-1, 2, 3],
+    "streams.num.warmup.replicas": [20, 21],
     "streams.assignment.interval.ms": [0, 15000, 15001],
     "streams.task.offset.interval.ms": [14999, 15000],
     "streams.rack.aware.assignment.tags": ["zone,zone"],
@@ -147,6 +148,8 @@ def streams_heartbeat_has_mistake(s):
         s.fail("INVALID_REQUEST", *group.heartbeat("m1", **mistake))
     for task in {"SubtopologyId": "0", "Partitions": [1]}, {"SubtopologyId": "9", "Partitions": [0]}:
         s.fail("INVALID_REQUEST", *group.heartbeat("m1", ActiveTasks=[task]))
+    offset = {"SubtopologyId": "0", "Partition": 0, "Offset": 7}
+    s.fail("INVALID_REQUEST", *group.heartbeat("m1", TaskOffsets=[offset, offset]))
     for epoch in 1, LEAVE:
         s.fail("UNKNOWN_MEMBER_ID", *group.heartbeat("stranger", MemberEpoch=epoch, Topology=None))
     s.fail("UNSUPPORTED_VERSION", "StreamsGroupTopologyDescriptionUpdate", {"GroupId": s.group, "MemberId": "m1"})

@@ -44,7 +44,7 @@ impl<'a> EndpointDirectory<'a> {
         Self(entries)
     }
 
-    /// Returns the endpoint epoch. It is 0, with which a member starts, exactly if the directory is empty.
+    /// Returns the endpoint epoch. It is 0, the default in a request, exactly if the directory is empty.
     pub fn epoch(&self) -> i32 {
         if self.0.is_empty() {
             return 0;

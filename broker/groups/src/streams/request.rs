@@ -51,7 +51,8 @@ impl StreamsHeartbeat {
     /// Validates a request, and copies it so that nothing retains its buffer.
     ///
     /// # Errors
-    /// If an id is empty, the epoch is invalid, a field does not suit the epoch, or the topology is malformed.
+    /// If an id is empty, the epoch is invalid, a field does not suit the epoch, a task has two offsets, or the topology
+    /// is malformed.
     pub fn parse(
         request: &StreamsGroupHeartbeatRequest,
         api_version: i16,
@@ -76,8 +77,8 @@ impl StreamsHeartbeat {
             process: request.process_id.as_deref().map(Into::into),
             endpoint: endpoint.map(|sent| UserEndpoint { host: sent.host.as_str().to_owned(), port: sent.port }),
             client_tags: request.client_tags.as_deref().map(pairs),
-            task_offsets: request.task_offsets.as_deref().map(task_offsets),
-            task_end_offsets: request.task_end_offsets.as_deref().map(task_offsets),
+            task_offsets: request.task_offsets.as_deref().map(task_offsets).transpose()?,
+            task_end_offsets: request.task_end_offsets.as_deref().map(task_offsets).transpose()?,
             requests_shutdown: request.shutdown_application,
         })
     }
@@ -180,13 +181,19 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     Some(tasks)
 }
 
-fn task_offsets(sent: &[wire::TaskOffset]) -> TaskOffsets {
+fn task_offsets(sent: &[wire::TaskOffset]) -> Result<TaskOffsets, StreamsGroupError> {
     let mut offsets = TaskOffsets::new();
     for entry in sent {
-        let subtopology = entry.subtopology_id.as_str().into();
-        offsets.insert(TaskId { subtopology, partition: PartitionIndex(entry.partition) }, Offset(entry.offset));
+        let id = entry.subtopology_id.as_str();
+        let task = TaskId { subtopology: id.into(), partition: PartitionIndex(entry.partition) };
+        if offsets.insert(task, Offset(entry.offset)).is_some() {
+            return Err(StreamsGroupError::InvalidRequest(format!(
+                "Task offsets contain a duplicate entry for subtopology {id} and partition {}.",
+                entry.partition
+            )));
+        }
     }
-    offsets
+    Ok(offsets)
 }
 
 fn pairs(sent: &[wire::KeyValue]) -> SortedMap<String, String> {

@@ -99,7 +99,11 @@ pub(in crate::config) const LIMITS: &[Limit] = &[
         None,
         broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS.as_number(),
     ),
-    (group_keys::STREAMS_NUM_WARMUP_REPLICAS.as_number(), None, broker_keys::GROUP_STREAMS_MAX_WARMUP_REPLICAS.as_number()),
+    (
+        group_keys::STREAMS_NUM_WARMUP_REPLICAS.as_number(),
+        None,
+        broker_keys::GROUP_STREAMS_MAX_WARMUP_REPLICAS.as_number(),
+    ),
 ];
 
 /// A group key with the broker key of its default.
