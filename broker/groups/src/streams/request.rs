@@ -163,6 +163,11 @@ fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), StreamsGroupEr
     require(epoch != MemberEpoch::LEAVE_STATIC || request.instance_id.is_some(), "InstanceId can't be null.")?;
     let is_uniform = lists.iter().all(Option::is_some) || lists.iter().all(Option::is_none);
     require(is_uniform, "If one task-type is non-null, all must be non-null.")?;
+
+    // Sorting the tasks compares an id several times for each of its partitions.
+    let mut listed = lists.into_iter().flatten().flatten();
+    let has_long_id = listed.any(|tasks| tasks.subtopology_id.as_str().len() > SUBTOPOLOGY_ID_BYTES_MAX);
+    require(!has_long_id, "A task has a subtopology id that is longer than any topology allows.")?;
     require(request.topology.is_none(), "Topology can only be provided when (re-)joining.")
 }
 
