@@ -8,7 +8,10 @@
 //! Any other replica may have diverged, and even a later leader epoch does not make it complete (Raft, figure 8). Its
 //! log is elected only if it continues that of the longest member, so it is safe to go on without it.
 //!
-//! Without a member, as after a metadata restore, the log with the latest leader epoch is the best guess.
+//! A log that tiered storage has emptied has no leader epoch to compare, but all its records were committed. So it is a
+//! prefix of the committed records like that of a member, and counts as one.
+//!
+//! Without any of these, as after a metadata restore, the log with the latest leader epoch is the best guess.
 
 use protocol::ids::{BrokerId, Offset};
 use protocol::internal::LogExtent;
@@ -34,6 +37,8 @@ pub(super) struct Candidate<'a> {
     pub broker_id: BrokerId,
     /// Whether it is in the ELR or the LastKnownELR.
     pub is_member: bool,
+    /// Whether the topic is tiered and the log has no local record.
+    pub is_offloaded: bool,
     /// Whether its broker is active and its log directory is online.
     pub is_electable: bool,
     pub condition: LogCondition,
@@ -69,8 +74,11 @@ fn do_members_suffice(candidates: &[Candidate<'_>]) -> bool {
 /// Returns the candidate with the most committed records, or `None` if none has a log. Among equal logs, it prefers an
 /// intact one, then one that can lead now, then a member, and then the first in the assignment.
 pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
-    let member_logs = candidates.iter().filter(|it| it.is_member).filter_map(|it| it.log);
-    let longest = member_logs.max_by_key(|log| (log.end, log.last_epoch));
+    let is_prefix = |candidate: &&Candidate<'_>| {
+        candidate.is_member || runtime::mutated!("stale-log-beats-offloaded-log", candidate.is_offloaded, false)
+    };
+    let prefixes = candidates.iter().filter(is_prefix).filter_map(|candidate| candidate.log);
+    let longest = prefixes.max_by_key(|log| (log.end, log.last_epoch));
     let longest = runtime::mutated!("latest-epoch-is-elected", longest, None);
     let preference = |it: &Candidate<'_>| (it.condition == LogCondition::Intact, it.is_electable, it.is_member);
 

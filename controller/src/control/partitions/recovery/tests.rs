@@ -2,10 +2,11 @@
 
 mod histories;
 
+use super::candidates::{Candidate, LogCondition, most_complete};
 use crate::control::fixture::{Fixture, TIMEOUT, line};
 use crate::control::operations::ElectLeaders;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, Offset};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::LogExtent;
 use protocol::messages::ElectLeadersRequest;
 
@@ -95,6 +96,29 @@ fn recovery_elects_other_replica_only_when_it_continues_longest_member() {
         let log = LogExtent { last_epoch: Some(LeaderEpoch(1)), end: Offset(20), epochs, ..LogExtent::default() };
         fixture.report_extent(1, tp, log);
         assert_eq!(leader(&fixture), Some(elected));
+    }
+}
+
+#[test]
+fn longer_log_wins_over_offloaded_one_only_when_it_has_committed_as_far() {
+    let offloaded = LogExtent { end: Offset(10), high_watermark: Offset(10), ..LogExtent::default() };
+    for (high_watermark, elected) in [(9, 1), (10, 2)] {
+        let longer = LogExtent {
+            last_epoch: Some(LeaderEpoch(0)),
+            end: Offset(20),
+            epochs: vec![(LeaderEpoch(0), Offset::ZERO)],
+            high_watermark: Offset(high_watermark),
+        };
+        let first = Candidate {
+            broker_id: BrokerId(1),
+            is_member: false,
+            is_offloaded: true,
+            is_electable: true,
+            condition: LogCondition::Intact,
+            log: Some(&offloaded),
+        };
+        let second = Candidate { broker_id: BrokerId(2), is_offloaded: false, log: Some(&longer), ..first };
+        assert_eq!(most_complete(&[first, second]).unwrap().broker_id, BrokerId(elected));
     }
 }
 
