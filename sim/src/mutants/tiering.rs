@@ -67,6 +67,20 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
+        name: "stale-log-beats-offloaded-log",
+        source: "KIP-966",
+        about: "unclean recovery prefers a longer log that has diverged to one whose records are all offloaded",
+        expected: &["leader_is_complete"],
+        seeds_max: 5_000,
+    },
+    Mutant {
+        name: "offloaded-follower-never-diverges",
+        source: "KIP-101",
+        about: "after an unclean election, a follower without local records continues at its old end offset",
+        expected: &["offloaded_records_are_stored"],
+        seeds_max: 5_000,
+    },
+    Mutant {
         name: "local-retention-ignores-manifest",
         source: "UnifiedLog.isSegmentEligibleForDeletion",
         about: "local retention deletes segments that are not copied",

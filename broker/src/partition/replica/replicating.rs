@@ -218,16 +218,21 @@ impl Replica {
             return Ok(ReplicationResult::default());
         }
         let truncation = decide(&TruncationView { log_end_offset: self.state.log_end_offset(), log: &self.log });
-        let has_records = self.log.size() > 0;
         // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
         // inside a batch. Records that the leader has deleted are not quarantined.
         if let Truncation::To(from) | Truncation::RestartAt(from) = truncation
-            && has_records
+            && self.log.size() > 0
             && (from < self.state.high_watermark() || self.may_be_last_copy())
             && self.start_quarantine(from)
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
+        self.apply_truncation(position, truncation)
+    }
+
+    /// Truncates the log of a follower that is at `position`, and quarantines nothing.
+    pub(super) fn apply_truncation(&mut self, position: &FollowerPosition, truncation: Truncation) -> Result<ReplicationResult, LogError> {
+        let has_records = self.log.size() > 0;
         let high_watermark = self.state.high_watermark();
         if !matches!(truncation, Truncation::None) {
             self.check_not_frozen()?;

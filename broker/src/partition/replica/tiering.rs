@@ -53,6 +53,18 @@ impl Replica {
         self.log_start_offset().unwrap_or(Offset::UNKNOWN)
     }
 
+    /// Returns whether this follower has no local record, and an unclean election may have replaced its offloaded ones. No
+    /// fetch would show that, because the log has no leader epoch. It would join the ISR without the leader's records
+    /// below its own start offset, which need not be in the store yet.
+    pub(super) fn may_have_offloaded_other_history(&self) -> bool {
+        if !self.is_tiered() || self.state.local_start_offset() < self.state.log_end_offset() {
+            return false;
+        }
+        let image = self.context.image.get();
+        let was_left_out = image.partition(self.id).is_some_and(|state| !state.had_all_committed(self.context.local));
+        mutated!("offloaded-follower-never-diverges", was_left_out && self.may_be_last_copy(), false)
+    }
+
     /// Must precede the change to the configuration `next`.
     pub(super) fn note_tiering_change(&mut self, next: &LogConfig) {
         let generation = |config: &LogConfig| config.tiering.map(|tiering| tiering.generation);
