@@ -400,6 +400,9 @@ impl Health {
 
     /// Follows a metadata record, which `image` includes.
     pub(super) fn apply(&mut self, record: &Record, image: &Image, now: SimTime) {
+        if matches!(record, Record::NoOp) {
+            return;
+        }
         self.metadata_changed_at = now;
         self.has_had_quotas |= image.security.quotas().next().is_some();
         match record {
