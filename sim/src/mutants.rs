@@ -42,7 +42,7 @@ impl Mutant {
             && (scenario.has_workload(&[scenario::WorkloadKind::Streams]) || !self.needs_streams_group())
             && (scenario.cluster.secured || !self.needs_security())
             && (scenario.has_workload(&[scenario::WorkloadKind::Mirror]) || !self.needs_mirror())
-            && (scenario.topics.iter().any(scenario::TopicSpec::is_tiered) || !self.needs_tiered_topic())
+            && (scenario.has_tiered_topic() || !self.needs_tiered_topic())
     }
 
     /// Returns whether only transactions execute the mutated code.

@@ -74,7 +74,7 @@ impl Condition {
                 stated.extend(scenario.topics.iter().flat_map(|topic| topic.configs().into_keys()));
                 names.iter().any(|name| stated.contains(*name))
             }
-            Self::Tiered => scenario.topics.iter().any(crate::TopicSpec::is_tiered),
+            Self::Tiered => scenario.has_tiered_topic(),
             Self::Elapses(config) => {
                 let values = scenario.values_of(&format!("topic.{config}"));
                 let mut times_ms = values.iter().filter_map(|value| value.trim().parse::<u128>().ok());

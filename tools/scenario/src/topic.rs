@@ -41,7 +41,7 @@ fn is_true(value: Option<&String>) -> bool {
 
 impl TopicSpec {
     /// Returns whether the topic starts with `remote.storage.enable=true`.
-    pub fn is_tiered(&self) -> bool {
+    fn is_tiered(&self) -> bool {
         is_true(self.properties.get(topic_keys::REMOTE_STORAGE_ENABLE.name()))
     }
 
@@ -92,6 +92,13 @@ impl Scenario {
             return Err(InvalidValue::at(&["name"], format!("write name = \"{OFFSETS_TOPIC}\", and an 'assignment'")));
         }
         self.check_assignment(topic)
+    }
+
+    /// Returns whether a topic starts with tiered storage, or the timeline enables it.
+    pub fn has_tiered_topic(&self) -> bool {
+        let key = topic_keys::REMOTE_STORAGE_ENABLE.name();
+        self.topics.iter().any(TopicSpec::is_tiered)
+            || self.config_changes().any(|change| change.key == key && is_true(change.value.as_ref()))
     }
 
     fn check_assignment(&self, topic: &TopicSpec) -> Result<(), InvalidValue> {

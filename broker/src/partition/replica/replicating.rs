@@ -231,7 +231,11 @@ impl Replica {
     }
 
     /// Truncates the log of a follower that is at `position`, and quarantines nothing.
-    pub(super) fn apply_truncation(&mut self, position: &FollowerPosition, truncation: Truncation) -> Result<ReplicationResult, LogError> {
+    pub(super) fn apply_truncation(
+        &mut self,
+        position: &FollowerPosition,
+        truncation: Truncation,
+    ) -> Result<ReplicationResult, LogError> {
         let has_records = self.log.size() > 0;
         let high_watermark = self.state.high_watermark();
         if !matches!(truncation, Truncation::None) {

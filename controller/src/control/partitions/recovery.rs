@@ -145,7 +145,12 @@ fn is_any_unreported(candidates: &[Candidate<'_>]) -> bool {
 }
 
 /// Returns what the metadata and the reports say about each replica, in the order of the assignment.
-fn candidates<'a>(image: &Image, tp: TopicPartition, state: &PartitionImage, reports: &'a PartitionReports) -> Vec<Candidate<'a>> {
+fn candidates<'a>(
+    image: &Image,
+    tp: TopicPartition,
+    state: &PartitionImage,
+    reports: &'a PartitionReports,
+) -> Vec<Candidate<'a>> {
     let is_tiered = image.topic(tp.topic_id).is_some_and(|topic| TopicFolder::of(image, topic).is_some());
 
     let mut candidates = Vec::with_capacity(state.replicas.len());
@@ -164,7 +169,8 @@ fn candidates<'a>(image: &Image, tp: TopicPartition, state: &PartitionImage, rep
         };
         let log = info.and_then(|info| info.log.as_ref()).filter(|_| condition != LogCondition::GivenUp);
         let is_electable = is_electable(image, state, broker_id);
-        let is_offloaded = is_tiered && log.is_some_and(|log| log.last_epoch.is_none() && log.high_watermark == log.end);
+        let is_offloaded =
+            is_tiered && log.is_some_and(|log| log.last_epoch.is_none() && log.high_watermark == log.end);
         candidates.push(Candidate { broker_id, is_member, is_offloaded, is_electable, condition, log });
     }
     candidates

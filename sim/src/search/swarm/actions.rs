@@ -107,7 +107,7 @@ fn fault_weight(kind: FaultKind, scenario: &Scenario) -> u64 {
         // The budget `edge` loses nodes, after the timeline.
         (FaultKind::NodeLoss, _) => (0, false),
         (FaultKind::Upgrade, _) => (150, is_old),
-        (FaultKind::RestoreQuorum, _) => (8, !is_old && survives_restore(scenario) && !scenario.topics[0].is_tiered()),
+        (FaultKind::RestoreQuorum, _) => (8, !is_old && survives_restore(scenario) && !scenario.has_tiered_topic()),
         (FaultKind::FormatStandalone, _) => (6, !cluster.combined),
         (FaultKind::MetadataLogsAway, _) => (2, !cluster.combined),
         (_, TargetKind::Controller) => (6, !is_old && cluster.controllers > 1),

@@ -21,6 +21,16 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
     let draws = &draws.fork("tiering", 0);
     configure_cluster(draws, &mut scenario.cluster.properties);
     configure_topic(draws, &mut scenario.topics[0].properties);
+    if draws.chance("enabled-later", 0, 20) {
+        scenario.timeline.push(TimelineStep {
+            at: Some(TimeSpan::millis(draws.between("enabled-at", 0, 1_000, end_ms / 2))),
+            operation: Some(format!("set {ORDERS} remote.storage.enable=true")),
+            ..TimelineStep::default()
+        });
+    } else {
+        scenario.topics[0].properties.set("remote.storage.enable", true);
+    }
+
     let reads_committed = scenario.has_transactions();
     let reader = add_client(scenario, WorkloadKind::Reread, ORDERS);
     if reads_committed {
@@ -55,7 +65,6 @@ fn configure_cluster(draws: &KeyedRng, properties: &mut PropertyMap) {
 }
 
 fn configure_topic(draws: &KeyedRng, properties: &mut PropertyMap) {
-    properties.set("remote.storage.enable", true);
     let limit = *draws.pick("limit", 0, &["local.retention.ms", "local.retention.bytes"]);
     properties.set(limit, draws.log_between("local", 0, LOCAL_RETENTION.0, LOCAL_RETENTION.1));
     if !properties.contains_key("segment.ms") {

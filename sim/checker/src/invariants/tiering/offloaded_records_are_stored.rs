@@ -48,7 +48,12 @@ fn check_partition(ledger: &Ledger, tp: TopicPartition) -> Result<(), String> {
     Ok(())
 }
 
-fn check_since_unclean_election(ledger: &Ledger, tp: TopicPartition, leader: BrokerId, leader_epoch: LeaderEpoch) -> Result<(), String> {
+fn check_since_unclean_election(
+    ledger: &Ledger,
+    tp: TopicPartition,
+    leader: BrokerId,
+    leader_epoch: LeaderEpoch,
+) -> Result<(), String> {
     let unclean_epoch = ledger.metadata.image.partition(tp).and_then(|state| state.unclean_epoch);
     let Some(unclean_epoch) = unclean_epoch.filter(|epoch| *epoch < leader_epoch && ledger.is_tiered(tp)) else {
         return Ok(());

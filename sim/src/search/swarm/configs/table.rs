@@ -60,7 +60,7 @@ fn has_small_batches(scenario: &Scenario) -> bool {
 }
 
 fn may_be_compacted(scenario: &Scenario) -> bool {
-    has_only_keyed_records(scenario) && !scenario.topics.iter().any(|topic| topic.is_tiered())
+    has_only_keyed_records(scenario) && !scenario.has_tiered_topic()
 }
 
 /// A compacted topic rejects a record without a key.

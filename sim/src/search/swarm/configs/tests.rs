@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 type Reasons = &'static [(&'static str, &'static [&'static str])];
 
 const THROTTLE: &str = "the operation `throttle` sets it";
-const TIERING: &str = "a topic keeps the tiered storage that it starts with; the broker's cluster tests change it";
+const TIERING: &str = "swarm/tiering.rs only enables tiered storage; the broker's cluster tests change the rest";
 const HANGS: &str = "without it a late write opens a transaction that never ends, as in Kafka";
 const REJECTS: &str = "it only rejects requests, and the checks require that the workloads make progress";
 

@@ -282,7 +282,14 @@ impl Explorer {
                 };
                 let is_member = state.replicas[at].is_member();
                 let log = is_running.then_some(&extents[at]);
-                Candidate { broker_id: BrokerId(at as i32), is_member, is_offloaded: false, is_electable: is_running, condition, log }
+                Candidate {
+                    broker_id: BrokerId(at as i32),
+                    is_member,
+                    is_offloaded: false,
+                    is_electable: is_running,
+                    condition,
+                    log,
+                }
             });
             let is_any_lost = state.replicas.iter().any(|it| it.has_lost_log);
             let must_wait = candidates.iter().any(|it| !it.is_electable && (it.is_member || is_any_lost));
