@@ -384,8 +384,8 @@ impl Causes {
         }
     }
 
-    /// Returns whether a replica on a node that `remains` has an intact copy of a record. Without an offset, any log
-    /// that is not empty may have it.
+    /// Returns whether the object store or a replica on a node that `remains` has an intact copy of a record. Without an
+    /// offset, any log that is not empty may have it.
     pub fn is_stored(&self, ledger: &Ledger, record: &MeasuredRecord, remains: impl Fn(BrokerId) -> bool) -> bool {
         let tp = ledger.metadata.resolve_topic_id(&record.partition).by_id();
         let crc = self.partitions.get(&tp).and_then(|partition| partition.acknowledgement_of(record)?.crc);
@@ -397,6 +397,11 @@ impl Causes {
             }),
         };
         let is_deleted = record.offset.is_some_and(|offset| offset < ledger.committed.expired_below(tp));
-        is_deleted || ledger.metadata.is_topic_deleted(tp) || ledger.nodes.ids().any(|id| remains(id) && has_it(&id))
+        let copied = record.offset.and_then(|offset| ledger.objects.listed_batch(tp, offset));
+        let is_copied = copied.is_some_and(|batch| crc.is_none_or(|crc| crc == batch.crc));
+        is_deleted
+            || is_copied
+            || ledger.metadata.is_topic_deleted(tp)
+            || ledger.nodes.ids().any(|id| remains(id) && has_it(&id))
     }
 }

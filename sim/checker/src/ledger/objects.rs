@@ -5,6 +5,7 @@ use bytes::Bytes;
 use collections::{SortedMap, SortedSet};
 use metadata::config::tiering::TopicFolder;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
+use protocol::record_batch::{BatchHeader, batches};
 use runtime::observe::ObjectEvent;
 use scenario::fault::NetworkEffect;
 use std::time::Duration;
@@ -67,6 +68,14 @@ impl StoredObjects {
     /// Returns an object, listed or not.
     pub fn get(&self, tp: TopicPartition, id: ObjectId) -> Option<&StoredObject> {
         self.folders.get(&tp)?.objects.get(&id)
+    }
+
+    /// Returns the batch that contains `offset`, if an object has it that the manifest lists.
+    pub fn listed_batch(&self, tp: TopicPartition, offset: Offset) -> Option<BatchHeader> {
+        let object = self.manifest(tp)?.objects.iter().find(|object| offset < object.end_offset)?;
+        let contents = &self.get(tp, object.id)?.contents[..object.batch_bytes as usize];
+        let mut headers = batches(contents).flatten().map(|(header, _)| header);
+        headers.find(|header| (header.base_offset..=header.last_offset()).contains(&offset))
     }
 
     /// Returns all objects of a partition, listed or not.

@@ -34,7 +34,7 @@ fn check_object(
 ) -> Result<(), String> {
     // A later leader may have deleted it.
     let Some(stored) = ledger.objects.get(tp, object.id) else { return Ok(()) };
-    let is_intact = !ledger.losses.has_loss(tp) && !ledger.guarantees.is_exposed(tp);
+    let is_intact = !ledger.may_have_cut_manifest(tp);
     let from = object.id.start_offset.max(if is_intact {
         tier.log_start_offset()
     } else {

@@ -42,7 +42,7 @@ fn check_partition(ledger: &Ledger, tp: TopicPartition) -> Result<(), String> {
     }
 
     let offloaded_end = ledger.committed.deleted_below(tp);
-    if covered_end < offloaded_end && !ledger.losses.has_loss(tp) && !ledger.guarantees.is_exposed(tp) {
+    if covered_end < offloaded_end && !ledger.may_have_cut_manifest(tp) {
         return Err(format!("{tp}: a log starts at {offloaded_end}, but no listed object has offset {covered_end}"));
     }
     Ok(())

@@ -13,6 +13,13 @@ impl Ledger {
         topic.is_some_and(|topic| image.configs.of_topic(&topic.name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true))
     }
 
+    /// Returns whether the partition has lost committed records, or an unclean leader may be about to show that. It can
+    /// cut the manifest before it starts to lead.
+    pub fn may_have_cut_manifest(&self, tp: TopicPartition) -> bool {
+        let was_unclean = self.metadata.image.partition(tp).is_some_and(|state| state.unclean_epoch.is_some());
+        self.losses.has_loss(tp) || (was_unclean && self.guarantees.is_exposed(tp))
+    }
+
     pub(super) fn tier_event(&mut self, broker: BrokerId, event: &TierEvent) {
         let tp = event.partition;
         if let Some(replica) = self.nodes.node_mut(broker).replicas.get_mut(&tp) {
