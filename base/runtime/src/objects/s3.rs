@@ -16,6 +16,8 @@ use std::{
 use tokio::{runtime::Runtime, task::JoinSet};
 
 const THREADS_MAX: usize = 4;
+/// Where the client asks EC2's metadata service for credentials, if the environment has none.
+const INSTANCE_TOKEN_PATH: &str = "/latest/api/token";
 
 /// The requests have threads of their own, because signing a large object would hold up the broker's other tasks.
 static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
@@ -141,7 +143,11 @@ fn convert(error: object_store::Error) -> ObjectError {
     let reason = without_secrets(&cause.to_string());
     match error {
         _ if reason.contains("NoSuchBucket") => failed("the bucket does not exist"),
-        object_store::Error::NotFound { .. } => ObjectError::NotFound,
+        _ if error.to_string().contains(INSTANCE_TOKEN_PATH) => failed(&format!(
+            "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the instance a role ({reason})"
+        )),
+        // A proxy without a route to the store also responds with 404.
+        object_store::Error::NotFound { .. } if reason.contains("NoSuchKey") => ObjectError::NotFound,
         object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. } => ObjectError::Conflict,
         _ => ObjectError::Failed(reason),
     }
@@ -162,6 +168,14 @@ fn without_secrets(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn object_is_missing_only_if_store_itself_says_so() {
+        let not_found = |body: &str| convert(object_store::Error::NotFound { path: String::new(), source: body.into() });
+        assert_eq!(not_found("404: <Code>NoSuchKey</Code>"), ObjectError::NotFound);
+        assert_eq!(not_found("404: <Code>NoSuchBucket</Code>"), failed("the bucket does not exist"));
+        assert_eq!(not_found("404: no route"), failed("404: no route"));
+    }
 
     #[test]
     fn error_keeps_code_and_drops_url_and_body() {
