@@ -71,6 +71,12 @@ pub enum RemoteError {
         /// The owner record.
         key: String,
     },
+    /// No download has found room for a long time.
+    #[error(
+        "reads wait for memory: look for consumers that do not read their responses, or raise \
+         gregor.remote.log.cache.bytes or remote.log.manager.fetch.max.bytes.per.second"
+    )]
+    CacheExhausted,
 }
 
 impl RemoteError {
@@ -99,6 +105,8 @@ pub struct RemoteStorage {
     searches: Arc<Semaphore>,
     has_kept_contract: OnceCell<()>,
     is_owner: OnceCell<()>,
+    /// Why the store has failed the last renewal of the owner record. Idle partitions would not notice an outage.
+    renewal_failure: Lock<Option<RemoteError>>,
     caches: Lock<DownloadCaches>,
 }
 
@@ -122,6 +130,7 @@ impl RemoteStorage {
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             has_kept_contract: OnceCell::new(),
             is_owner: OnceCell::new(),
+            renewal_failure: Lock::new(LockRank::Innermost, None),
             caches: Lock::new(LockRank::RemoteCache, caches),
             properties,
         })

@@ -5,8 +5,11 @@ use crate::remote_storage::{RemoteWait, downloads::RemoteReader};
 use protocol::ids::LeaderEpoch;
 use runtime::sync::{Notify, ShutdownTrigger};
 use runtime::time::Instant;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use storage::remote::RemoteTier;
+
+/// For how long a failed read is reported to operators.
+const READ_FAILURE_SHOWN: Duration = Duration::from_secs(60);
 
 /// Tells a replica's sessions apart. The task of an old one runs on until it next waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +55,11 @@ impl RemoteSession {
             wake_task,
             _stop_task: stop_task,
         }
+    }
+
+    pub fn recent_read_failure(&self) -> Option<&str> {
+        let (reason, failed_at) = self.read_failure.as_ref()?;
+        (failed_at.elapsed() < READ_FAILURE_SHOWN).then_some(reason.as_str())
     }
 
     /// Makes the task read or write the manifest soon, and returns the wait for that attempt.

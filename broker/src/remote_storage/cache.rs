@@ -1,17 +1,22 @@
 //! Pure. The memory for downloads from the object store, and what is evicted from it.
 //!
 //! A download counts from before it starts until no response refers to it, so slow consumers cannot exceed the budget.
-//! One that nobody has read yet is kept for a few seconds. Otherwise many readers would evict each other's downloads, and
-//! none would progress. The others are evicted in the order of their last use.
+//! An unread one is kept for a few seconds. Otherwise many readers would evict each other's downloads, and none would
+//! progress. For a minute, it goes only after those that were read, and never for reading ahead. Otherwise a slow consumer
+//! of many partitions would download each block several times. Apart from that, the least recently used goes first.
 
 use super::{RemoteError, RemoteWait};
 use collections::SortedMap;
 use protocol::ids::MonotonicMillis;
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 use storage::remote::{Block, BlockEntry, ObjectId, ObjectIndex};
 
 /// How long an unread download is safe from eviction.
 const UNREAD_KEPT_MS: u64 = 5_000;
+/// For how long an unread download is still expected to be read.
+const UNREAD_EXPECTED_MS: u64 = 60_000;
+/// For how long readers must find no room before that is reported.
+const EXHAUSTED_AFTER_MS: u64 = 30_000;
 /// For how long a failure is news.
 const FAILURE_KEPT_MS: u64 = 1_000;
 /// Each entry is charged at least this share of the budget, which bounds the cost of an eviction.
@@ -39,6 +44,11 @@ struct Entry {
 }
 
 impl Entry {
+    fn useful_until(&self) -> MonotonicMillis {
+        let is_expected = !self.is_read && !matches!(self.download, Download::Failed(_));
+        if is_expected { self.used_at.plus(UNREAD_EXPECTED_MS) } else { self.used_at }
+    }
+
     fn is_evictable(&self, now: MonotonicMillis) -> bool {
         match &self.download {
             Download::Running(_) => false,
@@ -67,6 +77,11 @@ impl DownloadCaches {
         self.indexes.used_bytes() + self.blocks.used_bytes()
     }
 
+    /// Returns whether readers are waiting for room, and have got none for a long time.
+    pub fn is_exhausted(&self, now: MonotonicMillis) -> bool {
+        self.indexes.is_exhausted(now) || self.blocks.is_exhausted(now)
+    }
+
     /// Returns the cache for a block, or that of the indexes for `None`.
     pub fn select(&mut self, block: Option<&BlockEntry>) -> &mut DownloadCache {
         if block.is_some() { &mut self.blocks } else { &mut self.indexes }
@@ -76,11 +91,21 @@ impl DownloadCaches {
 pub(super) struct DownloadCache {
     entries: SortedMap<CacheKey, Entry>,
     budget: usize,
+    /// When a reader first and last found no room, since a download last started.
+    refusals: Option<Range<MonotonicMillis>>,
 }
 
 impl DownloadCache {
     pub fn new(budget: usize) -> Self {
-        Self { entries: SortedMap::new(), budget }
+        Self { entries: SortedMap::new(), budget, refusals: None }
+    }
+
+    fn recent_refusals(&self, now: MonotonicMillis) -> Option<&Range<MonotonicMillis>> {
+        self.refusals.as_ref().filter(|refusals| now.since(refusals.end) < EXHAUSTED_AFTER_MS)
+    }
+
+    fn is_exhausted(&self, now: MonotonicMillis) -> bool {
+        self.recent_refusals(now).is_some_and(|refusals| refusals.end.since(refusals.start) >= EXHAUSTED_AFTER_MS)
     }
 
     pub fn used_bytes(&self) -> usize {
@@ -104,6 +129,13 @@ impl DownloadCache {
         Some(entry.download.clone())
     }
 
+    /// Takes note that the reader of a download will come back for it.
+    pub fn mark_unread(&mut self, key: CacheKey) {
+        if let Some(entry) = self.entries.get_mut(&key) {
+            entry.is_read = false;
+        }
+    }
+
     /// Makes room for a download, or returns `None`. Reading ahead leaves half of the budget to waiting readers. A single
     /// batch that exceeds the budget is admitted when it can be alone.
     pub fn reserve(
@@ -117,16 +149,22 @@ impl DownloadCache {
         let mut held_bytes = 0;
         let mut evictable = Vec::new();
         for (key, entry) in self.entries.iter() {
-            if entry.is_evictable(now) {
-                evictable.push((entry.used_at, *key));
+            let is_spared = is_read_ahead && entry.useful_until() > now;
+            if entry.is_evictable(now) && !is_spared {
+                evictable.push((entry.useful_until(), *key));
             } else {
                 held_bytes += entry.bytes;
             }
         }
         let limit = if is_read_ahead { self.budget / 2 } else { self.budget.max(bytes) };
         if held_bytes + bytes > limit {
+            if !is_read_ahead {
+                let first = self.recent_refusals(now).map_or(now, |refusals| refusals.start);
+                self.refusals = Some(first..now);
+            }
             return None;
         }
+        self.refusals = None;
 
         evictable.sort_unstable();
         let mut needed_bytes = self.used_bytes() + bytes;
@@ -181,6 +219,40 @@ mod tests {
         assert!(cache.reserve((ID, 1), 10, false, START).is_none());
         assert!(cache.reserve((ID, 1), 10, false, START.plus(UNREAD_KEPT_MS)).is_some());
         assert_eq!(cache.used_bytes(), 10);
+    }
+
+    #[test]
+    fn reading_ahead_spares_download_of_slow_reader() {
+        let mut cache = full_of(block());
+        assert!(cache.reserve((ID, 1), 10, true, START.plus(UNREAD_KEPT_MS)).is_none());
+        assert!(cache.reserve((ID, 1), 10, true, START.plus(UNREAD_EXPECTED_MS)).is_some());
+    }
+
+    #[test]
+    fn cache_evicts_read_download_before_older_unread_one() {
+        let mut cache = DownloadCache::new(100);
+        for position in 0..2 {
+            cache.reserve((ID, position), 50, false, START).unwrap();
+            cache.finish((ID, position), block(), START);
+        }
+        let later = START.plus(UNREAD_KEPT_MS);
+        assert!(cache.read((ID, 1), later).is_some());
+
+        cache.reserve((ID, 2), 50, false, later).unwrap();
+        assert!(cache.peek((ID, 0)).is_some());
+        assert!(cache.peek((ID, 1)).is_none());
+    }
+
+    #[test]
+    fn cache_is_exhausted_while_readers_keep_finding_no_room() {
+        let mut cache = DownloadCache::new(100);
+        cache.reserve((ID, 0), 100, false, START).unwrap();
+        for elapsed_ms in [0, EXHAUSTED_AFTER_MS / 2, EXHAUSTED_AFTER_MS] {
+            assert!(!cache.is_exhausted(START.plus(elapsed_ms)));
+            assert!(cache.reserve((ID, 1), 1, false, START.plus(elapsed_ms)).is_none());
+        }
+        assert!(cache.is_exhausted(START.plus(EXHAUSTED_AFTER_MS)));
+        assert!(!cache.is_exhausted(START.plus(2 * EXHAUSTED_AFTER_MS)));
     }
 
     #[test]

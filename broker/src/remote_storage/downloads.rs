@@ -14,8 +14,8 @@ use storage::remote::{Block, BlockEntry, ObjectIndex, RemoteObject, RemoteSearch
 
 /// The number of downloads that a reader may be ahead of its position.
 const READ_AHEAD: usize = 8;
-/// How long a failure is held back. Clients repeat a failed fetch at once.
-const FAILURE_DELAY: Duration = Duration::from_millis(500);
+/// The pause before the second and last attempt at a download. It also slows down clients, which repeat a failed fetch at once.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How long readers pause when the cache has no room.
 const FULL_PAUSE: Duration = Duration::from_millis(20);
 
@@ -51,6 +51,14 @@ impl RemoteStorage {
     pub fn cached_bytes(&self) -> usize {
         self.caches.lock().used_bytes()
     }
+
+    /// Returns what keeps this broker from reading any partition's objects, whether or not that partition has tried.
+    pub(crate) fn failure(&self) -> Option<RemoteError> {
+        if self.caches.lock().is_exhausted(now()) {
+            return Some(RemoteError::CacheExhausted);
+        }
+        self.renewal_failure.lock().clone()
+    }
 }
 
 impl RemoteReader {
@@ -74,8 +82,14 @@ impl RemoteReader {
                 continue;
             }
 
-            self.read_ahead(&objects[position..], entry.offsets.end);
             let records = block.read(offsets.start..offsets.end.min(object.end_offset), bytes_max, at_least_one);
+            if records.is_some() {
+                self.read_ahead(&objects[position..], entry.offsets.end);
+            } else {
+                // Other partitions have filled the response.
+                let (key, _) = locate(object, Some(entry));
+                self.storage.caches.lock().select(Some(entry)).mark_unread(key);
+            }
             let aborted = records.as_ref().map(|found| index.aborted_transactions(offsets.start..found.next_offset));
             return Ok(Some(RemoteRecords { records, aborted_transactions: aborted.unwrap_or_default() }));
         }
@@ -192,12 +206,15 @@ impl RemoteReader {
     fn start_download(&self, object: RemoteObject, block: Option<BlockEntry>, wait: RemoteWait) {
         let reader = self.clone();
         task::spawn_critical("remote-download", async move {
-            let download = reader.download(&object, block.as_ref()).await.unwrap_or_else(Download::Failed);
-            if let Download::Failed(error) = &download {
+            let mut result = reader.download(&object, block.as_ref()).await;
+            // A healthy S3 fails a request now and then, which is no reason for an alert.
+            if result.is_err() {
                 reachable!("a download from the object store failed");
-                tracing::warn!(%error, "broker cannot read from tiered storage");
-                time::sleep(FAILURE_DELAY).await;
+                time::sleep(RETRY_PAUSE).await;
+                result = reader.download(&object, block.as_ref()).await;
             }
+
+            let download = result.unwrap_or_else(Download::Failed);
             let (key, _) = locate(&object, block.as_ref());
             reader.storage.caches.lock().select(block.as_ref()).finish(key, download, now());
             wait.complete();

@@ -31,12 +31,17 @@ pub(crate) async fn check(context: &ReplicaContext, quorum_id: TermId) -> Result
 pub(super) async fn keep_renewing(context: &ReplicaContext) {
     loop {
         let image = context.image.get();
+        let mut failure = None;
         if let Some(quorum_id) = image.quorum_id()
             && !used_folders(&image).is_empty()
             && let Err(error) = renew(context, quorum_id).await
         {
             tracing::warn!(%error, "broker cannot renew the owner record in tiered storage");
+            if matches!(error, RemoteError::Request { .. }) && !error.is_conflict() {
+                failure = Some(error);
+            }
         }
+        *context.remote.renewal_failure.lock() = failure;
         time::sleep(context.remote.task_interval().min(RENEWAL_PAUSE_MAX)).await;
     }
 }

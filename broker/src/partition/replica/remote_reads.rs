@@ -42,6 +42,9 @@ impl Replica {
 
     fn on_remote_read_failed(&mut self, error: &RemoteError) {
         if let Some(session) = &mut self.remote {
+            if session.recent_read_failure().is_none() {
+                tracing::warn!(%error, "leader cannot read from tiered storage");
+            }
             session.read_failure = Some((error.to_string(), time::now()));
         }
     }

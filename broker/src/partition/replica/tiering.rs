@@ -18,12 +18,9 @@ use protocol::internal::RemoteTierReport;
 use runtime::sync::{Notify, shutdown};
 use runtime::task::JoinHandle;
 use runtime::{mutated, observe, sometimes};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use storage::remote::{LocalSegment, Manifest, RemoteTier};
 use storage::{LogConfig, LogError, ProducerState};
-
-/// For how long a failed read is reported to operators.
-const READ_FAILURE_SHOWN: Duration = Duration::from_secs(60);
 
 impl Replica {
     pub(super) fn is_tiered(&self) -> bool {
@@ -230,13 +227,13 @@ impl Replica {
         let session = self.remote.as_ref()?;
         let local_start_offset = self.state.local_start_offset();
         let due = self.due_segments();
-        let read_failure = session.read_failure.as_ref().filter(|(_, at)| at.elapsed() < READ_FAILURE_SHOWN);
+        let own_failure = session.failure.as_deref().or(session.recent_read_failure()).map(str::to_owned);
         let mut report = RemoteTierReport {
             local_offsets: local_start_offset..self.state.log_end_offset(),
             lag_segments: due.len() as u64,
             lag_bytes: due.iter().map(|segment| segment.size).sum(),
             lag_ms: session.behind_since.map_or(0, |since| since.elapsed().as_millis() as u64),
-            failure: session.failure.as_ref().or(read_failure.map(|(reason, _)| reason)).cloned(),
+            failure: own_failure.or_else(|| self.context.remote.failure().map(|error| error.to_string())),
             ..RemoteTierReport::default()
         };
         if let Some(tier) = self.tier() {
