@@ -9,6 +9,9 @@
 //!
 //! The active broker with the lowest id does this. It may have missed a deletion, so each of the others follows later
 //! for the deletions that it has seen. The time since when a folder is unknown is in a *marker* object.
+//!
+//! The name of a restored topic's folder leads neither to its new cluster nor to its new id. So the cluster keeps a *link*
+//! to it, an empty object whose name has both the folder and the id, until the folder is gone.
 
 use super::ownership::{self, used_folders};
 use super::{RemoteError, RemoteStorage};
@@ -23,7 +26,7 @@ use protocol::ids::{MetadataOffset, TermId, TopicId};
 use runtime::objects::PutCondition;
 use runtime::sync::{Lock, LockRank};
 use runtime::time;
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 use storage::remote::MANIFEST_NAME;
 
 /// The number of rounds by which each broker follows the previous one.
@@ -45,6 +48,31 @@ struct WatchedFolder {
     seen_at: MetadataOffset,
     unused_rounds: usize,
     sweeps: usize,
+}
+
+/// The folder of a restored topic, and that topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct FolderLink {
+    folder: TopicFolder,
+    owner: TopicId,
+}
+
+impl FolderLink {
+    fn all_of(image: &Image) -> Vec<Self> {
+        let tiered = image.topics().filter_map(|topic| Some(Self { folder: TopicFolder::of(image, topic)?, owner: topic.id }));
+        tiered.filter(|link| link.folder.topic_id != link.owner).collect()
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let (folder, owner) = name.rsplit_once('.')?;
+        Some(Self { folder: TopicFolder::parse(&folder.replacen('.', "/", 1))?, owner: TopicId::parse(owner)? })
+    }
+}
+
+impl fmt::Display for FolderLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.folder.quorum_id, self.folder.name(), self.owner)
+    }
 }
 
 impl FolderSweeper {
@@ -128,24 +156,33 @@ impl FolderSweeper {
         let root = quorum_id.to_string();
         let markers = format!("{root}/strays");
         let names = self.remote().list(&root).await?.folders;
-        if names.is_empty() {
+        if names.is_empty() && used_folders(&self.context.image.get()).is_empty() {
             return Ok(());
         }
         ownership::check(&self.context, quorum_id).await?;
+
+        let mut owners = SortedMap::new();
+        for name in names {
+            if let Some(folder) = TopicFolder::parse(&format!("{root}/{name}")) {
+                owners.insert(folder, folder.topic_id);
+            }
+        }
+        for link in self.update_links(quorum_id).await? {
+            owners.insert(link.folder, link.owner);
+        }
 
         let mut marked = self.remote().list(&markers).await?.objects;
         let image = self.context.image.get();
         let used = used_folders(&image);
 
-        for name in names {
-            let Some(folder) = TopicFolder::parse(&format!("{root}/{name}")) else { continue };
+        for (folder, owner) in owners {
             if used.contains(&folder) || self.watched.lock().contains_key(&folder) {
                 continue;
             }
             let topic = image.topic(folder.topic_id);
             let is_left = topic.is_some_and(|topic| tiering::generation(&image, &topic.name) >= folder.generation);
             if is_left || self.has_expired(&markers, folder, &mut marked).await? {
-                warn_on_failure(self.delete_folder(quorum_id, folder, folder.topic_id).await);
+                warn_on_failure(self.delete_folder(quorum_id, folder, owner).await);
             }
         }
 
@@ -155,6 +192,38 @@ impl FolderSweeper {
             self.remote().delete(key).await?;
         }
         Ok(())
+    }
+
+    /// Gives each restored topic a link, and deletes the links that lead to nothing. Returns those of former topics.
+    async fn update_links(&self, quorum_id: TermId) -> Result<Vec<FolderLink>, RemoteError> {
+        let path = format!("{quorum_id}/restored");
+        let names = self.remote().list(&path).await?.objects;
+        let stored: Vec<FolderLink> = names.iter().filter_map(|name| FolderLink::parse(name)).collect();
+        let current = FolderLink::all_of(&self.context.image.get());
+
+        for link in &current {
+            if !stored.contains(link) {
+                let key = format!("{path}/{link}");
+                // A store that is full must not stop the deletions.
+                warn_on_failure(self.remote().put(&key, bytes::Bytes::new(), PutCondition::Always).await.map(drop));
+            }
+        }
+
+        let mut former = Vec::new();
+        for link in stored {
+            if current.contains(&link) {
+                continue;
+            }
+            let is_restored_again = current.iter().any(|other| other.folder == link.folder);
+            let target = link.folder.to_string();
+            if is_restored_again || self.remote().list(&target).await?.folders.is_empty() {
+                let key = format!("{path}/{link}");
+                self.remote().delete(key).await?;
+            } else {
+                former.push(link);
+            }
+        }
+        Ok(former)
     }
 
     /// Returns whether a folder has been unknown for long enough. Removes its marker from `marked`, or creates one. The

@@ -76,6 +76,16 @@ impl Offloaded {
         }
     }
 
+    /// Creates the topic `restored` from a copy in the folder of another cluster, and returns that copy.
+    async fn restore_copy(&self) -> TopicFolder {
+        let folder = TopicFolder { quorum_id: TermId(1), ..self.folder };
+        self.copy_folder(folder).await;
+        let source: &str =
+            RestoreSource { folder, partition_count: 1, first_epoch: LeaderEpoch(1_000) }.to_string().leak();
+        create_topic(&self.to_leader, "restored", 1, 3, &[TIERED, ("gregor.remote.storage.source", source)]).await;
+        folder
+    }
+
     async fn set_on_brokers(&self, key: &str, value: Option<&str>) {
         assert_eq!(set(&self.to_leader, BROKER, "", key, value).await, ErrorCode::None);
         time::sleep(Duration::from_secs(2)).await;
@@ -214,15 +224,39 @@ fn folder_of_deleted_topic_goes_at_once_and_unknown_one_after_stray_retention() 
 fn restored_topic_continues_folder_of_another_cluster() {
     run(7, || async {
         let orders = Offloaded::start().await;
-        let folder = TopicFolder { quorum_id: TermId(1), ..orders.folder };
-        orders.copy_folder(folder).await;
-        let source: &str =
-            RestoreSource { folder, partition_count: 1, first_epoch: LeaderEpoch(1_000) }.to_string().leak();
-        create_topic(&orders.to_leader, "restored", 1, 3, &[TIERED, ("gregor.remote.storage.source", source)]).await;
+        orders.restore_copy().await;
 
         let restored = connect_to_leader(&orders.to_leader, "restored").await;
         assert_eq!(produce(&restored, "restored", 0, batch(&["d"]), -1).await.base_offset, 3);
         assert_eq!(read(&restored, "restored", 0).await, ["a", "b", "c", "d"]);
+    });
+}
+
+#[test]
+fn folder_of_restored_topic_goes_although_no_broker_remembers_its_deletion() {
+    run(14, || async {
+        let orders = Offloaded::start().await;
+        let folder = orders.restore_copy().await;
+        let links = format!("{}/restored", orders.folder.quorum_id);
+        time::sleep(Duration::from_secs(5)).await;
+        let link = orders.store.list(&links).await.unwrap().objects.remove(0);
+        let mut saved = Vec::new();
+        for key in [format!("{folder}/0/manifest"), format!("{links}/{link}")] {
+            let (contents, _) = orders.store.get(&key).await.unwrap();
+            saved.push((key, contents));
+        }
+
+        // The brokers forget a folder after they have swept it.
+        admin(3).delete_topics(&["orders".to_owned(), "restored".to_owned()]).await.unwrap();
+        time::sleep(Duration::from_secs(30)).await;
+        for (key, contents) in saved {
+            orders.store.put(&key, contents, PutCondition::Absent).await.unwrap();
+        }
+
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(orders.objects(folder).await, ["manifest"]);
+        eventually("no link", async || orders.store.list(&links).await.unwrap().objects.is_empty()).await;
+        assert!(orders.objects(folder).await.is_empty());
     });
 }
 
