@@ -54,7 +54,7 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install -y busybox-static kcat postgresql redis-server rsync
       # It also has Helm and conda.
       - run: |
-          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/kubernetes" --override-channels -c conda-forge kubernetes-server etcd
-          echo "$RUNNER_TEMP/kubernetes/bin" >>"$GITHUB_PATH"
+          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/servers" --override-channels -c conda-forge kubernetes-server etcd minio-server
+          echo "$RUNNER_TEMP/servers/bin" >>"$GITHUB_PATH"
       # The checks with network namespaces need root.
       - run: sudo --preserve-env env "PATH=$PATH" make interop

@@ -19,6 +19,8 @@ from scripts import run_script
 HERE = Path(__file__).resolve().parent
 #: The programs that setup.sh needs to install the clients of each language.
 TOOLCHAINS = {"java": ["java", "javac", "mvn"], "go": ["go"], "node": ["node", "npm"]}
+#: Where to get the programs that Debian does not have.
+PACKAGES = {"minio": "minio-server from conda-forge"}
 #: `gregor cluster` gives each of three nodes 1,000 ports. The blocks end below Linux's ephemeral ports.
 PORT_BLOCKS = [range(first, first + 3000) for first in range(10000, 31000, 3000)]
 
@@ -70,7 +72,8 @@ def require(downloads):
     def require(tool):
         for program in TOOLCHAINS.get(tool, [tool]):
             if not shutil.which(program):
-                pytest.fail(f"{program} is not on the PATH: install it, or deselect this test", pytrace=False)
+                package = PACKAGES.get(program, "it")
+                pytest.fail(f"{program} is not on the PATH: install {package}, or deselect this test", pytrace=False)
         if tool in TOOLCHAINS:
             with locked(downloads, tool):
                 run("bash", HERE / "setup.sh", tool, timeout=1800)

@@ -59,7 +59,8 @@ struct FolderLink {
 
 impl FolderLink {
     fn all_of(image: &Image) -> Vec<Self> {
-        let tiered = image.topics().filter_map(|topic| Some(Self { folder: TopicFolder::of(image, topic)?, owner: topic.id }));
+        let tiered =
+            image.topics().filter_map(|topic| Some(Self { folder: TopicFolder::of(image, topic)?, owner: topic.id }));
         tiered.filter(|link| link.folder.topic_id != link.owner).collect()
     }
 

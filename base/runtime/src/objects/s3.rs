@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn object_is_missing_only_if_store_itself_says_so() {
-        let not_found = |body: &str| convert(object_store::Error::NotFound { path: String::new(), source: body.into() });
+        let not_found =
+            |body: &str| convert(object_store::Error::NotFound { path: String::new(), source: body.into() });
         assert_eq!(not_found("404: <Code>NoSuchKey</Code>"), ObjectError::NotFound);
         assert_eq!(not_found("404: <Code>NoSuchBucket</Code>"), failed("the bucket does not exist"));
         assert_eq!(not_found("404: no route"), failed("404: no route"));
