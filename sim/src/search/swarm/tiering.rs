@@ -44,7 +44,7 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
         scenario.timeline.push(TimelineStep {
             at: Some(TimeSpan::millis(draws.between("at", nth, 1_000, end_ms))),
             fault: Some(kind),
-            node: Some(if draws.chance("everywhere", nth, 60) { "brokers".to_owned() } else { one_broker }),
+            node: Some(if draws.chance("everywhere", nth, 60) { "all brokers".to_owned() } else { one_broker }),
             duration: Some(TimeSpan::millis(draws.log_between("lasts", nth, 500, duration_ms_max))),
             ..TimelineStep::default()
         });
