@@ -53,7 +53,8 @@ fn check_idle_log(ledger: &Ledger, log: ServedLog<'_>, tier: &RemoteTier) -> Res
     };
     let written = committed.log.all().iter().filter_map(|batch| ledger.written.get(log.tp, batch));
     let newest_ms = written.map(|written| written.header.max_timestamp.0).max().unwrap_or(0);
-    let age_ms = ledger.clocks.wall_ms(log.broker, ledger.now).saturating_sub(newest_ms);
+    let now_ms = ledger.setup.start_date_ms + ledger.clocks.wall_ms(log.broker, ledger.now);
+    let age_ms = now_ms.saturating_sub(newest_ms);
     let overdue_ms = age_ms.saturating_sub(whole_millis(pass_time(ledger, log)) as i64);
 
     let starts = [
