@@ -50,9 +50,10 @@ impl Ledger {
         let is_compacted_away =
             |at| self.compaction.history(partition).is_some_and(|cleaned| cleaned.is_batch_removed(at));
         let replica = self.nodes.replica_mut(broker, partition);
-        // Deleted records need not match: a follower that is far behind skips them.
-        let deleted = self.committed.deleted_below(partition);
-        let from = replica.verified_end.max(replica.log_start_offset).max(deleted);
+        // Deleted records need not match: a follower that is far behind skips them. Offloaded ones must, because a
+        // leader cuts the manifest to its own log.
+        let expired = self.committed.expired_below(partition);
+        let from = replica.verified_end.max(replica.log_start_offset).max(expired);
         for batch in committed.log.between(from, to) {
             let held = replica.log.at(batch.base_offset);
             // A batch that compaction removed entirely may be absent.
