@@ -3,18 +3,18 @@
 
 use super::{Focus, KeyedRng, ORDERS, features::add_client};
 use crate::world::faults;
-use scenario::{PropertyMap, Scenario, TimeSpan, TimelineStep, WorkloadKind, fault::FaultKind};
+use scenario::{PropertyMap, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT, WorkloadKind, fault::FaultKind};
 
 pub(super) const FAULTS: [FaultKind; 3] = [FaultKind::StoreOutage, FaultKind::StoreFull, FaultKind::StoreFlaky];
 
 /// The local retention, in milliseconds or bytes. It is below any total retention that the search draws.
 const LOCAL_RETENTION: (u64, u64) = (50, 500);
+/// An idle time at the end of a run in which the deadlines of `tiers_meet_retention` pass.
+const IDLE_MS: u64 = 35_000;
 
 pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
     let percent = if Focus::of(scenario) == Focus::Storage { 30 } else { 8 };
-    // Tiered storage would wait for an operator afterwards.
-    let restores = scenario.timeline.iter().any(|step| step.fault == Some(FaultKind::RestoreQuorum));
-    if !draws.chance("tiered", 0, percent) || restores || scenario.to_toml().contains("cleanup.policy") {
+    if !draws.chance("tiered", 0, percent) || !allows_tiering(scenario) {
         return;
     }
 
@@ -29,6 +29,10 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
         });
     } else {
         scenario.topics[0].properties.set("remote.storage.enable", true);
+    }
+
+    if draws.chance("idles", 0, 25) {
+        scenario.final_idle_time = scenario.final_idle_time.max(TimeSpan::millis(IDLE_MS));
     }
 
     let reads_committed = scenario.has_transactions();
@@ -49,6 +53,13 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
             ..TimelineStep::default()
         });
     }
+}
+
+fn allows_tiering(scenario: &Scenario) -> bool {
+    // Tiered storage would wait for an operator afterwards.
+    let restores = scenario.timeline.iter().any(|step| step.fault == Some(FaultKind::RestoreQuorum));
+    let is_old = scenario.cluster.properties.contains_key(VERSION_LIMIT);
+    !restores && !is_old && !scenario.to_toml().contains("cleanup.policy")
 }
 
 fn configure_cluster(draws: &KeyedRng, properties: &mut PropertyMap) {
