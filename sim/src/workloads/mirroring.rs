@@ -64,7 +64,13 @@ impl Operator {
         cluster.allow_auto_topic_creation = false;
 
         let mut configs = spec.topic.configs();
-        configs.retain(|key, _| key == topic_keys::MIN_INSYNC_REPLICAS.name());
+        let passed_on = [
+            topic_keys::MIN_INSYNC_REPLICAS.name(),
+            topic_keys::REMOTE_STORAGE_ENABLE.name(),
+            topic_keys::LOCAL_RETENTION_MS.name(),
+            topic_keys::LOCAL_RETENTION_BYTES.name(),
+        ];
+        configs.retain(|key, _| passed_on.contains(&key.as_str()));
         let options = MirrorOptions {
             groups: pattern(".+"),
             prefix: MIRROR_PREFIX.to_owned(),

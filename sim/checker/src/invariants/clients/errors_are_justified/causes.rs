@@ -78,6 +78,12 @@ impl<'a> ErrorResponse<'a> {
         exchange.is(&[api::LIST_OFFSETS, api::OFFSET_FOR_LEADER_EPOCH, api::DELETE_RECORDS, api::SHARE_FETCH])
     }
 
+    fn writes_to_tiered_mirror(&self) -> bool {
+        let ledger = self.ledger;
+        let Some(tp) = self.entry.partition_in(&ledger.metadata.image) else { return false };
+        self.exchange.is(&[api::PRODUCE]) && ledger.is_tiered(tp) && ledger.mirrors.get(tp.topic_id).is_some()
+    }
+
     pub(super) fn has(&self, cause: Cause) -> bool {
         let Self { ledger, exchange, from, .. } = *self;
         match cause {
@@ -103,6 +109,7 @@ impl<'a> ErrorResponse<'a> {
             Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
             Cause::Corruption => ledger.health.has_corruption && !exchange.is(&[api::PRODUCE]),
             Cause::StoreFault => ledger.objects.healthy_since() > from && self.may_need_object_store(),
+            Cause::MirrorLacksManifest => ledger.objects.healthy_since() > from && self.writes_to_tiered_mirror(),
             Cause::OversizedBatch => self.may_be_oversized(),
             Cause::CompactedTopic => exchange.is(&[api::PRODUCE]) && ledger.health.compacts,
             Cause::UntimelyBatch => self.may_be_untimely(),

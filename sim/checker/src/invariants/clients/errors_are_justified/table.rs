@@ -43,6 +43,8 @@ pub(super) enum Cause {
     BrokerDisturbed,
     /// The request may need the object store, which has a fault.
     StoreFault,
+    /// The request writes to a tiered mirror, whose leader a fault of the store may have kept from reading the manifest.
+    MirrorLacksManifest,
     /// A fault has damaged data on the broker's disks, or has made them fail.
     Corruption,
     /// The batch is larger than some topic has allowed.
@@ -105,7 +107,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::FencedLeaderEpoch, E::UnknownLeaderEpoch], &[OtherLeaderEpoch, NotLeading, RestoredMetadata]),
     (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, ShareStateUnavailable, RestoredMetadata]),
     (&[E::ReplicaNotAvailable, E::ListenerNotFound], &[NoLeader, NotLeading, AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
-    (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting]),
+    (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting, MirrorLacksManifest]),
     (
         &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
         &[
