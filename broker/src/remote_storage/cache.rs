@@ -136,16 +136,11 @@ impl DownloadCache {
         }
     }
 
-    /// Makes room for a download, or returns `None`. Reading ahead leaves half of the budget to waiting readers. A single
-    /// batch that exceeds the budget is admitted when it can be alone.
-    pub fn reserve(
-        &mut self,
-        key: CacheKey,
-        bytes: usize,
-        is_read_ahead: bool,
-        now: MonotonicMillis,
-    ) -> Option<RemoteWait> {
-        let bytes = bytes.max(self.budget / ENTRIES_MAX);
+    /// Makes room for all the downloads of one request, each with its size, or returns `None`. Reading ahead leaves half of
+    /// the budget to waiting readers. A single batch that exceeds the budget is admitted when it can be alone.
+    pub fn reserve(&mut self, downloads: &[(CacheKey, usize)], is_read_ahead: bool, now: MonotonicMillis) -> Option<RemoteWait> {
+        let charge_min = self.budget / ENTRIES_MAX;
+        let bytes: usize = downloads.iter().map(|&(_, size)| size.max(charge_min)).sum();
         let mut held_bytes = 0;
         let mut evictable = Vec::new();
         for (key, entry) in self.entries.iter() {
@@ -176,8 +171,10 @@ impl DownloadCache {
         }
 
         let wait = RemoteWait::default();
-        self.entries
-            .insert(key, Entry { download: Download::Running(wait.clone()), bytes, is_read: false, used_at: now });
+        for &(key, size) in downloads {
+            let download = Download::Running(wait.clone());
+            self.entries.insert(key, Entry { download, bytes: size.max(charge_min), is_read: false, used_at: now });
+        }
         Some(wait)
     }
 
@@ -207,8 +204,8 @@ mod tests {
 
     fn full_of(download: Download) -> DownloadCache {
         let mut cache = DownloadCache::new(100);
-        cache.reserve((ID, 0), 100, false, START).unwrap();
-        assert!(cache.reserve((ID, 1), 1, false, START.plus(UNREAD_KEPT_MS)).is_none());
+        cache.reserve(&[((ID, 0), 100)], false, START).unwrap();
+        assert!(cache.reserve(&[((ID, 1), 1)], false, START.plus(UNREAD_KEPT_MS)).is_none());
         cache.finish((ID, 0), download, START);
         cache
     }
@@ -216,29 +213,29 @@ mod tests {
     #[test]
     fn cache_keeps_unread_download_for_a_while() {
         let mut cache = full_of(block());
-        assert!(cache.reserve((ID, 1), 10, false, START).is_none());
-        assert!(cache.reserve((ID, 1), 10, false, START.plus(UNREAD_KEPT_MS)).is_some());
+        assert!(cache.reserve(&[((ID, 1), 10)], false, START).is_none());
+        assert!(cache.reserve(&[((ID, 1), 10)], false, START.plus(UNREAD_KEPT_MS)).is_some());
         assert_eq!(cache.used_bytes(), 10);
     }
 
     #[test]
     fn reading_ahead_spares_download_of_slow_reader() {
         let mut cache = full_of(block());
-        assert!(cache.reserve((ID, 1), 10, true, START.plus(UNREAD_KEPT_MS)).is_none());
-        assert!(cache.reserve((ID, 1), 10, true, START.plus(UNREAD_EXPECTED_MS)).is_some());
+        assert!(cache.reserve(&[((ID, 1), 10)], true, START.plus(UNREAD_KEPT_MS)).is_none());
+        assert!(cache.reserve(&[((ID, 1), 10)], true, START.plus(UNREAD_EXPECTED_MS)).is_some());
     }
 
     #[test]
     fn cache_evicts_read_download_before_older_unread_one() {
         let mut cache = DownloadCache::new(100);
         for position in 0..2 {
-            cache.reserve((ID, position), 50, false, START).unwrap();
+            cache.reserve(&[((ID, position), 50)], false, START).unwrap();
             cache.finish((ID, position), block(), START);
         }
         let later = START.plus(UNREAD_KEPT_MS);
         assert!(cache.read((ID, 1), later).is_some());
 
-        cache.reserve((ID, 2), 50, false, later).unwrap();
+        cache.reserve(&[((ID, 2), 50)], false, later).unwrap();
         assert!(cache.peek((ID, 0)).is_some());
         assert!(cache.peek((ID, 1)).is_none());
     }
@@ -246,10 +243,10 @@ mod tests {
     #[test]
     fn cache_is_exhausted_while_readers_keep_finding_no_room() {
         let mut cache = DownloadCache::new(100);
-        cache.reserve((ID, 0), 100, false, START).unwrap();
+        cache.reserve(&[((ID, 0), 100)], false, START).unwrap();
         for elapsed_ms in [0, EXHAUSTED_AFTER_MS / 2, EXHAUSTED_AFTER_MS] {
             assert!(!cache.is_exhausted(START.plus(elapsed_ms)));
-            assert!(cache.reserve((ID, 1), 1, false, START.plus(elapsed_ms)).is_none());
+            assert!(cache.reserve(&[((ID, 1), 1)], false, START.plus(elapsed_ms)).is_none());
         }
         assert!(cache.is_exhausted(START.plus(EXHAUSTED_AFTER_MS)));
         assert!(!cache.is_exhausted(START.plus(2 * EXHAUSTED_AFTER_MS)));
@@ -262,16 +259,16 @@ mod tests {
         let response = block.read(Offset(0)..Offset(1), 0, true).unwrap();
         drop(block);
 
-        assert!(cache.reserve((ID, 1), 10, false, START).is_none());
+        assert!(cache.reserve(&[((ID, 1), 10)], false, START).is_none());
         drop(response);
-        assert!(cache.reserve((ID, 1), 10, false, START).is_some());
+        assert!(cache.reserve(&[((ID, 1), 10)], false, START).is_some());
     }
 
     #[test]
     fn cache_admits_oversized_download_but_no_large_read_ahead() {
         let mut cache = DownloadCache::new(100);
-        assert!(cache.reserve((ID, 0), 51, true, START).is_none());
-        assert!(cache.reserve((ID, 0), 500, false, START).is_some());
+        assert!(cache.reserve(&[((ID, 0), 30), ((ID, 1), 21)], true, START).is_none());
+        assert!(cache.reserve(&[((ID, 0), 500)], false, START).is_some());
     }
 
     #[test]

@@ -5,15 +5,18 @@
 
 use super::cache::{CacheKey, Download};
 use super::{RemoteError, RemoteStorage, RemoteWait};
+use bytes::Bytes;
 use protocol::ids::{MonotonicMillis, Offset, ProducerId};
 use runtime::{reachable, task, time};
 use std::{ops::Range, sync::Arc, time::Duration};
 use storage::LogSlice;
 use storage::log::TimestampAndOffset;
-use storage::remote::{Block, BlockEntry, ObjectIndex, RemoteObject, RemoteSearch};
+use storage::remote::{Block, BlockEntry, ObjectIndex, RemoteFormatError, RemoteObject, RemoteSearch};
 
-/// The number of downloads that a reader may be ahead of its position.
-const READ_AHEAD: usize = 8;
+/// The number of requests that a reader may be ahead of its position.
+const READ_AHEAD: usize = 4;
+/// The number of blocks in such a request. S3 charges by the request, and MinIO needs twice the CPU time for single blocks.
+const REQUEST_BLOCKS_MAX: usize = 4;
 /// The pause before the second and last attempt at a download. It also slows down clients, which repeat a failed fetch at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How long readers pause when the cache has no room.
@@ -44,6 +47,13 @@ pub struct RemoteReader {
     pub storage: Arc<RemoteStorage>,
     /// The partition's folder in it.
     pub folder: Arc<str>,
+}
+
+/// What one request downloads.
+struct RangeRequest {
+    object: RemoteObject,
+    /// At least one block, in their order, or only `None` for the index.
+    parts: Vec<Option<BlockEntry>>,
 }
 
 impl RemoteStorage {
@@ -169,8 +179,8 @@ impl RemoteReader {
         if let Some(pause) = &caches.pause {
             return Err(RemoteMiss::Pending(pause.clone()));
         }
-        if let Some(wait) = caches.select(block).reserve(key, bytes, false, now()) {
-            self.start_download(*object, block.cloned(), wait.clone());
+        if let Some(wait) = caches.select(block).reserve(&[(key, bytes)], false, now()) {
+            self.start_download(RangeRequest { object: *object, parts: vec![block.cloned()] }, wait.clone());
             return Err(RemoteMiss::Pending(wait));
         }
 
@@ -186,51 +196,80 @@ impl RemoteReader {
         for object in objects.iter().take(READ_AHEAD) {
             match caches.select(None).peek(locate(object, None).0) {
                 Some(Download::Index(index)) => {
-                    let blocks = index.blocks_from(offset).iter().take(READ_AHEAD);
-                    wanted.extend(blocks.map(|block| (*object, Some(block.clone()))));
+                    // Counted from the object's end, the groups stay the same while the reader advances.
+                    for blocks in index.blocks_from(offset).rchunks(REQUEST_BLOCKS_MAX).rev().take(READ_AHEAD) {
+                        wanted.push(RangeRequest { object: *object, parts: blocks.iter().cloned().map(Some).collect() });
+                    }
                 }
-                Some(_) | None => wanted.push((*object, None)),
+                Some(_) | None => wanted.push(RangeRequest { object: *object, parts: vec![None] }),
             }
         }
 
-        for (object, block) in wanted.into_iter().take(READ_AHEAD) {
-            let (key, bytes) = locate(&object, block.as_ref());
-            let cache = caches.select(block.as_ref());
-            if cache.peek(key).is_none() {
-                let Some(wait) = cache.reserve(key, bytes, true, now()) else { return };
-                self.start_download(object, block, wait);
+        for RangeRequest { object, mut parts } in wanted.into_iter().take(READ_AHEAD) {
+            let cache = caches.select(parts[0].as_ref());
+            parts.retain(|part| cache.peek(locate(&object, part.as_ref()).0).is_none());
+            if parts.is_empty() {
+                continue;
             }
+            let downloads: Vec<_> = parts.iter().map(|part| locate(&object, part.as_ref())).collect();
+            let Some(wait) = cache.reserve(&downloads, true, now()) else { return };
+            self.start_download(RangeRequest { object, parts }, wait);
         }
     }
 
-    fn start_download(&self, object: RemoteObject, block: Option<BlockEntry>, wait: RemoteWait) {
+    fn start_download(&self, request: RangeRequest, wait: RemoteWait) {
         let reader = self.clone();
         task::spawn_critical("remote-download", async move {
-            let mut result = reader.download(&object, block.as_ref()).await;
+            let mut result = reader.download(&request).await;
             // A healthy S3 fails a request now and then, which is no reason for an alert.
             if result.is_err() {
                 reachable!("a download from the object store failed");
                 time::sleep(RETRY_PAUSE).await;
-                result = reader.download(&object, block.as_ref()).await;
+                result = reader.download(&request).await;
             }
 
-            let download = result.unwrap_or_else(Download::Failed);
-            let (key, _) = locate(&object, block.as_ref());
-            reader.storage.caches.lock().select(block.as_ref()).finish(key, download, now());
+            let downloads = result.unwrap_or_else(|error| vec![Download::Failed(error); request.parts.len()]);
+            for (part, download) in request.parts.iter().zip(downloads) {
+                let (key, _) = locate(&request.object, part.as_ref());
+                reader.storage.caches.lock().select(part.as_ref()).finish(key, download, now());
+            }
             wait.complete();
         });
     }
 
-    async fn download(&self, object: &RemoteObject, block: Option<&BlockEntry>) -> Result<Download, RemoteError> {
-        let key = self.key(object);
-        let range = positions(object, block);
+    /// Returns a download for each part.
+    async fn download(&self, request: &RangeRequest) -> Result<Vec<Download>, RemoteError> {
+        let key = self.key(&request.object);
+        let range = request.positions();
         self.storage.fetch_quota.admit(range.end - range.start).await;
-        let bytes = self.storage.get_range(&key, range).await?;
-        let verified = match block {
-            Some(entry) => Block::decode(entry, bytes).map(Arc::new).map(Download::Block),
-            None => ObjectIndex::decode(object.id, &bytes).map(Arc::new).map(Download::Index),
+        let response = self.storage.get_range(&key, range).await?;
+
+        let mut downloads = Vec::new();
+        for part in &request.parts {
+            let verified = request.decode(part.as_ref(), &response);
+            downloads.push(verified.map_err(|cause| RemoteError::Format { key: key.clone(), cause })?);
+            task::yield_now().await;
+        }
+        Ok(downloads)
+    }
+}
+
+impl RangeRequest {
+    fn positions(&self) -> Range<u64> {
+        let first = positions(&self.object, self.parts[0].as_ref());
+        let last = positions(&self.object, self.parts[self.parts.len() - 1].as_ref());
+        first.start..last.end
+    }
+
+    fn decode(&self, part: Option<&BlockEntry>, response: &[u8]) -> Result<Download, RemoteFormatError> {
+        let Some(entry) = part else {
+            return ObjectIndex::decode(self.object.id, response).map(Arc::new).map(Download::Index);
         };
-        verified.map_err(|cause| RemoteError::Format { key, cause })
+        let first = self.positions().start;
+        let within = (entry.positions.start - first) as usize..(entry.positions.end - first) as usize;
+        let bytes = response.get(within).ok_or(RemoteFormatError::Corrupt)?;
+        // Without a copy, one block in the cache would keep the memory of the whole response.
+        Block::decode(entry, Bytes::copy_from_slice(bytes)).map(Arc::new).map(Download::Block)
     }
 }
 
