@@ -138,7 +138,12 @@ impl DownloadCache {
 
     /// Makes room for all the downloads of one request, each with its size, or returns `None`. Reading ahead leaves half of
     /// the budget to waiting readers. A single batch that exceeds the budget is admitted when it can be alone.
-    pub fn reserve(&mut self, downloads: &[(CacheKey, usize)], is_read_ahead: bool, now: MonotonicMillis) -> Option<RemoteWait> {
+    pub fn reserve(
+        &mut self,
+        downloads: &[(CacheKey, usize)],
+        is_read_ahead: bool,
+        now: MonotonicMillis,
+    ) -> Option<RemoteWait> {
         let charge_min = self.budget / ENTRIES_MAX;
         let bytes: usize = downloads.iter().map(|&(_, size)| size.max(charge_min)).sum();
         let mut held_bytes = 0;

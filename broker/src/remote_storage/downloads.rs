@@ -198,7 +198,8 @@ impl RemoteReader {
                 Some(Download::Index(index)) => {
                     // Counted from the object's end, the groups stay the same while the reader advances.
                     for blocks in index.blocks_from(offset).rchunks(REQUEST_BLOCKS_MAX).rev().take(READ_AHEAD) {
-                        wanted.push(RangeRequest { object: *object, parts: blocks.iter().cloned().map(Some).collect() });
+                        wanted
+                            .push(RangeRequest { object: *object, parts: blocks.iter().cloned().map(Some).collect() });
                     }
                 }
                 Some(_) | None => wanted.push(RangeRequest { object: *object, parts: vec![None] }),

@@ -10,6 +10,7 @@ use object_store::{
 use std::{
     error::Error,
     io,
+    net::SocketAddr,
     ops::Range,
     sync::{Arc, LazyLock},
 };
@@ -38,7 +39,7 @@ impl S3Store {
         if location.contains('@') {
             return Err(failed("put the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, not in the URL"));
         }
-        if bucket.is_empty() || !bucket.chars().all(|symbol| symbol.is_ascii_alphanumeric() || ".-_".contains(symbol)) {
+        if !is_name(bucket) {
             return Err(failed("write s3://BUCKET/PREFIX, and the address of a server as ?endpoint=http://HOST:PORT"));
         }
 
@@ -60,6 +61,7 @@ impl S3Store {
                 }
             };
         }
+        check_settings(&builder)?;
         Ok(Self { client: Arc::new(builder.build().map_err(convert)?), prefix: prefix.to_owned() })
     }
 
@@ -114,6 +116,44 @@ impl S3Store {
     }
 }
 
+/// Rejects the values with which the client would panic in each request.
+fn check_settings(builder: &AmazonS3Builder) -> Result<(), ObjectError> {
+    let credentials = [
+        (AmazonS3ConfigKey::AccessKeyId, "AWS_ACCESS_KEY_ID"),
+        (AmazonS3ConfigKey::SecretAccessKey, "AWS_SECRET_ACCESS_KEY"),
+        (AmazonS3ConfigKey::Token, "AWS_SESSION_TOKEN"),
+    ];
+    for (key, variable) in credentials {
+        if builder.get_config_value(&key).is_some_and(|value| value.contains(char::is_control)) {
+            return Err(failed(&format!("{variable} has a line break or another control character: remove it")));
+        }
+    }
+
+    if builder.get_config_value(&AmazonS3ConfigKey::Region).is_some_and(|region| !is_name(&region)) {
+        return Err(failed("the region is invalid: write one such as eu-central-1"));
+    }
+    if builder.get_config_value(&AmazonS3ConfigKey::Endpoint).is_some_and(|endpoint| !is_endpoint(&endpoint)) {
+        return Err(failed("the endpoint is invalid: write http://HOST:PORT or https://HOST:PORT"));
+    }
+    Ok(())
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|symbol| symbol.is_ascii_alphanumeric() || ".-_".contains(symbol))
+}
+
+fn is_endpoint(url: &str) -> bool {
+    let Some(("http" | "https", rest)) = url.split_once("://") else { return false };
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        Some(_) | None => authority,
+    };
+    let is_address = format!("{host}:0").parse::<SocketAddr>().is_ok();
+    let is_host_name = is_name(host) && host.contains(char::is_alphabetic);
+    (is_address || is_host_name) && path.split_terminator('/').all(is_name)
+}
+
 /// Runs a request on [`THREADS`]. Dropping the future aborts it.
 async fn run<T: Send + 'static>(
     request: impl Future<Output = object_store::Result<T>> + Send + 'static,
@@ -140,12 +180,18 @@ fn convert(error: object_store::Error) -> ObjectError {
     while let Some(source) = cause.source() {
         cause = source;
     }
-    let reason = without_secrets(&cause.to_string());
+    let reason = without_secrets(cause.to_string().trim_start_matches("Server returned non-2xx status code:"));
     match error {
         _ if reason.contains("NoSuchBucket") => failed("the bucket does not exist"),
         _ if error.to_string().contains(INSTANCE_TOKEN_PATH) => failed(&format!(
             "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the instance a role ({reason})"
         )),
+        _ if reason.contains("InvalidAccessKeyId") || reason.contains("SignatureDoesNotMatch") => {
+            failed(&format!("{reason}: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
+        }
+        _ if reason.contains("InvalidContentType") => {
+            failed("the endpoint does not use TLS: check its scheme and port")
+        }
         // A proxy without a route to the store also responds with 404.
         object_store::Error::NotFound { .. } if reason.contains("NoSuchKey") => ObjectError::NotFound,
         object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. } => ObjectError::Conflict,
@@ -176,6 +222,18 @@ mod tests {
         assert_eq!(not_found("404: <Code>NoSuchKey</Code>"), ObjectError::NotFound);
         assert_eq!(not_found("404: <Code>NoSuchBucket</Code>"), failed("the bucket does not exist"));
         assert_eq!(not_found("404: no route"), failed("404: no route"));
+    }
+
+    #[test]
+    fn settings_that_fit_in_no_request_are_rejected() {
+        for endpoint in ["http://minio:9000", "https://a.example/s3/", "http://[::1]", "http://10.0.0.1:80/"] {
+            assert!(is_endpoint(endpoint), "{endpoint}");
+        }
+        for endpoint in ["minio:9000", "http://", "http://minio:PORT", "http://10.0.0.256", "http://minio/a b"] {
+            assert!(!is_endpoint(endpoint), "{endpoint}");
+        }
+        let error = check_settings(&AmazonS3Builder::new().with_access_key_id("key\n")).unwrap_err();
+        assert!(error.to_string().starts_with("AWS_ACCESS_KEY_ID has a line break"), "{error}");
     }
 
     #[test]
