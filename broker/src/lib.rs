@@ -100,7 +100,7 @@ pub enum BrokerError {
     #[error(transparent)]
     Security(#[from] SecurityConfigError),
     /// Tiered storage is enabled without a usable address of the object store.
-    #[error("remote.log.storage.system.enable=true needs a valid remote.log.storage.url: {0}")]
+    #[error("cannot use the object store of remote.log.storage.url: {0}")]
     RemoteStorage(runtime::objects::ObjectError),
     /// A listener's address is in use, or does not belong to this host.
     #[error("cannot listen on {address}")]

@@ -4,7 +4,8 @@
 //! and is visible to every later request.
 //!
 //! No request is retried or has a timeout here, because the caller's retries and timeouts also run in the simulator. A
-//! request that fails or is dropped may have taken effect, or may still do so later.
+//! request that fails or is dropped may have taken effect, or may still do so later. That includes a `Conflict`: S3's
+//! client does repeat a request whose connection was closed, so a write can lose against itself.
 
 mod directory;
 mod s3;

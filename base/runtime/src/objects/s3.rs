@@ -19,6 +19,8 @@ use tokio::{runtime::Runtime, task::JoinSet};
 const THREADS_MAX: usize = 4;
 /// Where the client asks EC2's metadata service for credentials, if the environment has none.
 const INSTANCE_TOKEN_PATH: &str = "/latest/api/token";
+/// How the operating system and hyper say that the server has closed a connection.
+const CLOSED_CONNECTION: [&str; 3] = ["Connection reset", "Broken pipe", "connection closed"];
 
 /// The requests have threads of their own, because signing a large object would hold up the broker's other tasks.
 static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
@@ -65,8 +67,20 @@ impl S3Store {
         Ok(Self { client: Arc::new(builder.build().map_err(convert)?), prefix: prefix.to_owned() })
     }
 
-    fn target(&self, key: &str) -> (Arc<AmazonS3>, Path) {
-        (self.client.clone(), Path::from(format!("{}/{key}", self.prefix)))
+    /// Sends a request, and once more if the server has closed the connection. MinIO does so without notice after each
+    /// condition that fails, which the next request would take for an outage.
+    async fn send<T: Send + 'static, Request: Future<Output = object_store::Result<T>> + Send + 'static>(
+        &self,
+        key: &str,
+        request: impl FnOnce(Arc<AmazonS3>, Path) -> Request + Clone,
+    ) -> Result<T, ObjectError> {
+        let path = Path::from(format!("{}/{key}", self.prefix));
+        let first = request.clone()(self.client.clone(), path.clone());
+        match run(first).await {
+            Err(ObjectError::Failed(reason)) if CLOSED_CONNECTION.iter().any(|text| reason.contains(text)) => {}
+            result => return result,
+        }
+        run(request(self.client.clone(), path)).await
     }
 
     pub(super) async fn put(
@@ -75,19 +89,18 @@ impl S3Store {
         contents: Bytes,
         condition: PutCondition,
     ) -> Result<ObjectVersion, ObjectError> {
-        let (client, path) = self.target(key);
         let mode = match condition {
             PutCondition::Always => PutMode::Overwrite,
             PutCondition::Absent => PutMode::Create,
             PutCondition::Matches(version) => PutMode::Update(UpdateVersion { e_tag: Some(version.0), version: None }),
         };
-        let written = run(async move { client.put_opts(&path, contents.into(), mode.into()).await }).await?;
-        version(written.e_tag)
+        let written = self
+            .send(key, move |client, path| async move { client.put_opts(&path, contents.into(), mode.into()).await });
+        version(written.await?.e_tag)
     }
 
     pub(super) async fn get(&self, key: &str) -> Result<(Bytes, ObjectVersion), ObjectError> {
-        let (client, path) = self.target(key);
-        let read = run(async move {
+        let read = self.send(key, |client, path| async move {
             let response = client.get(&path).await?;
             let e_tag = response.meta.e_tag.clone();
             response.bytes().await.map(|contents| (contents, e_tag))
@@ -97,13 +110,12 @@ impl S3Store {
     }
 
     pub(super) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
-        let (client, path) = self.target(key);
-        run(async move { client.get_range(&path, range).await }).await
+        self.send(key, move |client, path| async move { client.get_range(&path, range).await }).await
     }
 
     pub(super) async fn list(&self, folder: &str) -> Result<ObjectListing, ObjectError> {
-        let (client, path) = self.target(folder);
-        let found = run(async move { client.list_with_delimiter(Some(&path)).await }).await?;
+        let found =
+            self.send(folder, |client, path| async move { client.list_with_delimiter(Some(&path)).await }).await?;
         Ok(ObjectListing {
             folders: found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect(),
             objects: found.objects.iter().filter_map(|object| object.location.filename()).map(str::to_owned).collect(),
@@ -111,8 +123,7 @@ impl S3Store {
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), ObjectError> {
-        let (client, path) = self.target(key);
-        run(async move { client.delete(&path).await }).await
+        self.send(key, |client, path| async move { client.delete(&path).await }).await
     }
 }
 
