@@ -2,7 +2,7 @@
 //!
 //! The value of a key comes from the first of these that sets it or one of its synonyms: the topic, the dynamic configs
 //! of this broker, those of all brokers, and the broker's properties. A response has each requested key that is set,
-//! with that value and source, and no value of a password.
+//! with that value and source, and no value of a password. It never has the keys that locate a tiered topic's objects.
 //!
 //! Defaults, the lists of synonyms and the configs of groups are not checked. Nor are a broker's addresses and
 //! directories, which the ledger does not know.
@@ -13,6 +13,7 @@ use metadata::{
     config::{
         ConfigSource,
         keys::{self, ConfigKey, ConfigScope, ConfigSynonym, UnitConversion},
+        tiering,
     },
     record::ConfigResource,
 };
@@ -73,7 +74,8 @@ fn check_resource(
     // An upgrade changes the limit in a node's properties.
     for key in keys::all(scope).filter(|key| key.name != VERSION_LIMIT) {
         let is_asked = filter.is_empty() || filter.iter().any(|name| name.as_str() == key.name);
-        let expected = if is_asked { setting(ledger, node, &resource, key) } else { None };
+        let is_hidden = tiering::is_location_key(key.name);
+        let expected = if is_asked && !is_hidden { setting(ledger, node, &resource, key) } else { None };
 
         let entry = result.configs.iter().find(|entry| entry.name.as_str() == key.name);
         let entry = entry.filter(|entry| entry.config_source != ConfigSource::Default.code());
