@@ -398,6 +398,12 @@ impl Scenario {
             _ if spec.target == TargetKind::Link && (nodes == 1 || step.other.is_some() && step.other == step.node) => {
                 fail("other", "this fault needs two different nodes")
             }
+            // A service may create a tiered topic of its own.
+            FaultKind::StoreOutage | FaultKind::StoreFull | FaultKind::StoreFlaky
+                if !self.has_tiered_topic() && self.service().is_none() =>
+            {
+                fail("fault", "this fault needs a tiered topic: give one the property \"remote.storage.enable\" = true")
+            }
             FaultKind::Isolate if nodes == 1 || selects_all => {
                 fail("node", "no node would be on the other side: write 'client-cut' to cut the clients off")
             }

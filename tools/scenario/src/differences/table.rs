@@ -328,7 +328,7 @@ pub(super) const ALL: &[Difference] = &[
         treatment: Kinder {
             id: "object-store",
             when: &[Fault(&[FaultKind::StoreOutage, FaultKind::StoreFull, FaultKind::StoreFlaky])],
-            outcomes: AVAILABILITY,
+            outcomes: &OutcomeName::ALL,
             bound_ms: None,
             remedy: MEASURE,
         },
