@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -18,6 +19,7 @@ pytestmark = pytest.mark.tiered_storage
 
 KAFKA_TOOL = Path(__file__).resolve().parent / "kafka/tool"
 CONFIGS = ["remote.storage.enable=true", "segment.bytes=1048576", "local.retention.ms=1000"]
+INTERVALS = ["remote.log.manager.task.interval.ms=500", "log.retention.check.interval.ms=1000"]
 SECRET = "not-in-any-message"
 TRANSACTION_RECORDS = 700
 
@@ -61,6 +63,16 @@ class Minio:
     def names(self):
         """Returns the names of the objects of all partitions. MinIO keeps each in a directory."""
         return sorted(path.parent.name for path in self.directory.glob("records/prefix/*/*.*/*/*/xl.meta"))
+
+    def orphans(self):
+        """Returns the objects whose UUID is not in their manifest. MinIO keeps so small an object in its xl.meta."""
+        found = []
+        for path in self.directory.glob("records/prefix/*/*.*/*/*-*/xl.meta"):
+            manifest = (path.parents[1] / "manifest/xl.meta").read_bytes()
+            uuid = bytes.fromhex(path.parent.name.rpartition("-")[2])
+            if uuid not in manifest:
+                found.append(path.parent)
+        return found
 
 
 class Orders:
@@ -123,11 +135,7 @@ class Orders:
 
 def start_cluster(gregor, directory, port, minio):
     cluster = LocalCluster(gregor, directory, port)
-    overrides = [
-        f"remote.log.storage.url={minio.url}",
-        "remote.log.manager.task.interval.ms=500",
-        "log.retention.check.interval.ms=1000",
-    ]
+    overrides = [f"remote.log.storage.url={minio.url}", *INTERVALS]
     cluster.control("start", "-n", 3, "--base-port", port, *repeated("--override", overrides))
     return cluster
 
@@ -135,6 +143,16 @@ def start_cluster(gregor, directory, port, minio):
 def doctor(cluster):
     result = subprocess.run([cluster.gregor, "doctor", "-b", cluster.bootstrap], capture_output=True, text=True, timeout=60)
     return result.stdout + result.stderr
+
+
+def metric(cluster, name):
+    """Returns the sum over all nodes."""
+    total = 0
+    for config in cluster.directory.glob("node-*/server.properties"):
+        address = re.search(r"gregor.http.listener=(.+)", config.read_text())[1]
+        with urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as response:
+            total += int(re.search(rf"^{name} (\d+)", response.read().decode(), re.MULTILINE)[1])
+    return total
 
 
 @pytest.fixture
@@ -207,18 +225,61 @@ def test_clients_read_offloaded_records_through_faults(cluster, minio, require, 
 
     with check("the bucket has no orphan"):
         assert len(minio.names()) > 5
+        eventually("a bucket without orphans", lambda: not minio.orphans())
         orders.command("delete-records", "--partition", 0, "--before-offset", -1)
         eventually("only the manifest", lambda: minio.names() == ["manifest"])
         orders.command("delete")
         eventually("an empty bucket", lambda: not minio.names())
 
 
-@pytest.mark.parametrize("mode", [[], ["--transactions"]])
-def test_verify_reads_offloaded_records_through_kills(cluster, minio, mode):
-    configs = repeated("--topic-config", [*CONFIGS, "segment.ms=1000"])
-    options = ["--dir", cluster.directory, "--for", "20s", "--rate", 500, "--kill-every", "6s", "--keep"]
-    run(cluster.gregor, "verify", *options, *configs, *mode, timeout=300)
-    assert set(minio.names()) - {"manifest"}
+@pytest.mark.parametrize("mode", [[], ["--transactions"]], ids=["plain", "transactions"])
+@pytest.mark.parametrize("fault", ["kills", "new_disk"])
+def test_verify_reads_offloaded_records_through_faults(cluster, minio, mode, fault):
+    options = ["--dir", cluster.directory, "--for", "25s", "--rate", "500", "--keep", *mode]
+    options += repeated("--topic-config", [*CONFIGS, "segment.ms=1000"])
+    if fault == "kills":
+        options += ["--kill-every", "6s"]
+    verify = subprocess.Popen([cluster.gregor, "verify", *options])
+
+    eventually("a copied segment", lambda: set(minio.names()) - {"manifest"})
+    minio.kill()
+    if fault == "new_disk":
+        cluster.control("kill", 2)
+        shutil.rmtree(cluster.directory / "node-2/data")
+        cluster.control("restart", 2)
+    time.sleep(5)
+    minio.start()
+
+    assert verify.wait(300) == 0
+    assert metric(cluster, "gregor_remote_downloaded_bytes_total") > 0
+    eventually("a bucket without orphans", lambda: not minio.orphans())
+
+
+def test_misconfigured_store_is_reported_and_costs_no_record(cluster, minio, monkeypatch):
+    orders = Orders(cluster)
+    orders.write(2)
+    orders.await_offloaded()
+    assert metric(cluster, "gregor_remote_failed_requests_total") == 0
+
+    def restart(url, secret):
+        cluster.control("stop")
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", secret)
+        cluster.control("start", "--override", f"remote.log.storage.url={url}", *repeated("--override", INTERVALS))
+
+    mistakes = [
+        (minio.url, "wrong", "check AWS_ACCESS_KEY_ID"),
+        (minio.url.replace("records", "other"), SECRET, "the bucket does not exist"),
+        (minio.url.replace("prefix", "other"), SECRET, "has no manifest"),
+    ]
+    for url, secret, message in mistakes:
+        restart(url, secret)
+        orders.write(1)
+        eventually(message, lambda: message in doctor(cluster))
+        assert metric(cluster, "gregor_remote_failing_partitions") == 1
+
+    restart(minio.url, SECRET)
+    orders.await_offloaded()
+    orders.assert_librdkafka_reads()
 
 
 def test_topic_is_restored_after_all_nodes_were_deleted(cluster, minio, work, port):
@@ -235,3 +296,12 @@ def test_topic_is_restored_after_all_nodes_were_deleted(cluster, minio, work, po
     orders.write(3)
     assert orders.await_offloaded() > end
     orders.assert_librdkafka_reads()
+
+    # No broker remembers this deletion when the store is back.
+    minio.kill()
+    orders.command("delete")
+    orders.cluster.control("stop")
+    minio.start()
+    overrides = [f"remote.log.storage.url={minio.url}", "log.stray.retention.ms=1000", *INTERVALS]
+    orders.cluster.control("start", *repeated("--override", overrides))
+    eventually("an empty bucket", lambda: not minio.names())
