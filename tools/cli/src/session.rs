@@ -6,6 +6,7 @@
 //! command fails with it. Otherwise it prints the problem and keeps waiting. `--wait` postpones every such failure.
 
 mod names;
+mod tiers;
 mod watch;
 
 pub use administration::health::AddressOrigin;

@@ -350,7 +350,7 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
         topics.insert(name, topic);
     }
     let shown = || topics.iter().filter(|(name, _)| !(summarizes && is_internal(name)));
-    let reports = Box::pin(tiers::survey(session, &topics)).await;
+    let reports = Box::pin(session.survey_tiers(&topics)).await;
     tiers::print_partitions(shown().collect(), &reports, format)?;
     if summarizes {
         InternalTopics::of(&topics).print();

@@ -228,7 +228,11 @@ impl Session {
                     Some(problem) if position == Some(0) && is_final(&problem) => return problem,
                     Some(problem) => notice.show(problem.message),
                     None if since.elapsed() >= UNEXPLAINED_STALL => {
-                        if let Some(stall) = dependency.describe_stall(health.is_topic_missing) {
+                        if let Dependency::Read(topic, _) | Dependency::ChangeLog(topic, _) = dependency
+                            && let Some(failure) = Box::pin(self.store_failure(topic)).await
+                        {
+                            notice.show(failure);
+                        } else if let Some(stall) = dependency.describe_stall(health.is_topic_missing) {
                             notice.show(stall);
                         }
                     }

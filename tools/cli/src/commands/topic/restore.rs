@@ -100,6 +100,10 @@ impl RestoreArgs {
             return save_quarantined(&store, stored, directory, format).await;
         }
 
+        let existing = Box::pin(session.admin.list_topics()).await?;
+        if existing.iter().any(|topic| topic.name == name) {
+            return Err(CliError::new(format!("cannot restore {name}: the cluster already has a topic of this name")));
+        }
         let now = WallMillis(time::wall_now());
         check_retention(stored, &self.configs, now)?;
         if !self.force {
@@ -118,7 +122,8 @@ impl RestoreArgs {
 
         time::timeout(CLAIM_TIMEOUT, wait_for_claims(&store, source)).await.map_err(|_| {
             CliError::new(format!(
-                "topic {name} exists, but its leaders have not taken the records over: see `gregor doctor`"
+                "topic {name} exists, but its leaders have not taken the records over: see `gregor doctor`; if their \
+                 remote.log.storage.url is not the store of --from, restart them with that, and the restore goes on"
             ))
         })??;
         let text = format!("restored topic {name} with {}", counted(stored.partition_count, "partition"));

@@ -3,38 +3,14 @@
 use crate::{
     commands::partition_table,
     output::{self, CliError, OutputFormat},
-    session::Session,
 };
 use administration::health::tiering::{self, TierReports};
-use client::{BrokerId, PartitionName, admin::TopicDescription};
-use collections::SortedMap;
-use futures_util::future::join_all;
+use client::{PartitionName, admin::TopicDescription};
 use protocol::ids::Offset;
-use runtime::time;
 use serde_json::{Value, json};
-use std::{ops::Range, time::Duration};
+use std::ops::Range;
 
 const HEADINGS: [&str; 4] = ["REMOTE-OFFSETS", "LOCAL-OFFSETS", "REMOTE-SIZE", "COPY-LAG"];
-/// The time that the columns may add to the command.
-const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Asks the leaders about their tiered partitions. One that is slow, or that denies `DESCRIBE` on the cluster, adds none.
-pub(super) async fn survey(session: &Session, topics: &SortedMap<String, TopicDescription>) -> TierReports {
-    let mut by_leader: SortedMap<BrokerId, Vec<PartitionName>> = SortedMap::new();
-    for (name, topic) in topics {
-        for partition in &topic.partitions {
-            if let Some(leader) = partition.leader.filter(|leader| !session.has_fault(*leader)) {
-                by_leader.entry(leader).or_default().push(PartitionName::new(name, partition.partition));
-            }
-        }
-    }
-
-    let mut calls = Vec::new();
-    for (leader, partitions) in &by_leader {
-        calls.push(time::timeout(TIMEOUT, session.admin.remote_tiers(*leader, partitions)));
-    }
-    join_all(calls).await.into_iter().filter_map(|response| response.ok()?.ok()).flatten().collect()
-}
 
 /// Prints the table of partitions, and to standard error what is wrong with their tiered storage.
 pub(super) fn print_partitions(
