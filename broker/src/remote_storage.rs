@@ -86,6 +86,13 @@ impl RemoteError {
     }
 }
 
+/// What the renewals of the owner record say about the store. Idle partitions would not notice an outage, or its end.
+#[derive(Default)]
+struct StoreHealth {
+    failure: Option<RemoteError>,
+    recovered_at: Option<time::Instant>,
+}
+
 /// The object store of a broker, which all its replicas share.
 pub struct RemoteStorage {
     /// The static broker configuration.
@@ -105,8 +112,7 @@ pub struct RemoteStorage {
     searches: Arc<Semaphore>,
     has_kept_contract: OnceCell<()>,
     is_owner: OnceCell<()>,
-    /// Why the store has failed the last renewal of the owner record. Idle partitions would not notice an outage.
-    renewal_failure: Lock<Option<RemoteError>>,
+    health: Lock<StoreHealth>,
     caches: Lock<DownloadCaches>,
 }
 
@@ -130,7 +136,7 @@ impl RemoteStorage {
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             has_kept_contract: OnceCell::new(),
             is_owner: OnceCell::new(),
-            renewal_failure: Lock::new(LockRank::Innermost, None),
+            health: Lock::new(LockRank::Innermost, StoreHealth::default()),
             caches: Lock::new(LockRank::RemoteCache, caches),
             properties,
         })
@@ -156,6 +162,20 @@ impl RemoteStorage {
     pub fn stray_retention_ms(&self) -> i64 {
         let configured = self.properties.value(broker_keys::LOG_STRAY_RETENTION_MS);
         if configured < 0 { i64::MAX } else { configured }
+    }
+
+    /// Returns whether an outage of the store has ended after `since`.
+    pub(crate) fn has_recovered_since(&self, since: time::Instant) -> bool {
+        self.health.lock().recovered_at > Some(since)
+    }
+
+    fn on_renewal(&self, failure: Option<RemoteError>) {
+        let now = time::now();
+        let mut health = self.health.lock();
+        if health.failure.is_some() && failure.is_none() {
+            health.recovered_at = Some(now);
+        }
+        health.failure = failure;
     }
 
     fn store(&self) -> Result<&ObjectStore, ObjectError> {

@@ -59,7 +59,8 @@ impl RemoteSession {
 
     pub fn recent_read_failure(&self) -> Option<&str> {
         let (reason, failed_at) = self.read_failure.as_ref()?;
-        (failed_at.elapsed() < READ_FAILURE_SHOWN).then_some(reason.as_str())
+        let is_over = self.loaded.as_ref()?.reader.storage.has_recovered_since(*failed_at);
+        (!is_over && failed_at.elapsed() < READ_FAILURE_SHOWN).then_some(reason.as_str())
     }
 
     /// Makes the task read or write the manifest soon, and returns the wait for that attempt.

@@ -67,7 +67,7 @@ impl RemoteStorage {
         if self.caches.lock().is_exhausted(now()) {
             return Some(RemoteError::CacheExhausted);
         }
-        self.renewal_failure.lock().clone()
+        self.health.lock().failure.clone()
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn keep_renewing(context: &ReplicaContext) {
                 failure = Some(error);
             }
         }
-        *context.remote.renewal_failure.lock() = failure;
+        context.remote.on_renewal(failure);
         time::sleep(context.remote.task_interval().min(RENEWAL_PAUSE_MAX)).await;
     }
 }
