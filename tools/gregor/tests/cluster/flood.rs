@@ -62,6 +62,10 @@ fn node_memory_stays_bounded_when_ten_thousand_members_join() {
     let properties = nodes.folder.join("node-1/server.properties");
     let mut properties = OpenOptions::new().append(true).open(properties).expect("the properties file opens");
     writeln!(properties, "group.consumer.max.size={MEMBERS_MAX}").expect("the property is appended");
+    // On a busy machine, the first members would expire during the flood, and others would take their places.
+    for key in ["group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"] {
+        writeln!(properties, "{key}=3600000").expect("the property is appended");
+    }
     assert!(nodes.cluster(&["restart", "1"]).status.success());
     nodes.ok("topic create orders -p 3");
     let mut stream = TcpStream::connect(nodes.address()).expect("the node accepts the connection");
