@@ -3,7 +3,9 @@
 use crate::{event::ClusterEvent, time::SimTime};
 use bytes::Bytes;
 use collections::{SortedMap, SortedSet};
-use metadata::config::tiering::TopicFolder;
+use metadata::config::tiering::{self, TopicFolder};
+use metadata::image::Image;
+use metadata::record::{ConfigResource, Record};
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
 use protocol::record_batch::{BatchHeader, batches};
 use runtime::observe::ObjectEvent;
@@ -29,6 +31,17 @@ struct PartitionFolder {
     objects: SortedMap<ObjectId, StoredObject>,
     highest_start: Offset,
     highest_end: Offset,
+    /// The highest end offset of the earlier generations.
+    discarded_below: Offset,
+}
+
+impl PartitionFolder {
+    fn advance_to(&mut self, generation: i32) {
+        if generation > self.generation {
+            let highest_end = self.highest_end;
+            *self = Self { generation, highest_end, discarded_below: highest_end, ..Self::default() };
+        }
+    }
 }
 
 /// The latest folder of each partition.
@@ -93,9 +106,25 @@ impl StoredObjects {
         self.folders.get(&tp).map_or(Offset::ZERO, |folder| folder.highest_end)
     }
 
+    /// Returns the end of the objects that an operator has given up, by disabling tiered storage before enabling it again.
+    pub fn discarded_below(&self, tp: TopicPartition) -> Offset {
+        self.folders.get(&tp).map_or(Offset::ZERO, |folder| folder.discarded_below)
+    }
+
     /// Returns the time from which no broker notices a fault of the store, or [`SimTime::NEVER`].
     pub fn healthy_since(&self) -> SimTime {
         if self.faults.is_empty() { self.healed_at.map_or(SimTime::START, |at| at + AFTERMATH) } else { SimTime::NEVER }
+    }
+
+    /// Follows a metadata record, which `image` includes.
+    pub(super) fn apply(&mut self, record: &Record, image: &Image) {
+        let Record::Config { resource: ConfigResource::Topic(name), .. } = record else { return };
+        let Some(topic) = image.topic_by_name(name) else { return };
+        for (tp, folder) in &mut self.folders {
+            if tp.topic_id == topic.id {
+                folder.advance_to(tiering::generation(image, name));
+            }
+        }
     }
 
     pub(super) fn cluster_event(&mut self, event: &ClusterEvent, now: SimTime) {
@@ -117,9 +146,7 @@ impl StoredObjects {
         if generation < folder.generation {
             return;
         }
-        if generation > folder.generation {
-            *folder = PartitionFolder { generation, ..PartitionFolder::default() };
-        }
+        folder.advance_to(generation);
 
         if let Some(id) = ObjectId::parse(name) {
             match event.contents.clone() {

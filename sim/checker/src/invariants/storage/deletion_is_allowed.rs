@@ -7,7 +7,7 @@
 //!   unless it has crashed, or its disk or its log was replaced.
 //!
 //! In a tiered topic the first rule is about the start of the remote tier. `offloaded_records_are_stored` says how far a
-//! local log may go beyond it.
+//! local log may go beyond it. Disabling tiered storage is a request to delete the records that are only in the store.
 //!
 //! The first broker to delete a record must go by its own `cleanup.policy` and retention limits. The others may follow it
 //! much later, so for them the smallest limits count that the topic has had on any broker. Only records that were
@@ -172,7 +172,8 @@ impl DeletionIsAllowed {
         tp: TopicPartition,
         to: Offset,
     ) -> Result<(), String> {
-        let is_new = to > self.max_deleted.get(&tp).copied().unwrap_or_default();
+        let discarded_below = ledger.objects.discarded_below(tp).min(ledger.committed.deleted_below(tp));
+        let is_new = to > self.max_deleted.get(&tp).copied().unwrap_or_default().max(discarded_below);
         let Some(replica) = ledger.nodes.replica(broker, tp).filter(|_| is_new && !ledger.losses.has_loss(tp)) else {
             return Ok(());
         };

@@ -25,11 +25,15 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct OffloadedRecordsAreStored;
 
+fn retained_from(ledger: &Ledger, tp: TopicPartition) -> Offset {
+    ledger.committed.expired_below(tp).max(ledger.objects.discarded_below(tp))
+}
+
 fn check_partition(ledger: &Ledger, tp: TopicPartition) -> Result<(), String> {
     if !ledger.is_tiered(tp) {
         return Ok(());
     }
-    let mut covered_end = ledger.committed.expired_below(tp);
+    let mut covered_end = retained_from(ledger, tp);
     if let Some(manifest) = ledger.objects.manifest(tp) {
         if let Some(missing) = manifest.referenced().iter().find(|id| ledger.objects.get(tp, **id).is_none()) {
             return Err(format!("{tp}: the manifest refers to {missing}, which is not in the store"));
@@ -62,7 +66,7 @@ fn check_since_unclean_election(
         return Ok(());
     };
 
-    let retained_from = ledger.committed.expired_below(tp).min(replica.log_start_offset);
+    let retained_from = retained_from(ledger, tp).min(replica.log_start_offset);
     for batch in committed.log.between(retained_from, replica.log_start_offset) {
         let offset = batch.base_offset.max(retained_from);
         let manifest = ledger.objects.manifest(tp).filter(|manifest| offset < manifest.end_offset());
