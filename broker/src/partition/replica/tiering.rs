@@ -207,6 +207,12 @@ impl Replica {
         if before > self.state.high_watermark() {
             return Err(DeleteRecordsError::NotLeader);
         }
+        // Tiered storage was disabled while the request waited.
+        if !self.is_tiered() && self.state.is_leader() {
+            self.advance_local_start(before);
+            return Ok(None);
+        }
+
         if self.tier().is_some_and(|tier| tier.log_start_offset() < before) {
             self.change_tier(|tier| tier.advance_start(before));
         }
