@@ -19,13 +19,18 @@ const EXCLUDED: [&str; 3] = ["regressions/", "outcomes/", "incidents/"];
 /// The maximum number of random steps that are added to a variation.
 const ADDED_MAX: u64 = 3;
 
-/// Returns the variation that the seed selects.
-pub fn scenario(draws: &KeyedRng) -> Scenario {
+/// Returns the name and the text of the scenario that the seed varies.
+fn original(draws: &KeyedRng) -> (&'static str, &'static str) {
     let corpus =
         built_in::scenarios().iter().filter(|(name, _)| !EXCLUDED.iter().any(|folder| name.starts_with(folder)));
     // The scenario with the highest score gets the seed, so adding a scenario changes only the seeds that it wins.
     let most = corpus.max_by_key(|(name, _)| draws.draw(name, 0));
-    let (name, text) = most.expect("the corpus is not empty");
+    *most.expect("the corpus is not empty")
+}
+
+/// Returns the variation that the seed selects.
+pub fn scenario(draws: &KeyedRng) -> Scenario {
+    let (name, text) = original(draws);
     let base = Scenario::parse(text).expect("built-in scenarios are valid");
     let steps = base.timeline.iter().enumerate();
     let mut timeline: Vec<TimelineStep> =
@@ -91,11 +96,12 @@ fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use collections::SortedSet;
+    use collections::{SortedMap, SortedSet};
 
     #[test]
     fn variations_cover_exactly_all_handwritten_scenarios() {
-        let varied: SortedSet<String> = (0..600).map(|seed| scenario(&KeyedRng { seed }).title).collect();
+        let seeds: SortedMap<&str, u64> = (0..3_000).map(|seed| (original(&KeyedRng { seed }).0, seed)).collect();
+        let varied: Vec<String> = seeds.values().map(|&seed| scenario(&KeyedRng { seed }).title).collect();
         for (name, _) in built_in::scenarios() {
             let is_varied = varied.iter().any(|title| title.contains(&format!(" {name} ")));
             assert_eq!(is_varied, !EXCLUDED.iter().any(|folder| name.starts_with(folder)), "{name}");

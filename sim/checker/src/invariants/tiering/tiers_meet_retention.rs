@@ -146,7 +146,7 @@ mod tests {
     }
 
     fn with(fixture: Fixture, key: &str, value: &str) -> Fixture {
-        fixture.configure(ConfigResource::Topic("orders".into()), key, Some(value))
+        fixture.configure(ConfigResource::Topic("orders".into()), key, Some(value)).publish_metadata(1)
     }
 
     #[test]
