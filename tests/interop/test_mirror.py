@@ -303,7 +303,8 @@ def test_streams_application_moves_with_exact_counts(kafka, cluster, mirror, jav
     def count_words(bootstrap, state, line_count):
         totals = collections.Counter(" ".join(lines[:line_count]).split())
         expected = [f"{word} {count + 1}" for word, total in totals.items() for count in range(total)]
-        with running([*java, "WordCount", bootstrap, "lines", "counts", work / state], work / f"{state}.log"):
+        application = [*java, "WordCount", bootstrap, "lines", "counts", work / state, "classic"]
+        with running(application, work / f"{state}.log"):
             wait_until("all words are counted", lambda: len(read(bootstrap, "counts")) >= len(expected))
         assert sorted(record.value.decode() for record in read(bootstrap, "counts").values()) == sorted(expected)
 
