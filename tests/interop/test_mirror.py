@@ -35,6 +35,8 @@ def wait_until(what, condition, seconds=120):
 def read(bootstrap, topic, isolation="read_committed"):
     """Returns the records of a topic by partition and offset. A topic that does not exist has none."""
     config = {"group.id": "reader", "enable.auto.commit": False, "enable.partition.eof": True, "check.crcs": True}
+    # Only an empty response counts as the end, and a long wait would never give one while the topic is written.
+    config["fetch.wait.max.ms"] = 5
     records = {}
     with contextlib.closing(Consumer({"bootstrap.servers": bootstrap, "isolation.level": isolation, **config})) as consumer:
         found = consumer.list_topics(timeout=60).topics.get(topic)
@@ -113,7 +115,7 @@ class Transactions:
     def run(self):
         producer = None
         for number in itertools.count():
-            if self.must_stop.wait(0.02) and producer is not None:
+            if self.must_stop.wait(0.02):
                 return
             try:
                 if producer is None:
@@ -224,7 +226,7 @@ def test_records_and_groups_keep_their_offsets_while_both_sides_are_killed(kafka
                 cluster.control("kill", node)
                 writer.wait_for_more()
                 kafka.control("kill")
-                cluster.control("start", node)
+                cluster.control("restart", node)
                 kafka.control("start")
                 writer.wait_for_more()
 
