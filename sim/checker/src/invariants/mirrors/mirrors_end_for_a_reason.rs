@@ -1,9 +1,10 @@
 //! Pure. What a copier tells its operator is true. After the faults, it completes the mirror, or has stopped for a reason
 //! that the source's history shows.
 //!
-//! A promotion vouches for the records that are committed during its first two seconds. That is not required while a node is
-//! disturbed, because a leader that is cut off reports an old end. Any failure is excused if a partition is short of
-//! replicas, or if committed records were lost, which can leave a transaction open for ever.
+//! A promotion vouches for the records that are committed during its first two seconds, and for a pause of the source that
+//! is as long. That is not required while a node is disturbed, because a leader that is cut off reports an old end. Any
+//! failure is excused if a partition is short of replicas, or if committed records were lost, which can leave a transaction
+//! open for ever.
 
 use crate::event::{MirrorClaim, MirrorEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
@@ -62,8 +63,10 @@ impl MirrorsEndForAReason {
         match event.claim {
             MirrorClaim::Complete => {
                 let began_at = ledger.now.saturating_sub(event.took);
-                let has_all = |index| self.has_all(ledger, source(index), target(index), began_at + VOUCHED_TIME);
-                let is_complete = topic.partitions().map(|(index, _)| index).all(has_all);
+                let is_complete = topic.partitions().all(|(index, _)| {
+                    self.has_all(ledger, source(index), target(index), began_at + VOUCHED_TIME)
+                    && self.has_paused(source(index), began_at, ledger.now)
+                });
                 mirror.is_promoted && (is_complete || ledger.health.all_undisturbed_since() > began_at)
             }
             MirrorClaim::SourceDeleted => ledger.metadata.image.topic(mirror.origin.topic_id).is_none(),
@@ -80,6 +83,18 @@ impl MirrorsEndForAReason {
             }
             MirrorClaim::Failed(_) => is_impaired(ledger),
         }
+    }
+
+    /// Returns whether the source has committed nothing for [`VOUCHED_TIME`] between these times.
+    fn has_paused(&self, source: TopicPartition, from: SimTime, to: SimTime) -> bool {
+        let mut times = vec![from, to];
+        for ((tp, _), at) in self.committed_at.iter() {
+            if *tp == source && *at > from {
+                times.push(*at);
+            }
+        }
+        times.sort();
+        times.windows(2).any(|pair| pair[0] + VOUCHED_TIME <= pair[1])
     }
 
     /// Returns whether the mirror has got all that the source has committed by this time.
