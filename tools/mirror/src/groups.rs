@@ -36,7 +36,7 @@ impl Mirror {
         self.last_of(failures)
     }
 
-    async fn selected_groups(&mut self) -> Result<Vec<GroupListing>, MirrorError> {
+    pub(crate) async fn selected_groups(&mut self) -> Result<Vec<GroupListing>, MirrorError> {
         let listed = admin(&self.source).list_groups(&SortedSet::new(), &SortedSet::new()).await;
         let listed = listed.map_err(|error| Source.failed("list the groups", error))?;
         let names = Vec::from_iter(listed.iter().map(|group| group.group_id.as_str()));
@@ -81,7 +81,7 @@ impl Mirror {
                 && let Some(name) = first_skipping(committed, &partitions)
             {
                 self.note(format!(
-                    "the group {group_id} skips offsets of {name}, because the mirror starts after them"
+                    "the group {group_id} skips offsets where a mirror starts after them, as in {name}"
                 ));
             }
             match result.map(|committed| in_target(committed, &partitions)) {

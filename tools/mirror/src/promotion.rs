@@ -52,6 +52,10 @@ impl Mirror {
 
     async fn prepare_promotion(&mut self) -> Result<(), MirrorError> {
         let is_one_time = self.options.purpose == MirrorPurpose::OneTimeCopy;
+        if is_one_time && !self.options.groups.is_empty() {
+            // A misspelt group must not leave mirrors behind.
+            Box::pin(self.selected_groups()).await?;
+        }
         self.sync_topics().await?;
         // This reports a partition that has stopped, whose end the source may not know.
         self.catch_up(&Ends::new()).await?;

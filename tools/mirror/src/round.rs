@@ -107,10 +107,9 @@ impl CopyContext {
     fn fail(&self, copy: &mut PartitionCopy, role: ClusterRole, error: ClientError) {
         self.cluster(role).request_refresh();
         let obstacle = match (role, error.code()) {
-            // Another copier or a late request has appended first, or the mirror has been promoted.
-            (Target, Some(ErrorCode::OffsetOutOfRange | ErrorCode::PolicyViolation)) => {
-                Obstacle::Waiting(format!("the mirror has changed ({error})"))
-            }
+            // Another copier or a late request has appended first.
+            (Target, Some(ErrorCode::OffsetOutOfRange)) => Obstacle::Waiting("the mirror has a new end".to_owned()),
+            (Target, Some(ErrorCode::PolicyViolation)) => Obstacle::Waiting("the mirror has been promoted".to_owned()),
             (Target, _) => Obstacle::of(Target, error),
             (Source, _) => self.fate_of_source(copy).map_or_else(|| Obstacle::of(Source, error), Obstacle::Stopped),
         };

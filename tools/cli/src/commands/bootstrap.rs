@@ -169,7 +169,7 @@ impl BootstrapArgs {
 }
 
 /// Returns the `bootstrap.servers` of a client's properties, unless they are missing or empty.
-fn servers_in(file: Option<&Path>) -> Result<Option<String>, CliError> {
+pub(super) fn servers_in(file: Option<&Path>) -> Result<Option<String>, CliError> {
     let properties = client_config::read(file, &[])?;
     let last = properties.into_iter().rfind(|(key, _)| key == "bootstrap.servers");
     Ok(last.map(|(_, servers)| servers).filter(|servers| !servers.trim().is_empty()))

@@ -75,7 +75,7 @@ enum Command {
 // Not a doc comment, which clap would show as the description of each command that has these options.
 #[derive(clap::Args)]
 struct SelectionArgs {
-    /// Source cluster: the name of a profile, or bootstrap servers
+    /// Source cluster: the name of a profile, or bootstrap servers (default: those of --from-config)
     #[arg(long, value_name = "PROFILE|HOST:PORT,..")]
     from: Option<String>,
     /// Properties file of a Kafka client for the source, like --command-config
@@ -137,7 +137,8 @@ impl SelectionArgs {
 
     /// The source gets no setting from the environment, whose credentials are the target's.
     fn source(&self, wait: Option<Duration>) -> Result<ClusterTarget, CliError> {
-        let Some(from) = &self.from else {
+        let in_file = bootstrap::servers_in(self.from_config.as_deref())?;
+        let Some(from) = self.from.as_ref().or(in_file.as_ref()) else {
             return Err(CliError::usage("the source is missing: give --from with a profile or HOST:PORT"));
         };
         let (servers, file_of_profile) = match profile::named(from)? {
@@ -156,13 +157,14 @@ impl SelectionArgs {
     }
 
     async fn start(&self, target: ClusterTarget, options: MirrorOptions) -> Result<Mirror, CliError> {
+        let remark = target.origin.remark();
         let source = connect(self.source(target.wait)?).await?;
         let target = connect(target).await?;
         source.refresh().await?;
         target.refresh().await?;
         // Clusters from container images often share their id, so only the addresses show this.
         if options.prefix.is_empty() && source.view().brokers() == target.view().brokers() {
-            return Err(CliError::usage("the source is also the target: name the target with --bootstrap"));
+            return Err(CliError::usage(format!("the target{remark} is also the source: name the target with --bootstrap")));
         }
         Ok(Mirror::new(source, target, options, Box::new(report::note)))
     }
