@@ -155,6 +155,8 @@ def test_network_policy_admits_only_named_clients():
         ("tls.clientAuth=required", "set tls.existingSecret"),
         ("external.addresses={a:1}", "each of the 3 brokers"),
         ("external.addresses={a:1,b:1,c:1}", "would admit anyone"),
+        ("external.addresses={a:1,b:1,c:1},external.type=NodePort", "its own port"),
+        ("persistence.size=100GB", "like 100Gi"),
         (r"config.log\.dirs=/tmp", "remove it from config"),
         ("schemaRegistry.enabled=true,sasl.existingSecret=users", "set schemaRegistry.existingSecret"),
     ],

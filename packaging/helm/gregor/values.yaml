@@ -32,7 +32,7 @@ persistence:
   # By default that of the Kubernetes cluster.
   storageClass: ""
 
-# A node fits its budgets to the memory limit, which also bounds its page cache.
+# A node fits its budgets to the memory limit, which also bounds its page cache. Raise it together with the request.
 resources:
   requests:
     cpu: 250m

@@ -25,6 +25,18 @@ controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . 
 {{- fail (printf "external.addresses needs a HOST:PORT for each of the %d brokers" $brokers) -}}
 {{- end -}}
 
+{{- $ports := list -}}
+{{- range .Values.external.addresses -}}
+{{- $ports = append $ports (splitList ":" . | last) -}}
+{{- end -}}
+{{- if and (eq .Values.external.type "NodePort") (lt (len (uniq $ports)) (len $ports)) -}}
+{{- fail "a node port leads to one broker: give each of external.addresses its own port" -}}
+{{- end -}}
+
+{{- if not (regexMatch "^[0-9.]+([KMGTP]i|[kMGTP])?$" .Values.persistence.size) -}}
+{{- fail (printf "Kubernetes does not understand the persistence.size %s: write it like 100Gi" .Values.persistence.size) -}}
+{{- end -}}
+
 {{- /* A cloud gives a load balancer a public address by default. */ -}}
 {{- $hasLogin := or .Values.sasl.existingSecret (eq .Values.tls.clientAuth "required") -}}
 {{- $hasLoadBalancers := and .Values.external.addresses (eq .Values.external.type "LoadBalancer") -}}
