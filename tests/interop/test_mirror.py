@@ -155,6 +155,8 @@ def transactions(bootstrap):
         finally:
             writer.must_stop.set()
         result.result()
+    # This aborts a transaction that a failure has left open.
+    Producer(writer.config).init_transactions(60)
 
 
 @pytest.fixture

@@ -79,7 +79,9 @@ pub enum MirrorError {
     #[error("the source has no topic ids in its fetches: upgrade it to Kafka 3.1, or use MirrorMaker 2")]
     OldSource,
     /// This pattern selects nothing.
-    #[error("no topic matches '{0}': write a regular expression for the whole name, or allow the copier to describe it")]
+    #[error(
+        "no topic matches '{0}': write a regular expression for the whole name, or allow the copier to describe it"
+    )]
     NoTopic(String),
     /// This pattern selects no group. After a promotion, it would be too late to correct it.
     #[error("no group of the source matches '{0}': correct --groups, or allow the copier to describe the group")]

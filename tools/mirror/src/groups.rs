@@ -80,9 +80,7 @@ impl Mirror {
             if let Ok(committed) = &result
                 && let Some(name) = first_skipping(committed, &partitions)
             {
-                self.note(format!(
-                    "the group {group_id} skips offsets where a mirror starts after them, as in {name}"
-                ));
+                self.note(format!("the group {group_id} skips offsets where a mirror starts after them, as in {name}"));
             }
             match result.map(|committed| in_target(committed, &partitions)) {
                 Err(error) => failures.push(Source.failed(&format!("read the offsets of {group_id}"), error)),

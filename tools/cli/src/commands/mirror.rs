@@ -164,7 +164,9 @@ impl SelectionArgs {
         target.refresh().await?;
         // Clusters from container images often share their id, so only the addresses show this.
         if options.prefix.is_empty() && source.view().brokers() == target.view().brokers() {
-            return Err(CliError::usage(format!("the target{remark} is also the source: name the target with --bootstrap")));
+            return Err(CliError::usage(format!(
+                "the target{remark} is also the source: name the target with --bootstrap"
+            )));
         }
         Ok(Mirror::new(source, target, options, Box::new(report::note)))
     }

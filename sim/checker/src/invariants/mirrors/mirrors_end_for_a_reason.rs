@@ -65,7 +65,7 @@ impl MirrorsEndForAReason {
                 let began_at = ledger.now.saturating_sub(event.took);
                 let is_complete = topic.partitions().all(|(index, _)| {
                     self.has_all(ledger, source(index), target(index), began_at + VOUCHED_TIME)
-                    && self.has_paused(source(index), began_at, ledger.now)
+                        && self.has_paused(source(index), began_at, ledger.now)
                 });
                 mirror.is_promoted && (is_complete || ledger.health.all_undisturbed_since() > began_at)
             }
@@ -132,6 +132,17 @@ mod tests {
         assert_violation(claiming(behind().promote_mirror(), MirrorClaim::Complete), "reports Complete");
         let complete = behind().copy_batch(&record(0, Some("a"))).promote_mirror();
         assert_eq!(claiming(complete, MirrorClaim::Complete), Ok(()));
+    }
+
+    #[test]
+    fn source_has_paused_only_with_long_gap_between_commits() {
+        let at = |seconds: i64| SimTime::START + Duration::from_secs(seconds as u64);
+        let mut check = MirrorsEndForAReason::default();
+        for second in [3, 4, 5] {
+            check.committed_at.insert((orders(), Offset(second)), at(second));
+        }
+        assert!(!check.has_paused(orders(), at(2), at(6)));
+        assert!(check.has_paused(orders(), at(2), at(7)));
     }
 
     #[test]
