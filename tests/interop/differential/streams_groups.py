@@ -212,8 +212,12 @@ def streams_standby_takes_over(s):
     group.leave("m1")
     for _ in range(2):
         group.beat("m2")
+
+    # With this status, Kafka returns UNKNOWN_SERVER_ERROR if a member has an endpoint.
+    group.leave("m2")
+    group.beat("m3")
     s.add_partition()
-    group.beat("m2", WRONG_PARTITIONS)
+    group.beat("m3", WRONG_PARTITIONS)
 
 
 @script
