@@ -1,10 +1,37 @@
 //! Pure. Validates the dynamic configuration of a group (KIP-848).
 
-use super::keys::{ConfigScope, GROUP_LIMITS, GROUP_SESSIONS};
+use super::keys::{ConfigScope, GROUP_SESSIONS};
 use super::share::{self, ShareOffsetReset};
 use super::values::{ConfigError, lookup_key};
-use super::{GroupKey, Properties, broker_keys, group_keys, streams};
+use super::{BrokerKey, GroupKey, Properties, broker_keys, group_keys, streams};
 use collections::SortedMap;
+
+/// A group key with the broker keys that set its minimum, if any, and its maximum.
+type Limit = (GroupKey<i64>, Option<BrokerKey<i64>>, BrokerKey<i64>);
+
+/// The bounds of group configs (`GroupConfig.validateValues`). `config/share.rs` and `config/streams.rs` have more.
+const LIMITS: &[Limit] = &[
+    (
+        group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
+        Some(broker_keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS.as_number()),
+        broker_keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS.as_number(),
+    ),
+    (
+        group_keys::CONSUMER_SESSION_TIMEOUT_MS.as_number(),
+        Some(broker_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS.as_number()),
+        broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS.as_number(),
+    ),
+    (
+        group_keys::STREAMS_NUM_STANDBY_REPLICAS.as_number(),
+        None,
+        broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS.as_number(),
+    ),
+    (
+        group_keys::STREAMS_NUM_WARMUP_REPLICAS.as_number(),
+        None,
+        broker_keys::GROUP_STREAMS_MAX_WARMUP_REPLICAS.as_number(),
+    ),
+];
 
 /// Validates the complete configuration of a group against the limits in a node's static configuration
 /// (`GroupConfig.validate`).
@@ -35,14 +62,20 @@ fn overridden(configs: &SortedMap<String, String>, key: GroupKey<i64>) -> Option
 fn check_bounds(configs: &SortedMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
     let bounded_keys = share::BOUNDED.into_iter().chain(streams::BOUNDED);
     let more_limits = bounded_keys.map(|bounded| (bounded.key, Some(bounded.min), bounded.max));
-    for (key, min, max) in GROUP_LIMITS.iter().copied().chain(more_limits) {
+    for (key, min, max) in LIMITS.iter().copied().chain(more_limits) {
         let Some(value) = overridden(configs, key) else { continue };
-        let bounds = match (min.map(|min| properties.value(min)), properties.value(max)) {
-            (Some(min), max) if !(min..=max).contains(&value) => format!("in the range {min} to {max} inclusive."),
-            (None, max) if value > max => format!("less than or equal to {max}"),
+        let highest = properties.value(max);
+        let crossed = match min {
+            Some(min) if value < properties.value(min) => min,
+            _ if value > highest => max,
             _ => continue,
         };
-        return Err(ConfigError::Conflict(format!("{key} must be {bounds}")));
+
+        let bounds = match min {
+            Some(min) => format!("in the range {} to {highest} inclusive", properties.value(min)),
+            None => format!("less than or equal to {highest}"),
+        };
+        return Err(ConfigError::Conflict(format!("{key} must be {bounds}. The nodes' {crossed} sets this limit.")));
     }
     Ok(())
 }
@@ -117,11 +150,13 @@ mod tests {
         let defaults = Properties::new();
         assert_eq!(
             error(&defaults, name, "44999"),
-            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. The nodes' \
+             group.consumer.min.session.timeout.ms sets this limit."
         );
         assert_eq!(
             error(&defaults, name, "60001"),
-            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. The nodes' \
+             group.consumer.max.session.timeout.ms sets this limit."
         );
         let lower = defaults.with("group.consumer.min.session.timeout.ms", "1000").expect("a valid value");
         assert_eq!(error(&lower, name, "5001"), "");

@@ -15,7 +15,7 @@ mod synonyms;
 mod topic;
 mod typed;
 
-pub(super) use group::{LIMITS as GROUP_LIMITS, SESSIONS as GROUP_SESSIONS};
+pub(super) use group::SESSIONS as GROUP_SESSIONS;
 pub use synonyms::{ConfigSynonym, UnitConversion, broker_key_synonyms, synonyms, topic_keys_for};
 pub use typed::{
     BrokerKey, BrokerScope, ClientMetricsScope, ConfigValue, GroupKey, GroupScope, IntegerValue, TopicKey, TopicScope,
@@ -271,6 +271,13 @@ pub fn find_for_listener(name: &str) -> Option<&'static ConfigKey> {
 
 /// Suggests the public key that is [`nearest`] to a misspelled name.
 pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
+    // A client has the key of a group without the group's type, as in `num.standby.replicas`.
+    if scope == ConfigScope::Group {
+        let mut prefixed = all(scope).filter(|key| key.name.split_once('.').is_some_and(|(_, rest)| rest == name));
+        if let (Some(only), None) = (prefixed.next(), prefixed.next()) {
+            return Some(only.name);
+        }
+    }
     nearest(name, candidates(scope, &name.to_lowercase(), edits_max(name)))
 }
 

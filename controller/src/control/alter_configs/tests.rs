@@ -282,7 +282,7 @@ fn controller_stores_group_and_client_metrics_configs_when_valid() {
     ];
     insta::assert_snapshot!(change(&mut fixture, resources), @r#"
     "g" NONE
-    "short" INVALID_CONFIG consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.
+    "short" INVALID_CONFIG consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. The nodes' group.consumer.min.session.timeout.ms sets this limit.
     "" INVALID_REQUEST Default group resources are not allowed.
     "typo" INVALID_CONFIG Unknown group config name: colour
     "m" NONE

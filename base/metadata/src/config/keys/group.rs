@@ -79,33 +79,6 @@ keys! { KEYS in GroupScope
         "How often the members of this streams group report the offsets of their state.";
 }
 
-/// A group key with the broker keys that set its minimum, if any, and its maximum.
-type Limit = (GroupKey<i64>, Option<BrokerKey<i64>>, BrokerKey<i64>);
-
-/// The bounds of group configs (`GroupConfig.validateValues`). `config/share.rs` and `config/streams.rs` have more.
-pub(in crate::config) const LIMITS: &[Limit] = &[
-    (
-        group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS.as_number(),
-        Some(broker_keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS.as_number()),
-        broker_keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS.as_number(),
-    ),
-    (
-        group_keys::CONSUMER_SESSION_TIMEOUT_MS.as_number(),
-        Some(broker_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS.as_number()),
-        broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS.as_number(),
-    ),
-    (
-        group_keys::STREAMS_NUM_STANDBY_REPLICAS.as_number(),
-        None,
-        broker_keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS.as_number(),
-    ),
-    (
-        group_keys::STREAMS_NUM_WARMUP_REPLICAS.as_number(),
-        None,
-        broker_keys::GROUP_STREAMS_MAX_WARMUP_REPLICAS.as_number(),
-    ),
-];
-
 /// A group key with the broker key of its default.
 type Inherited = (GroupKey<i64>, BrokerKey<i64>);
 

@@ -84,6 +84,7 @@ fn did_you_mean_suggests_closest_key_for_typo() {
     assert_eq!(did_you_mean(ConfigScope::Broker, "node.di"), Some("node.id"));
     assert_eq!(did_you_mean(ConfigScope::Topic, "retention.msec"), Some("retention.ms"));
     assert_eq!(did_you_mean(ConfigScope::Topic, "min.insync.replica"), Some("min.insync.replicas"));
+    assert_eq!(did_you_mean(ConfigScope::Group, "num.standby.replicas"), Some("streams.num.standby.replicas"));
     assert_eq!(did_you_mean(ConfigScope::Topic, "colour"), None);
 }
 
