@@ -14,6 +14,8 @@ use protocol::messages::streams_group_describe_response::{DescribedGroup, Member
 use protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use runtime::time::Instant;
 
+type SubtopologiesById<'a> = SortedMap<String, &'a Subtopology>;
+
 impl Admin {
     pub(super) async fn describe_streams_groups(
         &self,
@@ -72,7 +74,8 @@ impl AdminApiHandler for DescribeStreamsGroupsHandler {
 
 fn describe_group(coordinator: BrokerId, group: &DescribedGroup) -> Result<GroupDescription, ClientError> {
     ClientError::check(group.error_code, group.error_message.as_deref())?;
-    let topology = group.topology.as_ref().and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default();
+    let parts = group.topology.as_ref().and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default();
+    let topology: SubtopologiesById<'_> = parts.iter().map(|part| (part.subtopology_id.to_string(), part)).collect();
     let statuses = group.unknown_tagged_fields.get(&STREAMS_STATUSES_TAG).cloned().unwrap_or_default();
     let statuses: Vec<String> = String::from_utf8_lossy(&statuses).lines().map(str::to_owned).collect();
     Ok(GroupDescription {
@@ -82,12 +85,12 @@ fn describe_group(coordinator: BrokerId, group: &DescribedGroup) -> Result<Group
         coordinator,
         group_epoch: Some(GroupEpoch(group.group_epoch)),
         target_assignment_epoch: Some(GroupEpoch(group.assignment_epoch)),
-        members: sorted(group.members.iter().map(|member| describe_member(member, topology)).collect()),
+        members: sorted(group.members.iter().map(|member| describe_member(member, &topology)).collect()),
         statuses,
     })
 }
 
-fn describe_member(member: &Member, topology: &[Subtopology]) -> MemberDescription {
+fn describe_member(member: &Member, topology: &SubtopologiesById<'_>) -> MemberDescription {
     let thread = StreamsThread {
         process_id: member.process_id.to_string(),
         endpoint: member.user_endpoint.as_ref().map(|endpoint| format!("{}:{}", endpoint.host.as_str(), endpoint.port)),
@@ -112,10 +115,10 @@ fn task_names(tasks: &[TaskIds]) -> Vec<String> {
     named
 }
 
-fn inputs(tasks: &[TaskIds], topology: &[Subtopology]) -> SortedSet<PartitionName> {
+fn inputs(tasks: &[TaskIds], topology: &SubtopologiesById<'_>) -> SortedSet<PartitionName> {
     let mut partitions = SortedSet::new();
     for listed in tasks {
-        let Some(part) = topology.iter().find(|part| part.subtopology_id == listed.subtopology_id) else { continue };
+        let Some(part) = topology.get(listed.subtopology_id.as_str()) else { continue };
         for topic in part.source_topics.iter().chain(part.repartition_source_topics.iter().map(|topic| &topic.name)) {
             partitions.extend(names(topic.as_str(), &listed.partitions));
         }
