@@ -152,7 +152,11 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
     let snapshot = visit.console.monitor.groups();
     let back = html! { a href="/groups" { "All groups" } };
     let Some(group) = snapshot.groups.get(name) else {
-        let reason = snapshot.error.as_deref().unwrap_or("the group does not exist, or this user may not describe it");
+        let reason = match &snapshot.error {
+            Some(error) => error.as_str(),
+            None if snapshot.at == 0 => "the console has not listed the groups yet",
+            None => "the group does not exist, or this user may not describe it",
+        };
         return visit.page("Groups", name, html! { (widgets::heading(name, back, html! {})) (widgets::error(reason)) });
     };
     visit.console.monitor.view_group(name);

@@ -200,7 +200,11 @@ fn print_tasks(described: &GroupDescriptions, format: OutputFormat) -> Result<()
         } else if description.members.is_empty() {
             eprintln!("group {group} has no active members");
         }
-        for member in &description.members {
+
+        // Member ids are random. Client ids put the threads of a process together.
+        let mut members = Vec::from_iter(&description.members);
+        members.sort_by(|one, other| one.client_id.cmp(&other.client_id));
+        for member in members {
             let Some(thread) = &member.thread else { continue };
             rows.push(vec![
                 group.clone().into(),
