@@ -3,9 +3,7 @@
 use crate::{event::ClusterEvent, time::SimTime};
 use bytes::Bytes;
 use collections::{SortedMap, SortedSet};
-use metadata::config::tiering::{self, TopicFolder};
-use metadata::image::Image;
-use metadata::record::{ConfigResource, Record};
+use metadata::config::tiering::TopicFolder;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
 use protocol::record_batch::{BatchHeader, batches};
 use runtime::observe::ObjectEvent;
@@ -116,15 +114,9 @@ impl StoredObjects {
         if self.faults.is_empty() { self.healed_at.map_or(SimTime::START, |at| at + AFTERMATH) } else { SimTime::NEVER }
     }
 
-    /// Follows a metadata record, which `image` includes.
-    pub(super) fn apply(&mut self, record: &Record, image: &Image) {
-        let Record::Config { resource: ConfigResource::Topic(name), .. } = record else { return };
-        let Some(topic) = image.topic_by_name(name) else { return };
-        for (tp, folder) in &mut self.folders {
-            if tp.topic_id == topic.id {
-                folder.advance_to(tiering::generation(image, name));
-            }
-        }
+    /// Forgets the objects of a partition's earlier generations.
+    pub(super) fn advance_to(&mut self, tp: TopicPartition, generation: i32) {
+        self.folders.entry(tp).or_default().advance_to(generation);
     }
 
     pub(super) fn cluster_event(&mut self, event: &ClusterEvent, now: SimTime) {

@@ -148,7 +148,9 @@ impl Replica {
     /// Returns whether a batch is missing from the log, and neither retention nor compaction explains that.
     pub(super) fn lacks(&self, batch: &Batch, is_compacted_away: bool) -> bool {
         if batch.base_offset < self.log_start_offset {
-            return false;
+            // A leader takes what cannot precede its log off the manifest.
+            let is_later = self.epochs.first().is_some_and(|first| batch.leader_epoch > first.leader_epoch);
+            return self.is_tiered && is_later;
         }
         match self.log.containing(batch.base_offset) {
             Some(held) => held != batch,

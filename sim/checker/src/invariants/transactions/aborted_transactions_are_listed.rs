@@ -4,12 +4,15 @@
 //!
 //! A transaction needs no entry for batches that compaction has emptied. Its entry may start at a later batch if the
 //! earlier ones were removed.
+//!
+//! If an unclean election loses a marker, the transaction ends a second time, perhaps with another result. An object in
+//! tiered storage keeps the first result, so a read of it is not judged for that transaction.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, CommittedLog};
 use broker_events::ReplicaEvent;
 use protocol::{
-    ids::{Offset, ProducerId},
+    ids::{Offset, ProducerId, TopicPartition},
     transaction::TransactionResult,
 };
 
@@ -32,6 +35,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         let to = offsets.end;
         Err(format!("{partition}: broker {broker} serves offsets {from} to {to}, {reason}"))
     };
+    let replica = ledger.nodes.replica(observed.broker, *partition);
+    let is_remote = replica.is_some_and(|replica| replica.is_offloaded(offsets.start));
+    let has_two_results = |offset: Offset| is_remote && was_open_at_loss(ledger, *partition, committed, offset);
+
     let from = committed.log.containing(offsets.start).map_or(offsets.start, |batch| batch.base_offset);
     for batch in committed.log.between(from, offsets.end) {
         let Some(transaction) = committed.transactions.of(batch).filter(|_| batch.marker().is_none()) else {
@@ -42,17 +49,27 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         if transaction.result() == Some(TransactionResult::Abort)
             && !is_listed
             && !ledger.compaction.is_emptied(*partition, batch)
+            && !has_two_results(batch.base_offset)
         {
             return violation(format!("but does not list the aborted transaction of offset {}", batch.base_offset));
         }
     }
-    let mut relevant = aborted.iter().filter(|(_, first)| *first < offsets.end);
+    let mut relevant = aborted.iter().filter(|(_, first)| *first < offsets.end && !has_two_results(*first));
     match relevant.find(|(id, first)| !is_aborted(committed, *id, *first, offsets.start)) {
         Some((id, first)) => {
             violation(format!("and lists producer {id} from {first}, which aborted no such transaction there"))
         }
         None => Ok(()),
     }
+}
+
+/// Returns whether batches were lost between the one at `offset` and the end of its transaction.
+fn was_open_at_loss(ledger: &Ledger, tp: TopicPartition, committed: &CommittedLog, offset: Offset) -> bool {
+    let Some(batch) = committed.log.at(offset) else { return false };
+    let transaction = committed.transactions.of(batch);
+    let Some(marker) = transaction.and_then(|transaction| transaction.marker) else { return false };
+    batch.leader_epoch < marker.leader_epoch
+        && (offset.0..=marker.base_offset.0).any(|at| ledger.losses.is_lost(tp, Offset(at)))
 }
 
 /// Returns whether the producer's first marker from offset `first` on is an ABORT marker at or after `fetch_offset`.

@@ -22,7 +22,7 @@ impl Ledger {
         self.min_isr.apply(record, &self.metadata.image);
         self.health.apply(record, &self.metadata.image, self.now);
         self.sessions.apply(record);
-        self.objects.apply(record, &self.metadata.image);
+        self.tiering_configured(record);
 
         if let Some(tp) = changed_partition(record) {
             self.partition_changed(tp);

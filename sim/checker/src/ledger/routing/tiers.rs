@@ -2,7 +2,8 @@
 
 use crate::ledger::Ledger;
 use broker_events::TierEvent;
-use metadata::config::topic_keys;
+use metadata::config::{tiering, topic_keys};
+use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 
 impl Ledger {
@@ -18,6 +19,21 @@ impl Ledger {
     pub fn may_have_cut_manifest(&self, tp: TopicPartition) -> bool {
         let was_unclean = self.metadata.image.partition(tp).is_some_and(|state| state.unclean_epoch.is_some());
         self.losses.has_loss(tp) || (was_unclean && self.guarantees.is_exposed(tp))
+    }
+
+    /// Follows a metadata record that may disable tiered storage, or enable it again.
+    pub(super) fn tiering_configured(&mut self, record: &Record) {
+        let Record::Config { resource: ConfigResource::Topic(name), .. } = record else { return };
+        let topic_id = self.metadata.image.topic_by_name(name).map(|topic| topic.id);
+        let generation = tiering::generation(&self.metadata.image, name);
+
+        let partitions: Vec<_> = self.objects.partitions().filter(|tp| Some(tp.topic_id) == topic_id).collect();
+        for tp in partitions {
+            self.objects.advance_to(tp, generation);
+            if !self.is_tiered(tp) {
+                self.local_start_advanced(tp, self.committed.deleted_below(tp));
+            }
+        }
     }
 
     pub(super) fn tier_event(&mut self, broker: BrokerId, event: &TierEvent) {
