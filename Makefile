@@ -31,7 +31,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-crates test-pins check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-docs check-alerts deny scenarios sweep score selftest auto-mutants interop calibrate upgrade-test deb \
-	book testkit bench bench-partitions bench-scale soak check-bench sim-bench fmt fix bless verify clean
+	book testkit bench bench-partitions bench-scale bench-cold-reads soak check-bench sim-bench fmt fix bless verify clean
 
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -199,6 +199,9 @@ bench-partitions: release ## Measure idle CPU, memory, restart and failover by p
 
 bench-scale: simulator ## Simulate 10 to 100 brokers, and draw the controllers' traffic and failover; ARGS='--brokers 5,10'
 	$(BENCH) scale $(ARGS)
+
+bench-cold-reads: release ## Compare reads from tiered storage with local ones; needs minio; ARGS='--partitions 100'
+	tests/bench/cold-reads $(ARGS)
 
 soak: release ## Look for lost records and leaks under transactions, churn and kills; ARGS='--minutes 45'
 	$(BENCH) soak $(ARGS)
