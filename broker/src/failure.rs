@@ -49,7 +49,9 @@ fn advice(code: ErrorCode) -> String {
             "another running broker has this node.id; stop it, or choose another id".into()
         }
         ErrorCode::UnsupportedVersion => {
-            "this broker does not support the cluster's metadata.version; upgrade it".into()
+            "this broker does not support the cluster's metadata.version; upgrade it. Or the cluster has tiered \
+             topics; set remote.log.storage.system.enable=true"
+                .into()
         }
         ErrorCode::InconsistentClusterId => format!(
             "the controllers belong to another cluster, or started with empty metadata. Check \

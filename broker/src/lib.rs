@@ -46,11 +46,12 @@ pub use failure::{BrokerFailure, METADATA_CHECKPOINT};
 pub use group_lag::GroupLag;
 pub use replica_manager::LogDirLoadError;
 
+use collections::SortedMap;
 use controller_link::ControllerLink;
 use handlers::{NodeLinks, Services};
 use inter_broker::InterBrokerClient;
 use lifecycle::{BrokerLifecycle, RegistrationInfo};
-use metadata::config::{PropertyOrigin, broker_keys, cordon};
+use metadata::config::{PropertyOrigin, broker_keys, cordon, tiering};
 use metadata::delta::MetadataChanges;
 use metadata::image::{Image, supported_features, supported_metadata_versions};
 use metadata::record::{Endpoint, FeatureRange};
@@ -616,14 +617,20 @@ fn registration(
     listeners: Vec<Endpoint>,
     partitions: &ReplicaManager,
 ) -> RegistrationInfo {
+    let mut features: SortedMap<String, FeatureRange> =
+        supported_features(supported_metadata_versions(&config.properties))
+            .map(|feature| (feature.name.to_owned(), FeatureRange { min: feature.min, max: feature.max }))
+            .into();
+    if config.properties.value(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE) {
+        features.insert(tiering::BROKER_FEATURE.to_owned(), FeatureRange { min: 0, max: 1 });
+    }
+
     RegistrationInfo {
         node_id: config.node_id,
         cluster_id: config.cluster_id.clone(),
         incarnation_id,
         listeners,
-        features: supported_features(supported_metadata_versions(&config.properties))
-            .map(|feature| (feature.name.to_owned(), FeatureRange { min: feature.min, max: feature.max }))
-            .into(),
+        features,
         rack: config.rack.clone(),
         directories: partitions.online_directories(),
         corrupt_logs: Vec::new(),

@@ -27,6 +27,7 @@ use super::partitions::{
 };
 use super::sessions::BrokerSessions;
 use collections::{SortedMap, SortedSet};
+use metadata::config::tiering;
 use metadata::image::{BrokerImage, Image, METADATA_VERSION};
 use metadata::record::{Endpoint, FeatureRange, Record, SecurityProtocol};
 use protocol::error_code::ErrorCode;
@@ -62,7 +63,7 @@ pub(super) fn check_epoch(
 /// Fails with INCONSISTENT_CLUSTER_ID (104) for a broker of another cluster, or of another quorum with the same cluster
 /// id; DUPLICATE_BROKER_REGISTRATION (101) while another incarnation has a session and is not in controlled shutdown;
 /// INVALID_REGISTRATION (119) for invalid directories or listeners; UNSUPPORTED_VERSION (35) if the broker does not
-/// support a finalized feature level.
+/// support a finalized feature level, or has no object store although a topic is tiered.
 pub(super) fn register(
     draft: &mut MetadataDraft<'_>,
     cluster_id: &str,
@@ -178,7 +179,8 @@ fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<Sorted
     let features: SortedMap<String, FeatureRange> = request.features.iter().map(range).collect();
     let supported = features.iter().all(|(name, range)| range.contains(level_or_default(image, name)));
     let named = image.features.iter().all(|(name, _)| features.contains_key(name));
-    if supported && named { Ok(features) } else { Err(ErrorCode::UnsupportedVersion) }
+    let serves_all_topics = features.contains_key(tiering::BROKER_FEATURE) || !tiering::is_in_use(image);
+    if supported && named && serves_all_topics { Ok(features) } else { Err(ErrorCode::UnsupportedVersion) }
 }
 
 /// Writes a validated registration. For a new incarnation, the same batch removes the broker from all ISRs. It also

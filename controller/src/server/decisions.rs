@@ -17,7 +17,7 @@ use crate::{
     event::ControllerEvent,
     raft::{CommitError, LeadershipWatch, Raft},
 };
-use metadata::{config::tiering::TopicFolder, record::Record};
+use metadata::{config::tiering, record::Record};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerEpoch, BrokerId, MetadataOffset, MonotonicMillis, TermId},
@@ -406,7 +406,7 @@ impl ActiveController {
 
     fn advance_log(&self, queue: &mut RequestQueue) {
         let image = self.raft.applied().image();
-        if image.topics().any(|topic| TopicFolder::of(&image, topic).is_some()) {
+        if tiering::is_in_use(&image) {
             queue.push_internal(AdvanceLog);
         }
     }

@@ -17,8 +17,13 @@ use protocol::ids::{LeaderEpoch, TermId, TopicId};
 use protocol::topic_name;
 use std::fmt;
 
-/// The level of `metadata.version` from which all brokers have tiered storage.
+/// The level of `metadata.version` from which topics can be tiered.
 pub const METADATA_VERSION_MIN: i16 = 33;
+/// The feature with which a broker registers if it has an object store. It is never finalized.
+///
+/// All brokers must have it while a topic is tiered. Another one could not serve the offloaded records, and a build without
+/// tiered storage would tell consumers that they are deleted.
+pub const BROKER_FEATURE: &str = "gregor.remote.storage";
 
 const GENERATION: TopicKey<i32> = topic_keys::GREGOR_REMOTE_STORAGE_GENERATION;
 const SOURCE: TopicKey<String> = topic_keys::GREGOR_REMOTE_STORAGE_SOURCE;
@@ -165,6 +170,11 @@ pub fn generation(image: &Image, topic: &str) -> i32 {
     image.configs.of_topic(topic, GENERATION).unwrap_or(0)
 }
 
+/// Returns whether any topic is tiered.
+pub fn is_in_use(image: &Image) -> bool {
+    image.topics().any(|topic| image.configs.of_topic(&topic.name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true))
+}
+
 /// Returns whether this is one of the two configs that locate a topic's folder.
 pub fn is_location_key(name: &str) -> bool {
     name == GENERATION.name() || name == SOURCE.name()
@@ -269,6 +279,12 @@ impl TieringRules<'_> {
         if self.image.features.metadata_version() < METADATA_VERSION_MIN {
             return conflict(format!(
                 "Tiered storage requires metadata.version {METADATA_VERSION_MIN}: run `gregor cluster upgrade` first"
+            ));
+        }
+        if let Some((id, _)) = self.image.brokers().find(|(_, broker)| !broker.features.contains_key(BROKER_FEATURE)) {
+            return conflict(format!(
+                "Broker {id} has no tiered storage: restart it with this version of gregor and \
+                 remote.log.storage.system.enable=true, or unregister it"
             ));
         }
         if topic_name::is_internal(self.topic) {

@@ -3,6 +3,7 @@
 use super::super::fixture::Fixture;
 use super::*;
 use protocol::messages::alter_configs_request::{self as legacy};
+use protocol::messages::broker_registration_request::Feature;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 const SET: i8 = 0;
@@ -377,8 +378,19 @@ fn bootstrap_clears_elr_before_it_sets_lower_cluster_min_isr() {
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
+/// Returns a cluster whose only broker has an object store.
+fn with_object_store() -> Fixture {
+    let mut fixture = Fixture::new(&[("remote.log.storage.system.enable", "true")]);
+    let mut request = fixture.registration(1, 1, None);
+    let feature = Feature::default().with_name(text(metadata::config::tiering::BROKER_FEATURE));
+    request.features.push(feature.with_max_supported_version(1));
+    fixture.decide(request);
+    fixture.send_heartbeat(1);
+    fixture
+}
+
 fn with_tiered_topic() -> Fixture {
-    let mut fixture = Fixture::with_brokers(&[("remote.log.storage.system.enable", "true")], 1);
+    let mut fixture = with_object_store();
     fixture.topic("orders", &[&[1]], &[TIERED]);
     fixture
 }
@@ -409,6 +421,23 @@ fn topic_cannot_be_tiered_unless_cluster_is() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     fixture.topic("orders", &[&[1]], &[]);
     assert!(set_on_orders(&mut fixture, &[TIERED]).contains("Tiered Storage functionality is disabled"));
+}
+
+#[test]
+fn topic_cannot_be_tiered_while_broker_has_no_object_store() {
+    let mut fixture = with_object_store();
+    fixture.topic("orders", &[&[1]], &[]);
+    fixture.register(2, 1, None);
+    assert!(set_on_orders(&mut fixture, &[TIERED]).contains("Broker 2 has no tiered storage"));
+}
+
+#[test]
+fn broker_without_object_store_cannot_register_while_topic_is_tiered() {
+    let mut fixture = with_tiered_topic();
+    assert_eq!(fixture.register(2, 1, None).error_code, ErrorCode::UnsupportedVersion.code());
+
+    set_on_orders(&mut fixture, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+    assert_eq!(fixture.register(2, 1, None).error_code, ErrorCode::None.code());
 }
 
 #[test]
