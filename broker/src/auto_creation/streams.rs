@@ -56,7 +56,8 @@ impl RecentFailures {
         }
 
         for topic in noted {
-            let reason = topic.error_message.as_deref().unwrap_or(ErrorCode::from_wire(topic.error_code).message());
+            let message = topic.error_message.as_deref().filter(|message| !message.is_empty());
+            let reason = message.unwrap_or(ErrorCode::from_wire(topic.error_code).message());
             self.0.insert(topic.name.as_str().to_owned(), (until, reason.chars().take(REASON_CHARS_MAX).collect()));
         }
     }
@@ -137,6 +138,14 @@ mod tests {
         failures.note(&[rejection("a")], Instant::from_nanos(2));
         assert_eq!(failures.due(&topics, Instant::from_nanos(1)), ["b", "c"]);
         assert_eq!(failures.due(&topics, Instant::from_nanos(2)), ["a"]);
+    }
+
+    #[test]
+    fn failure_without_message_has_that_of_its_code() {
+        let code = ErrorCode::ClusterAuthorizationFailed;
+        let mut failures = RecentFailures::default();
+        failures.note(&[rejection("a").with_error_code(code.code())], Instant::from_nanos(1));
+        assert!(failures.check(&[topic("a", 1)]).unwrap_err().contains(code.message()));
     }
 
     #[test]
