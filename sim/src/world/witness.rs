@@ -7,8 +7,9 @@
 use super::SimCluster;
 use crate::event::Impairment;
 use collections::SortedSet;
+use metadata::config::tiering::TopicFolder;
 use protocol::api::ApiKey;
-use runtime::simulation::{self, dns, net};
+use runtime::simulation::{self, dns, net, objects};
 use scenario::fault::{DiskEffect, FaultKind, NetworkEffect, TargetKind};
 
 /// What a fault must meet while it lasts.
@@ -23,6 +24,8 @@ enum Evidence {
     /// An operation fails on a disk of one of these nodes.
     DiskErrors(Vec<i32>),
     SlowDiskOperations,
+    /// A broker reads or changes an object of a partition.
+    StoreRequests,
 }
 
 impl Evidence {
@@ -33,6 +36,7 @@ impl Evidence {
         let is_on_link =
             !matches!(effects.network, NetworkEffect::None | NetworkEffect::Isolated | NetworkEffect::Reset);
         match impairs {
+            _ if effects.network == NetworkEffect::StoreFaulty => vec![Self::StoreRequests],
             _ if hosts.is_empty() || matches!(kind.target(), TargetKind::Client | TargetKind::Cluster) => Vec::new(),
             Impairment::Messages(_, api) => vec![Self::HeldMessages(*api)],
             Impairment::Connecting(_, others) if kind == FaultKind::DnsStale => vec![Self::Lookups(others.clone())],
@@ -58,6 +62,7 @@ impl Evidence {
             Self::Lookups(hosts) => hosts.iter().map(|id| dns::queries(cluster.node(*id))).sum(),
             Self::HeldMessages(api) => simulation::message_counts().get(&api.0).map_or(0, |counts| counts.held),
             Self::DiskErrors(nodes) => nodes.iter().map(|id| cluster.io_errors(*id)).sum(),
+            Self::StoreRequests => objects::affected_requests(is_in_partition_folder),
             Self::SlowDiskOperations => {
                 simulation::fault_count("disk slow append") + simulation::fault_count("disk slow sync")
             }
@@ -71,6 +76,7 @@ impl Evidence {
             Self::Lookups(_) => "no name was looked up while it lasted",
             Self::HeldMessages(_) => "its target had no such message while it lasted",
             Self::DiskErrors(_) => "no disk operation failed while it lasted",
+            Self::StoreRequests => "no partition needed the object store while it lasted",
             Self::SlowDiskOperations => "no write or flush was slow while it lasted",
         }
     }
@@ -84,6 +90,11 @@ pub fn brokers_with_replicas(cluster: &SimCluster) -> SortedSet<i32> {
         brokers.extend(state.replicas.iter().map(|id| id.0));
     }
     brokers
+}
+
+fn is_in_partition_folder(key: &str) -> bool {
+    let topic_folder = key.rsplitn(3, '/').nth(2);
+    topic_folder.and_then(TopicFolder::parse).is_some()
 }
 
 fn has_duties(cluster: &SimCluster, id: i32) -> bool {

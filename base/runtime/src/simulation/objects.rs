@@ -56,6 +56,8 @@ pub(super) struct SimObjectStore {
     /// In the order of their arrival.
     in_flight: Vec<Write>,
     faults: Vec<(NodeId, StoreFault)>,
+    /// The number of requests for each key that were sent under a fault which applies to them.
+    affected: SortedMap<String, u64>,
 }
 
 struct Write {
@@ -87,6 +89,11 @@ pub fn remove_fault(node: NodeId, fault: StoreFault) {
     });
 }
 
+/// Returns how many requests for the selected keys have met a fault.
+pub fn affected_requests(is_selected: fn(&str) -> bool) -> u64 {
+    with_store(|store| store.affected.iter().filter(|(key, _)| is_selected(key)).map(|(_, count)| *count).sum())
+}
+
 fn with_store<T>(access: impl FnOnce(&mut SimObjectStore) -> T) -> T {
     sim(|sim| access(&mut sim.objects.borrow_mut()))
 }
@@ -105,8 +112,12 @@ async fn fail_at<T>(at: u64, reason: &str) -> Result<T, ObjectError> {
 }
 
 /// Decides the fate of a request, and fails if it never takes effect.
-async fn send(node: NodeId, needs_space: bool) -> Result<Fate, ObjectError> {
+async fn send(node: NodeId, key: &str, needs_space: bool) -> Result<Fate, ObjectError> {
     let has = |fault: StoreFault| with_store(|store| store.faults.contains(&(node, fault)));
+    if has(StoreFault::Outage) || has(StoreFault::Flaky) || (needs_space && has(StoreFault::Full)) {
+        with_store(|store| *store.affected.entry(key.to_owned()).or_default() += 1);
+    }
+
     let soon = after_latency(node);
     if has(StoreFault::Outage) {
         let hangs = chance(random(node), 300);
@@ -194,7 +205,7 @@ impl SimObjectStore {
 
 async fn write(key: &str, contents: Option<Bytes>, condition: PutCondition) -> Result<(), ObjectError> {
     let node = check_alive()?.node;
-    let fate = send(node, contents.is_some()).await?;
+    let fate = send(node, key, contents.is_some()).await?;
     let (result, mut outcome) = oneshot::channel();
     let change = ObjectEvent { key: key.to_owned(), contents };
     with_store(|store| {
@@ -210,7 +221,7 @@ async fn write(key: &str, contents: Option<Bytes>, condition: PutCondition) -> R
 /// Returns a range of an object as it arrives at the caller, and the whole object as it is stored.
 async fn read(key: &str, range: Range<u64>) -> Result<(Bytes, Bytes), ObjectError> {
     let node = check_alive()?.node;
-    let fate = send(node, false).await?;
+    let fate = send(node, key, false).await?;
     fate.arrive().await?;
     let stored = with_store(|store| store.objects.get(key).cloned()).ok_or(ObjectError::NotFound)?;
     let end = stored.len().min(range.end as usize);
@@ -237,7 +248,7 @@ pub(crate) async fn get_range(key: &str, range: Range<u64>) -> Result<Bytes, Obj
 
 pub(crate) async fn list(folder: &str) -> Result<ObjectListing, ObjectError> {
     let node = check_alive()?.node;
-    let fate = send(node, false).await?;
+    let fate = send(node, folder, false).await?;
     fate.arrive().await?;
     let listing = with_store(|store| store.list(folder));
     sleep_until_ns(after_latency(node)).await;
