@@ -213,11 +213,16 @@ def streams_standby_takes_over(s):
     for _ in range(2):
         group.beat("m2")
 
-    # With this status, Kafka returns UNKNOWN_SERVER_ERROR if a member has an endpoint.
-    group.leave("m2")
-    group.beat("m3")
+
+@script
+def streams_input_outgrows_changelog(s):
+    """The member has no endpoint, with which Kafka would return UNKNOWN_SERVER_ERROR instead of the status."""
+    store = s.pair.scope + "changelog"
+    s.create_topic(store)
+    group = StreamsGroup(s, StateChangelogTopics=[{"Name": store}])
+    group.beat("m1")
     s.add_partition()
-    group.beat("m3", WRONG_PARTITIONS)
+    group.beat("m1", WRONG_PARTITIONS)
 
 
 @script
