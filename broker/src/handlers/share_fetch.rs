@@ -15,6 +15,7 @@ use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction, ResponseFuture},
     fetch::{BUSY_PAUSE, bytes, encoding},
+    locate,
     share_acknowledge::{RequestedPartitions, ShareExchange, refuse},
 };
 use crate::{
@@ -167,7 +168,12 @@ impl ShareFetch {
             let _ = time::timeout_at(self.deadline, self.superseded.requested()).await;
         }
         if !self.superseded.is_requested() {
+            // A deleted replica goes offline before the image without it is published.
+            if self.errors.iter().any(|(_, error)| *error == ErrorCode::KafkaStorageError) {
+                Box::pin(self.exchange.services.metadata.await_publication()).await;
+            }
             for (tp, error) in self.errors {
+                let error = locate::error_after_wait(&self.exchange.services, tp, error);
                 self.exchange.result(tp).fetch_error = error;
             }
         }
