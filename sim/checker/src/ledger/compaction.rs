@@ -28,12 +28,18 @@ pub struct CompactionHistory {
     markers: SortedMap<(Offset, u32), BatchKind>,
     /// The original CRC of the first batch that any replica appended, by leader epoch and base offset.
     first_crcs: SortedMap<(LeaderEpoch, Offset), u32>,
+    /// The highest offset up to which any replica was compacted.
+    cleaned_end: Offset,
+    /// Whether committed records were lost after the cleaner had read them.
+    has_lost_cleaned_records: bool,
 }
 
 impl CompactionHistory {
     /// Records the compaction of a replica between two offsets. Drops the removed batches in that range that belong to
     /// a log superseded by an unclean election, because this log never contained them.
     pub(super) fn observe(&mut self, replica: &Replica, (from, to): (Offset, Offset), batches: &[CleanedBatch]) {
+        self.cleaned_end = self.cleaned_end.max(to);
+
         let log = &replica.log;
         let is_older = |batch: &Batch| log.containing(batch.base_offset).is_some_and(|held| held != batch);
         let older: Vec<Offset> =
@@ -54,6 +60,11 @@ impl CompactionHistory {
                 }
             }
         }
+    }
+
+    /// Records that the partition has lost committed records, the first of them at this offset.
+    pub(super) fn records_lost(&mut self, first_lost: Offset) {
+        self.has_lost_cleaned_records |= first_lost < self.cleaned_end && self.has_removals();
     }
 
     /// Returns whether any record was removed from any replica.
@@ -126,6 +137,12 @@ impl Compactions {
     /// Returns the compaction history of a partition.
     pub fn history(&self, partition: TopicPartition) -> Option<&CompactionHistory> {
         self.histories.get(&partition)
+    }
+
+    /// Returns whether compaction may have removed a record in favour of a later one that was then lost. The key then
+    /// has neither value, although the uncompacted log has the earlier one.
+    pub fn has_lost_successor(&self, tp: TopicPartition) -> bool {
+        self.history(tp).is_some_and(|cleaned| cleaned.has_lost_cleaned_records)
     }
 
     /// Returns whether log compaction removed the batch from any replica.

@@ -4,6 +4,7 @@
 //!
 //! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
 //! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
+//! And if faults destroy records that the cleaner has read, the earlier records of their keys are gone too.
 //!
 //! The replay uses the coordinator's own code, so a record that this code always applies wrongly goes unnoticed.
 
@@ -39,6 +40,7 @@ impl Check for CoordinatorStateMatchesLog {
         };
         let Some(expected) = self.replay(ledger, observed.broker, *partition, *end) else { return Ok(()) };
         match recorded.difference(&expected) {
+            Some(_) if ledger.excuses().covers_loaded_state(*partition) => Ok(()),
             Some(difference) => Err(format!(
                 "{} loaded {partition} up to {end}, but its state differs from the written records: {difference}",
                 observed.broker
@@ -91,7 +93,7 @@ mod tests {
     use groups::record::Record;
     use protocol::ids::LeaderEpoch;
     use std::sync::Arc;
-    use storage::event::AppendOrigin;
+    use storage::event::{AppendOrigin, CleanedBatch};
 
     /// Two batches are written, and broker 2 has replicated the first `batches` of them.
     fn replicated(batches: i64) -> Fixture {
@@ -119,6 +121,25 @@ mod tests {
         assert_violation(loads(replicated(2), 2, vec![commit(5, "a"), epoch(4)]), "differs from the written records");
         assert_violation(loads(replicated(1), 1, vec![commit(5, "a"), epoch(3)]), "differs from the written records");
         assert_violation(loads(replicated(2), 2, vec![]), "differs from the written records");
+    }
+
+    /// Broker 1 commits three batches, and compacts the first away. Then broker 2 leads without the third.
+    fn loses_last_batch(cleaned_end: i64) -> Fixture {
+        let mut fixture = replicated(2).groups(2, 1, vec![commit(6, "a")]);
+        for at in 0..3 {
+            fixture = fixture.append(1, at, 1, at as u32, AppendOrigin::Leader);
+        }
+
+        let first = Offset(0);
+        let batches = vec![CleanedBatch { base_offset: first, last_offset: first, crc: None, removed: vec![first] }];
+        let cleaned = LogEvent::Cleaned { partition: orders(), from: first, to: Offset(cleaned_end), batches };
+        fixture.high_watermark(1, 1, 3, &[1, 3], &[1, 3]).log(1, cleaned).elect_uncleanly(2, 2, 2)
+    }
+
+    #[test]
+    fn check_accepts_missing_record_only_when_cleaner_had_read_the_lost_one() {
+        assert_eq!(loads(loses_last_batch(3), 2, vec![epoch(3)]), Ok(()));
+        assert_violation(loads(loses_last_batch(2), 2, vec![epoch(3)]), "differs from the written records");
     }
 
     #[test]

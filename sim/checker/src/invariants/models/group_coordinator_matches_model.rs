@@ -265,7 +265,11 @@ fn named_groups(served: &ServedRequest) -> Option<Vec<&wire::GroupId>> {
 impl Shard {
     fn load(ledger: &Ledger, observed: &ObservedEvent<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) -> Self {
         // Compaction may have removed a record in favour of one that was then lost.
-        let doubt = ledger.losses.is_superseded(observed.broker, tp).then_some(Exemption::SupersededReplica);
+        let doubt = if ledger.losses.is_superseded(observed.broker, tp) {
+            Some(Exemption::SupersededReplica)
+        } else {
+            ledger.compaction.has_lost_successor(tp).then_some(Exemption::LossInPartition)
+        };
         let loaded_at = observed.ordinal;
         let mut shard = Self { leader_epoch, loaded_at, groups: SortedMap::new(), doubt, suspicion: None };
 

@@ -4,7 +4,8 @@
 //! Any record may be the last before a failover, but some are replaced within milliseconds. Each must therefore decode
 //! to the state that was written, whether or not a coordinator loads it (KAFKA-20310).
 //!
-//! Exemption: a write that failed may be in the log although the coordinator never reported it.
+//! Exemptions: a write that failed may be in the log although the coordinator never reported it. And if faults destroy
+//! records that the cleaner has read, the earlier records of their keys are gone too.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_events::TransactionEvent;
@@ -35,6 +36,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     }
     let last_written = |id| written.get(id).copied().flatten();
     match written.keys().copied().chain(stored.keys()).find(|id| stored.get(*id) != last_written(*id)) {
+        Some(_) if ledger.excuses().covers_loaded_state(*partition) => Ok(()),
         Some(id) => Err(format!(
             "{} loaded {partition} up to {end} and has {:?} for {id}, but {:?} was written",
             observed.broker,
