@@ -158,7 +158,7 @@ impl DeletionIsAllowed {
         if before.is_some_and(|before| before > to) {
             return Err(format!("{tp}: log start offset of broker {broker} decreased from {before:?} to {to}"));
         }
-        if ledger.is_tiered(tp) || to <= ledger.objects.highest_end(tp) {
+        if ledger.is_offloading(broker, tp, to) {
             return Ok(());
         }
         self.check_cause(ledger, broker, tp, (to, kept_bytes))

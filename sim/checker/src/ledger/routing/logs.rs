@@ -41,7 +41,7 @@ impl Ledger {
         replica.log_event(self.compaction.history_mut(tp), event);
         match event {
             LogEvent::Opened { .. } => self.losses.log_opened(broker, tp, &replica.log),
-            LogEvent::StartAdvanced { to, .. } => self.local_start_advanced(tp, *to),
+            LogEvent::StartAdvanced { to, .. } => self.replica_start_advanced(broker, tp, *to),
             LogEvent::Emptying { at, .. } => self.log_emptying(tp, *at),
             LogEvent::Failed { .. } => {
                 self.transactions.failed.insert(tp);

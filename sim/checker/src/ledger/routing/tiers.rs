@@ -3,15 +3,25 @@
 use crate::ledger::Ledger;
 use broker_events::TierEvent;
 use metadata::config::{tiering, topic_keys};
+use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
+
+fn is_tiered_in(image: &Image, tp: TopicPartition) -> bool {
+    let topic = image.topic(tp.topic_id);
+    topic.is_some_and(|topic| image.configs.of_topic(&topic.name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true))
+}
 
 impl Ledger {
     /// Returns whether the partition exists and has tiered storage, by the latest metadata.
     pub fn is_tiered(&self, tp: TopicPartition) -> bool {
-        let image = &self.metadata.image;
-        let topic = image.topic(tp.topic_id);
-        topic.is_some_and(|topic| image.configs.of_topic(&topic.name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true))
+        is_tiered_in(&self.metadata.image, tp)
+    }
+
+    /// Returns whether a broker that deletes up to `to` leaves the records to the object store. One that has not learnt of
+    /// tiered storage yet still applies the total retention to its log.
+    pub fn is_offloading(&self, broker: BrokerId, tp: TopicPartition, to: Offset) -> bool {
+        to <= self.objects.highest_end(tp) || (self.is_tiered(tp) && is_tiered_in(self.metadata.image_of(broker), tp))
     }
 
     /// Returns whether the partition has lost committed records, or an unclean leader may be about to show that. It can
@@ -49,7 +59,14 @@ impl Ledger {
         }
     }
 
-    pub(super) fn local_start_advanced(&mut self, tp: TopicPartition, to: Offset) {
+    pub(super) fn replica_start_advanced(&mut self, broker: BrokerId, tp: TopicPartition, to: Offset) {
+        self.local_start_advanced(tp, to);
+        if !self.is_offloading(broker, tp, to) {
+            self.committed.expire_below(tp, to);
+        }
+    }
+
+    fn local_start_advanced(&mut self, tp: TopicPartition, to: Offset) {
         self.committed.delete_below(tp, to);
         if !self.is_tiered(tp) {
             self.committed.expire_below(tp, to);
