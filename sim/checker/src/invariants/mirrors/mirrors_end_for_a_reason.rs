@@ -3,8 +3,8 @@
 //!
 //! A promotion vouches for the records that are committed during its first two seconds, and for a pause of the source that
 //! is as long. That is not required while a node is disturbed, because a leader that is cut off reports an old end. Any
-//! failure is excused if a partition is short of replicas, or if committed records were lost, which can leave a transaction
-//! open for ever.
+//! failure is excused if a partition is short of replicas or has only corrupt ones, or if committed records were lost,
+//! which can leave a transaction open for ever.
 
 use crate::event::{MirrorClaim, MirrorEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
@@ -106,8 +106,13 @@ impl MirrorsEndForAReason {
 }
 
 fn is_impaired(ledger: &Ledger) -> bool {
-    let mut partitions = ledger.metadata.image.partitions();
-    ledger.losses.has_any_loss() || partitions.any(|(_, state)| state.isr.len() < state.replicas.len())
+    for (tp, state) in ledger.metadata.image.partitions() {
+        let has_no_intact_replica = state.isr.iter().all(|broker| ledger.corruption.is_corrupt(*broker, tp));
+        if state.isr.len() < state.replicas.len() || has_no_intact_replica {
+            return true;
+        }
+    }
+    ledger.losses.has_any_loss()
 }
 
 #[cfg(test)]
