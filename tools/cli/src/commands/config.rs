@@ -6,7 +6,7 @@ use crate::environment;
 use crate::output::{self, CliError, OutputFormat};
 use crate::session::{Dependency, Session};
 use clap::Subcommand;
-use client::admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource};
+use client::admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource, ConfigSynonym};
 use collections::{SortedMap, SortedSet};
 use metadata::config::{
     Properties, PropertyOrigin,
@@ -236,15 +236,19 @@ async fn describe(
         .map(|(key, entry)| {
             let value = if entry.is_sensitive { HIDDEN.to_owned() } else { entry.value.unwrap_or_default() };
             // The next synonym is the value that would apply without the current one.
-            let fallback = entry
-                .synonyms
-                .get(1)
-                .map(|next| format!("{} ({})", next.value.as_deref().unwrap_or(HIDDEN), source_name(next.source)));
+            let fallback = entry.synonyms.get(1).map(|next| describe_fallback(&key, next));
             let read_only = output::flag(format, entry.is_read_only, ["yes", "no"]);
             vec![key.into(), value.into(), source_name(entry.source).into(), read_only, fallback.into()]
         })
         .collect();
     output::print_rows(format, &["KEY", "VALUE", "SOURCE", "READ ONLY", "FALLBACK"], &rows)
+}
+
+/// Returns a synonym's value and source. If its key is another one, that is named too, because its unit may differ.
+fn describe_fallback(key: &str, synonym: &ConfigSynonym) -> String {
+    let value = synonym.value.as_deref().unwrap_or(HIDDEN);
+    let source = source_name(synonym.source);
+    if synonym.name == key { format!("{value} ({source})") } else { format!("{}={value} ({source})", synonym.name) }
 }
 
 async fn alter(
@@ -319,4 +323,16 @@ fn default_origin(key: Option<&ConfigKey>) -> String {
 /// Returns a row for each key that is set but has no effect.
 fn ignored_rows(properties: &Properties) -> Vec<Vec<String>> {
     properties.without_effect().into_iter().map(|key| row(properties, &SortedMap::new(), key.name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fallback_names_its_key_only_when_that_differs() {
+        let synonym = ConfigSynonym { name: "log.retention.hours".into(), value: Some("168".into()), source: 5 };
+        assert_eq!(describe_fallback("retention.ms", &synonym), "log.retention.hours=168 (default)");
+        assert_eq!(describe_fallback("log.retention.hours", &synonym), "168 (default)");
+    }
 }
