@@ -224,7 +224,8 @@ impl Broker {
         let context = partitions.context().clone();
         let sweeper = FolderSweeper::new(&context);
         if let Some(sweeper) = &sweeper {
-            task::spawn_critical("remote-folder-sweeper", sweep(sweeper.clone(), serving.clone(), stop.clone()));
+            let sweeping = sweep(sweeper.clone(), services.forwarding.clone(), serving.clone(), stop.clone());
+            task::spawn_critical("remote-folder-sweeper", sweeping);
         }
         let fetchers = FetcherManager::new(context.clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
@@ -513,10 +514,15 @@ async fn follow_metadata(
 }
 
 /// Deletes unused folders from the object store once the broker serves, and therefore has current metadata.
-async fn sweep(sweeper: Arc<FolderSweeper>, mut serving: watch::Receiver<bool>, stop: Shutdown) {
+async fn sweep(
+    sweeper: Arc<FolderSweeper>,
+    controllers: Arc<ControllerLink>,
+    mut serving: watch::Receiver<bool>,
+    stop: Shutdown,
+) {
     // An error means that the broker is stopping.
     if serving.wait_for(|is_serving| *is_serving).await.is_ok() {
-        stop.unless_requested(sweeper.run()).await;
+        stop.unless_requested(sweeper.run(&controllers)).await;
     }
 }
 

@@ -4,11 +4,13 @@
 //! - `broker/src/partition/replica/offloading.rs` is a leader's task that applies them to the store.
 //! - `broker/src/partition/replica/tiering.rs` applies them to the local log.
 //! - [`downloads`] serves reads, and [`sweeping`] deletes the folders of deleted topics.
+//! - `broker/src/remote_storage/confirmation.rs` finishes the enabling of tiered storage for an existing topic.
 //! - `broker/src/remote_storage/ownership.rs` keeps a copy of the cluster from changing the store.
 //!
 //! No request runs under a lock, and neither a produce request, a follower nor a read of the local log waits for one.
 
 mod cache;
+mod confirmation;
 pub mod downloads;
 pub(crate) mod ownership;
 mod quota;

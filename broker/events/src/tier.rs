@@ -11,6 +11,8 @@ pub struct TierEvent {
     pub partition: TopicPartition,
     /// Whether the replica goes by `remote.storage.enable=true`.
     pub is_tiered: bool,
+    /// Whether it also knows that the topic has its manifests, and may therefore have offloaded records.
+    pub is_confirmed: bool,
     /// `None` unless it is elected and has read the manifest.
     pub tier: Option<RemoteTier>,
 }
@@ -23,6 +25,7 @@ impl Event for TierEvent {
     fn digest(&self, into: &mut Digest) {
         into.i64(self.partition.partition.0.into());
         into.u64(self.is_tiered.into());
+        into.u64(self.is_confirmed.into());
         if let Some(tier) = &self.tier {
             into.i64(tier.log_start_offset().0);
             into.i64(tier.end_offset().0);

@@ -48,6 +48,7 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
         retention_bytes: config.retention_bytes.map_or(-1, signed),
         tiering: config.tiering.map(|tiering| TieringConfig {
             generation: tiering.generation,
+            is_confirmed: tiering.is_confirmed,
             copies: tiering.copies,
             local_retention_ms: tiering.local_retention_ms.map_or(-1, signed),
             local_retention_bytes: tiering.local_retention_bytes.map_or(-1, signed),

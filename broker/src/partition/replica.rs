@@ -89,9 +89,6 @@ pub struct Replica {
     log: TrackedLog,
     /// `None` unless the topic is tiered and this replica is elected.
     remote: Option<Box<RemoteSession>>,
-    /// The local start offset at which this replica has seen tiered storage being enabled, or else 0. Only a leader with a
-    /// manifest moves the start beyond it.
-    tiered_from: Offset,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
     /// The number of the log's truncations when the empty log was last seeded with the leader's producer state.
@@ -164,7 +161,6 @@ impl Partition {
                 transactions: LeaderTransactions::default(),
                 log: TrackedLog::new(log, changes.clone()),
                 remote: None,
-                tiered_from: Offset::ZERO,
                 agreed_epoch: None,
                 producers_seeded: None,
                 producer_share: context.producers.new_share(),

@@ -13,6 +13,8 @@ pub(crate) struct ReplicaSummary {
     pub throttled: ThrottledRoles,
     pub leader_epoch: LeaderEpoch,
     pub is_tiered: bool,
+    /// Whether its segments may also be copied by now.
+    pub is_tiering_confirmed: bool,
     /// -1 while only the manifest of a tiered partition has it.
     pub log_start_offset: Offset,
     pub last_stable_offset: Offset,

@@ -14,10 +14,11 @@
 //! to it, an empty object whose name has both the folder and the id, until the folder is gone.
 
 use super::ownership::{self, used_folders};
-use super::{RemoteError, RemoteStorage};
+use super::{RemoteError, RemoteStorage, confirmation};
+use crate::controller_link::ControllerLink;
 use crate::partition::context::ReplicaContext;
 use collections::{SortedMap, SortedSet};
-use futures_util::future::join;
+use futures_util::future::join3;
 use metadata::config::tiering::{self, TopicFolder};
 use metadata::delta::MetadataChanges;
 use metadata::image::Image;
@@ -97,9 +98,22 @@ impl FolderSweeper {
         }
     }
 
-    /// Sweeps, and renews the owner record, for ever. The broker's metadata must have caught up first.
-    pub async fn run(&self) {
-        join(Box::pin(self.keep_sweeping()), Box::pin(ownership::keep_renewing(&self.context))).await;
+    /// Sweeps, renews the owner record and confirms topics for ever. The broker's metadata must have caught up first.
+    pub(crate) async fn run(&self, controllers: &ControllerLink) {
+        let sweeping = Box::pin(self.keep_sweeping());
+        let renewing = Box::pin(ownership::keep_renewing(&self.context));
+        let confirming = Box::pin(self.keep_confirming(controllers));
+        join3(sweeping, renewing, confirming).await;
+    }
+
+    async fn keep_confirming(&self, controllers: &ControllerLink) {
+        loop {
+            time::sleep(self.remote().task_interval()).await;
+            let image = self.context.image.get();
+            if self.rank(&image) == Some(0) {
+                confirmation::confirm_topics(self.remote(), controllers, &image).await;
+            }
+        }
     }
 
     async fn keep_sweeping(&self) {

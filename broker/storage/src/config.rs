@@ -53,6 +53,8 @@ pub struct LogConfig {
 pub struct TieringConfig {
     /// Changes whenever tiered storage is enabled again, which starts with an empty remote tier.
     pub generation: i32,
+    /// Whether the manifests of this generation exist. Until then, all records are in the local log.
+    pub is_confirmed: bool,
     /// The opposite of `remote.log.copy.disable`.
     pub copies: bool,
     /// `local.retention.ms`

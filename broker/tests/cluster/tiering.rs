@@ -10,7 +10,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, TermId, TopicId, WallMillis};
 use protocol::internal::MetadataPosition;
 use runtime::objects::{ObjectStore, PutCondition};
-use runtime::simulation::objects::{StoreFault, add_fault};
+use runtime::simulation::objects::{StoreFault, add_fault, remove_fault};
 use runtime::time;
 use std::time::Duration;
 use storage::remote::OwnerRecord;
@@ -324,6 +324,29 @@ fn empty_store_does_not_hide_records_of_topic_that_was_tiered_after_its_creation
         orders.restart_all().await;
         assert_eq!(orders.offset(EARLIEST).await.0, ErrorCode::KafkaStorageError.code());
         assert!(orders.objects(folder).await.is_empty());
+    });
+}
+
+#[test]
+fn topic_with_deleted_records_is_tiered_although_brokers_restart_before_store_works() {
+    run(15, || async {
+        let mut orders = Offloaded::start().await;
+        orders.set("remote.log.delete.on.disable", "true").await;
+        orders.set("remote.storage.enable", "false").await;
+        orders.break_store(StoreFault::Outage);
+        orders.set("remote.storage.enable", "true").await;
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
+        orders.restart_all().await;
+        assert_eq!(orders.offset(EARLIEST).await, (0, 3), "a new consumer must not need the store yet");
+        assert_eq!(orders.offset(EARLIEST_LOCAL).await, (0, 3));
+
+        for id in 1..=3 {
+            remove_fault(orders.cluster.host(id), StoreFault::Outage);
+        }
+        time::sleep(Duration::from_secs(300)).await;
+        orders.to_leader = connect_to_leader(&orders.to_leader, "orders").await;
+        assert_eq!(orders.offset(EARLIEST_LOCAL).await, (0, 4));
+        assert_eq!(read(&orders.to_leader, "orders", 3).await, ["d"]);
     });
 }
 

@@ -81,6 +81,13 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
+        name: "tiering-is-confirmed-early",
+        source: "KIP-405",
+        about: "a broker confirms that a newly tiered topic has its manifests before the leaders have written them",
+        expected: &["changes_have_causes"],
+        seeds_max: 5_000,
+    },
+    Mutant {
         name: "local-retention-ignores-manifest",
         source: "UnifiedLog.isSegmentEligibleForDeletion",
         about: "local retention deletes segments that are not copied",

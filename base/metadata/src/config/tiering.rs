@@ -4,8 +4,8 @@
 //! so clusters can share a bucket. The generation gives a topic a new folder when tiered storage is enabled again, so
 //! that deleted records never return. A restored topic keeps the folder of its source.
 //!
-//! Two internal configs record this. They cannot be altered, and are not described, so that no tool copies them to another
-//! topic.
+//! Two internal configs record this, and cannot be altered. With a third, a broker confirms that the folder is complete.
+//! None of them is described, so that no tool copies them to another topic.
 
 use super::effective::{ConfigLayers, topic_value};
 use super::topic::own_or_default;
@@ -25,6 +25,7 @@ pub const METADATA_VERSION_MIN: i16 = 33;
 /// tiered storage would tell consumers that they are deleted.
 pub const BROKER_FEATURE: &str = "gregor.remote.storage";
 
+const CONFIRMED: TopicKey<i32> = topic_keys::GREGOR_REMOTE_STORAGE_CONFIRMED;
 const GENERATION: TopicKey<i32> = topic_keys::GREGOR_REMOTE_STORAGE_GENERATION;
 const SOURCE: TopicKey<String> = topic_keys::GREGOR_REMOTE_STORAGE_SOURCE;
 /// The local retention that stands for the total one.
@@ -39,6 +40,8 @@ type Overrides = SortedMap<String, String>;
 pub struct TopicTiering {
     /// How often tiered storage was enabled after the creation of the topic.
     pub generation: i32,
+    /// See [`is_confirmed`].
+    pub is_confirmed: bool,
     /// The opposite of `remote.log.copy.disable`.
     pub copies: bool,
     /// `local.retention.ms`, or else `retention.ms`.
@@ -60,6 +63,7 @@ impl TopicTiering {
         let local_retention_bytes = local_limit(layers, topic_keys::LOCAL_RETENTION_BYTES, topic_keys::RETENTION_BYTES);
         Some(Self {
             generation: topic_value(layers, GENERATION),
+            is_confirmed: topic_value(layers, CONFIRMED) == topic_value(layers, GENERATION),
             copies: !topic_value(layers, topic_keys::REMOTE_LOG_COPY_DISABLE),
             local_retention_ms,
             local_retention_bytes,
@@ -170,14 +174,20 @@ pub fn generation(image: &Image, topic: &str) -> i32 {
     image.configs.of_topic(topic, GENERATION).unwrap_or(0)
 }
 
+/// Returns whether each partition of a tiered topic has a manifest, unless its log starts at offset 0. That is false for a
+/// short time after tiered storage is enabled for an existing topic, during which nothing is copied.
+pub fn is_confirmed(image: &Image, topic: &str) -> bool {
+    image.configs.of_topic(topic, CONFIRMED).unwrap_or(0) == generation(image, topic)
+}
+
 /// Returns whether any topic is tiered.
 pub fn is_in_use(image: &Image) -> bool {
     image.topics().any(|topic| image.configs.of_topic(&topic.name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true))
 }
 
-/// Returns whether this is one of the two configs that locate a topic's folder.
+/// Returns whether this is one of the internal configs that locate a topic's folder.
 pub fn is_location_key(name: &str) -> bool {
-    name == GENERATION.name() || name == SOURCE.name()
+    [GENERATION.name(), SOURCE.name(), CONFIRMED.name()].contains(&name)
 }
 
 /// Returns the configs with which a topic is restored. They include the retention that it gets from the broker, because
@@ -218,8 +228,10 @@ impl TieringRules<'_> {
     /// # Errors
     /// If the topic cannot be tiered or restored with these configs.
     pub fn check_creation(self, configs: &Overrides) -> Result<LeaderEpoch, ConfigError> {
-        if configs.contains_key(GENERATION.name()) {
-            return conflict(format!("{} cannot be set", GENERATION.name()));
+        for name in [GENERATION.name(), CONFIRMED.name()] {
+            if configs.contains_key(name) {
+                return conflict(format!("{name} cannot be set"));
+            }
         }
         if is_enabled(configs) {
             self.check_enabling()?;
@@ -241,7 +253,10 @@ impl TieringRules<'_> {
     /// # Errors
     /// If the topic cannot be tiered with these configs, or would lose its remote records without consent.
     pub fn apply_change(self, before: &Overrides, after: &mut Overrides) -> Result<(), ConfigError> {
-        for name in [GENERATION.name(), SOURCE.name()] {
+        for name in [GENERATION.name(), SOURCE.name(), CONFIRMED.name()] {
+            if name == CONFIRMED.name() && after.get(name) == before.get(GENERATION.name()) {
+                continue;
+            }
             if after.contains_key(name) && after.get(name) != before.get(name) {
                 return conflict(format!("{name} cannot be set"));
             }

@@ -44,6 +44,8 @@ const URGENT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 const LISTING_PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
 /// How often an empty leader tries to read the producer snapshot before it leads without.
 const SNAPSHOT_ATTEMPTS: u32 = 8;
+/// The wait for the topic's confirmation counts as a failure after this time and one task interval.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 enum OffloadError {
@@ -53,6 +55,11 @@ enum OffloadError {
     Fenced(Arc<str>),
     #[error("the object store has no manifest in {0}: check that all brokers have the same remote.log.storage.url")]
     MissingManifest(Arc<str>),
+    #[error(
+        "nothing is copied until all partitions of the topic have a manifest: check that each has a leader, and that all \
+         brokers reach the same remote.log.storage.url"
+    )]
+    Unconfirmed,
     #[error("the local log is damaged or unavailable")]
     LocalLog,
     /// Nothing is wrong: the leadership, the topic or the log has changed during the round.
@@ -76,6 +83,7 @@ struct Offloader {
     wake: Arc<Notify>,
     /// The version of the manifest that the replica has, unless a later write may have taken effect.
     claim: Option<ObjectVersion>,
+    claimed_at: Instant,
     /// Objects that no manifest will list again.
     garbage: Vec<ObjectId>,
     next_listing: Instant,
@@ -92,6 +100,7 @@ impl Partition {
             session,
             wake,
             claim: None,
+            claimed_at: time::now(),
             garbage: Vec::new(),
             next_listing: time::now(),
             listing_pause: Duration::ZERO,
@@ -133,6 +142,10 @@ impl Offloader {
         }
         // A DeleteRecords request may be waiting.
         self.commit(&placement, &[]).await?;
+        if !self.lock()?.is_tiering_confirmed() {
+            let is_late = self.claimed_at.elapsed() > CONFIRMATION_TIMEOUT + self.remote.task_interval();
+            return if is_late { Err(OffloadError::Unconfirmed) } else { Ok(()) };
+        }
 
         let mut uploaded = Vec::new();
         let copied = self.copy_due_segments(&placement, &mut uploaded).await;
@@ -239,6 +252,7 @@ impl Offloader {
         self.lock()?.on_manifest_read(manifest.clone(), reader);
         self.lock()?.on_manifest_written(manifest);
         self.claim = Some(version);
+        self.claimed_at = time::now();
         self.expect_orphans();
         Ok(())
     }
@@ -259,7 +273,7 @@ impl Offloader {
     /// Fails if the partition must have had a manifest. A new one would hide its records, and make them orphans.
     async fn first_manifest(&self, placement: &Placement) -> Result<Manifest, OffloadError> {
         let log_start_offset = self.lock()?.state.local_start_offset();
-        let has_deleted = log_start_offset > self.lock()?.tiered_from;
+        let has_deleted = log_start_offset > Offset::ZERO && self.lock()?.is_tiering_confirmed();
         let names = self.remote.list(&placement.folder).await?.objects;
         let has_objects = names.iter().any(|name| ObjectId::parse(name).is_some());
         if has_deleted || has_objects || placement.source.is_some() || self.lock()?.tier().is_some() {

@@ -194,7 +194,6 @@ impl Replica {
     /// The caller must re-evaluate the high watermark.
     fn store_config(&mut self, config: ReplicaConfig) {
         self.throttled = config.throttled;
-        self.note_tiering_change(&config.log);
         self.log.set_config(config.log);
         self.state.set_min_insync_replicas(config.min_insync_replicas);
     }

@@ -55,7 +55,8 @@ impl Replica {
         self.producer_share.set(self.log.producers().count());
         let summary = self.summary();
         if summary != self.published {
-            if summary.is_tiered != self.published.is_tiered {
+            let tiering = |summary: &ReplicaSummary| (summary.is_tiered, summary.is_tiering_confirmed);
+            if tiering(&summary) != tiering(&self.published) {
                 self.emit_tier();
             }
             self.published = summary;
@@ -72,6 +73,7 @@ impl Replica {
             throttled: self.throttled,
             leader_epoch: state.leader_epoch(),
             is_tiered: self.is_tiered(),
+            is_tiering_confirmed: self.is_tiering_confirmed(),
             log_start_offset: self.earliest_offset(),
             last_stable_offset: self.log.last_stable_offset(state.high_watermark()),
             high_watermark: state.high_watermark(),

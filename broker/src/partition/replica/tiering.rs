@@ -20,11 +20,16 @@ use runtime::task::JoinHandle;
 use runtime::{mutated, observe, sometimes};
 use std::sync::Arc;
 use storage::remote::{LocalSegment, Manifest, RemoteTier};
-use storage::{LogConfig, LogError, ProducerState};
+use storage::{LogError, ProducerState};
 
 impl Replica {
     pub(super) fn is_tiered(&self) -> bool {
         self.log.config().tiering.is_some()
+    }
+
+    /// Returns whether segments may be in the object store (`broker/src/remote_storage/confirmation.rs`).
+    pub(super) fn is_tiering_confirmed(&self) -> bool {
+        self.log.config().tiering.is_some_and(|tiering| tiering.is_confirmed)
     }
 
     pub(super) fn loaded_tier(&self) -> Option<&LoadedTier> {
@@ -40,8 +45,10 @@ impl Replica {
         let local = self.state.local_start_offset();
         match self.tier() {
             Some(tier) => Some(tier.log_start_offset()),
-            None => mutated!("unloaded-leader-starts-locally", !self.is_tiered() || local == Offset::ZERO, true)
-                .then_some(local),
+            None => {
+                let is_all_local = !self.is_tiering_confirmed() || local == Offset::ZERO;
+                mutated!("unloaded-leader-starts-locally", is_all_local, true).then_some(local)
+            }
         }
     }
 
@@ -60,15 +67,6 @@ impl Replica {
         let image = self.context.image.get();
         let was_left_out = image.partition(self.id).is_some_and(|state| !state.had_all_committed(self.context.local));
         mutated!("offloaded-follower-never-diverges", was_left_out && self.may_be_last_copy(), false)
-    }
-
-    /// Must precede the change to the configuration `next`.
-    pub(super) fn note_tiering_change(&mut self, next: &LogConfig) {
-        let generation = |config: &LogConfig| config.tiering.map(|tiering| tiering.generation);
-        // Before its first metadata, a log has the broker's defaults, although its topic may have been tiered for years.
-        if self.state.leader().is_some() && generation(next) != generation(self.log.config()) {
-            self.tiered_from = self.state.local_start_offset();
-        }
     }
 
     /// Starts or ends the session after a change of the role or the configuration.
@@ -97,7 +95,12 @@ impl Replica {
     }
 
     pub(super) fn emit_tier(&self) {
-        observe::emit(|| TierEvent { partition: self.id, is_tiered: self.is_tiered(), tier: self.tier().cloned() });
+        observe::emit(|| TierEvent {
+            partition: self.id,
+            is_tiered: self.is_tiered(),
+            is_confirmed: self.is_tiering_confirmed(),
+            tier: self.tier().cloned(),
+        });
     }
 
     pub(super) fn holds_election(&self) -> bool {

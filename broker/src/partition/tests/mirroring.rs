@@ -77,6 +77,7 @@ fn tiered_mirror_never_reports_its_local_start_as_its_start() {
         assert_eq!(copy(&fixture, &[0, 3, 5]), Ok(5));
         fixture.partition.locked().delete_records(Some(Offset(3))).unwrap();
         let tiering = storage::TieringConfig {
+            is_confirmed: true,
             generation: 1,
             copies: true,
             local_retention_ms: -1,

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 const NOW: WallMillis = WallMillis(100);
 const TIERING: TieringConfig = TieringConfig {
+    is_confirmed: true,
     generation: 0,
     copies: true,
     local_retention_ms: -1,

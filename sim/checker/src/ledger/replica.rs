@@ -15,6 +15,8 @@ pub struct Replica {
     pub log_start_offset: Offset,
     /// Whether the replica goes by `remote.storage.enable=true`.
     pub is_tiered: bool,
+    /// Whether it also knows that the topic has its manifests.
+    pub is_tiering_confirmed: bool,
     /// The remote tier that it serves. `objects_match_log` and `deletion_is_allowed` check it when it changes.
     pub tier: Option<RemoteTier>,
     /// The log end offset. It differs from the end of `log` if the log was reset to an offset and is still empty.
@@ -88,6 +90,7 @@ impl Replica {
 
     pub(super) fn stop_serving(&mut self) {
         self.is_tiered = false;
+        self.is_tiering_confirmed = false;
         self.tier = None;
         self.leading = None;
         self.leader_epoch = None;
@@ -165,7 +168,7 @@ impl Replica {
     pub fn client_start(&self) -> Offset {
         match &self.tier {
             Some(tier) => tier.log_start_offset(),
-            None if self.is_tiered && self.log_start_offset > Offset::ZERO => Offset::UNKNOWN,
+            None if self.is_tiering_confirmed && self.log_start_offset > Offset::ZERO => Offset::UNKNOWN,
             None => self.log_start_offset,
         }
     }
@@ -328,6 +331,7 @@ impl Replica {
                     log_start_offset: *at,
                     log_end_offset: *at,
                     is_tiered: self.is_tiered,
+                    is_tiering_confirmed: self.is_tiering_confirmed,
                     leader_epoch: self.leader_epoch,
                     unclean: self.unclean,
                     lost_data: self.lost_data,

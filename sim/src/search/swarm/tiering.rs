@@ -3,7 +3,6 @@
 
 use super::{Focus, KeyedRng, ORDERS, features::add_client};
 use crate::world::faults;
-use history::outcomes::RecordRemoval;
 use scenario::{PropertyMap, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT, WorkloadKind, fault::FaultKind};
 
 pub(super) const FAULTS: [FaultKind; 3] = [FaultKind::StoreOutage, FaultKind::StoreFull, FaultKind::StoreFlaky];
@@ -22,8 +21,7 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
     let draws = &draws.fork("tiering", 0);
     configure_cluster(draws, &mut scenario.cluster.properties);
     configure_topic(draws, &mut scenario.topics[0].properties);
-    // A leader that restarts with deleted records and finds no manifest waits for an operator.
-    if draws.chance("enabled-later", 0, 30) && scenario.removal() == RecordRemoval::None {
+    if draws.chance("enabled-later", 0, 30) {
         scenario.timeline.push(TimelineStep {
             at: Some(TimeSpan::millis(draws.between("enabled-at", 0, 1_000, end_ms / 2))),
             operation: Some(format!("set {ORDERS} remote.storage.enable=true")),

@@ -116,7 +116,8 @@ impl Check for TiersMeetRetention {
                 self.active_at.insert(*partition, observed.at);
             }
             AnyEvent::Inspection(_) => {
-                for tp in ledger.objects.partitions().filter(|tp| ledger.is_tiered(*tp)) {
+                let partitions = ledger.metadata.image.partitions().map(|(tp, _)| tp);
+                for tp in partitions.filter(|tp| ledger.is_tiered(*tp)) {
                     if let Some(log) = ServedLog::find(ledger, broker, tp) {
                         self.check_leader(ledger, log).map_err(|reason| format!("{tp}: broker {broker} {reason}"))?;
                     }

@@ -50,6 +50,7 @@ impl Ledger {
         let tp = event.partition;
         if let Some(replica) = self.nodes.node_mut(broker).replicas.get_mut(&tp) {
             replica.is_tiered = event.is_tiered;
+            replica.is_tiering_confirmed = event.is_confirmed;
             replica.tier.clone_from(&event.tier);
         }
         if let Some(tier) = &event.tier {
