@@ -74,6 +74,13 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
+        name: "replaced-history-is-elected",
+        source: "KIP-966",
+        about: "unclean recovery prefers an emptied log from before an unclean election to a member with later records",
+        expected: &["leader_is_complete", "offloaded_records_are_stored"],
+        seeds_max: 5_000,
+    },
+    Mutant {
         name: "offloaded-follower-never-diverges",
         source: "KIP-101",
         about: "after an unclean election, a follower without local records continues at its old end offset",

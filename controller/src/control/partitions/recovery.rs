@@ -35,7 +35,7 @@ use super::{ChangeBuilder, Election, is_electable, push_change, recompute};
 use crate::control::brokers::check_epoch;
 use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
-use candidates::{Candidate, LogCondition, choose_balanced, most_complete};
+use candidates::{Candidate, LogCondition, choose_balanced, ends_before, most_complete};
 use collections::SortedMap;
 use metadata::config::{RecoveryStrategy, tiering::TopicFolder};
 use metadata::image::{Image, PartitionImage};
@@ -171,7 +171,17 @@ fn candidates<'a>(
         let is_electable = is_electable(image, state, broker_id);
         let is_offloaded =
             is_tiered && log.is_some_and(|log| log.last_epoch.is_none() && log.high_watermark == log.end);
-        candidates.push(Candidate { broker_id, is_member, is_offloaded, is_electable, condition, log });
+        let predates_unclean_election =
+            log.zip(state.unclean_epoch).is_some_and(|(log, epoch)| ends_before(log, epoch, is_member));
+        candidates.push(Candidate {
+            broker_id,
+            is_member,
+            is_offloaded,
+            predates_unclean_election,
+            is_electable,
+            condition,
+            log,
+        });
     }
     candidates
 }

@@ -11,9 +11,12 @@
 //! A log that tiered storage has emptied has no leader epoch to compare, but all its records were committed. So it is a
 //! prefix of the committed records like that of a member, and counts as one.
 //!
+//! An unclean election replaces committed records. So once a member has records from after it, what another replica has
+//! committed before it counts for nothing.
+//!
 //! Without any of these, as after a metadata restore, the log with the latest leader epoch is the best guess.
 
-use protocol::ids::{BrokerId, Offset};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::LogExtent;
 
 /// What the controller knows about the log of a replica.
@@ -39,11 +42,23 @@ pub(super) struct Candidate<'a> {
     pub is_member: bool,
     /// Whether the topic is tiered and the log has no local record.
     pub is_offloaded: bool,
+    /// Whether the partition has had an unclean election, and the log [ends before it](ends_before).
+    pub predates_unclean_election: bool,
     /// Whether its broker is active and its log directory is online.
     pub is_electable: bool,
     pub condition: LogCondition,
     /// The log with which it would lead. For a missing log, that can be an empty placeholder.
     pub log: Option<&'a LogExtent>,
+}
+
+/// Returns whether a log has no record of `unclean_epoch` or later. An emptied log may not say; the doubt is resolved in
+/// favour of the members.
+pub(super) fn ends_before(log: &LogExtent, unclean_epoch: LeaderEpoch, is_member: bool) -> bool {
+    match log.last_epoch {
+        Some(last_epoch) => last_epoch < unclean_epoch,
+        None if is_member => log.end == Offset::ZERO,
+        None => log.epochs.last().is_none_or(|(epoch, _)| *epoch < unclean_epoch),
+    }
 }
 
 /// Returns the leader under the `Balanced` strategy, or `None` while it must wait. `has_waited` says that the replicas
@@ -71,9 +86,22 @@ fn do_members_suffice(candidates: &[Candidate<'_>]) -> bool {
     members.peek().is_some() && members.all(|it| it.condition == LogCondition::Intact) && !has_placeholder
 }
 
+/// Returns the candidates without those whose records an unclean election has replaced.
+fn of_current_history<'a>(candidates: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
+    let mut members = candidates.iter().filter(|candidate| candidate.is_member && candidate.log.is_some());
+    let has_later_records = members.any(|member| !member.predates_unclean_election);
+
+    let mut current = candidates.to_vec();
+    if runtime::mutated!("replaced-history-is-elected", has_later_records, false) {
+        current.retain(|candidate| candidate.is_member || !candidate.predates_unclean_election);
+    }
+    current
+}
+
 /// Returns the candidate with the most committed records, or `None` if none has a log. Among equal logs, it prefers an
 /// intact one, then one that can lead now, then a member, and then the first in the assignment.
 pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
+    let candidates = &of_current_history(candidates);
     let is_prefix = |candidate: &&Candidate<'_>| {
         candidate.is_member || runtime::mutated!("stale-log-beats-offloaded-log", candidate.is_offloaded, false)
     };

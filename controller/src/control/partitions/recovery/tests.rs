@@ -2,7 +2,7 @@
 
 mod histories;
 
-use super::candidates::{Candidate, LogCondition, most_complete};
+use super::candidates::{Candidate, LogCondition, ends_before, most_complete};
 use crate::control::fixture::{Fixture, TIMEOUT, line};
 use crate::control::operations::ElectLeaders;
 use protocol::error_code::ErrorCode;
@@ -113,6 +113,7 @@ fn longer_log_wins_over_offloaded_one_only_when_it_has_committed_as_far() {
             broker_id: BrokerId(1),
             is_member: false,
             is_offloaded: true,
+            predates_unclean_election: false,
             is_electable: true,
             condition: LogCondition::Intact,
             log: Some(&offloaded),
@@ -120,6 +121,35 @@ fn longer_log_wins_over_offloaded_one_only_when_it_has_committed_as_far() {
         let second = Candidate { broker_id: BrokerId(2), is_offloaded: false, log: Some(&longer), ..first };
         assert_eq!(most_complete(&[first, second]).unwrap().broker_id, BrokerId(elected));
     }
+}
+
+#[test]
+fn log_from_before_unclean_election_loses_against_member_with_later_records() {
+    fn log(leader_epoch: Option<i32>, start: i64, end: i64) -> LogExtent {
+        let last_epoch = leader_epoch.map(LeaderEpoch);
+        let epochs = last_epoch.map(|epoch| (epoch, Offset(start))).into_iter().collect();
+        LogExtent { last_epoch, end: Offset(end), epochs, high_watermark: Offset(end) }
+    }
+    fn candidate(log: &LogExtent, is_member: bool) -> Candidate<'_> {
+        Candidate {
+            broker_id: BrokerId(is_member.into()),
+            is_member,
+            is_offloaded: log.last_epoch.is_none(),
+            predates_unclean_election: ends_before(log, LeaderEpoch(5), is_member),
+            is_electable: true,
+            condition: LogCondition::Intact,
+            log: Some(log),
+        }
+    }
+    let member_wins = |member: LogExtent, other: LogExtent| {
+        most_complete(&[candidate(&member, true), candidate(&other, false)]).unwrap().is_member
+    };
+
+    assert!(member_wins(log(Some(5), 50, 60), log(None, 100, 100)));
+    assert!(member_wins(log(None, 60, 60), log(Some(4), 80, 100)));
+    assert!(!member_wins(log(None, 60, 60), log(Some(5), 80, 100)), "the other log has followed the election");
+    assert!(!member_wins(log(Some(4), 0, 50), log(None, 100, 100)), "nothing was written since the election");
+    assert!(!member_wins(log(None, 0, 0), log(None, 100, 100)), "an empty disk never wins");
 }
 
 #[test]
