@@ -23,9 +23,12 @@ pub use wait::RemoteWait;
 use crate::metrics::RemoteMetrics;
 use bytes::Bytes;
 use cache::DownloadCaches;
+use collections::SortedMap;
 use metadata::config::effective::{ConfigLayers, broker_value};
+use metadata::config::tiering::TopicFolder;
 use metadata::config::{Properties, broker_keys};
 use metadata::image::Image;
+use protocol::ids::TopicId;
 use runtime::objects::{ObjectError, ObjectListing, ObjectStore, ObjectVersion, PutCondition};
 use runtime::sync::{Lock, LockRank, OnceCell, Semaphore};
 use runtime::time;
@@ -73,6 +76,12 @@ pub enum RemoteError {
         /// The owner record.
         key: String,
     },
+    /// The topic was tiered after the backup from which the metadata is restored.
+    #[error(
+        "the restored metadata does not know the records in {0}, and consumers skip them: enable tiered storage for the \
+         topic again"
+    )]
+    ForgottenFolder(TopicFolder),
     /// No download has found room for a long time.
     #[error(
         "reads wait for memory: look for consumers that do not read their responses, or raise \
@@ -88,11 +97,12 @@ impl RemoteError {
     }
 }
 
-/// What the renewals of the owner record say about the store. Idle partitions would not notice an outage, or its end.
+/// What the broker's own tasks have found out about the store. Idle partitions would not notice an outage, or its end.
 #[derive(Default)]
 struct StoreHealth {
     failure: Option<RemoteError>,
     recovered_at: Option<time::Instant>,
+    forgotten_folders: SortedMap<TopicId, TopicFolder>,
 }
 
 /// The object store of a broker, which all its replicas share.
@@ -169,6 +179,11 @@ impl RemoteStorage {
     /// Returns whether an outage of the store has ended after `since`.
     pub(crate) fn has_recovered_since(&self, since: time::Instant) -> bool {
         self.health.lock().recovered_at > Some(since)
+    }
+
+    /// Returns the folder that a topic had before the metadata was restored, unless it has that one again.
+    pub(crate) fn forgotten_folder(&self, topic_id: TopicId) -> Option<TopicFolder> {
+        self.health.lock().forgotten_folders.get(&topic_id).copied()
     }
 
     fn on_renewal(&self, failure: Option<RemoteError>) {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | Was deleted, or had tiered storage disabled, while a broker watched | At once |
 //! | Exists, and the metadata shows that it has left the folder | At once |
+//! | Exists, but was tiered after the backup from which the metadata is restored | Never. Its leaders report it. |
 //! | Is unknown, perhaps because the metadata is a restored backup | `log.stray.retention.ms` after that was noticed |
 //! | Was restored, and the new topic has claimed a manifest | Only by the cluster of the new topic |
 //!
@@ -18,7 +19,7 @@ use super::{RemoteError, RemoteStorage, confirmation};
 use crate::controller_link::ControllerLink;
 use crate::partition::context::ReplicaContext;
 use collections::{SortedMap, SortedSet};
-use futures_util::future::join3;
+use futures_util::future::join4;
 use metadata::config::tiering::{self, TopicFolder};
 use metadata::delta::MetadataChanges;
 use metadata::image::Image;
@@ -103,7 +104,8 @@ impl FolderSweeper {
         let sweeping = Box::pin(self.keep_sweeping());
         let renewing = Box::pin(ownership::keep_renewing(&self.context));
         let confirming = Box::pin(self.keep_confirming(controllers));
-        join3(sweeping, renewing, confirming).await;
+        let searching = Box::pin(self.report_forgotten_folders());
+        join4(sweeping, renewing, confirming, searching).await;
     }
 
     async fn keep_confirming(&self, controllers: &ControllerLink) {
@@ -114,6 +116,32 @@ impl FolderSweeper {
                 confirmation::confirm_topics(self.remote(), controllers, &image).await;
             }
         }
+    }
+
+    /// Ends when there is no such folder. Only a restore of the metadata makes new ones, and that restarts the broker.
+    async fn report_forgotten_folders(&self) {
+        loop {
+            // The sweeps report a store that fails.
+            if let Some(folders) = self.find_forgotten_folders().await {
+                let is_done = folders.is_empty();
+                self.remote().health.lock().forgotten_folders = folders;
+                if is_done {
+                    return;
+                }
+            }
+            time::sleep(self.remote().task_interval()).await;
+        }
+    }
+
+    async fn find_forgotten_folders(&self) -> Option<SortedMap<TopicId, TopicFolder>> {
+        let root = self.context.image.get().quorum_id()?.to_string();
+        let names = self.remote().list(&root).await.ok()?.folders;
+
+        let image = self.context.image.get();
+        let used = used_folders(&image);
+        let folders = names.iter().filter_map(|name| TopicFolder::parse(&format!("{root}/{name}")));
+        let forgotten = folders.filter(|folder| is_forgotten(&image, *folder) && !used.contains(folder));
+        Some(forgotten.map(|folder| (folder.topic_id, folder)).collect())
     }
 
     async fn keep_sweeping(&self) {
@@ -194,8 +222,10 @@ impl FolderSweeper {
             if used.contains(&folder) || self.watched.lock().contains_key(&folder) {
                 continue;
             }
-            let topic = image.topic(folder.topic_id);
-            let is_left = topic.is_some_and(|topic| tiering::generation(&image, &topic.name) >= folder.generation);
+            if is_forgotten(&image, folder) {
+                continue;
+            }
+            let is_left = image.topic(folder.topic_id).is_some();
             if is_left || self.has_expired(&markers, folder, &mut marked).await? {
                 warn_on_failure(self.delete_folder(quorum_id, folder, owner).await);
             }
@@ -288,6 +318,11 @@ impl FolderSweeper {
         }
         Ok(())
     }
+}
+
+/// Returns whether the folder's topic exists, but the metadata lacks the change that gave it this folder.
+fn is_forgotten(image: &Image, folder: TopicFolder) -> bool {
+    image.topic(folder.topic_id).is_some_and(|topic| tiering::generation(image, &topic.name) < folder.generation)
 }
 
 fn warn_on_failure(result: Result<(), RemoteError>) {

@@ -26,7 +26,10 @@ const TOPIC_GAUGES: [TopicGauge; 3] = [
 
 pub(super) fn write(out: &mut MetricWriter<'_>, remote: &RemoteStorage, replicas: &[Arc<Partition>]) -> fmt::Result {
     let mut by_topic: SortedMap<&str, Vec<RemoteTierReport>> = SortedMap::new();
-    for partition in replicas.iter().filter(|partition| partition.summary().is_tiered) {
+    let has_folder = |partition: &&Arc<Partition>| {
+        partition.summary().is_tiered || remote.forgotten_folder(partition.id().topic_id).is_some()
+    };
+    for partition in replicas.iter().filter(has_folder) {
         if let Some(report) = partition.lock_unless_stalled().ok().and_then(|replica| replica.remote_report()) {
             by_topic.entry(partition.topic()).or_default().push(report);
         }

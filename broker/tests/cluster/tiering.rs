@@ -4,10 +4,10 @@ use crate::configs::set;
 use crate::data::{fetch_request, values};
 use crate::logs::{admin, delete};
 use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run};
-use client::Connection;
+use client::{Connection, PartitionName};
 use metadata::config::tiering::{RestoreSource, TopicFolder};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, TermId, TopicId, WallMillis};
+use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TermId, TopicId, WallMillis};
 use protocol::internal::MetadataPosition;
 use runtime::objects::{ObjectStore, PutCondition};
 use runtime::simulation::objects::{StoreFault, add_fault, remove_fault};
@@ -89,6 +89,13 @@ impl Offloaded {
     async fn set_on_brokers(&self, key: &str, value: Option<&str>) {
         assert_eq!(set(&self.to_leader, BROKER, "", key, value).await, ErrorCode::None);
         time::sleep(Duration::from_secs(2)).await;
+    }
+
+    async fn reported_failure(&self) -> Option<String> {
+        let leader = BrokerId(leader(&self.to_leader, "orders", 0).await);
+        let partitions = [PartitionName::new("orders", PartitionIndex(0))];
+        let reports = admin(3).remote_tiers(leader, &partitions).await.unwrap();
+        reports.into_iter().find_map(|(_, report)| report.failure)
     }
 
     fn owner_key(&self) -> String {
@@ -217,6 +224,26 @@ fn folder_of_deleted_topic_goes_at_once_and_unknown_one_after_stray_retention() 
         assert!(orders.objects(orders.folder).await.is_empty());
         assert!(!orders.objects(unknown).await.is_empty());
         eventually("an empty folder", async || orders.objects(unknown).await.is_empty()).await;
+    });
+}
+
+#[test]
+fn folder_that_restored_metadata_has_forgotten_is_kept_and_reported_until_topic_is_tiered_again() {
+    run(16, || async {
+        let mut orders = Offloaded::start().await;
+        let forgotten = TopicFolder { generation: 1, ..orders.folder };
+        orders.copy_folder(forgotten).await;
+        orders.set("remote.log.delete.on.disable", "true").await;
+        orders.set("remote.storage.enable", "false").await;
+        orders.restart_all().await;
+        time::sleep(Duration::from_secs(30)).await;
+        let failure = orders.reported_failure().await.unwrap();
+        assert!(failure.contains(&format!("does not know the records in {forgotten}")), "{failure}");
+
+        orders.set("remote.storage.enable", "true").await;
+        eventually("no failure", async || orders.reported_failure().await.is_none()).await;
+        eventually("the old log start offset", async || orders.offset(EARLIEST).await == (0, 0)).await;
+        assert_eq!(read(&orders.to_leader, "orders", 0).await, ALL);
     });
 }
 

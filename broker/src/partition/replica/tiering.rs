@@ -12,7 +12,7 @@ use crate::event::TierEvent;
 use crate::partition::context::wall_now;
 use crate::partition::rejection::DeleteRecordsError;
 use crate::partition::remote_session::{LoadedTier, RemoteSession, RemoteSessionId};
-use crate::remote_storage::{RemoteWait, downloads::RemoteReader};
+use crate::remote_storage::{RemoteError, RemoteWait, downloads::RemoteReader};
 use protocol::ids::Offset;
 use protocol::internal::RemoteTierReport;
 use runtime::sync::{Notify, shutdown};
@@ -231,8 +231,20 @@ impl Replica {
         tier.due_segments(&self.log.local_segments(), config, self.context.expiry.now())
     }
 
-    /// Describes both tiers for an operator, or returns `None` unless this replica is elected in a tiered partition.
+    /// Describes both tiers for an operator, or returns `None` unless this replica is elected in a partition that has
+    /// a folder in the store.
     pub fn remote_report(&self) -> Option<RemoteTierReport> {
+        let report = self.session_report();
+        let forgotten = self.context.remote.forgotten_folder(self.id.topic_id).filter(|_| self.state.is_elected());
+        let Some(folder) = forgotten else { return report };
+        Some(RemoteTierReport {
+            local_offsets: self.state.local_start_offset()..self.state.log_end_offset(),
+            failure: Some(RemoteError::ForgottenFolder(folder).to_string()),
+            ..report.unwrap_or_default()
+        })
+    }
+
+    fn session_report(&self) -> Option<RemoteTierReport> {
         let session = self.remote.as_ref()?;
         let local_start_offset = self.state.local_start_offset();
         let due = self.due_segments();
