@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The heartbeat interval while the broker waits to be unfenced or for approval of its controlled shutdown.
 const FAST_INTERVAL: Duration = Duration::from_millis(20);
-/// The initial and the maximum backoff before a rejected registration is retried.
+/// The initial and the maximum backoff before a rejected or forgotten registration is repeated.
 const REGISTRATION_RETRY: Duration = Duration::from_millis(50);
 const REGISTRATION_RETRY_MAX: Duration = Duration::from_millis(500);
 
@@ -49,6 +49,9 @@ pub(super) struct LifecycleState {
     fenced: bool,
     /// The total backoff across consecutive rejected registrations.
     total_backoff: Duration,
+    /// The delay before registering again if the controller does not know the registration. Only an accepted heartbeat
+    /// resets it, because a controller may accept each registration and reject the heartbeat that follows.
+    reregistration_backoff: Duration,
 }
 
 impl LifecycleState {
@@ -62,6 +65,7 @@ impl LifecycleState {
             registered: false,
             fenced: true,
             total_backoff: Duration::ZERO,
+            reregistration_backoff: Duration::ZERO,
         }
     }
 
@@ -133,6 +137,7 @@ impl LifecycleState {
     /// Records an accepted heartbeat and returns the delay before the next one.
     pub(super) fn on_heartbeat(&mut self, is_fenced: bool, should_shut_down: bool, interval: Duration) -> Duration {
         self.fenced = is_fenced;
+        self.reregistration_backoff = Duration::ZERO;
         match self.phase {
             LifecyclePhase::ControlledShutdown if should_shut_down => {
                 self.phase = LifecyclePhase::ShuttingDown;
@@ -149,7 +154,10 @@ impl LifecycleState {
         if matches!(code, ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) {
             self.registered = false;
             self.fenced = true;
-            return Duration::ZERO;
+
+            let wait = self.reregistration_backoff;
+            self.reregistration_backoff = (2 * wait).clamp(REGISTRATION_RETRY, REGISTRATION_RETRY_MAX);
+            return wait;
         }
         FAST_INTERVAL.min(interval)
     }
@@ -243,5 +251,19 @@ mod tests {
         let mut state = LifecycleState::new(BrokerEpoch::UNKNOWN);
         state.advance(LifecyclePhase::ControlledShutdown);
         assert_eq!(state.next(), LifecycleStep::Done);
+    }
+
+    #[test]
+    fn broker_backs_off_when_controller_keeps_forgetting_its_registration() {
+        for code in [ErrorCode::StaleBrokerEpoch, ErrorCode::BrokerIdNotRegistered] {
+            let mut state = registered(9);
+            for wait_ms in [0, 50, 100, 200, 400, 500, 500] {
+                assert_eq!(state.on_heartbeat_rejected(code, INTERVAL), Duration::from_millis(wait_ms));
+                let _ = state.on_registered(BrokerEpoch(9));
+            }
+
+            let _ = state.on_heartbeat(true, false, INTERVAL);
+            assert_eq!(state.on_heartbeat_rejected(code, INTERVAL), Duration::ZERO);
+        }
     }
 }
