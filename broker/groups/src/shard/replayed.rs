@@ -6,7 +6,7 @@ use crate::{
     consumer::ReplicatedGroupState,
     ids::{GroupId, TopicName},
     offsets::GroupOffsets,
-    record::{ClassicGroupValue, CommittedOffset},
+    record::{ClassicGroupValue, CommittedOffset, Record, ShareRecord},
     share::ShareGroupState,
     streams::StreamsGroupState,
 };
@@ -60,12 +60,21 @@ impl ReplayedState {
     /// Describes the first group that differs between the two replays, with its state in each; `None` if they are
     /// equal.
     pub fn difference(&self, other: &Self) -> Option<String> {
-        let groups: SortedSet<&GroupId> = self.groups().chain(other.groups()).collect();
+        self.difference_apart_from(other, &[])
+    }
+
+    /// Like [`Self::difference`], but ignores the groups of these records, and the last state epoch if one of them sets it.
+    pub fn difference_apart_from(&self, other: &Self, ignored: &[&Record]) -> Option<String> {
+        let is_compared = |group: &&GroupId| ignored.iter().all(|record| record.group() != *group);
+        let ignores_state_epoch =
+            ignored.iter().any(|record| matches!(record, Record::Share { record: ShareRecord::LastStateEpoch(_), .. }));
+
+        let groups: SortedSet<&GroupId> = self.groups().chain(other.groups()).filter(is_compared).collect();
         let differs = |group: &&GroupId| self.view(group) != other.view(group);
         let Some(group) = groups.into_iter().find(differs) else {
             let own = self.last_state_epoch.0;
             let other = other.last_state_epoch.0;
-            return (own != other)
+            return (own != other && !ignores_state_epoch)
                 .then(|| format!("the last state epoch is {own} in this replay and {other} in the other"));
         };
         Some(format!("{group} is {:?} in this replay and {:?} in the other", self.view(group), other.view(group)))
@@ -117,7 +126,7 @@ mod tests {
     use super::*;
     use crate::{
         ids::{Generation, GroupEpoch},
-        record::{CommittedOffset, ConsumerGroupValue, Record},
+        record::{CommittedOffset, ConsumerGroupValue},
         shard::GroupCoordinatorConfig,
     };
     use protocol::ids::{Offset, PartitionIndex, WallMillis};

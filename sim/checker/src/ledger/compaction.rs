@@ -30,8 +30,8 @@ pub struct CompactionHistory {
     first_crcs: SortedMap<(LeaderEpoch, Offset), u32>,
     /// The highest offset up to which any replica was compacted.
     cleaned_end: Offset,
-    /// Whether committed records were lost after the cleaner had read them.
-    has_lost_cleaned_records: bool,
+    /// The committed batches that were lost after the cleaner had read them.
+    lost_after_cleaning: Vec<Batch>,
 }
 
 impl CompactionHistory {
@@ -62,9 +62,15 @@ impl CompactionHistory {
         }
     }
 
-    /// Records that the partition has lost committed records, the first of them at this offset.
-    pub(super) fn records_lost(&mut self, first_lost: Offset) {
-        self.has_lost_cleaned_records |= first_lost < self.cleaned_end && self.has_removals();
+    /// Records that the partition has lost these committed batches.
+    pub(super) fn batches_lost(&mut self, lost: &[Batch]) {
+        let cleaned_end = self.cleaned_end;
+        self.lost_after_cleaning.extend(lost.iter().filter(|batch| batch.base_offset < cleaned_end));
+    }
+
+    /// Returns the lost batches in favour of which the cleaner may have removed earlier records.
+    pub(super) fn lost_after_cleaning(&self) -> &[Batch] {
+        &self.lost_after_cleaning
     }
 
     /// Returns whether any record was removed from any replica.
@@ -137,12 +143,6 @@ impl Compactions {
     /// Returns the compaction history of a partition.
     pub fn history(&self, partition: TopicPartition) -> Option<&CompactionHistory> {
         self.histories.get(&partition)
-    }
-
-    /// Returns whether compaction may have removed a record in favour of a later one that was then lost. The key then
-    /// has neither value, although the uncompacted log has the earlier one.
-    pub fn has_lost_successor(&self, tp: TopicPartition) -> bool {
-        self.history(tp).is_some_and(|cleaned| cleaned.has_lost_cleaned_records)
     }
 
     /// Returns whether log compaction removed the batch from any replica.

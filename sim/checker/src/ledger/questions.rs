@@ -13,6 +13,7 @@ mod configs;
 mod contents;
 mod excuses;
 mod healthy_core;
+mod lost_successors;
 mod read_progress;
 mod replication;
 mod served_log;

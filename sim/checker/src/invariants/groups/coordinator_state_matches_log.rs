@@ -4,7 +4,8 @@
 //!
 //! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
 //! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
-//! And if faults destroy records that the cleaner has read, the earlier records of their keys are gone too.
+//! And a group is exempt while the last record of one of its keys was compacted away in favour of a record that is lost.
+//! The nearest mutant is `tombstones-skipped-on-load`.
 //!
 //! The replay uses the coordinator's own code, so a record that this code always applies wrongly goes unnoticed.
 
@@ -39,14 +40,18 @@ impl Check for CoordinatorStateMatchesLog {
             return Ok(());
         };
         let Some(expected) = self.replay(ledger, observed.broker, *partition, *end) else { return Ok(()) };
-        match recorded.difference(&expected) {
-            Some(_) if ledger.excuses().covers_loaded_state(*partition) => Ok(()),
-            Some(difference) => Err(format!(
-                "{} loaded {partition} up to {end}, but its state differs from the written records: {difference}",
-                observed.broker
-            )),
-            None => Ok(()),
+        let Some(difference) = recorded.difference(&expected) else { return Ok(()) };
+
+        let removed = ledger.contents().group_records_with_lost_successor(observed.broker, *partition, *end);
+        let unexplained = recorded.difference_apart_from(&expected, &removed);
+        if unexplained.is_none() && ledger.exemptions.grant(Exemption::LossInPartition) {
+            return Ok(());
         }
+        Err(format!(
+            "{} loaded {partition} up to {end}, but its state differs from the written records: {}",
+            observed.broker,
+            unexplained.unwrap_or(difference)
+        ))
     }
 }
 
@@ -124,8 +129,8 @@ mod tests {
     }
 
     /// Broker 1 commits three batches, and compacts the first away. Then broker 2 leads without the third.
-    fn loses_last_batch(cleaned_end: i64) -> Fixture {
-        let mut fixture = replicated(2).groups(2, 1, vec![commit(6, "a")]);
+    fn loses_last_batch(cleaned_end: i64, lost: Record) -> Fixture {
+        let mut fixture = replicated(2).groups(2, 1, vec![lost]);
         for at in 0..3 {
             fixture = fixture.append(1, at, 1, at as u32, AppendOrigin::Leader);
         }
@@ -138,8 +143,32 @@ mod tests {
 
     #[test]
     fn check_accepts_missing_record_only_when_cleaner_had_read_the_lost_one() {
-        assert_eq!(loads(loses_last_batch(3), 2, vec![epoch(3)]), Ok(()));
-        assert_violation(loads(loses_last_batch(2), 2, vec![epoch(3)]), "differs from the written records");
+        assert_eq!(loads(loses_last_batch(3, commit(6, "a")), 2, vec![epoch(3)]), Ok(()));
+        assert_violation(
+            loads(loses_last_batch(2, commit(6, "a")), 2, vec![epoch(3)]),
+            "differs from the written records",
+        );
+    }
+
+    #[test]
+    fn check_fails_when_lost_record_has_another_key_than_missing_one() {
+        assert_violation(loads(loses_last_batch(3, epoch(4)), 2, vec![epoch(3)]), "readers is");
+    }
+
+    #[test]
+    fn check_fails_when_key_of_lost_record_was_written_again() {
+        let fixture = loses_last_batch(3, commit(6, "a")).groups(2, 2, vec![commit(7, "a")]);
+        let fixture = fixture.append(2, 2, 2, 7, AppendOrigin::Leader);
+        assert_violation(loads(fixture, 3, vec![epoch(3)]), "readers is");
+    }
+
+    #[test]
+    fn check_fails_when_another_group_differs_than_that_of_lost_record() {
+        let mut unwritten = epoch(1);
+        if let Record::ConsumerGroup { group, .. } = &mut unwritten {
+            *group = "writers".into();
+        }
+        assert_violation(loads(loses_last_batch(3, commit(6, "a")), 2, vec![epoch(3), unwritten]), "writers is");
     }
 
     #[test]

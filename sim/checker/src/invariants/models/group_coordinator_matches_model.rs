@@ -74,6 +74,8 @@ struct Shard {
     groups: SortedMap<GroupId, Arc<Group>>,
     /// Why the ledger may not know the records that the coordinator has loaded.
     doubt: Option<Exemption>,
+    /// The groups that may lack a record, which compaction has removed in favour of one that was then lost.
+    incomplete_groups: SortedSet<GroupId>,
     /// A response that is right only if the shard had stopped serving, which no event shows. If the shard writes again
     /// without a reload, it had not.
     suspicion: Option<String>,
@@ -265,13 +267,12 @@ fn named_groups(served: &ServedRequest) -> Option<Vec<&wire::GroupId>> {
 impl Shard {
     fn load(ledger: &Ledger, observed: &ObservedEvent<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) -> Self {
         // Compaction may have removed a record in favour of one that was then lost.
-        let doubt = if ledger.losses.is_superseded(observed.broker, tp) {
-            Some(Exemption::SupersededReplica)
-        } else {
-            ledger.compaction.has_lost_successor(tp).then_some(Exemption::LossInPartition)
-        };
+        let doubt = ledger.losses.is_superseded(observed.broker, tp).then_some(Exemption::SupersededReplica);
+        let removed = ledger.contents().group_records_with_lost_successor(observed.broker, tp, Offset(i64::MAX));
+        let incomplete_groups = removed.iter().map(|record| record.group().clone()).collect();
         let loaded_at = observed.ordinal;
-        let mut shard = Self { leader_epoch, loaded_at, groups: SortedMap::new(), doubt, suspicion: None };
+        let mut shard =
+            Self { leader_epoch, loaded_at, groups: SortedMap::new(), doubt, incomplete_groups, suspicion: None };
 
         for batch in ledger.contents().coordinator_log(observed.broker, tp, Offset(i64::MAX)) {
             match batch {
@@ -283,6 +284,10 @@ impl Shard {
             group.may_be_in_memory = !group.offsets.is_empty();
         }
         shard
+    }
+
+    fn doubt_about(&self, group: &str) -> Option<Exemption> {
+        self.doubt.or(self.incomplete_groups.contains(group).then_some(Exemption::LossInPartition))
     }
 
     fn group_mut(&mut self, id: &GroupId) -> &mut Group {
@@ -370,7 +375,7 @@ impl Coordinator {
         Poll {
             image,
             loaded_at: shard.map(|shard| shard.loaded_at),
-            doubt: shard.and_then(|shard| shard.doubt),
+            doubt: shard.and_then(|shard| shard.doubt_about(id)),
             after: before.clone(),
             before,
             written: Vec::new(),
@@ -527,7 +532,8 @@ impl ReferenceModel for GroupCoordinators {
             coordinator.note_open_join(served);
         }
 
-        let doubt = coordinator.shards.get(&tp).and_then(|shard| shard.doubt);
+        let shard = coordinator.shards.get(&tp);
+        let doubt = records.iter().find_map(|record| shard?.doubt_about(record.group()));
         if verdict.is_err() && doubt.is_some_and(|doubt| ledger.exemptions.grant(doubt)) {
             return Ok(());
         }

@@ -118,12 +118,6 @@ impl<'a> Excuses<'a> {
         since
     }
 
-    /// Returns whether a coordinator may load another state than its uncompacted log has, because the partition has lost
-    /// records on which compaction had relied.
-    pub fn covers_loaded_state(self, tp: TopicPartition) -> bool {
-        self.ledger.compaction.has_lost_successor(tp) && self.ledger.exemptions.grant(Exemption::LossInPartition)
-    }
-
     /// Like [`Losses::is_lost`](crate::ledger::Losses::is_lost), and counts the exemption.
     pub fn covers_offset(self, tp: TopicPartition, offset: Offset) -> bool {
         self.ledger.losses.is_lost(tp, offset) && self.ledger.exemptions.grant(Exemption::LostRecord)

@@ -110,7 +110,7 @@ impl Ledger {
         committed.keep_only(kept, first_lost, replica.log_end_offset);
         self.transactions.rewind(tp, committed.log.end());
         self.nodes.verify_again_from(tp, first_lost);
-        self.compaction.history_mut(tp).records_lost(first_lost);
+        self.compaction.history_mut(tp).batches_lost(&lost);
 
         let is_requested = self.guarantees.has_unclean_request(tp);
         let others = self.nodes.ids().filter(|id| *id != leader).collect();
