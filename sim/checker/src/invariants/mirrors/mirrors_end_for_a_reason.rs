@@ -3,14 +3,16 @@
 //!
 //! A promotion vouches for the records that are committed during its first two seconds, and for a pause of the source that
 //! is as long. That is not required while a node is disturbed, because a leader that is cut off reports an old end. Any
-//! failure is excused if a partition is short of replicas or has only corrupt ones, or if committed records were lost,
-//! which can leave a transaction open for ever.
+//! failure is excused if a partition is short of replicas, or if committed records were lost, which can leave a transaction
+//! open for ever. So it is if a partition that the copier needs is corrupt beyond repair. The nearest mutant is
+//! `mirror-keeps-producer-id`, whose copier fails in an intact cluster.
 
-use crate::event::{MirrorClaim, MirrorEvent};
+use crate::event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
+use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
 use std::time::Duration;
 
 /// Compares the claims of copiers with the committed logs.
@@ -55,7 +57,8 @@ impl MirrorsEndForAReason {
     fn is_true(&self, ledger: &Ledger, event: &MirrorEvent) -> bool {
         let found = ledger.metadata.image.topic_by_name(&event.topic);
         let Some((topic, mirror)) = found.and_then(|topic| Some((topic, ledger.mirrors.get(topic.id)?))) else {
-            return matches!(event.claim, MirrorClaim::Failed(_)) && is_impaired(ledger);
+            return matches!(event.claim, MirrorClaim::Failed(_))
+                && (is_impaired(ledger) || needs_unrepairable_partition(ledger, &event.topic));
         };
         let target = |partition| TopicPartition { topic_id: topic.id, partition };
         let source = |partition| mirror.source_of(target(partition));
@@ -81,7 +84,7 @@ impl MirrorsEndForAReason {
                 history.is_some_and(|history| uncopied.map(Offset).any(|offset| history.is_record_removed(offset)))
                     || ledger.losses.has_loss(source(index))
             }
-            MirrorClaim::Failed(_) => is_impaired(ledger),
+            MirrorClaim::Failed(_) => is_impaired(ledger) || needs_unrepairable_partition(ledger, &event.topic),
         }
     }
 
@@ -106,22 +109,37 @@ impl MirrorsEndForAReason {
 }
 
 fn is_impaired(ledger: &Ledger) -> bool {
-    for (tp, state) in ledger.metadata.image.partitions() {
-        let has_no_intact_replica = state.isr.iter().all(|broker| ledger.corruption.is_corrupt(*broker, tp));
-        if state.isr.len() < state.replicas.len() || has_no_intact_replica {
-            return true;
+    let mut partitions = ledger.metadata.image.partitions();
+    ledger.losses.has_any_loss() || partitions.any(|(_, state)| state.isr.len() < state.replicas.len())
+}
+
+/// Besides its two topics, a copier needs the offsets of groups, and the coordinators that end the source's transactions.
+fn needs_unrepairable_partition(ledger: &Ledger, mirror: &str) -> bool {
+    let source = mirror.strip_prefix(MIRROR_PREFIX).unwrap_or(mirror);
+    for name in [source, mirror, OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
+        let Some(topic) = ledger.metadata.image.topic_by_name(name) else { continue };
+        for (partition, state) in topic.partitions() {
+            let tp = TopicPartition { topic_id: topic.id, partition };
+            if state.isr.iter().all(|broker| !ledger.replication().is_repairable(*broker, tp)) {
+                return true;
+            }
         }
     }
-    ledger.losses.has_any_loss()
+    false
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::ClusterEvent;
     use crate::invariants::{
-        fixture::{Fixture, assert_violation, orders},
+        fixture::{Fixture, assert_violation, orders, partition_of},
         mirrors::fixture::{record, with_mirror},
     };
+    use metadata::record::Record;
+    use protocol::ids::TopicId;
+    use storage::event::AppendOrigin;
+    use uuid::Uuid;
 
     fn behind() -> Fixture {
         with_mirror(INVARIANT).write_batch(orders(), &record(0, Some("a")))
@@ -163,5 +181,36 @@ mod tests {
         ] {
             assert_violation(claiming(behind(), claim.clone()), &format!("reports {claim:?}"));
         }
+    }
+
+    fn failure() -> MirrorClaim {
+        MirrorClaim::Failed("no progress".into())
+    }
+
+    #[test]
+    fn failure_is_excused_only_when_no_replica_can_replace_corrupt_batch() {
+        let corrupt_at = |offsets: [i64; 3]| {
+            let mut fixture = with_mirror(INVARIANT);
+            for (broker, offset) in (1..).zip(offsets) {
+                let origin = if broker == 1 { AppendOrigin::Leader } else { AppendOrigin::Follower };
+                fixture = fixture.append(broker, 0, 0, 9, origin).append(broker, 1, 0, 9, origin);
+                fixture =
+                    fixture.inject(ClusterEvent::Corrupted { broker, partition: orders(), offset: Offset(offset) });
+            }
+            fixture
+        };
+        assert_eq!(claiming(corrupt_at([0, 0, 0]), failure()), Ok(()));
+        assert_violation(claiming(corrupt_at([0, 0, 1]), failure()), "reports Failed");
+    }
+
+    #[test]
+    fn failure_is_not_excused_when_unrelated_topic_is_corrupt() {
+        let partition = TopicPartition { topic_id: TopicId(Uuid::from_u128(78)), ..orders() };
+        let fixture = behind()
+            .record(Record::Topic { name: "invoices".into(), topic_id: partition.topic_id })
+            .record(partition_of(partition, &[1]))
+            .write_batch(partition, &record(0, Some("a")))
+            .inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(0) });
+        assert_violation(claiming(fixture, failure()), "reports Failed");
     }
 }
