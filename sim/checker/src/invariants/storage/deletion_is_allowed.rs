@@ -595,4 +595,16 @@ mod tests {
         // After an unclean election, offset 0 holds another record.
         assert_violation(follower_deletes(1, 0), "old and retention.ms is 5000");
     }
+
+    #[test]
+    fn check_applies_retention_until_broker_learns_of_tiered_storage() {
+        let publish = |fixture: Fixture| {
+            let image = &fixture.ledger.metadata.image;
+            let published = ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() };
+            fixture.replica(1, published)
+        };
+        let unaware = || publish(three_records()).record(retention("remote.storage.enable", "true"));
+        assert_violation(unaware().log(1, to(1)).verdict, "no client requested it");
+        assert_eq!(publish(unaware()).log(1, to(1)).verdict, Ok(()));
+    }
 }
