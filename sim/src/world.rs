@@ -54,6 +54,7 @@ mod refusals;
 mod selection;
 mod shared;
 mod stand_in_disks;
+mod topic_id_repair;
 pub mod witness;
 
 pub use client_process::{ClientProgram, Departure, Duty, TerminationSignal, WorkloadClient};

@@ -1,7 +1,7 @@
 //! The liveness checks at the end of a run: the cluster must recover without help, the clients that survived the faults
 //! must make progress, and a final drain reads every record. No stuck node or client is restarted or replaced before it
-//! has been checked. With `stress`, an operator elects leaders uncleanly where data was lost, one more node is killed if
-//! the cluster can spare one, and all nodes are shut down.
+//! has been checked. With `stress`, an operator elects leaders uncleanly and corrects their `partition.metadata` where data
+//! was lost, one more node is killed if the cluster can spare one, and all nodes are shut down.
 
 use super::*;
 use crate::{
@@ -168,10 +168,18 @@ impl Runner {
     pub(super) async fn await_recovery(&mut self, operator_delay: Duration) -> Result<Duration, AbortReason> {
         let settles_within = self.scenario.settles_within();
         let began_at = clock::now();
+        let mut deadline = began_at + operator_delay + settles_within;
         let mut operator_acted = false;
         let mut elects_at = (operator_delay > Duration::ZERO).then_some(began_at + operator_delay);
         let mut checks_throttles_at = Some(began_at + settles_within / 3);
-        while let Some(why) = self.unhealthy_reason() {
+        loop {
+            if elects_at.is_some() && self.correct_topic_id().await? {
+                // The restart can leave partitions without a leader, so the recovery begins again.
+                deadline = clock::now() + operator_delay + settles_within;
+                elects_at = Some(clock::now() + operator_delay);
+                operator_acted = false;
+            }
+            let Some(why) = self.unhealthy_reason() else { break };
             if checks_throttles_at.take_if(|at| clock::now() >= *at).is_some() {
                 self.remove_late_throttles();
             }
@@ -180,7 +188,6 @@ impl Runner {
                 elects_at = Some(clock::now() + operator_delay);
                 operator_acted = true;
             }
-            let deadline = began_at + operator_delay + settles_within;
             if clock::now() >= deadline
                 && let Some(overload) = self.scenario.topics.iter().find_map(|topic| self.overload(topic))
             {
@@ -484,16 +491,31 @@ impl Runner {
         emit(|| ClusterEvent::Operation { what: "stop every node in turn".into() });
         self.cluster.shared().borrow_mut().timeline.end();
         for id in self.cluster.nodes() {
-            let began_at = clock::now();
-            self.cluster.reap_exited();
-            self.cluster.stop(id);
-            while self.cluster.is_stopping(id) {
-                self.tick_or_fail(began_at + NODE_STOP_TIMEOUT, || format!("node {id} did not stop in time")).await?;
-            }
-            // The node is already down, so this call only reports the stop to the ledger.
-            self.cluster.crash(id, false);
+            self.stop_node(id).await?;
         }
         Ok(())
+    }
+
+    async fn stop_node(&mut self, id: i32) -> Result<(), AbortReason> {
+        let began_at = clock::now();
+        self.cluster.reap_exited();
+        self.cluster.stop(id);
+        while self.cluster.is_stopping(id) {
+            self.tick_or_fail(began_at + NODE_STOP_TIMEOUT, || format!("node {id} did not stop in time")).await?;
+        }
+        // The node is already down, so this call only reports the stop to the ledger.
+        self.cluster.crash(id, false);
+        Ok(())
+    }
+
+    /// Restarts a leader that cannot open its log with a corrected `partition.metadata`. Returns whether there was one.
+    async fn correct_topic_id(&mut self) -> Result<bool, AbortReason> {
+        let Some(corrupt) = self.cluster.take_blocking_topic_id() else { return Ok(false) };
+        let id = corrupt.broker.0;
+        self.stop_node(id).await?;
+        corrupt.correct();
+        self.cluster.start(id);
+        Ok(true)
     }
 
     /// Requests an unclean election for each leaderless partition without a live ISR member, as an operator would, and

@@ -1,6 +1,9 @@
 //! Disk faults on simulated hosts, and the data loss that they cause.
 
-use super::{Absence, OVER_BUDGET, SimCluster, file_kinds::FileKind, maintenance::emit_change, refusals::CorruptFile};
+use super::{
+    Absence, OVER_BUDGET, SimCluster, file_kinds::FileKind, maintenance::emit_change, refusals::CorruptFile,
+    topic_id_repair::CorruptTopicId,
+};
 use crate::event::{ClusterEvent, DiskChange};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::BrokerId;
@@ -42,6 +45,8 @@ pub(super) struct DiskFaultState {
     pub(super) absent: SortedMap<i32, (String, Absence)>,
     /// The corrupt files of each host that may keep its node from starting.
     pub(super) corrupt: SortedMap<i32, Vec<CorruptFile>>,
+    /// Each `partition.metadata` in which a bit has flipped.
+    pub(super) corrupt_topic_ids: Vec<CorruptTopicId>,
 }
 
 /// A fault that makes disk operations fail, so that the process may exit.

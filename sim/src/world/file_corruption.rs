@@ -15,6 +15,7 @@ use super::{
     file_kinds::FileKind,
     maintenance::emit_change,
     refusals::CorruptFile,
+    topic_id_repair::CorruptTopicId,
 };
 use crate::event::{ClusterEvent, DiskChange};
 use collections::{SortedMap, SortedSet};
@@ -161,7 +162,7 @@ impl SimCluster {
 
     /// Corrupts one file of a log: half of the time a segment, and else one with any other extension.
     fn corrupt_log(
-        &self,
+        &mut self,
         (id, tp): (i32, TopicPartition),
         disk: &SimDisk,
         files: &[StoredFile],
@@ -191,10 +192,14 @@ impl SimCluster {
         let corrupted =
             |offset: Offset| observe::emit(|| ClusterEvent::Corrupted { broker: id, partition: tp, offset });
         if file.kind != FileKind::Segment {
-            flip(id, disk, file, choices.bit_of(&file.bytes));
-            return if file.kind == FileKind::TopicId {
-                corrupted(first_batch)
-            };
+            let bit = choices.bit_of(&file.bytes);
+            flip(id, disk, file, bit);
+            if file.kind == FileKind::TopicId {
+                corrupted(first_batch);
+                let file = CorruptFile::new(disk, &file.path, bit);
+                self.disks.corrupt_topic_ids.push(CorruptTopicId { broker: BrokerId(id), tp, first_batch, file });
+            }
+            return;
         }
         let starts = batch_starts(&file.bytes);
         let start = *(if is_newest { starts.last() } else { choices.among(&starts) }).expect("a segment has a start");

@@ -18,9 +18,9 @@ use runtime::{
 
 /// A file with a flipped bit.
 pub(super) struct CorruptFile {
-    disk: SimDisk,
-    path: String,
-    flip: FileCorruption,
+    pub disk: SimDisk,
+    pub path: String,
+    pub flip: FileCorruption,
     contents: Vec<u8>,
 }
 
@@ -32,7 +32,8 @@ impl CorruptFile {
         Self { disk: disk.clone(), path: path.to_owned(), flip, contents }
     }
 
-    fn is_unchanged(&self) -> bool {
+    /// Returns whether the file still has the flipped bit.
+    pub fn is_unchanged(&self) -> bool {
         self.disk.written(&self.path).is_some_and(|bytes| bytes.starts_with(&self.contents))
     }
 }

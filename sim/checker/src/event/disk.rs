@@ -1,6 +1,6 @@
 //! Disk events: changes to the disks of a stopped node, and backups of a node's disks.
 
-use protocol::ids::TopicPartition;
+use protocol::ids::{Offset, TopicPartition};
 use runtime::observe::Digest;
 use std::fmt;
 
@@ -23,6 +23,8 @@ pub enum DiskChange {
     MetadataCorrupted,
     /// A bit flipped in the file at this path, which holds no records.
     FileCorrupted(String),
+    /// An operator corrected the partition's `partition.metadata`, for which the batch at this offset counted as corrupt.
+    TopicIdCorrected(TopicPartition, Offset),
     /// The broker cannot prove that its logs of these partitions are complete, although they are.
     ProofLost(Vec<TopicPartition>),
     /// The broker creates the partition's log anew, while the old one is on a disk that may return.
@@ -56,6 +58,7 @@ impl DiskChange {
             Self::ProofLost(partitions) => digest_partitions(7, partitions, into),
             Self::LogLeftBehind(tp) => digest_partitions(8, &[*tp], into),
             Self::SecondLogUsed(tp) => digest_partitions(9, &[*tp], into),
+            Self::TopicIdCorrected(tp, _) => digest_partitions(10, &[*tp], into),
         }
     }
 }
@@ -71,6 +74,7 @@ impl fmt::Display for DiskChange {
             Self::MetadataRestored => f.write_str("has its metadata restored from a backup"),
             Self::MetadataCorrupted => f.write_str("may have lost the end of its metadata log"),
             Self::FileCorrupted(path) => write!(f, "has a flipped bit in {path}"),
+            Self::TopicIdCorrected(..) => f.write_str("has the right topic id in a log again"),
             Self::ProofLost(partitions) => write!(f, "cannot prove that {} logs are complete", partitions.len()),
             Self::LogLeftBehind(_) => f.write_str("creates a log anew that is on a missing disk"),
             Self::SecondLogUsed(_) => f.write_str("uses its other log of a partition"),

@@ -10,6 +10,8 @@ use storage::event::LogEvent;
 struct ReplicaCorruption {
     /// The base offsets of the corrupt batches.
     offsets: SortedSet<Offset>,
+    /// Those that more than one fault has hit.
+    repeated: SortedSet<Offset>,
     /// Those that a truncation has removed while earlier ones stayed.
     truncated: SortedSet<Offset>,
     /// Whether the corrupt batches have been removed, and the replica has not rejoined the ISR since.
@@ -69,8 +71,22 @@ impl CorruptReplicas {
         let corruption = self.replicas.entry((broker, partition)).or_default();
         if std::mem::take(&mut corruption.removed) {
             corruption.offsets.clear();
+            corruption.repeated.clear();
         }
-        corruption.offsets.insert(offset);
+        if !corruption.offsets.insert(offset) {
+            corruption.repeated.insert(offset);
+        }
+    }
+
+    /// Takes back one call of [`Self::corrupt_batch`].
+    pub(super) fn undo(&mut self, broker: BrokerId, tp: TopicPartition, offset: Offset) {
+        let Some(corruption) = self.replicas.get_mut(&(broker, tp)) else { return };
+        if !corruption.repeated.contains(&offset) {
+            corruption.offsets.remove(&offset);
+        }
+        if corruption.offsets.is_empty() {
+            self.replicas.remove(&(broker, tp));
+        }
     }
 
     /// Updates a replica's corruption after a log event that may have removed the corrupt batches.

@@ -132,7 +132,8 @@ impl Node {
             DiskChange::MetadataLost
             | DiskChange::MetadataRestored
             | DiskChange::MetadataCorrupted
-            | DiskChange::FileCorrupted(_) => {}
+            | DiskChange::FileCorrupted(_)
+            | DiskChange::TopicIdCorrected(..) => {}
         }
     }
 

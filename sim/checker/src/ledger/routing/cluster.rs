@@ -91,6 +91,7 @@ impl Ledger {
                     self.corruption.truncate(broker, *tp, Offset::ZERO, &self.nodes);
                 }
             }
+            DiskChange::TopicIdCorrected(tp, offset) => self.corruption.undo(broker, *tp, *offset),
             DiskChange::PartitionsRestored => self.corruption.disks_lost(broker),
             DiskChange::MetadataLost | DiskChange::MetadataRestored | DiskChange::MetadataCorrupted => {
                 self.quorum.catching_up.insert(broker);
