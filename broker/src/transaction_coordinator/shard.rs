@@ -67,6 +67,7 @@ impl CoordinatorShard for HostedTransactions {
     }
 
     fn load(stored: &mut Self::Loader, _: &BatchHeader, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
+        let value = runtime::mutated!("transactions-dropped-on-load", value, None);
         TransactionRecord::decode(key, value).map(|record| record.replay(stored))
     }
 

@@ -52,6 +52,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "transactions-dropped-on-load",
+        source: "smoke",
+        about: "a new transaction coordinator takes the records in its log for tombstones",
+        expected: &["transaction_state_matches_log"],
+        seeds_max: 200,
+    },
+    Mutant {
         name: "next-producer-id-not-written",
         source: "KAFKA-20310",
         about: "the producer id that replaces an exhausted one is missing from the transaction log",

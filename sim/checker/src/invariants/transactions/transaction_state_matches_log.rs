@@ -5,7 +5,8 @@
 //! to the state that was written, whether or not a coordinator loads it (KAFKA-20310).
 //!
 //! Exemptions: a write that failed may be in the log although the coordinator never reported it. And an id may be
-//! absent if its last record was compacted away in favour of a record that is lost.
+//! absent if its last record was compacted away in favour of a record that is lost. The nearest mutant is
+//! `transactions-dropped-on-load`.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
