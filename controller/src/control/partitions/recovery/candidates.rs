@@ -88,8 +88,12 @@ fn do_members_suffice(candidates: &[Candidate<'_>]) -> bool {
 
 /// Returns the candidates without those whose records an unclean election has replaced.
 fn of_current_history<'a>(candidates: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
-    let mut members = candidates.iter().filter(|candidate| candidate.is_member && candidate.log.is_some());
-    let has_later_records = members.any(|member| !member.predates_unclean_election);
+    // Damage can empty a log too, and then its end offset proves nothing.
+    let has_records = |member: &&Candidate<'_>| {
+        member.log.is_some_and(|log| log.last_epoch.is_some() || member.condition == LogCondition::Intact)
+    };
+    let members = candidates.iter().filter(|candidate| candidate.is_member);
+    let has_later_records = members.filter(has_records).any(|member| !member.predates_unclean_election);
 
     let mut current = candidates.to_vec();
     if runtime::mutated!("replaced-history-is-elected", has_later_records, false) {

@@ -150,6 +150,11 @@ fn log_from_before_unclean_election_loses_against_member_with_later_records() {
     assert!(!member_wins(log(None, 60, 60), log(Some(5), 80, 100)), "the other log has followed the election");
     assert!(!member_wins(log(Some(4), 0, 50), log(None, 100, 100)), "nothing was written since the election");
     assert!(!member_wins(log(None, 0, 0), log(None, 100, 100)), "an empty disk never wins");
+
+    let emptied = log(None, 60, 60);
+    let complete = log(Some(4), 60, 100);
+    let damaged = Candidate { condition: LogCondition::Incomplete, ..candidate(&emptied, true) };
+    assert!(!most_complete(&[damaged, candidate(&complete, false)]).unwrap().is_member);
 }
 
 #[test]
