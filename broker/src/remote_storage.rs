@@ -78,8 +78,8 @@ pub enum RemoteError {
     },
     /// The topic was tiered after the backup from which the metadata is restored.
     #[error(
-        "the restored metadata does not know the records in {0}, and consumers skip them: enable tiered storage for the \
-         topic again"
+        "the restored metadata does not know the records in {0}, and consumers skip them: first set the retention that \
+         the topic had, then enable its tiered storage again (if it is enabled, disable it before)"
     )]
     ForgottenFolder(TopicFolder),
     /// No download has found room for a long time.
