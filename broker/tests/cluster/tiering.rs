@@ -378,6 +378,20 @@ fn topic_with_deleted_records_is_tiered_although_brokers_restart_before_store_wo
 }
 
 #[test]
+fn retention_goes_on_when_topic_is_tiered_while_store_is_down() {
+    run(17, || async {
+        let orders = Offloaded::start().await;
+        orders.set("remote.log.delete.on.disable", "true").await;
+        orders.set("remote.storage.enable", "false").await;
+        orders.break_store(StoreFault::Outage);
+        orders.set("remote.storage.enable", "true").await;
+        orders.set("retention.ms", "1").await;
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
+        eventually("an empty log", async || orders.offset(EARLIEST).await == (0, 4)).await;
+    });
+}
+
+#[test]
 fn partition_without_records_fails_over_while_store_is_full() {
     run(12, || async {
         let mut orders = Offloaded::start().await;

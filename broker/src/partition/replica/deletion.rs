@@ -120,7 +120,8 @@ impl Replica {
         self.expire_transactions();
         self.log.expire_producers(runtime::mutated!("producers-never-expire", now, protocol::ids::WallMillis(0)));
         let high_watermark = self.state.high_watermark();
-        let retired = if self.is_tiered() {
+        // Before the confirmation all records are local, and a store that has never worked must not fill the disk.
+        let retired = if self.is_tiering_confirmed() || self.tier().is_some() {
             self.apply_tiered_retention()
         } else {
             self.log.apply_retention(now, high_watermark)

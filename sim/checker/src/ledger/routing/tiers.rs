@@ -19,9 +19,17 @@ impl Ledger {
     }
 
     /// Returns whether a broker that deletes up to `to` leaves the records to the object store. One that has not learnt of
-    /// tiered storage yet still applies the total retention to its log.
+    /// tiered storage and its confirmation yet still applies the total retention to its log.
     pub fn is_offloading(&self, broker: BrokerId, tp: TopicPartition, to: Offset) -> bool {
-        to <= self.objects.highest_end(tp) || (self.is_tiered(tp) && is_tiered_in(self.metadata.image_of(broker), tp))
+        if to <= self.objects.highest_end(tp) {
+            return true;
+        }
+        let image = self.metadata.image_of(broker);
+        if !self.is_tiered(tp) || !is_tiered_in(image, tp) {
+            return false;
+        }
+        let is_confirmed = image.topic(tp.topic_id).is_some_and(|topic| tiering::is_confirmed(image, &topic.name));
+        is_confirmed || to <= self.committed.expired_below(tp)
     }
 
     /// Returns whether the partition has lost committed records, or an unclean leader may be about to show that. It can
