@@ -13,6 +13,7 @@ mod cache;
 mod confirmation;
 pub mod downloads;
 pub(crate) mod ownership;
+mod presence;
 mod quota;
 pub mod sweeping;
 mod wait;
@@ -28,7 +29,7 @@ use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::tiering::TopicFolder;
 use metadata::config::{Properties, broker_keys};
 use metadata::image::Image;
-use protocol::ids::TopicId;
+use protocol::ids::{BrokerId, TopicId};
 use runtime::objects::{ObjectError, ObjectListing, ObjectStore, ObjectVersion, PutCondition};
 use runtime::sync::{Lock, LockRank, OnceCell, Semaphore};
 use runtime::time;
@@ -82,6 +83,17 @@ pub enum RemoteError {
          the topic had, then enable its tiered storage again (if it is enabled, disable it before)"
     )]
     ForgottenFolder(TopicFolder),
+    /// An active broker has never written to this store.
+    #[error(
+        "broker {absent} does not write to the same object store as broker {local}: compare their \
+         remote.log.storage.url, their credentials and their mounts"
+    )]
+    NotShared {
+        /// This broker.
+        local: BrokerId,
+        /// The other one.
+        absent: BrokerId,
+    },
     /// No download has found room for a long time.
     #[error(
         "reads wait for memory: look for consumers that do not read their responses, or raise \

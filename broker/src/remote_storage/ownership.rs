@@ -6,7 +6,7 @@
 //!
 //! A cluster whose metadata was restored cannot be told from a copy. It waits for an operator to delete the record.
 
-use super::RemoteError;
+use super::{RemoteError, presence::PresenceCheck};
 use crate::partition::context::{ReplicaContext, wall_now};
 use collections::SortedSet;
 use metadata::config::tiering::TopicFolder;
@@ -27,22 +27,29 @@ pub(crate) async fn check(context: &ReplicaContext, quorum_id: TermId) -> Result
     context.remote.is_owner.get_or_try_init(|| renew(context, quorum_id)).await.copied()
 }
 
-/// Keeps the owner record current for ever, while the cluster has tiered topics.
+/// Keeps the owner record current for ever, and looks for the other brokers, while the cluster has tiered topics.
 pub(super) async fn keep_renewing(context: &ReplicaContext) {
+    let pause = context.remote.task_interval().min(RENEWAL_PAUSE_MAX);
+    let mut presence = PresenceCheck::default();
     loop {
         let image = context.image.get();
-        let mut failure = None;
-        if let Some(quorum_id) = image.quorum_id()
-            && !used_folders(&image).is_empty()
-            && let Err(error) = renew(context, quorum_id).await
-        {
-            tracing::warn!(%error, "broker cannot renew the owner record in tiered storage");
-            if matches!(error, RemoteError::Request { .. }) && !error.is_conflict() {
-                failure = Some(error);
+        let mut result = Ok(());
+        if let Some(quorum_id) = image.quorum_id().filter(|_| !used_folders(&image).is_empty()) {
+            result = renew(context, quorum_id).await;
+            if result.is_ok() {
+                result = presence.run(context, quorum_id, pause + context.remote.request_timeout).await;
             }
         }
+        if let Err(error) = &result {
+            tracing::warn!(%error, "periodic check of tiered storage failed");
+        }
+
+        // The leaders report the other errors if these stop them.
+        let failure = result.err().filter(|error| {
+            matches!(error, RemoteError::Request { .. } | RemoteError::NotShared { .. }) && !error.is_conflict()
+        });
         context.remote.on_renewal(failure);
-        time::sleep(context.remote.task_interval().min(RENEWAL_PAUSE_MAX)).await;
+        time::sleep(pause).await;
     }
 }
 
