@@ -203,6 +203,15 @@ fn convert(error: object_store::Error) -> ObjectError {
         _ if reason.contains("InvalidContentType") => {
             failed("the endpoint does not use TLS: check its scheme and port")
         }
+        _ if reason.contains("UnknownIssuer") => {
+            failed(&format!("{reason}: set SSL_CERT_FILE to a PEM file with the store's CA"))
+        }
+        _ if reason.contains("CaUsedAsEndEntity") => {
+            failed("the store presents a CA's certificate as its own: give it one with CA:FALSE")
+        }
+        _ if reason.contains("No CA certificates") => {
+            failed("found no CA certificates: install ca-certificates, or set SSL_CERT_FILE to a readable PEM file")
+        }
         // A proxy without a route to the store also responds with 404.
         object_store::Error::NotFound { .. } if reason.contains("NoSuchKey") => ObjectError::NotFound,
         object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. } => ObjectError::Conflict,
@@ -233,6 +242,19 @@ mod tests {
         assert_eq!(not_found("404: <Code>NoSuchKey</Code>"), ObjectError::NotFound);
         assert_eq!(not_found("404: <Code>NoSuchBucket</Code>"), failed("the bucket does not exist"));
         assert_eq!(not_found("404: no route"), failed("404: no route"));
+    }
+
+    #[test]
+    fn certificate_error_says_what_to_change() {
+        let cases = [
+            ("invalid peer certificate: UnknownIssuer", "set SSL_CERT_FILE"),
+            ("invalid peer certificate: Other(OtherError(CaUsedAsEndEntity))", "CA:FALSE"),
+            ("unexpected error: No CA certificates were loaded from the system", "install ca-certificates"),
+        ];
+        for (cause, advice) in cases {
+            let error = convert(object_store::Error::Generic { store: "S3", source: cause.into() });
+            assert!(error.to_string().contains(advice), "{error}");
+        }
     }
 
     #[test]
