@@ -10,6 +10,7 @@ COPY . .
 RUN make static && strip --strip-debug -o /usr/bin/gregor target/*-linux-gnu/release/gregor
 
 # Kafka's image has the same base, so start scripts and health checks find bash, nc and wget.
+# The base also has the public CAs, which tiered storage needs.
 # tests/interop/test_image.py carries out the instructions of this stage.
 FROM alpine:3
 RUN apk add --no-cache bash
