@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shutil
+import ssl
 import subprocess
 import time
 import urllib.request
@@ -41,18 +42,41 @@ class Minio:
     def __init__(self, directory, port):
         self.directory = directory
         self.address = f"127.0.0.1:{port}"
-        self.url = f"s3://records/prefix?endpoint=http://{self.address}"
+        self.endpoint = f"http://{self.address}"
+        self.certificates = directory.with_name("minio-certificates")
+        self.tls = None
         (directory / "records").mkdir(parents=True)
         self.start()
 
+    @property
+    def url(self):
+        return f"s3://records/prefix?endpoint={self.endpoint}"
+
     def start(self):
         login = {"MINIO_ROOT_USER": "gregor", "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off"}
-        command = ["minio", "server", "--quiet", "--address", self.address, self.directory]
+        command = ["minio", "server", "--quiet", "--address", self.address, "--certs-dir", self.certificates, self.directory]
         self.process = subprocess.Popen(command, env=os.environ | login)
         eventually("MinIO", self.is_ready)
 
+    def restart_with_tls(self):
+        """Returns the PEM file of the new CA that has signed the server's certificate."""
+        self.kill()
+        request = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256"
+        authority = "-subj /CN=authority -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign"
+        server = "-subj /CN=minio -keyout private.key -out public.crt -CA ca.crt -CAkey ca.key"
+        extensions = repeated("-addext", ["subjectAltName=IP:127.0.0.1", "basicConstraints=CA:FALSE"])
+        run(*request.split(), *authority.split(), cwd=self.certificates)
+        run(*request.split(), *server.split(), *extensions, cwd=self.certificates)
+
+        ca_file = self.certificates / "ca.crt"
+        self.endpoint = f"https://{self.address}"
+        self.tls = ssl.create_default_context(cafile=ca_file)
+        self.start()
+        return ca_file
+
     def is_ready(self):
-        with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{self.address}/minio/health/cluster", timeout=5):
+        health = f"{self.endpoint}/minio/health/cluster"
+        with contextlib.suppress(OSError), urllib.request.urlopen(health, timeout=5, context=self.tls):
             return True
         return False
 
@@ -280,6 +304,33 @@ def test_misconfigured_store_is_reported_and_costs_no_record(cluster, minio, mon
     restart(minio.url, SECRET)
     orders.await_offloaded()
     orders.assert_librdkafka_reads()
+
+
+def test_https_store_is_used_only_once_its_ca_is_trusted(gregor, minio, require, work, port, monkeypatch, check):
+    require("openssl")
+    ca_file = minio.restart_with_tls()
+    monkeypatch.delenv("SSL_CERT_FILE", raising=False)
+    monkeypatch.delenv("SSL_CERT_DIR", raising=False)
+    cluster = start_cluster(gregor, work / "cluster", port, minio)
+    orders = Orders(cluster)
+    orders.write(3)
+
+    with check("an unknown CA is reported, and nothing is copied"):
+        eventually("the doctor's line", lambda: "invalid peer certificate" in doctor(cluster))
+        assert minio.names() == []
+        assert "set SSL_CERT_FILE" in doctor(cluster)
+
+    with check("the brokers and the restore command trust SSL_CERT_FILE"):
+        cluster.control("stop")
+        monkeypatch.setenv("SSL_CERT_FILE", str(ca_file))
+        start_cluster(gregor, cluster.directory, port, minio)
+        orders.await_offloaded()
+        orders.assert_librdkafka_reads()
+        assert "orders" in run(gregor, "topic", "-b", cluster.bootstrap, "restore", "--from", minio.url)
+
+    with check("the certificate must have the endpoint's name"):
+        restore = [gregor, "topic", "-b", cluster.bootstrap, "restore", "--from", minio.url.replace("127.0.0.1", "localhost")]
+        assert 'not valid for name "localhost"' in subprocess.run(restore, capture_output=True, text=True, timeout=60).stderr
 
 
 def test_topic_is_restored_after_all_nodes_were_deleted(cluster, minio, work, port):
