@@ -79,10 +79,17 @@ pub enum RemoteError {
     },
     /// The topic was tiered after the backup from which the metadata is restored.
     #[error(
-        "the restored metadata does not know the records in {0}, and consumers skip them: first set the retention that \
-         the topic had, then enable its tiered storage again (if it is enabled, disable it before)"
+        "the restored metadata does not know the records in {folder}, and consumers skip them: first set the retention \
+         that topic {topic} had, then {remedy} tiered storage for that topic"
     )]
-    ForgottenFolder(TopicFolder),
+    ForgottenFolder {
+        /// The topic's name.
+        topic: String,
+        /// The folder that it had.
+        folder: TopicFolder,
+        /// The verbs that give it its next generation.
+        remedy: &'static str,
+    },
     /// An active broker has never written to this store.
     #[error(
         "broker {absent} does not write to the same object store as broker {local}: compare their \
@@ -193,9 +200,18 @@ impl RemoteStorage {
         self.health.lock().recovered_at > Some(since)
     }
 
-    /// Returns the folder that a topic had before the metadata was restored, unless it has that one again.
-    pub(crate) fn forgotten_folder(&self, topic_id: TopicId) -> Option<TopicFolder> {
-        self.health.lock().forgotten_folders.get(&topic_id).copied()
+    /// Fails if a topic had a later folder before the metadata was restored. `image` must be the latest: an operator who
+    /// follows the advice once too often deletes the records.
+    pub(crate) fn check_not_forgotten(&self, image: &Image, topic_id: TopicId) -> Result<(), RemoteError> {
+        let listed = self.health.lock().forgotten_folders.get(&topic_id).copied();
+        if let Some(folder) = listed
+            && let Some(topic) = image.topic(topic_id)
+            && sweeping::is_forgotten(image, folder)
+        {
+            let remedy = if TopicFolder::of(image, topic).is_some() { "disable and enable" } else { "enable" };
+            return Err(RemoteError::ForgottenFolder { topic: topic.name.to_string(), folder, remedy });
+        }
+        Ok(())
     }
 
     fn on_renewal(&self, failure: Option<RemoteError>) {

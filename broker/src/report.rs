@@ -39,7 +39,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     services.shares.write_metrics(out)?;
     cleaner(out, &services.partitions, &replicas)?;
     directories(out, &services.partitions)?;
-    tiering::write(out, &services.partitions.context().remote, &replicas)?;
+    tiering::write(out, services.partitions.context(), &replicas)?;
     if all_partitions || counts.all <= PARTITION_SERIES_MAX {
         partitions(out, node_id, &image, &replicas)?;
     }

@@ -34,7 +34,7 @@ pub(super) async fn confirm_topics(remote: &RemoteStorage, controllers: &Control
         if let Some(folder) = TopicFolder::of(image, topic)
             && !tiering::is_confirmed(image, &topic.name)
             // Its operator has yet to reach a later generation, and would delete what this one has offloaded.
-            && remote.forgotten_folder(topic.id).is_none()
+            && remote.check_not_forgotten(image, topic.id).is_ok()
             && let Err(error) = confirm(remote, controllers, topic, folder).await
         {
             tracing::warn!(topic = %topic.name, %error, "broker cannot finish enabling tiered storage");

@@ -321,7 +321,7 @@ impl FolderSweeper {
 }
 
 /// Returns whether the folder's topic exists, but the metadata lacks the change that gave it this folder.
-fn is_forgotten(image: &Image, folder: TopicFolder) -> bool {
+pub(super) fn is_forgotten(image: &Image, folder: TopicFolder) -> bool {
     image.topic(folder.topic_id).is_some_and(|topic| tiering::generation(image, &topic.name) < folder.generation)
 }
 

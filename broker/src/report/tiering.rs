@@ -1,7 +1,6 @@
 //! The metrics of tiered storage. Each leader reports its partitions, summed by topic.
 
-use crate::partition::Partition;
-use crate::remote_storage::RemoteStorage;
+use crate::partition::{Partition, context::ReplicaContext};
 use collections::SortedMap;
 use protocol::internal::RemoteTierReport;
 use socket_server::exposition::MetricWriter;
@@ -24,10 +23,13 @@ const TOPIC_GAUGES: [TopicGauge; 3] = [
     }),
 ];
 
-pub(super) fn write(out: &mut MetricWriter<'_>, remote: &RemoteStorage, replicas: &[Arc<Partition>]) -> fmt::Result {
+pub(super) fn write(out: &mut MetricWriter<'_>, context: &ReplicaContext, replicas: &[Arc<Partition>]) -> fmt::Result {
+    let remote = &context.remote;
+    let image = context.image.get();
+
     let mut by_topic: SortedMap<&str, Vec<RemoteTierReport>> = SortedMap::new();
     let has_folder = |partition: &&Arc<Partition>| {
-        partition.summary().is_tiered || remote.forgotten_folder(partition.id().topic_id).is_some()
+        partition.summary().is_tiered || remote.check_not_forgotten(&image, partition.id().topic_id).is_err()
     };
     for partition in replicas.iter().filter(has_folder) {
         if let Some(report) = partition.lock_unless_stalled().ok().and_then(|replica| replica.remote_report()) {

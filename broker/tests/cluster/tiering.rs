@@ -240,7 +240,16 @@ fn folder_that_restored_metadata_has_forgotten_is_kept_and_reported_until_topic_
         let failure = orders.reported_failure().await.unwrap();
         assert!(failure.contains(&format!("does not know the records in {forgotten}")), "{failure}");
 
+        // The advice must end with the change, and not with the next listing of the store.
+        orders.break_store(StoreFault::Outage);
         orders.set("remote.storage.enable", "true").await;
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(orders.reported_failure().await.is_none_or(|failure| !failure.contains("restored metadata")));
+
+        for id in 1..=3 {
+            remove_fault(orders.cluster.host(id), StoreFault::Outage);
+        }
+        time::sleep(Duration::from_secs(35)).await;
         eventually("no failure", async || orders.reported_failure().await.is_none()).await;
         eventually("the old log start offset", async || orders.offset(EARLIEST).await == (0, 0)).await;
         assert_eq!(read(&orders.to_leader, "orders", 0).await, ALL);

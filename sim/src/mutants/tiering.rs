@@ -77,7 +77,7 @@ pub(super) const ALL: &[Mutant] = &[
         name: "replaced-history-is-elected",
         source: "KIP-966",
         about: "unclean recovery prefers an emptied log from before an unclean election to a member with later records",
-        expected: &["leader_is_complete", "offloaded_records_are_stored"],
+        expected: &["acked_records_are_durable"],
         seeds_max: 5_000,
     },
     Mutant {

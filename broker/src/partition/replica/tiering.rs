@@ -234,12 +234,15 @@ impl Replica {
     /// Describes both tiers for an operator, or returns `None` unless this replica is elected in a partition that has
     /// a folder in the store.
     pub fn remote_report(&self) -> Option<RemoteTierReport> {
+        if !self.state.is_elected() {
+            return None;
+        }
         let report = self.session_report();
-        let forgotten = self.context.remote.forgotten_folder(self.id.topic_id).filter(|_| self.state.is_elected());
-        let Some(folder) = forgotten else { return report };
+        let image = self.context.image.get();
+        let Err(error) = self.context.remote.check_not_forgotten(&image, self.id.topic_id) else { return report };
         Some(RemoteTierReport {
             local_offsets: self.state.local_start_offset()..self.state.log_end_offset(),
-            failure: Some(RemoteError::ForgottenFolder(folder).to_string()),
+            failure: Some(error.to_string()),
             ..report.unwrap_or_default()
         })
     }
