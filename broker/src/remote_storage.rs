@@ -92,8 +92,8 @@ pub enum RemoteError {
     },
     /// An active broker has never written to this store.
     #[error(
-        "broker {absent} does not write to the same object store as broker {local}: compare their \
-         remote.log.storage.url, their credentials and their mounts"
+        "broker {absent} does not write to the same object store as broker {local}, so all records stay on the disks: \
+         compare their remote.log.storage.url, their credentials and their mounts"
     )]
     NotShared {
         /// This broker.
@@ -121,6 +121,7 @@ impl RemoteError {
 struct StoreHealth {
     failure: Option<RemoteError>,
     recovered_at: Option<time::Instant>,
+    is_shared: bool,
     forgotten_folders: SortedMap<TopicId, TopicFolder>,
 }
 
@@ -212,6 +213,11 @@ impl RemoteStorage {
             return Err(RemoteError::ForgottenFolder { topic: topic.name.to_string(), folder, remedy });
         }
         Ok(())
+    }
+
+    /// Returns whether all active brokers had written to this store when it was last listed.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.health.lock().is_shared
     }
 
     fn on_renewal(&self, failure: Option<RemoteError>) {

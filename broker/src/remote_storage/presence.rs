@@ -2,6 +2,7 @@
 //!
 //! Each of those stores works, so no request fails. But after a failover the new leader lacks what the old one has
 //! offloaded. Every broker therefore leaves an empty object with its id, and looks for those of the other active brokers.
+//! Its leaders apply the local retention only if it has found them all.
 
 use super::RemoteError;
 use crate::partition::context::ReplicaContext;
@@ -43,6 +44,8 @@ impl PresenceCheck {
                 self.absent_since.insert(id, since);
             }
         }
+        context.remote.health.lock().is_shared = self.absent_since.is_empty();
+
         match self.absent_since.iter().find(|(_, since)| since.elapsed() > timeout) {
             Some((absent, _)) => Err(RemoteError::NotShared { local: context.local, absent: *absent }),
             None => Ok(()),

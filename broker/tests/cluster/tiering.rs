@@ -401,17 +401,21 @@ fn retention_goes_on_when_topic_is_tiered_while_store_is_down() {
 }
 
 #[test]
-fn leader_reports_broker_that_has_not_written_to_its_store() {
+fn leader_offloads_nothing_while_another_broker_has_not_written_to_its_store() {
     run(18, || async {
         let orders = Offloaded::start().await;
         let follower = leader(&orders.to_leader, "orders", 0).await % 3 + 1;
         add_fault(orders.cluster.host(follower), StoreFault::Full);
         orders.store.delete(&format!("{}/brokers/{follower}", orders.folder.quorum_id)).await.unwrap();
+        time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
         time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(orders.offset(EARLIEST_LOCAL).await, (0, 3));
         let failure = orders.reported_failure().await.unwrap();
         assert!(failure.starts_with(&format!("broker {follower} does not write to the same")), "{failure}");
 
         remove_fault(orders.cluster.host(follower), StoreFault::Full);
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 4)).await;
         eventually("no failure", async || orders.reported_failure().await.is_none()).await;
     });
 }

@@ -148,8 +148,15 @@ impl Replica {
         let Some(session) = &mut self.remote else { return };
         let Some(LoadedTier { tier, .. }) = &mut session.loaded else { return };
         change(tier);
+        let retained_from = tier.log_start_offset();
         tier.skip_missing_start(self.state.local_start_offset());
         let log_start_offset = tier.log_start_offset();
+        if log_start_offset > retained_from {
+            tracing::warn!(
+                partition = %self.id, from = %retained_from, to = %log_start_offset,
+                "leader advances the log start offset: neither its log nor the manifest has these records"
+            );
+        }
 
         session.notify_progress();
         self.emit_tier();
@@ -191,6 +198,7 @@ impl Replica {
         let expired = config.beyond_local_retention(&segments, self.context.expiry.now());
 
         let offloaded = expired.iter().map(|segment| segment.end_offset).rfind(|end| *end <= bound);
+        let offloaded = offloaded.filter(|_| self.context.remote.is_shared());
         sometimes!(offloaded.is_some(), "local retention deleted a copied segment");
         let removed = self.first_local_offset().min(bound);
         self.advance_local_start(offloaded.map_or(removed, |end| end.max(removed)));
@@ -252,12 +260,17 @@ impl Replica {
         let local_start_offset = self.state.local_start_offset();
         let due = self.due_segments();
         let own_failure = session.failure.as_deref().or(session.recent_read_failure()).map(str::to_owned);
+        let failure = match self.context.remote.failure() {
+            // It explains the partition's own failures.
+            Some(error @ RemoteError::NotShared { .. }) => Some(error.to_string()),
+            of_broker => own_failure.or(of_broker.map(|error| error.to_string())),
+        };
         let mut report = RemoteTierReport {
             local_offsets: local_start_offset..self.state.log_end_offset(),
             lag_segments: due.len() as u64,
             lag_bytes: due.iter().map(|segment| segment.size).sum(),
             lag_ms: session.behind_since.map_or(0, |since| since.elapsed().as_millis() as u64),
-            failure: own_failure.or_else(|| self.context.remote.failure().map(|error| error.to_string())),
+            failure,
             ..RemoteTierReport::default()
         };
         if let Some(tier) = self.tier() {
