@@ -26,7 +26,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long one poll looks for a record that a group has not committed.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 /// The timestamp for which ListOffsets returns the log start offset, which a new leader always knows.
-const EARLIEST: i64 = -2;
+/// Unlike the earliest offset, this one does not depend on the object store.
+const EARLIEST_LOCAL: i64 = -4;
 
 /// The state to wait for. By default, that every partition has a leader.
 #[derive(Clone, Debug, Default)]
@@ -153,7 +154,7 @@ impl Supervisor {
     /// A broker names itself as the leader a moment before it has opened the log.
     async fn check_leader(&self, id: i32, partitions: &[&PartitionName]) -> Result<(), String> {
         let partition = |tp: &&PartitionName| {
-            ListOffsetsPartition::default().with_partition_index(tp.partition.0).with_timestamp(EARLIEST)
+            ListOffsetsPartition::default().with_partition_index(tp.partition.0).with_timestamp(EARLIEST_LOCAL)
         };
         let topics = partitions.chunk_by(|one, other| one.topic == other.topic).map(|of_topic| {
             let topic = ListOffsetsTopic::default().with_name(topic_name(&of_topic[0].topic));
