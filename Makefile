@@ -29,7 +29,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
-	test-crates test-pins check check-format check-lints dist-image packages draft-release check-packages check-workflows \
+	test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-docs check-alerts deny scenarios sweep score selftest auto-mutants interop calibrate upgrade-test deb \
 	book testkit bench bench-partitions bench-scale bench-cold-reads soak check-bench sim-bench fmt fix bless verify clean
 
@@ -94,9 +94,9 @@ quick: export GREGOR_INCREMENTAL = $(CURDIR)/target/incremental
 quick: ## Run the unit tests and tidy; ONLY=groups selects a crate, and ARGS=rebalance the tests with that name
 	$(CARGO) test $(if $(ONLY),-p gregor-$(ONLY) $(SAME_FEATURES),$(DEVELOPMENT)) --lib --quiet -- $(ARGS)
 
-test: ## Run all tests that need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
+test: ## Run the everyday tests, which need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
 	$(CARGO) build $(DEVELOPMENT) --bins --tests --examples
-	@$(MAKE) --no-print-directory --jobs=3 --keep-going --output-sync=target test-clusters test-crates test-pins
+	@$(MAKE) --no-print-directory --jobs=3 --keep-going --output-sync=target test-clusters test-crates test-examples
 
 # The three parts of `test` run at once, and those that compute yield the CPU to the real clusters, which have timeouts.
 # `+` lets one part print as it runs; the others print when they end. Cargo has nothing to build, and needs no job slots.
@@ -104,12 +104,15 @@ test-clusters:
 	MAKEFLAGS= $(CARGO) test -p gregor $(SAME_FEATURES) --test cluster --quiet
 
 test-crates:
-	+MAKEFLAGS= nice -n 5 $(CARGO) test $(DEVELOPMENT) --exclude gregor --no-fail-fast --quiet
+	+MAKEFLAGS= nice -n 5 $(CARGO) test $(DEVELOPMENT) --exclude gregor --no-fail-fast --quiet -- --skip slow::
 
-# `test-crates` runs the first seed of every scenario. `make verify` runs all seeds, twice, and a sweep.
-test-pins:
-	nice $(GREGOR) sim run --pins-only
+test-examples:
 	nice $(GREGOR) sim run examples/ci/scenarios
+
+# With `test`, this runs the first seed of every scenario. `make verify` runs all seeds, twice, and a sweep.
+test-slow: build ## Run what `make test` leaves out: the regression scenarios, the incidents and the pinned mutants
+	$(CARGO) test $(DEVELOPMENT) --tests --no-fail-fast --quiet -- slow::
+	$(GREGOR) sim run --pins-only
 
 test-threads: ## Run the locks and the hand-offs between threads in many orders of their threads; ARGS=disk_lock
 	$(CARGO) test $(THREADS_BUILD) --quiet -- $(ARGS)
@@ -221,7 +224,7 @@ fix: ## Format the code and apply lint fixes
 bless: build ## Accept changed snapshots; review them first
 	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test $(DEVELOPMENT) --quiet
 
-verify: check test test-threads scenarios ## Run everything that should pass before a push
+verify: check test test-slow test-threads scenarios ## Run everything that should pass before a push
 	$(GREGOR) sim sweep --seeds 50 --twice
 
 clean: ## Remove all build output

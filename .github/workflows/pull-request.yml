@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
-      - run: make test
+      - run: make test test-slow
       - name: Upload the failed runs
         if: failure()
         uses: actions/upload-artifact@v4

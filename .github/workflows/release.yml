@@ -50,7 +50,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: make test
+      - run: make test test-slow
 
   packages:
     needs: [archive, image]

@@ -30,9 +30,26 @@ fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
     format!("{name}  seed {seed}\n{}", outcome.event_log.join("\n"))
 }
 
+/// Returns whether a scenario repeats one past failure, rather than testing a feature. There are many of these.
+fn is_past_failure(name: &str) -> bool {
+    name.starts_with("regressions/") || name.starts_with("incidents/")
+}
+
 #[test]
 fn scenarios_pass_and_event_logs_match_snapshots() {
-    let scenarios = code_version::scenarios("../../scenarios").expect("the scenarios are readable");
+    check_scenarios(|name| !is_past_failure(name));
+}
+
+mod slow {
+    #[test]
+    fn regressions_and_incidents_pass_and_event_logs_match_snapshots() {
+        super::check_scenarios(super::is_past_failure);
+    }
+}
+
+fn check_scenarios(is_selected: fn(&str) -> bool) {
+    let mut scenarios = code_version::scenarios("../../scenarios").expect("the scenarios are readable");
+    scenarios.retain(|(name, _)| is_selected(name));
     let next = AtomicUsize::new(0);
     let event_logs: Mutex<SortedMap<&str, String>> = Mutex::default();
     let worker = || {
