@@ -25,8 +25,7 @@ use std::time::Duration;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long one poll looks for a record that a group has not committed.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
-/// The timestamp for which ListOffsets returns the log start offset, which a new leader always knows.
-/// Unlike the earliest offset, this one does not depend on the object store.
+/// The timestamp for which ListOffsets returns the local start offset. A new leader knows it without the object store.
 const EARLIEST_LOCAL: i64 = -4;
 
 /// The state to wait for. By default, that every partition has a leader.
