@@ -57,7 +57,7 @@ fn key_counts_match_kafka() {
     // Four topic keys are specific to gregor.
     assert_eq!(
         (count(ConfigScope::Broker), count(ConfigScope::Topic), count(ConfigScope::Group)),
-        (369 + 3 + 3 + 14 + 1, 38 + 1 + 3, 27)
+        (369 + 3 + 3 + 14 + 1, 38 + 1 + 4, 27)
     );
 }
 
