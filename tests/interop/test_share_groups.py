@@ -13,6 +13,7 @@ from pathlib import Path
 
 import confluent_kafka as kafka
 import pytest
+from confluent_kafka.admin import AdminClient
 
 from differential.cluster import Connection
 from processes import run
@@ -193,8 +194,20 @@ def test_records_are_accepted_or_dead_lettered_while_nodes_are_killed(queue, wor
     assert max(int(count) for *_, count in queue.events()) == DELIVERY_LIMIT
 
 
+def load_group_coordinators(cluster):
+    """Describes a group in each of the 50 partitions of `__consumer_offsets`. Consecutive letters hash to consecutive ones."""
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+    groups = [chr(ord("A") + index) for index in range(50)]
+    deadline = time.monotonic() + 120
+    while any(result.exception() for result in admin.describe_consumer_groups(groups).values()):
+        assert time.monotonic() < deadline, "the group coordinators did not load"
+        time.sleep(0.2)
+
+
 def test_franz_go_passes_its_own_share_tests(cluster, require):
     require("go")
+    # TestShareGroupOffsetsAdmin does not retry COORDINATOR_LOAD_IN_PROGRESS.
+    load_group_coordinators(cluster)
     environment = os.environ | {"KGO_SEEDS": cluster.bootstrap, "KGO_TEST_RF": "3", "KGO_TEST_RECORDS": "50000"}
     command = "go", "test", "-C", HERE / "go", "-mod=readonly", "-vet=off", "-count=1", "-v"
     selected = "-run", f"^({'|'.join(FRANZ_GO_TESTS)})$", "github.com/twmb/franz-go/pkg/kgo"
@@ -219,9 +232,13 @@ def test_kafka_tools_consume_and_manage_share_group(queue, require, check):
 
     def stored(topic, formatter):
         raw = list(documents(queue.gregor("consume", topic, "--from-beginning", "--exit", "-o", "json")))
-        options = "--topic", topic, "--from-beginning", "--max-messages", len(raw)
-        output = queue.tool("ConsoleConsumer", *options, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
-        assert len(records := list(documents(output))) == sum(it["key"] != LAST_STATE_EPOCH for it in raw)
+        records = []
+        # Without --partition the tool joins a group, whose own records would count towards --max-messages.
+        for partition, count in Counter(record["partition"] for record in raw).items():
+            options = "--topic", topic, "--partition", partition, "--offset", "earliest", "--max-messages", count
+            output = queue.tool("ConsoleConsumer", *options, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
+            records += documents(output)
+        assert len(records) == sum(it["key"] != LAST_STATE_EPOCH for it in raw)
         return records
 
     require("java")
