@@ -229,14 +229,8 @@ impl Table {
     }
 }
 
-mod slow {
-    #[test]
-    fn simulator_agrees_with_kafka_except_in_known_misses() {
-        super::compare_all_scenarios();
-    }
-}
-
-fn compare_all_scenarios() {
+#[test]
+fn simulator_agrees_with_kafka_except_in_known_misses() {
     let known: Vec<KnownMiss> = read_json("misses");
     let mut tables = Vec::from(SETS.map(|(set, heading)| Table::of_set(set, heading)));
     for (name, scenario) in load_set("libraries") {
