@@ -81,7 +81,7 @@ impl Program {
         self.prefer_simulator()?;
         self.check_caller_version()?;
         let Some(simulator) = self.simulator else {
-            let this = std::env::current_exe()?;
+            let this = supervisor::program()?;
             return Err(CliError::usage(format!(
                 "this command needs {PROGRAM}, which is neither beside {} nor on PATH: {REMEDY}",
                 this.display()
@@ -99,7 +99,7 @@ impl Program {
         if self.simulator.is_some() {
             return Ok(());
         }
-        let this = std::env::current_exe()?;
+        let this = supervisor::program()?;
         // A copy of this build, or a link to one, under the simulator's name would delegate again without end.
         if std::env::var_os(CALLER_VERSION_VARIABLE).is_some() {
             let this = this.display();

@@ -6,7 +6,7 @@
 use crate::{
     ControlClient, LocalCluster, Supervisor, SupervisorError,
     cluster::{kill_all_in, kill_in},
-    files,
+    daemon, files,
     identity::{self, ClusterRole},
     wait_until,
 };
@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use std::{
     fs::File,
     io::Write,
-    os::unix::{fs::MetadataExt, process::CommandExt},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
     time::Duration,
 };
 
@@ -100,10 +100,10 @@ pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, Sup
     cluster.check_nodes_are_local()?;
     let path = cluster.folder().join(LOG_FILE);
     let log = files::append(&path)?;
-    let mut command = Command::new("nohup");
-    command.process_group(0).arg(crate::program()?).args(["cluster", "supervise", "--dir"]).arg(cluster.folder());
+    let mut command = daemon::command()?;
+    command.arg(crate::program()?).args(["cluster", "supervise", "--dir"]).arg(cluster.folder());
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    let mut child = command.spawn().map_err(files::at(Path::new("nohup")))?;
+    let mut child = command.spawn().map_err(files::at(Path::new(command.get_program())))?;
     let check = || {
         let has_exited = !matches!(child.try_wait(), Ok(None));
         std::future::ready(match cluster.control_address() {

@@ -13,6 +13,7 @@
 mod cluster;
 mod control;
 mod credentials;
+pub mod daemon;
 pub mod detached;
 mod error;
 mod external;
@@ -30,13 +31,14 @@ mod temporary;
 pub mod watchdog;
 
 pub use cluster::{
-    CLIENT_ID, ClusterPlan, DIRECTORY_VARIABLE, DirectoryLock, LocalCluster, LocalNode, NodeState, ProcessRoles,
-    check_property, default_directory, is_managed_key,
+    CLIENT_ID, ClusterPlan, DATA_DIRECTORY, DIRECTORY_VARIABLE, DirectoryLock, LocalCluster, LocalNode, NodeState,
+    ProcessRoles, check_property, default_directory, is_managed_key,
 };
 pub use control::ControlClient;
 pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
 pub use error::{FailureKind, SupervisorError};
 pub use external::{ExternalListener, LISTEN_VARIABLE};
+pub use files::hide_from_git;
 pub use identity::shares_pid_namespace;
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};
@@ -53,9 +55,14 @@ use runtime::time;
 use std::{path::PathBuf, time::Duration};
 
 /// Returns the path of this program, also after a new build has replaced the file, which Linux notes in the name.
-fn program() -> std::io::Result<PathBuf> {
+///
+/// # Errors
+/// The operating system does not know the path.
+pub fn program() -> std::io::Result<PathBuf> {
     let path = std::env::current_exe()?;
-    Ok(path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(path.clone(), PathBuf::from))
+    let path = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(path.clone(), PathBuf::from);
+    // macOS reports the link through which the program was started, whose name may select one of Kafka's tools.
+    Ok(path.canonicalize().unwrap_or(path))
 }
 
 /// Repeats `check` until it returns a value. Until then it returns the reason to wait, which a timeout reports.

@@ -18,7 +18,7 @@ pub struct InstallToolsArgs {
 impl InstallToolsArgs {
     /// Creates the links. Replaces existing symbolic links, but never other files.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let program = std::env::current_exe()?;
+        let program = supervisor::program()?;
         let disk = Disk::real(&self.folder)?;
         let names: Vec<String> =
             kafka_tools::names().flat_map(|name| [format!("{name}.sh"), name.to_owned()]).collect();

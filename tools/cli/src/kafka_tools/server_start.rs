@@ -7,9 +7,9 @@ use super::{
 use crate::{commands::server::ServerArgs, logging::LogOptions, output::CliError};
 use runtime::disk::Disk;
 use std::{
-    os::unix::process::CommandExt,
+    fs::File,
     path::PathBuf,
-    process::{Command, ExitCode, Stdio},
+    process::{ExitCode, Stdio},
 };
 
 pub const TOOL: Tool = Tool {
@@ -40,22 +40,20 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
 }
 
 /// Starts the server detached from this process, as `kafka-run-class.sh` does.
+#[allow(clippy::disallowed_methods, reason = "the file becomes the output of a real process")]
 fn daemon(config: &str, overrides: &[String]) -> Result<ExitCode, CliError> {
     if !PathBuf::from(config).is_file() {
         return Err(CliError::new(format!("{config} does not exist or is not a file")));
     }
     let folder = std::env::var_os("LOG_DIR").map_or_else(|| PathBuf::from("logs"), PathBuf::from);
     Disk::real(&folder)?;
-    let script =
-        "out=$1; config=$2; shift 2; exec nohup \"$0\" server --config \"$config\" \"$@\" >\"$out\" 2>&1 </dev/null &";
-    let started = Command::new("sh")
-        .process_group(0)
-        .args(["-c", script])
-        .arg(std::env::current_exe()?)
-        .arg(folder.join(OUTPUT_FILE))
-        .arg(std::path::absolute(config)?)
-        .args(overrides.iter().map(|pair| format!("--override={pair}")))
-        .stdin(Stdio::null())
-        .status()?;
-    if started.success() { Ok(ExitCode::SUCCESS) } else { Err(CliError::new("the server could not be started")) }
+    let path = folder.join(OUTPUT_FILE);
+    let output = File::create(&path).map_err(|error| CliError::new(format!("{}: {error}", path.display())))?;
+
+    let mut command = supervisor::daemon::command()?;
+    command.arg(supervisor::program()?).args(["server", "--config"]).arg(std::path::absolute(config)?);
+    command.args(overrides.iter().map(|pair| format!("--override={pair}")));
+    command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+    supervisor::daemon::wait_for_launch(&mut command.spawn()?)?;
+    Ok(ExitCode::SUCCESS)
 }

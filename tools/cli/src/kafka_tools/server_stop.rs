@@ -34,7 +34,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
             .into_iter()
             .filter_map(|(option, key)| Some((key, options.get(option)?)))
             .collect();
-    let current_exe = std::env::current_exe()?;
+    let current_exe = supervisor::program()?;
     let details = ProcessRefreshKind::nothing().with_user(Always).with_exe(Always).with_cmd(Always).with_cwd(Always);
     let details = details.with_environ(Always);
     let system = System::new_with_specifics(RefreshKind::nothing().with_processes(details.without_tasks()));
@@ -54,7 +54,13 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
 
 /// Returns the properties file of a process, if it is a gregor node of the current user.
 fn server_config(process: &Process, current_exe: &Path) -> Option<PathBuf> {
-    if **process.effective_user_id()? != getuid().as_raw() || process.exe()?.file_name() != current_exe.file_name() {
+    if **process.effective_user_id()? != getuid().as_raw() {
+        return None;
+    }
+    // macOS reports the path by which the process was started, which may be relative and a link.
+    let program = process.cwd()?.join(process.exe()?);
+    let is_gregor = |path: &Path| path.file_name() == current_exe.file_name();
+    if !is_gregor(&program) && !program.canonicalize().is_ok_and(|target| is_gregor(&target)) {
         return None;
     }
     let arguments: Vec<String> = process.cmd().iter().map(|argument| argument.to_string_lossy().into_owned()).collect();

@@ -1,7 +1,12 @@
 //! Process-level tests: blocked log output, file descriptor limits, health probes, signals, memory use, and piped
 //! producer input.
 
-use super::{TestCluster, flood::send_request, write_lines};
+use super::{
+    TestCluster,
+    flood::send_request,
+    security::{ok, shell, wait_for},
+    write_lines,
+};
 use protocol::{
     compression::Compression,
     frame::encode_request,
@@ -14,7 +19,7 @@ use protocol::{
     },
     record_batch::BatchBuilder,
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getsid, kill_process};
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
@@ -108,6 +113,7 @@ fn node_serves_when_log_pipe_is_full_or_closed() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 fn node_serves_when_log_output_disk_is_full() {
     let nodes = TestCluster::start("log-disk", 1);
     let mut node = spawn_after(&nodes, "exec >/dev/full 2>&1");
@@ -188,6 +194,44 @@ fn cluster_stop_finds_nodes_when_dir_path_is_not_canonical() {
 }
 
 #[test]
+fn node_of_local_cluster_has_no_terminal() {
+    let nodes = TestCluster::start("no-terminal", 1);
+    let pid = std::fs::read_to_string(nodes.folder.join("node-1/pid")).expect("the node has started");
+    let pid = Pid::from_raw(pid.trim().parse().expect("it is a number")).expect("it is not 0");
+    assert_eq!(getsid(Some(pid)), Ok(pid));
+}
+
+/// Runs a script when it is dropped, so also after a failed assertion.
+struct Cleanup(Command);
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        let _ = self.0.output();
+    }
+}
+
+#[test]
+fn kafka_scripts_start_and_stop_daemon_through_their_links() {
+    let nodes = TestCluster::start("daemon", 1);
+    assert!(nodes.cluster(&["stop"]).status.success());
+    ok(&nodes, "gregor install-tools bin");
+    // The script stops every node on the host that has this id.
+    let id = 1_000_000 + std::process::id();
+    let listeners = format!("PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}", nodes.base_port, nodes.base_port + 1);
+    let roles = "process.roles=broker,controller\ncontroller.listener.names=CONTROLLER";
+    let properties = format!("{roles}\nnode.id={id}\nlisteners={listeners}\nlog.dirs=data\ngregor.http.listener=\n");
+    std::fs::write(nodes.folder.join("daemon.properties"), properties).expect("the file is written");
+    ok(&nodes, "gregor storage format -t AAAAAAAAAAAAAAAAAAAAAQ -c daemon.properties");
+
+    let stop = format!("bin/kafka-server-stop.sh --node-id {id}");
+    let _cleanup = Cleanup(shell(&nodes, &stop));
+    ok(&nodes, "LOG_DIR=logs bin/kafka-server-start.sh -daemon daemon.properties");
+    wait_for(&nodes, "cat logs/kafkaServer.out", "is ready");
+    ok(&nodes, &stop);
+    wait_for(&nodes, &format!("{stop} || true"), "No kafka server");
+}
+
+#[test]
 fn idle_http_connections_do_not_block_probes() {
     let nodes = TestCluster::start("probes", 1);
     let _idle: Vec<_> = (0..100).map(|_| connect(nodes.base_port + 552)).collect();
@@ -199,8 +243,10 @@ fn node_starts_when_log_directory_or_meta_properties_is_unreadable() {
     let nodes = TestCluster::start("meta", 1);
     // A symbolic link to itself is unreadable for root too.
     let unreadable = "mkdir second && ln -s meta.properties second/meta.properties && ln -s third third";
-    let _node =
-        restart_after(&nodes, &format!("{unreadable} && sed -i 's/^log.dirs=.*/&,second,third/' server.properties"));
+    let _node = restart_after(
+        &nodes,
+        &format!("{unreadable} && sed -i.old 's/^log.dirs=.*/&,second,third/' server.properties"),
+    );
     nodes.ok("topic create orders");
 }
 

@@ -3,7 +3,7 @@
 
 use super::{LocalCluster, plaintext_options};
 use crate::{
-    ControlClient, NodeState, SupervisorError, files,
+    ControlClient, NodeState, SupervisorError, daemon, files,
     identity::{self, ClusterProcess, ClusterRole},
     wait_until,
 };
@@ -19,12 +19,9 @@ use scenario::FIRST_CONTROLLER;
 use std::{
     ffi::OsString,
     fs::{File, TryLockError},
-    os::unix::process::CommandExt,
     path::Path,
-    process::Command,
     time::Duration,
 };
-use sysinfo::ProcessesToUpdate;
 
 /// The time that a node has to start accepting connections, and to exit.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -108,9 +105,8 @@ impl LocalCluster {
             }
         };
         let log = files::append(&self.log_file(id))?;
-        // In its own process group, the node gets no signals from the terminal.
-        let mut command = Command::new("nohup");
-        command.process_group(0).args(program).arg(self.properties_file(id));
+        let mut command = daemon::command()?;
+        command.args(program).arg(self.properties_file(id));
         // The node inherits the lock with its standard input, whatever its roles and its program are.
         command.stdin(self.lock_node_folder(id)?).stdout(log.try_clone()?).stderr(log);
         // A node would take the variables of a shell or a test, which are meant for clients, as properties.
@@ -118,12 +114,12 @@ impl LocalCluster {
         for name in std::env::vars_os().map(|(name, _)| name).filter(is_for_clients) {
             command.env_remove(name);
         }
-        let mut child = command.spawn().map_err(files::at(Path::new("nohup")))?;
+        let mut child = command.spawn().map_err(files::at(Path::new(command.get_program())))?;
         files::write(&self.node_folder(id).join("pid"), &format!("{}\n", child.id()))?;
-        let pid = sysinfo::Pid::from_u32(child.id());
+        let pid = child.id();
         task::spawn_detached_thread("node-reaper", move || drop(child.wait()))?;
-        // A process has no command line during `exec`, so it would look down while `nohup` turns into the node.
-        let has_started = || async { Ok(if is_launching(pid) { Err(String::new()) } else { Ok(()) }) };
+        // A process has no command line during `exec`, so it would look down while the launcher turns into the node.
+        let has_started = || async { Ok(if daemon::is_launching(pid) { Err(String::new()) } else { Ok(()) }) };
         wait_until(START_TIMEOUT, has_started).await.ok();
         Ok(true)
     }
@@ -301,12 +297,6 @@ impl LocalCluster {
         };
         wait_until(STOP_TIMEOUT, check).await
     }
-}
-
-/// Returns whether the process exists and has yet to reach the program that `nohup` runs.
-fn is_launching(pid: sysinfo::Pid) -> bool {
-    let system = identity::load_processes(ProcessesToUpdate::Some(&[pid]));
-    system.process(pid).is_some_and(|process| process.cmd().first().is_none_or(|program| program == "nohup"))
 }
 
 /// Kills the nodes of the cluster in `folder` without its files, which may be missing. Returns whether it found any.
