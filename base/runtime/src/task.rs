@@ -238,6 +238,10 @@ pub fn block_on_real<F: Future>(future: F) -> F::Output {
 }
 
 fn block_on_boxed<T>(runtime: &mut Builder, future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
+    // A process of macOS starts with a limit of 256 open files, which is too low even for a command or a test.
+    if cfg!(target_os = "macos") {
+        crate::descriptors::raise_limit().ok();
+    }
     let runtime = runtime.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(hand_off::mark_worker);
     let runtime = runtime.enable_all().build().expect("the tokio runtime starts");
     let waking = idle_workers::wake_periodically(runtime.handle());

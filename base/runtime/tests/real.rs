@@ -154,6 +154,8 @@ fn stream_half_closes_and_resets_as_in_simulation() {
         drop(read);
         let (client, mut server) = pair().await;
         server.send(b"never read", &[]).await.unwrap();
+        // On macOS, the bytes may arrive after `send` has returned, and a socket without unread bytes closes normally.
+        time::sleep(Duration::from_millis(200)).await;
         drop(client);
         assert_eq!(read_to_end(&mut server).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
     });

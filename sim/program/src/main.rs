@@ -3,6 +3,10 @@
 use sim::built_in::BuiltIn;
 
 /// A run allocates many small values, for which this is faster than the C library.
+///
+/// On macOS it would start by calling madsim's replacements for the clock and for entropy. Their thread-local variables
+/// can allocate there, and so call the allocator again.
+#[cfg(not(target_os = "macos"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

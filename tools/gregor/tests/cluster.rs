@@ -99,6 +99,10 @@ impl TestCluster {
     }
 
     fn start_with(name: &str, nodes: u16, extra: &[&str]) -> Self {
+        // Some tests hold hundreds of connections, and a process of macOS starts with a limit of 256 open files.
+        if cfg!(target_os = "macos") {
+            runtime::descriptors::raise_limit().expect("the limit is raised");
+        }
         let temporary = TempDir::with_prefix(format!("gregor-{name}-")).expect("the directory is created");
         let folder = temporary.path().to_owned();
         let started = Self { folder, base_port: free_ports(nodes), _temporary: Some(temporary) };

@@ -8,14 +8,16 @@
 use crate::SupervisorError;
 use std::{
     io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     ops::Range,
+    time::Duration,
 };
 
 /// The number of ports in a block, which starts at a multiple of it.
 pub(crate) const BLOCK_PORTS: u16 = 8;
 /// Linux takes ephemeral ports from 32768 to 60999, and macOS from 49152.
-const FREE_PORTS: Range<u16> = if cfg!(target_os = "linux") { 61_000..65_528 } else { 20_000..32_000 };
+const FREE_PORTS: Range<u16> = if cfg!(target_os = "linux") { 61_000..65_528 } else { 40_000..49_152 };
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How the ports of a cluster are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +54,13 @@ impl Reservation {
 
 /// Fails if a node could not listen on the port, or if clients of `localhost` would reach another program there.
 pub(crate) fn check(port: u16) -> io::Result<()> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    // macOS lets a socket bind one address of a port on which another program listens at all addresses, as Docker does.
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    if cfg!(target_os = "macos") && TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok() {
+        return Err(io::ErrorKind::AddrInUse.into());
+    }
+
+    TcpListener::bind(address)?;
     match TcpListener::bind((Ipv6Addr::LOCALHOST, port)) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(error),
         _ => Ok(()),
@@ -81,5 +89,12 @@ mod tests {
     fn block_cannot_be_reserved_twice_although_its_ports_are_free() {
         let block = Reservation::any().unwrap();
         assert!(check(block.first).is_ok() && Reservation::of(block.first).is_none());
+    }
+
+    #[test]
+    fn port_is_in_use_when_another_program_listens_on_all_addresses() {
+        let other = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
+        let port = other.local_addr().unwrap().port();
+        assert_eq!(check(port).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }

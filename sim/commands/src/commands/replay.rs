@@ -162,7 +162,7 @@ fn from_token(text: &str) -> Result<(LocatedRun, String), CliError> {
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim replay gregor-runs/orders-1\n  gregor sim replay orders.toml --seed 2 \
-                        --variant producer.acks=all --out run && xdg-open run/report.html\n  gregor sim replay \
+                        --variant producer.acks=all --out run\n  gregor sim replay \
                         swarm:5bd1e9@3f2a9c1b --trace --at 12.3s"
 )]
 pub struct ReplayArgs {

@@ -308,7 +308,13 @@ impl Processes {
 fn await_exit(child: &Child) -> Exit {
     let pid = Pid::from_child(child);
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-    let status = rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).ok().flatten();
+    let status = loop {
+        match rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).ok().flatten() {
+            // macOS also reports a paused process, although only exits were asked for.
+            Some(status) if status.stopped() || status.continued() => std::thread::sleep(ROUND_INTERVAL),
+            status => break status,
+        }
+    };
     let code = status.and_then(|status| status.exit_status()).unwrap_or(-1);
     status.and_then(|status| status.terminating_signal()).map_or(Exit::Code(code), Exit::Signal)
 }

@@ -30,7 +30,11 @@ fn help_completion_and_man_pages_cover_commands_of_simulator() {
 fn commands_say_what_to_run_when_simulator_is_missing() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let alone = folder.path().join("gregor");
-    fs::hard_link(PROGRAM, &alone).unwrap();
+    // macOS may kill a program whose hard link is removed. Linux may refuse to run a file that was just written.
+    match cfg!(target_os = "macos") {
+        true => fs::copy(PROGRAM, &alone).map(drop).unwrap(),
+        false => fs::hard_link(PROGRAM, &alone).unwrap(),
+    }
     let gregor = |arguments: &str| run(Command::new(&alone).args(arguments.split(' ')).env("PATH", ""));
     for arguments in ["sim list", "sim --help", "cluster run a.toml", "test --scenario a.toml -- true"] {
         let (code, _, error) = gregor(arguments);

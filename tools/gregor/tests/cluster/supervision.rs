@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "only tests call these functions")]
 
 use super::{TestCluster, free_ports};
+use rustix::process::{Pid, test_kill_process};
 use serde_json::Value;
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -219,8 +220,12 @@ fn no_node_and_no_file_outlives_killed_supervisor() {
     let mut served = Served::start("1");
     served.call("POST /v1/nodes/1/pause", "");
     served.process.kill().unwrap();
-    let command_line = format!("/proc/{}/cmdline", served.cluster["nodes"][0]["pid"]);
-    let is_gone = || std::fs::read(&command_line).unwrap_or_default().is_empty();
+    let pid: i32 = served.cluster["nodes"][0]["pid"].to_string().parse().unwrap();
+    // In a Linux container, an orphan may stay a zombie, which still accepts signals.
+    let is_gone = || match cfg!(target_os = "linux") {
+        true => std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty(),
+        false => test_kill_process(Pid::from_raw(pid).unwrap()).is_err(),
+    };
     let cleaned = (0..3_000).any(|_| {
         std::thread::sleep(Duration::from_millis(20));
         is_gone() && !Path::new(served.text("directory")).exists()
