@@ -134,6 +134,13 @@ fn record_bytes_max(properties: &Properties) -> usize {
     usize::try_from(properties.value(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES)).unwrap_or(0) / 4 * 3
 }
 
+/// Returns the leader of the group's partition of `__consumer_offsets`, if that exists and has one.
+pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {
+    let topic = image.topic_by_name(OFFSETS_TOPIC)?;
+    let index = partition_for(group, topic.partition_count());
+    topic.partition(index)?.leader
+}
+
 /// The group coordinator: one shard for each `__consumer_offsets` partition that this broker leads.
 pub struct GroupCoordinator {
     shards: CoordinatorRuntime<GroupShard>,

@@ -7,7 +7,7 @@ use super::{
     view::{ClusterView, text},
 };
 use crate::{
-    group_coordinator::{OFFSETS_TOPIC, partition_for},
+    group_coordinator::{self, OFFSETS_TOPIC},
     share_coordinator::state_partition,
     transaction_coordinator::coordinator_of,
 };
@@ -102,7 +102,7 @@ fn authorize(context: &RequestContext, key_type: i8, key: &str) -> Result<(), Er
 
 fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId, &'a Endpoint), ErrorCode> {
     let leader = match key_type {
-        GROUP => group_coordinator(view, key),
+        GROUP => group_coordinator::coordinator_of(view.image, key),
         TRANSACTION => coordinator_of(view.image, key),
         SHARE => share_coordinator(view, key),
         _ => return Err(ErrorCode::InvalidRequest),
@@ -117,12 +117,6 @@ fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId,
     } else {
         Err(ErrorCode::CoordinatorNotAvailable)
     }
-}
-
-fn group_coordinator(view: ClusterView<'_>, group_id: &str) -> Option<BrokerId> {
-    let topic = view.image.topic_by_name(OFFSETS_TOPIC)?;
-    let index = partition_for(group_id, topic.partition_count());
-    topic.partition(index)?.leader
 }
 
 fn share_coordinator(view: ClusterView<'_>, key: &str) -> Option<BrokerId> {

@@ -5,6 +5,11 @@
 //! `require_stable` therefore goes through the log (Ongaro's dissertation on Raft, section 6.4): it appends a record
 //! that changes nothing, which only the true leader can commit. It is thus as available as an offset commit. Kafka
 //! responds from memory, as gregor does without `require_stable`.
+//!
+//! librdkafka repeats an OffsetFetch after `COORDINATOR_LOAD_IN_PROGRESS`. After `NOT_COORDINATOR` or
+//! `COORDINATOR_NOT_AVAILABLE` it does not, and its consumer never starts (`rd_kafka_handle_OffsetFetch`). So a broker
+//! that cannot serve the group returns the first of these, unless its metadata names another coordinator. The other APIs
+//! keep Kafka's codes, after which librdkafka's consumers and producers try again.
 
 use super::{
     Services,
@@ -12,6 +17,7 @@ use super::{
     coordination::{committed, shard_for},
     view::text,
 };
+use crate::group_coordinator::{OFFSETS_TOPIC, coordinator_of};
 use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{MemberEpoch, MemberId},
@@ -62,6 +68,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let services = services.clone();
     let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
+        await_offsets_topic(&services, &context, &request).await;
+
         let require_stable = request.require_stable;
         let probed = &mut ProbedShards::new();
         let response = || OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
@@ -89,6 +97,34 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         });
         context.respond(&response().with_error_code(error.code()).with_topics(topics.collect()))
     }))
+}
+
+/// Creates `__consumer_offsets` as FindCoordinator does, if this broker does not know it. The metadata is usually just
+/// late. If the topic is really missing, a client that keeps asking this broker would never cause its creation.
+async fn await_offsets_topic(services: &Services, context: &RequestContext, request: &OffsetFetchRequest) {
+    if services.metadata.image().topic_by_name(OFFSETS_TOPIC).is_some() {
+        return;
+    }
+    let may_describe = |group: &GroupId| context.is_authorized(AclOperation::Describe, Resource::Group(group.as_str()));
+    let is_authorized = if context.api_version >= GROUPS_SINCE {
+        request.groups.iter().any(|group| may_describe(&group.group_id))
+    } else {
+        may_describe(&request.group_id)
+    };
+    if is_authorized {
+        services.auto_creation.create_internal(OFFSETS_TOPIC, context.deadline).await;
+    }
+}
+
+/// Returns the code for an error of the coordinator: the client must ask again here, or else ask another broker.
+fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> ErrorCode {
+    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+    if !matches!(error, NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress) {
+        return error;
+    }
+    let local = services.partitions.context().local;
+    let coordinator = coordinator_of(&services.metadata.image(), group.as_str());
+    if coordinator.is_some_and(|coordinator| coordinator != local) { NotCoordinator } else { CoordinatorLoadInProgress }
 }
 
 /// Serves one group of a request that has several. Offsets and permissions refer to topic names, so one image translates
@@ -142,7 +178,8 @@ async fn fetch(
     require_stable: bool,
     probed: &mut ProbedShards,
 ) -> Result<FetchedOffsets, ErrorCode> {
-    let shard = shard_for(services, context, AclOperation::Describe, group.as_str())?;
+    let for_client = |error| error_for_client(services, group, error);
+    let shard = shard_for(services, context, AclOperation::Describe, group.as_str()).map_err(for_client)?;
     let shard_id = (shard.context().tp, shard.context().leader_epoch);
     let probes = mutated!("deposed-coordinator-serves-offsets", require_stable && !probed.contains(&shard_id), false);
     let pending = shard.execute(|groups, _| {
@@ -158,7 +195,7 @@ async fn fetch(
     if probes && pending.is_ok() {
         probed.insert(shard_id);
     }
-    let mut fetched = committed(services, pending).await??;
+    let mut fetched = committed(services, pending).await.map_err(for_client)??;
     let Some(requested) = requested else {
         fetched.retain(|(name, _)| context.is_authorized(AclOperation::Describe, Resource::Topic(name.as_str())));
         return Ok(fetched);

@@ -15,7 +15,7 @@ use protocol::{
         leave_group_request::MemberIdentity,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
-        offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
+        offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics},
         sync_group_request::SyncGroupRequestAssignment,
         topic_name,
     },
@@ -196,7 +196,60 @@ fn broker_is_not_coordinator_before_it_knows_offsets_topic() {
         let _cluster = cluster(1).await;
         let connection = Cluster::connect(1).await;
         assert_eq!(connection.call(&join("g", "")).await.unwrap().error_code, ErrorCode::NotCoordinator.code());
-        assert_eq!(fetch(&connection, "g", 0).await, Err(ErrorCode::NotCoordinator));
+    });
+}
+
+/// Fetches the offset of `orders-0` for the group `g` in each version, stable where the version allows it. Checks that
+/// each response has this error.
+async fn assert_fetches_fail(connection: &Connection, expected: ErrorCode) {
+    for version in 1..=7 {
+        let topic = OffsetFetchRequestTopic::default().with_name(topic_name("orders")).with_partition_indexes(vec![0]);
+        let request = OffsetFetchRequest::default().with_group_id(group("g")).with_topics(Some(vec![topic]));
+        let response = connection.call_at(version, &request.with_require_stable(version == 7)).await.unwrap();
+        let code = if version == 1 { response.topics[0].partitions[0].error_code } else { response.error_code };
+        assert_eq!(ErrorCode::from_wire(code), expected, "version {version}");
+    }
+    for version in 8..=10 {
+        let wanted = OffsetFetchRequestGroup::default().with_group_id(group("g")).with_topics(None);
+        let request = OffsetFetchRequest::default().with_groups(vec![wanted]).with_require_stable(true);
+        let response = connection.call_at(version, &request).await.unwrap();
+        assert_eq!(ErrorCode::from_wire(response.groups[0].error_code), expected, "version {version}");
+    }
+}
+
+#[test]
+fn offset_fetch_succeeds_without_lookup_when_offsets_topic_is_missing() {
+    run(30, || async {
+        let _cluster = cluster(1).await;
+        let connection = Cluster::connect(1).await;
+        eventually("the offsets", async || match fetch(&connection, "g", 0).await {
+            Ok(_) => true,
+            Err(error) => {
+                assert_eq!(error, ErrorCode::CoordinatorLoadInProgress);
+                false
+            }
+        })
+        .await;
+    });
+}
+
+#[test]
+fn offset_fetch_is_redirected_only_while_another_broker_leads() {
+    run(30, || async {
+        let configs = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
+        let mut cluster = Cluster::start_with(5, &configs);
+        cluster.await_brokers().await;
+        let (id, _) = coordinator(1, "g", None).await;
+        let other = id % 5 + 1;
+        let connection = Cluster::connect(other).await;
+        assert_fetches_fail(&connection, ErrorCode::NotCoordinator).await;
+
+        cluster.stop(id).await;
+        eventually("the partition to lose its leader", async || {
+            metadata(&connection, &["__consumer_offsets"]).await.topics[0].partitions[0].leader_id.0 == -1
+        })
+        .await;
+        assert_fetches_fail(&connection, ErrorCode::CoordinatorLoadInProgress).await;
     });
 }
 
@@ -372,7 +425,11 @@ fn coordinator_is_unavailable_and_keeps_member_while_below_min_isr() {
         .await;
         assert_eq!(commit(&connection, "g", (&me, 1), 9, "").await.0, ErrorCode::CoordinatorNotAvailable);
         // Reads fail too: the first of the two commits is still above the high watermark.
-        assert_eq!(fetch(&connection, "g", 0).await, Err(ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(fetch(&connection, "g", 0).await, Err(ErrorCode::CoordinatorLoadInProgress));
+        let wanted = OffsetFetchRequestGroup::default().with_group_id(group("g")).with_topics(None);
+        let stable = OffsetFetchRequest::default().with_groups(vec![wanted]).with_require_stable(true);
+        let rejected = connection.call_at(9, &stable).await.unwrap();
+        assert_eq!(ErrorCode::from_wire(rejected.groups[0].error_code), ErrorCode::CoordinatorLoadInProgress);
         // The last member's leave cannot be written, so the group reverts to its state in the log and keeps the member.
         let leave = LeaveGroupRequest::default()
             .with_group_id(group("g"))

@@ -141,6 +141,8 @@ async fn fetch(
     let is_coordinator_lost = match &fetched {
         Ok(_) => false,
         Err(error) => match error.code() {
+            // A coordinator that is cut off from the cluster returns this, and does not learn of its successor.
+            Some(ErrorCode::CoordinatorLoadInProgress) => true,
             Some(code) => matches!(code, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable),
             None => true,
         },

@@ -404,6 +404,21 @@ fn subscribe_and_commit_fail_without_group() {
 }
 
 #[test]
+fn offset_fetch_looks_up_coordinator_again_when_it_is_loading() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let options = ConsumerOptions { group: Some(options(Assignor::Range)), ..ConsumerOptions::default() };
+        let consumer = Consumer::new(cluster.client(), options);
+        assert!(consumer.committed(&[orders(0)].into(), LONG).await.is_ok());
+        let lookups = cluster.versions_seen(api::FIND_COORDINATOR).len();
+
+        cluster.inject(api::OFFSET_FETCH, [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress)]);
+        assert!(consumer.committed(&[orders(0)].into(), LONG).await.is_ok());
+        assert!(cluster.versions_seen(api::FIND_COORDINATOR).len() > lookups);
+    });
+}
+
+#[test]
 fn offset_fetch_ends_at_timeout_when_attempts_fail_without_waiting() {
     run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;

@@ -9,7 +9,8 @@
 //! group logs only the end of a rebalance, and [`classic`] explains which answers that leaves open.
 //!
 //! Other invariants judge the assignments that an assignor computes, the times at which members and offsets expire, the
-//! producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists.
+//! producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists. For OffsetFetch, the model does decide which
+//! code a broker must return if it cannot serve the group.
 
 mod classic;
 mod consumer;
@@ -435,6 +436,11 @@ impl Coordinator {
 
     /// Checks that some poll explains the response for one group. If a poll has written, it must be that one.
     fn explain(&self, ledger: &Ledger, served: &ServedRequest, group_id: &str, polls: &[Poll]) -> Result<(), String> {
+        if served.is(&[api::OFFSET_FETCH]) {
+            let decision = Decision { ledger, served, group_id, first_poll: &polls[0], poll: &polls[0] };
+            offsets::check_unserved_fetch(decision, polls)?;
+        }
+
         let has_written = polls.iter().any(|poll| !poll.written.is_empty());
         let mut violation = None;
         for poll in polls.iter().filter(|poll| !has_written || !poll.written.is_empty()) {

@@ -133,6 +133,7 @@ impl<'a> ErrorResponse<'a> {
             Cause::OldIdentity => ledger.sessions.is_outdated(exchange),
             Cause::InjectedDelay
             | Cause::RestoredMetadata
+            | Cause::OffsetFetchAfterRestore
             | Cause::LostBatch
             | Cause::LostMember
             | Cause::LostShareState
@@ -150,6 +151,7 @@ impl<'a> ErrorResponse<'a> {
                 (ledger.health.injects_until >= self.from && self.has_timed_out()).then_some(Exemption::InjectedDelay)
             }
             Cause::RestoredMetadata => loss(AnswerSource::Metadata),
+            Cause::OffsetFetchAfterRestore if exchange.is(&[api::OFFSET_FETCH]) => loss(AnswerSource::Metadata),
             Cause::LostBatch => {
                 loss(AnswerSource::Producer(entry.partition_in(&ledger.metadata.image)?, batch(exchange, &entry)?.1))
             }

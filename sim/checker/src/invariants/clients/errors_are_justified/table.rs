@@ -87,6 +87,8 @@ pub(super) enum Cause {
     OldIdentity,
     /// A broker may still have metadata that a restore of the quorum has rolled back.
     RestoredMetadata,
+    /// The same for an OffsetFetch, which gets `COORDINATOR_LOAD_IN_PROGRESS` in place of the other coordinator errors.
+    OffsetFetchAfterRestore,
     /// The partition may have lost a batch of the producer.
     LostBatch,
     /// The coordinator may have lost a record of the member.
@@ -164,6 +166,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
             TransactionChanging,
             Injected,
             InjectedDelay,
+            OffsetFetchAfterRestore,
         ],
     ),
     (

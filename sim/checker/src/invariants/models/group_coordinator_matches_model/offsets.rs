@@ -5,11 +5,11 @@ mod messages;
 pub(super) use messages::FETCH_GROUPS_SINCE;
 
 use super::{
-    Decision,
+    Decision, Poll,
     classic::Phase,
     consumer::PartitionSet,
     group::{Group, Identity, Protocol},
-    require_equal, streams,
+    is_unavailable, require_equal, streams,
 };
 use client::consumer::consumer_protocol::decode_subscription;
 use collections::{SortedMap, SortedSet};
@@ -20,9 +20,11 @@ use metadata::{
     image::{Image, TopicImage},
 };
 use protocol::{
+    coordinator::partition_for,
     error_code::ErrorCode,
     ids::{PartitionIndex, TopicId, TopicPartition},
     messages::{DeleteGroupsRequest, OffsetDeleteRequest},
+    topic_name::OFFSETS_TOPIC,
 };
 
 /// The fields of an offset record that a request determines.
@@ -154,6 +156,26 @@ fn fetched<'a>(group: &'a Group, topic: &str, index: i32, require_stable: bool) 
     }
     let in_effect = records.iter().find(|record| record.pending_in.is_none());
     (ErrorCode::None, in_effect.map_or(Position::NONE, |record| (&record.value).into()))
+}
+
+/// Checks the code for a group of an OffsetFetch that the broker has not served. It must be `NOT_COORDINATOR` if the
+/// broker's metadata names another coordinator, and else `COORDINATOR_LOAD_IN_PROGRESS`, which librdkafka retries.
+pub(super) fn check_unserved_fetch(decision: Decision<'_>, polls: &[Poll]) -> Result<(), String> {
+    // `check_fetch` reports a response that lacks the group.
+    let Ok(Some(fetch)) = Fetch::new(decision) else { return Ok(()) };
+    let error = ErrorCode::from_wire(fetch.code);
+    let expected = |poll: &Poll| {
+        let topic = poll.image.topic_by_name(OFFSETS_TOPIC);
+        let state = topic.and_then(|topic| topic.partition(partition_for(decision.group_id, topic.partition_count())));
+        match state.and_then(|state| state.leader) {
+            Some(leader) if leader != decision.served.node => ErrorCode::NotCoordinator,
+            Some(_) | None => ErrorCode::CoordinatorLoadInProgress,
+        }
+    };
+    if is_unavailable(error) && polls.iter().all(|poll| expected(poll) != error) {
+        return Err(format!("returned {error} instead of {} for {}", expected(decision.poll), decision.group_id));
+    }
+    Ok(())
 }
 
 /// Checks one group of an OffsetFetch (`fetchOffsets`, `fetchAllOffsets`, `ConsumerGroup.validateOffsetFetch`).

@@ -239,6 +239,28 @@ fn fetch_returns_last_offset_in_log_order_that_has_taken_effect() {
 }
 
 #[test]
+fn unserved_fetch_is_redirected_only_to_another_coordinator() {
+    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+    let verdict = |fixture: Fixture, broker, error: ErrorCode| {
+        let request = OffsetFetchRequest::default().with_group_id(readers()).with_topics(None);
+        let response = OffsetFetchResponse::default().with_error_code(error.code());
+        let next = fixture.ledger.metadata.image.offset();
+        let informed = fixture.replica(broker, ReplicaEvent::MetadataImage { next, digest: 0 });
+        informed.serve(broker, messages(7, &request, Some(response))).verdict
+    };
+    let without_topic = || Fixture::new(INVARIANT).cluster();
+    let loading = "instead of COORDINATOR_LOAD_IN_PROGRESS";
+
+    assert_eq!(verdict(unloaded(), 1, CoordinatorLoadInProgress), Ok(()));
+    assert_violation(verdict(unloaded(), 1, CoordinatorNotAvailable), loading);
+    assert_violation(verdict(unloaded(), 1, NotCoordinator), loading);
+    assert_eq!(verdict(without_topic(), 1, CoordinatorLoadInProgress), Ok(()));
+    assert_violation(verdict(without_topic(), 1, NotCoordinator), loading);
+    assert_eq!(verdict(unloaded(), 2, NotCoordinator), Ok(()));
+    assert_violation(verdict(unloaded(), 2, CoordinatorLoadInProgress), "instead of NOT_COORDINATOR");
+}
+
+#[test]
 fn offset_deletion_removes_pending_offset_unless_topic_is_subscribed() {
     let topic = offset_delete_request::OffsetDeleteRequestTopic::default().with_name(topic_name("orders"));
     let topics = vec![topic.with_partitions(vec![Default::default()])];
