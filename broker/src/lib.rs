@@ -630,6 +630,9 @@ fn registration(
     if config.properties.value(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE) {
         features.insert(tiering::BROKER_FEATURE.to_owned(), FeatureRange { min: 0, max: 1 });
     }
+    if partitions.ignores_case() {
+        features.insert(protocol::topic_name::IGNORES_CASE_FEATURE.to_owned(), FeatureRange { min: 0, max: 1 });
+    }
 
     RegistrationInfo {
         node_id: config.node_id,

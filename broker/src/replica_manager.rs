@@ -76,6 +76,8 @@ pub enum FetcherCommand {
 struct LogDirectory {
     disk: Disk,
     id: DirectoryId,
+    /// Whether `Orders-0` and `orders-0` are the same directory.
+    ignores_case: bool,
     failed: AtomicBool,
     /// Whether a checkpoint file could not be written because the disk is full.
     has_stale_checkpoint: AtomicBool,
@@ -199,6 +201,11 @@ impl ReplicaManager {
     /// Returns the log directories that have not failed, for the broker's registration and heartbeats.
     pub fn online_directories(&self) -> Vec<DirectoryId> {
         self.directories.iter().filter(|directory| !directory.has_failed()).map(|directory| directory.id).collect()
+    }
+
+    /// Returns whether the file system of any log directory ignores the case of names.
+    pub fn ignores_case(&self) -> bool {
+        self.directories.iter().any(|directory| directory.ignores_case)
     }
 
     /// Returns the ids of the failed log directories.

@@ -10,7 +10,11 @@
 //! then waits for all other replicas, instead of taking the empty log for that of a partition without records.
 //!
 //! A full disk does not fail the log directory here: the creation is retried.
+//!
+//! On a file system that ignores case, `Orders-0` and `orders-0` are one directory. The controller rejects the second
+//! topic, but both may be older than this broker. The first log then keeps the directory, and the other replica is offline.
 
+use super::loading::METADATA_LOG;
 use super::removal::observe_quarantine;
 use super::{HostedPartition, LogDirectory, ReplicaManager, ReplicaMap, is_out_of_sync, log_config};
 use crate::partition::Partition;
@@ -44,7 +48,7 @@ impl ReplicaManager {
     /// longer assigned to this broker.
     pub(super) async fn create(self: Arc<Self>, tp: TopicPartition, topic: Arc<str>, creation: u64) {
         let name = Log::directory_name(&topic, tp.partition);
-        while !self.replicas.lock().reserve_name(&name) {
+        while !self.replicas.lock().reserve_name(&name, self.ignores_case()) {
             time::sleep(NAME_POLL_INTERVAL).await;
         }
         let created = loop {
@@ -256,6 +260,9 @@ impl ReplicaManager {
         if existing.is_none() && !self.claim_directory(tp, &self.directories[dir_index], creation).await {
             return Ok(None);
         }
+        if !self.free_name(dir_index, name).await? {
+            return Ok(None);
+        }
         let disk = &self.directories[dir_index].disk;
         let config = log_config(&self.topic_configs.get(&image, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
@@ -302,6 +309,46 @@ impl ReplicaManager {
         }
     }
 
+    /// Returns whether no directory has this name in another case. If one has, and its replica is no longer assigned to
+    /// this broker, it is on its way out and the caller must try again.
+    ///
+    /// # Errors
+    /// `NameTaken` if the other directory must stay.
+    async fn free_name(&self, dir_index: usize, name: &str) -> Result<bool, LogError> {
+        if !self.directories[dir_index].ignores_case {
+            return Ok(true);
+        }
+        let disk = &self.directories[dir_index].disk;
+        let owned_disk = disk.clone();
+        let owned_name = name.to_owned();
+        let found = disk.blocking(DiskWork::Lookup, move || directory::find_in_other_case(&owned_disk, &owned_name));
+        let found = found.await.flatten().map_err(|error| LogError::io("list", disk.root(), error))?;
+        let Some(other) = found else { return Ok(true) };
+
+        if self.is_needed(&other) {
+            return Err(LogError::NameTaken { directory: name.to_owned(), other });
+        }
+        if self.is_in_use(&other) {
+            return Ok(false);
+        }
+        if has_log(disk, &other).await {
+            tracing::warn!(directory = %other, "quarantining log as stray: it is not assigned to this broker");
+            self.quarantine(dir_index, &other);
+        } else if disk.exists(&other) {
+            // A directory without a log is not the broker's.
+            return Err(LogError::NameTaken { directory: name.to_owned(), other });
+        }
+        Ok(false)
+    }
+
+    /// Returns whether this is the directory name of the metadata log, or of a replica that is assigned to this broker.
+    fn is_needed(&self, name: &str) -> bool {
+        let Some((topic, partition)) = directory::parse_name(name) else { return false };
+        let image = self.context.image.get();
+        let state = image.topic_by_name(topic).and_then(|topic| topic.partition(partition));
+        topic == METADATA_LOG || state.is_some_and(|state| state.replicas.contains(&self.context.local))
+    }
+
     /// Reports `directory` for as long as the metadata assigns the replica to another online one. The controller would
     /// otherwise miss the loss of the log, and elect an empty one. Returns `false` if the wait has become pointless.
     async fn claim_directory(&self, tp: TopicPartition, directory: &LogDirectory, creation: u64) -> bool {
@@ -338,7 +385,10 @@ impl ReplicaManager {
 
     /// Returns whether a local replica still uses this directory name.
     pub(super) fn is_in_use(&self, name: &str) -> bool {
-        self.replicas.lock().with_open_log().any(|partition| partition.directory_name() == name)
+        let uses_name = |partition: Arc<Partition>| {
+            has_name(&partition, name, self.directories[partition.directory()].ignores_case)
+        };
+        self.replicas.lock().with_open_log().any(uses_name)
     }
 
     /// Returns the log directory that the operator requested or the metadata assigns, if it is local and online.
@@ -370,6 +420,12 @@ impl ReplicaManager {
         narrow(&mut candidates, &|dir_index| !self.directories[dir_index].disk.is_stalled());
         self.replicas.lock().assign_least_loaded(tp, count, |dir_index| candidates.contains(dir_index))
     }
+}
+
+/// Returns whether `name` leads to the directory of a replica.
+pub(super) fn has_name(partition: &Partition, name: &str, ignores_case: bool) -> bool {
+    let own = partition.directory_name();
+    if ignores_case { own.eq_ignore_ascii_case(name) } else { own == name }
 }
 
 /// Retains the preferred log directories, if there are any.

@@ -44,7 +44,7 @@ use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, di
 
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
 /// (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
-const METADATA_LOG: &str = "__cluster_metadata";
+pub(super) const METADATA_LOG: &str = "__cluster_metadata";
 /// After a crash, this many logs or more have their directories synced together. Fewer gain nothing from that, because
 /// one can sync while another loads.
 pub(super) const SHARED_SYNC_LOGS_MIN: usize = 128;
@@ -326,9 +326,11 @@ async fn open_directory(
         ..Checkpoints::default()
     };
     let creations = Semaphore::new(disk.commit_concurrency());
+    let ignores_case = directory::ignores_case(&disk);
     let directory = LogDirectory {
         disk,
         id,
+        ignores_case,
         failed: AtomicBool::new(false),
         has_stale_checkpoint: AtomicBool::new(false),
         strays: AtomicUsize::new(0),

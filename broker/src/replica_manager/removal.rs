@@ -77,7 +77,7 @@ impl ReplicaManager {
         checkpoints.unopened.retain(|(topic, partition)| {
             let name = Log::directory_name(topic, *partition);
             // The log of a new topic may be about to take this directory name.
-            if is_assigned(topic, *partition) || !self.replicas.lock().creating.insert(name.clone()) {
+            if is_assigned(topic, *partition) || !self.replicas.lock().reserve_name(&name, self.ignores_case()) {
                 return true;
             }
             if !self.is_in_use(&name) && directory::has_log(&directory.disk, &name) {

@@ -5,6 +5,7 @@
 //! update of it was left behind. It gets no updates until a background task has brought it up to the
 //! latest image and configuration in one step, as if the metadata had arrived late.
 
+use super::creation::has_name;
 use super::removal::observe_quarantine;
 use super::{ConfigChanges, HostedPartition, ReplicaManager, ReplicaMap};
 use crate::partition::{Partition, STALL_POLL_INTERVAL};
@@ -215,8 +216,12 @@ impl ReplicaMap {
     }
 
     /// Reserves a directory name for a new log, unless it is reserved, or a blocked update may be about to rename it.
-    pub(super) fn reserve_name(&mut self, name: &str) -> bool {
-        self.updating.values().all(|partition| partition.directory_name() != name)
+    /// With `ignores_case`, the same name in another case counts too.
+    pub(super) fn reserve_name(&mut self, name: &str, ignores_case: bool) -> bool {
+        if ignores_case && self.creating.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+            return false;
+        }
+        self.updating.values().all(|partition| !has_name(partition, name, ignores_case))
             && self.creating.insert(name.to_owned())
     }
 }

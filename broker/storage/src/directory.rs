@@ -123,6 +123,26 @@ pub fn lock(disk: &Disk) -> Result<DirectoryLock, LogError> {
     disk.lock(LOCK).map_err(|error| LogError::io("lock", LOCK, error))
 }
 
+/// Whether the file system of a formatted log directory ignores the case of names, as that of macOS does by default.
+pub fn ignores_case(disk: &Disk) -> bool {
+    disk.exists(&META_PROPERTIES.to_ascii_uppercase())
+}
+
+/// Returns the name of the entry to which `directory` leads, if that name is in another case. Blocks on I/O.
+///
+/// # Errors
+/// On an I/O error.
+pub fn find_in_other_case(disk: &Disk, directory: &str) -> io::Result<Option<String>> {
+    if !disk.exists(directory) {
+        return Ok(None);
+    }
+    let entries = disk.list("")?;
+    if entries.iter().any(|entry| entry.name == directory) {
+        return Ok(None);
+    }
+    Ok(entries.into_iter().map(|entry| entry.name).find(|name| name.eq_ignore_ascii_case(directory)))
+}
+
 /// The contents of the clean shutdown file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CleanShutdown {

@@ -75,6 +75,17 @@ pub enum LogError {
         /// A file in the log directory that shows this.
         file: &'static str,
     },
+    /// The name of a new log differs only in case from that of another directory.
+    #[error(
+        "{directory} would be the same directory as {other}, because the file system ignores case: move one of the \
+         partitions to another broker, or use a case-sensitive file system"
+    )]
+    NameTaken {
+        /// The partition's directory.
+        directory: String,
+        /// The directory that exists.
+        other: String,
+    },
     /// The directory for a new log already holds one.
     #[error("{directory} already holds a log")]
     AlreadyExists {

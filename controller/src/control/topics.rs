@@ -181,7 +181,22 @@ fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), A
         let reason = format!("Topic '{name}' collides with existing topic: {other}");
         return Err((ErrorCode::InvalidTopicException, reason));
     }
-    Ok(())
+    check_case(image, name)
+}
+
+/// Rejects a name whose directories some broker could not tell from those of another topic. Kafka has no such check.
+/// Any broker counts, because a reassignment can give it both topics.
+fn check_case(image: &Image, name: &str) -> Result<(), ApiError> {
+    let found = image.brokers().find(|(_, broker)| broker.features.contains_key(topic_name::IGNORES_CASE_FEATURE));
+    let Some((broker_id, _)) = found else { return Ok(()) };
+
+    let mut taken = image.topics_by_name().map(|topic| &*topic.name).chain([METADATA_TOPIC]);
+    let Some(other) = taken.find(|other| other.eq_ignore_ascii_case(name)) else { return Ok(()) };
+    let reason = format!(
+        "Topic '{name}' collides with existing topic '{other}', because the file system of broker {broker_id} ignores \
+         case: choose a name that differs in more than case."
+    );
+    Err((ErrorCode::InvalidTopicException, reason))
 }
 
 /// Computes the replica assignment of a topic that has no manual assignment.

@@ -6,6 +6,7 @@
 //! too, even if its contents were synced. [`DiskFaults`] can be set while the node runs. Draws are keyed by file and
 //! kind of operation, so that an additional operation on one file does not change the faults of another.
 
+mod case;
 mod contents;
 mod copying;
 mod faults;
@@ -51,6 +52,8 @@ pub struct SimDisk {
 struct DiskState {
     root: Inode,
     faults: DiskFaults,
+    /// Whether names that differ only in case lead to the same entry.
+    ignores_case: bool,
     /// The holder and lock id of each locked path.
     locks: SortedMap<String, (ProcessId, u64)>,
     last_lock_id: u64,
@@ -113,6 +116,7 @@ impl SimDisk {
         let state = DiskState {
             root: Inode::Directory(Arc::default()),
             faults: DiskFaults::default(),
+            ignores_case: false,
             locks: SortedMap::new(),
             last_lock_id: 0,
             injected_errors: 0,
@@ -303,6 +307,7 @@ impl SimDisk {
     }
 
     pub(crate) fn open(&self, path: &str, mode: OpenMode) -> io::Result<SimFile> {
+        let path = &*self.stored_path(path);
         let (_, faults) = self.check()?;
         let (directory, name) = self.directory_of(path)?;
         let directory = &mut *lock(&directory);
@@ -327,6 +332,7 @@ impl SimDisk {
     }
 
     pub(crate) fn create_directory(&self, path: &str) -> io::Result<()> {
+        let path = &*self.stored_path(path);
         let (_, faults) = self.check()?;
         let mut directory = self.find_directory("")?;
         for name in path.split('/').filter(|name| !name.is_empty()) {
@@ -346,6 +352,7 @@ impl SimDisk {
     }
 
     pub(crate) fn list(&self, path: &str) -> io::Result<Vec<DirEntry>> {
+        let path = &*self.stored_path(path);
         self.check()?;
         let directory = self.find_directory(path)?;
         let directory = lock(&directory);
@@ -357,6 +364,8 @@ impl SimDisk {
     }
 
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let from = &*self.stored_path(from);
+        let to = &*self.stored_path(to);
         self.check()?;
         let (directory, old_name) = self.directory_of(from)?;
         let (_, new_name) = self.directory_of(to)?;
@@ -372,6 +381,7 @@ impl SimDisk {
     }
 
     pub(crate) fn remove_file(&self, path: &str) -> io::Result<()> {
+        let path = &*self.stored_path(path);
         self.check()?;
         let (directory, name) = self.directory_of(path)?;
         let directory = &mut *lock(&directory);
@@ -384,6 +394,7 @@ impl SimDisk {
     }
 
     pub(crate) fn remove_directory(&self, path: &str) -> io::Result<()> {
+        let path = &*self.stored_path(path);
         self.check()?;
         let inner = self.find_directory(path)?;
         lock(&inner).clear();
@@ -393,10 +404,12 @@ impl SimDisk {
     }
 
     pub(crate) fn exists(&self, path: &str) -> bool {
+        let path = &*self.stored_path(path);
         self.check().is_ok() && self.find(path).is_ok()
     }
 
     pub(crate) async fn sync_directory(&self, path: &str) -> io::Result<()> {
+        let path = &*self.stored_path(path);
         let (process, _) = self.check()?;
         let directory = self.find_directory(path)?;
         let until = lock(&directory).changes();

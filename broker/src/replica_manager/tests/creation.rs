@@ -125,3 +125,78 @@ fn log_is_not_created_while_metadata_assigns_another_directory() {
         assert_eq!(broker.await_leader(1).await.directory(), 1);
     });
 }
+
+async fn broker_that_ignores_case() -> Fixture {
+    let mut broker = Fixture::new();
+    broker.disk.ignore_case();
+    broker.start().await;
+    broker.register();
+    assert!(broker.partitions().ignores_case());
+    broker
+}
+
+#[test]
+fn topics_in_different_case_both_get_logs_when_file_system_respects_case() {
+    run(|| async {
+        let mut broker = Fixture::registered().await;
+        broker.create_named(1, "Orders", 1);
+        broker.create_named(2, "orders", 1);
+        broker.await_leader(1).await;
+        broker.await_leader(2).await;
+        assert!(!broker.partitions().ignores_case());
+        assert_eq!(broker.directories(), ["Orders-0", "orders-0"]);
+    });
+}
+
+#[test]
+fn log_outlives_topic_in_other_case_when_file_system_ignores_case() {
+    run(|| async {
+        let mut broker = broker_that_ignores_case().await;
+        broker.create_named(1, "Orders", 1);
+        append(&broker.await_leader(1).await);
+        broker.create_named(2, "orders", 1);
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(broker.partitions().without_log().contains(&tp(2)));
+
+        broker.partitions().shutdown(None).await;
+        broker.disk.power_loss();
+        broker.start().await;
+        broker.register();
+        time::sleep(Duration::from_secs(1)).await;
+        broker.delete_topic(2);
+        time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(broker.directories(), ["Orders-0"]);
+        assert_eq!(broker.partitions().get(tp(1)).unwrap().locked().log().log_end_offset(), Offset(1));
+    });
+}
+
+#[test]
+fn one_of_two_concurrent_logs_waits_for_name_when_file_system_ignores_case() {
+    run(|| async {
+        let mut broker = broker_that_ignores_case().await;
+        broker.create_named(1, "Orders", 1);
+        broker.create_named(2, "orders", 1);
+        time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(broker.partitions().all().len(), 1);
+        assert_eq!(broker.directories().len(), 1);
+
+        let first = if broker.partitions().get(tp(1)).is_some() { 1 } else { 2 };
+        broker.delete_topic(first);
+        time::sleep(Duration::from_secs(11)).await;
+        broker.await_leader(3 - first).await;
+    });
+}
+
+#[test]
+fn metadata_log_keeps_its_directory_when_file_system_ignores_case() {
+    run(|| async {
+        let mut broker = broker_that_ignores_case().await;
+        let disk = Disk::simulated(broker.disk.clone());
+        disk.create_directory("__cluster_metadata-0").unwrap();
+        disk.write_atomically("__cluster_metadata-0/00000000000000000000.log", b"records").await.unwrap();
+        broker.create_named(1, "__CLUSTER_METADATA", 1);
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(broker.partitions().without_log().contains(&tp(1)));
+        assert_eq!(broker.directories(), ["__cluster_metadata-0"]);
+    });
+}

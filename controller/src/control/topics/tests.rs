@@ -5,6 +5,7 @@ use super::*;
 use crate::control::operations::DeleteTopics;
 use metadata::record::ConfigResource;
 use protocol::messages::WireBrokerId;
+use protocol::messages::broker_registration_request::Feature;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use uuid::Uuid;
 
@@ -87,6 +88,24 @@ fn create_topics_rejects_name_collision_within_request() {
     insta::assert_snapshot!(outcomes(&mut fixture, vec![topic("a.b", 1, 1), topic("a_b", 1, 1)]), @"
     a.b NONE
     a_b INVALID_TOPIC_EXCEPTION Topic 'a_b' collides with existing topic: a.b
+    ");
+}
+
+#[test]
+fn create_topics_rejects_name_in_other_case_only_when_file_system_ignores_case() {
+    let topics = || ["Orders", "orders", "__Cluster_Metadata"].map(|name| topic(name, 1, 1)).to_vec();
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    assert_eq!(outcomes(&mut fixture, topics()), "Orders NONE\norders NONE\n__Cluster_Metadata NONE");
+
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    let mut request = fixture.registration(2, 2, None);
+    let feature = Feature::default().with_name(protocol::topic_name::IGNORES_CASE_FEATURE.into());
+    request.features.push(feature.with_max_supported_version(1));
+    fixture.decide(request);
+    insta::assert_snapshot!(outcomes(&mut fixture, topics()), @"
+    Orders NONE
+    orders INVALID_TOPIC_EXCEPTION Topic 'orders' collides with existing topic 'Orders', because the file system of broker 2 ignores case: choose a name that differs in more than case.
+    __Cluster_Metadata INVALID_TOPIC_EXCEPTION Topic '__Cluster_Metadata' collides with existing topic '__cluster_metadata', because the file system of broker 2 ignores case: choose a name that differs in more than case.
     ");
 }
 
