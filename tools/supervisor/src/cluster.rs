@@ -35,8 +35,13 @@ use std::{
 pub const CLIENT_ID: &str = "gregor-supervisor";
 /// The environment variable that replaces `--dir`.
 pub const DIRECTORY_VARIABLE: &str = "GREGOR_CLUSTER_DIR";
+/// The directory in a user's project that has the default cluster, and the data of the development server.
+pub const DATA_DIRECTORY: &str = "gregor-data";
 
 const STATE_FILE: &str = "cluster.json";
+/// The files beside the directories of a cluster, ending with the one that makes it a cluster.
+const OWN_FILES: [&str; 5] =
+    [detached::LOG_FILE, detached::CONSOLE_FILE, crate::schema_registry::URL_FILE, detached::ADDRESS_FILE, STATE_FILE];
 /// DescribeCluster's `EndpointType` for controllers (KIP-919).
 const CONTROLLER_ENDPOINTS: i8 = 2;
 /// How long a controller may take to name the active one. A paused one never does.
@@ -47,7 +52,7 @@ const CONTROL_PORT_OFFSET: u16 = 551;
 /// Returns the directory of the local cluster that commands use by default.
 pub fn default_directory() -> PathBuf {
     let given = std::env::var_os(DIRECTORY_VARIABLE).filter(|path| !path.is_empty());
-    given.map_or_else(|| "gregor-data/cluster".into(), PathBuf::from)
+    given.map_or_else(|| Path::new(DATA_DIRECTORY).join("cluster"), PathBuf::from)
 }
 
 /// What a new cluster is made of.
@@ -102,6 +107,15 @@ impl LocalCluster {
     /// Returns whether `folder` contains a cluster.
     pub fn exists(folder: &Path) -> bool {
         folder.join(STATE_FILE).is_file()
+    }
+
+    /// Returns the files and directories in `folder` that belong to a cluster. Changes nothing.
+    pub fn paths_in(folder: &Path) -> Vec<PathBuf> {
+        let text = files::read_text(&folder.join(STATE_FILE)).unwrap_or_default();
+        match serde_json::from_str::<Self>(&text) {
+            Ok(cluster) => Self { folder: folder.to_owned(), ..cluster }.own_paths(),
+            Err(_) => Vec::new(),
+        }
     }
 
     /// Opens the cluster in `folder`. If that was moved or copied, its nodes use it from now on.
@@ -170,6 +184,10 @@ impl LocalCluster {
         }
         cluster.assign_ports(plan.ports, plan.has_proxy)?;
         cluster.check_ports()?;
+        // In a directory that has the user's files, the `.gitignore` is theirs to write.
+        if fs::read_dir(&cluster.folder).map_err(files::at(&cluster.folder))?.next().is_none() {
+            files::write(&cluster.folder.join(files::GITIGNORE), &gitignore())?;
+        }
         cluster.security().prepare(&cluster.bootstrap().join(","))?;
         // Apache Kafka would need a plug-in.
         let object_store = match &cluster.kafka {
@@ -177,6 +195,7 @@ impl LocalCluster {
             None => crate::create_object_store(&cluster.folder.join(crate::object_store::DIRECTORY))?,
         };
         for node in &cluster.nodes {
+            files::hide_from_git(&cluster.node_folder(node.id))?;
             let defaults = cluster.security().node_properties().into_iter().chain(object_store.clone());
             cluster.write_properties(node, defaults.chain(plan.spec.properties_of(node.id)))?;
             if let Some(kafka) = &cluster.kafka {
@@ -307,6 +326,7 @@ impl LocalCluster {
             )));
         }
         self.write_properties(&node, self.read_properties(1)?)?;
+        files::hide_from_git(&self.node_folder(id))?;
         self.nodes.insert(id as usize - 1, node.clone());
         self.save()?;
         Ok(node)
@@ -322,9 +342,7 @@ impl LocalCluster {
     /// Returns the files and directories of the cluster, ending with the one that makes it a cluster.
     fn own_paths(&self) -> Vec<PathBuf> {
         let credentials = self.security.is_enabled().then_some(credentials::DIRECTORY);
-        let of_supervisor =
-            [detached::LOG_FILE, detached::CONSOLE_FILE, crate::schema_registry::URL_FILE, detached::ADDRESS_FILE];
-        let others = credentials.into_iter().chain(of_supervisor).chain([crate::object_store::DIRECTORY, STATE_FILE]);
+        let others = credentials.into_iter().chain([crate::object_store::DIRECTORY]).chain(OWN_FILES);
         self.nodes.iter().map(|node| self.node_folder(node.id)).chain(others.map(|it| self.folder.join(it))).collect()
     }
 
@@ -335,6 +353,10 @@ impl LocalCluster {
     pub fn delete(&self) -> Result<(), SupervisorError> {
         for path in self.own_paths().iter().filter(|path| path.exists()) {
             if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.map_err(files::at(path))?;
+        }
+        let path = self.folder.join(files::GITIGNORE);
+        if files::read_text(&path).is_ok_and(|text| text == gitignore()) {
+            fs::remove_file(&path).map_err(files::at(&path))?;
         }
         Ok(())
     }
@@ -496,6 +518,12 @@ impl LocalNode {
         };
         time::timeout(CONTROLLER_TIMEOUT, Box::pin(asking)).await.ok()?
     }
+}
+
+/// Returns the `.gitignore` of a cluster's directory. It names each file, because the user may add others later. Each
+/// subdirectory has a `.gitignore` of its own.
+fn gitignore() -> String {
+    format!("/{}\n/{}\n", files::GITIGNORE, OWN_FILES.join("\n/"))
 }
 
 /// `log.dirs` is a list.

@@ -130,6 +130,9 @@ impl LocalSecurity {
             return Ok(());
         }
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+        if !self.folder.join(files::GITIGNORE).exists() {
+            self.write(files::GITIGNORE, "*\n")?;
+        }
         if self.flags.tls && ![CA_FILE, KEY_STORE_FILE].iter().all(|name| self.folder.join(name).is_file()) {
             let authority = TestAuthority::new("gregor development CA");
             let hosts = ["localhost", "127.0.0.1", "::1"].into_iter().chain(self.other_host.as_deref());

@@ -7,6 +7,8 @@ use std::{
     path::Path,
 };
 
+pub(crate) const GITIGNORE: &str = ".gitignore";
+
 /// Returns a function that adds the path to an error.
 pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> SupervisorError {
     move |error| SupervisorError::failed(format!("{}: {error}", path.display()))
@@ -21,6 +23,15 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), SupervisorError> {
     let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
     path.parent().map_or(Ok(()), fs::create_dir_all).map_err(at(path))?;
     fs::write(&temporary, text).and_then(|()| fs::rename(&temporary, path)).map_err(at(path))
+}
+
+/// Creates a directory that will have only gregor's files, and makes git ignore it. Keeps a `.gitignore` of the user's.
+///
+/// # Errors
+/// The directory cannot be written.
+pub fn hide_from_git(folder: &Path) -> Result<(), SupervisorError> {
+    let path = folder.join(GITIGNORE);
+    if path.exists() { Ok(()) } else { write(&path, "*\n") }
 }
 
 /// Opens a file for appending, and creates it if needed.

@@ -13,6 +13,7 @@ pub(crate) const DIRECTORY: &str = "objects";
 /// The directory cannot be created.
 pub fn create_object_store(path: &Path) -> Result<Vec<(String, String)>, SupervisorError> {
     runtime::disk::Disk::real(path).map_err(files::at(path))?;
+    files::hide_from_git(path)?;
     Ok(vec![
         (broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name().to_owned(), "true".to_owned()),
         (broker_keys::REMOTE_LOG_STORAGE_URL.name().to_owned(), format!("file://{}", path.display())),

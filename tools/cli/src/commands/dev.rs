@@ -10,9 +10,7 @@ use node::random_cluster_id;
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
-use supervisor::{LocalSecurity, SecurityFlags};
-
-const DATA_DIR: &str = "gregor-data/dev";
+use supervisor::{DATA_DIRECTORY, LocalSecurity, SecurityFlags};
 
 /// Runs the server until Ctrl-C. Each combination of flags has its own data, because a cluster gets its first SCRAM
 /// users only when it is formatted.
@@ -22,7 +20,8 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
         tracing::warn!(variable = variable.as_str(), "environment variable has no effect");
     }
     let mut properties = Properties::new();
-    let folder = format!("{DATA_DIR}{}", flags.suffix());
+    supervisor::hide_from_git(Path::new(DATA_DIRECTORY))?;
+    let folder = format!("{DATA_DIRECTORY}/dev{}", flags.suffix());
     let data = if flags.is_enabled() { format!("{folder}/data") } else { folder.clone() };
     let security = LocalSecurity::new(flags, &std::path::absolute(&folder)?);
     security.prepare("localhost:9092")?;

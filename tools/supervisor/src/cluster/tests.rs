@@ -64,7 +64,8 @@ fn node_behind_proxy_has_no_tls_and_advertises_ports_of_proxy() {
 #[test]
 fn cluster_leaves_no_file_when_port_is_in_use() {
     let folder = tempfile::tempdir().unwrap();
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    // An ephemeral port of macOS may leave no room for the node's higher ports, and its neighbours are often in use.
+    let taken = (10_000..11_000).step_by(10).find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap();
     let port = taken.local_addr().unwrap().port();
     let spec = ClusterSpec { brokers: 1, ..ClusterSpec::default() };
     let path = folder.path();
@@ -96,6 +97,57 @@ fn delete_keeps_files_of_user() {
     cluster.delete().unwrap();
     let left: Vec<_> = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left, ["notes"]);
+}
+
+/// Makes `folder` a repository, and returns the files that `git add` would take.
+fn untracked_files(folder: &Path) -> Vec<String> {
+    let git = |arguments: &str| {
+        let mut git = Command::new("git");
+        git.current_dir(folder).env_remove("GIT_DIR").env_remove("GIT_INDEX_FILE");
+        let output = git.args(arguments.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    git("init --quiet");
+    git("ls-files --others --exclude-per-directory=.gitignore").lines().map(str::to_owned).collect()
+}
+
+fn create_with_secrets_and_data(folder: &Path) -> LocalCluster {
+    let security = SecurityFlags { tls: true, sasl: Some(Mechanism::Plain) };
+    let plan = ClusterPlan { security, ..plan(ClusterSpec::default()) };
+    let mut cluster = block_on_real(LocalCluster::create(folder, &plan)).unwrap();
+    cluster.add_broker(None).unwrap();
+    fs::write(folder.join("objects/segment"), "records").unwrap();
+    cluster
+}
+
+#[test]
+fn git_ignores_cluster_but_not_file_that_user_adds() {
+    let folder = tempfile::tempdir().unwrap();
+    create_with_secrets_and_data(folder.path());
+    fs::write(folder.path().join(detached::LOG_FILE), "started").unwrap();
+    fs::write(folder.path().join("notes"), "mine").unwrap();
+    assert_eq!(untracked_files(folder.path()), ["notes"]);
+}
+
+#[test]
+fn git_ignores_secrets_and_data_in_directory_of_user() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join(".gitignore"), "/target\n").unwrap();
+    let cluster = create_with_secrets_and_data(folder.path());
+    assert_eq!(untracked_files(folder.path()), [".gitignore", STATE_FILE]);
+
+    cluster.delete().unwrap();
+    assert_eq!(fs::read_to_string(folder.path().join(".gitignore")).unwrap(), "/target\n");
+}
+
+#[test]
+fn paths_of_cluster_are_found_only_with_its_state_file() {
+    let (folder, _cluster) = create(&plan(ClusterSpec::default()));
+    assert!(LocalCluster::paths_in(folder.path()).contains(&folder.path().join("node-3")));
+
+    fs::write(folder.path().join(STATE_FILE), r#"{"nodes": []}"#).unwrap();
+    assert!(LocalCluster::paths_in(folder.path()).is_empty());
 }
 
 #[test]
