@@ -32,7 +32,8 @@ pub const RECORDING: &str = "recording.bin";
 pub const SERVICE_LOG: &str = "service-";
 /// Stands for the directory of a file that is not below the working directory.
 const ELSEWHERE: &str = ".../";
-const RUN: &str = "run.json";
+/// The name of the summary in a run directory.
+pub const RUN: &str = "run.json";
 const TIMELINE: &str = "timeline.jsonl";
 const EVENT_LOG: &str = "events.txt";
 

@@ -4,12 +4,13 @@ use cli::output::CliError;
 use collections::SortedSet;
 use deployment::{FileRole, InputFile, ReadOptions, Reading};
 use runtime::disk::Disk;
-use sim::{batch::folder, loading};
+use sim::{batch::folder, loading, scenario::init::SCHEMA_FILE};
 use std::path::{Path, PathBuf};
+use supervisor::{DATA_DIRECTORY, LocalCluster};
 
 /// The directories that hold copies, other projects' files, or the settings of tests.
-const SKIPPED_DIRECTORIES: [&str; 7] =
-    ["bin/main", "build/resources", "node_modules", "src/test", "target", "vendor", folder::RUNS];
+const SKIPPED_DIRECTORIES: [&str; 8] =
+    ["bin/main", "build/resources", "node_modules", "src/test", "target", "vendor", folder::RUNS, DATA_DIRECTORY];
 
 /// The options that complete the files of a deployment.
 #[derive(clap::Args, Clone, Default)]
@@ -72,15 +73,28 @@ fn files_at(path: &str, role: FileRole) -> Result<Vec<InputFile>, String> {
     Ok(files)
 }
 
-/// Hidden entries are skipped, and links to directories are not followed.
+/// Returns the paths at which gregor's own commands have written into a directory. Their files name Kafka's properties,
+/// but are no part of the deployment. The user's files beside them still count.
+fn own_paths(directory: &Path) -> Vec<PathBuf> {
+    let mut paths = LocalCluster::paths_in(directory);
+    paths.push(directory.join(SCHEMA_FILE));
+    if folder::read_summary(directory).is_ok() {
+        paths.push(directory.join(folder::RUN));
+    }
+    paths
+}
+
+/// Hidden entries and gregor's own files are skipped, and links to directories are not followed.
 fn candidates_below(root: &Path) -> Result<SortedSet<PathBuf>, String> {
     let mut found = SortedSet::new();
     let mut pending = vec![root.to_owned()];
     while let Some(directory) = pending.pop() {
+        let own = own_paths(&directory);
         let entries = Disk::real_unchecked(&directory).list("");
         for entry in entries.map_err(|error| format!("{}: {error}", directory.display()))? {
             let path = directory.join(&entry.name);
-            if entry.name.starts_with('.') || SKIPPED_DIRECTORIES.iter().any(|skipped| path.ends_with(skipped)) {
+            let is_skipped = SKIPPED_DIRECTORIES.iter().any(|skipped| path.ends_with(skipped));
+            if entry.name.starts_with('.') || is_skipped || own.contains(&path) {
                 continue;
             }
             if entry.is_directory && !path.is_symlink() {
