@@ -1,5 +1,5 @@
 name: gregor
-description: Installs gregor on a Linux runner, and can check whether a pull request makes a Kafka deployment worse
+description: Builds or downloads gregor, and can check whether a pull request makes a Kafka deployment worse
 
 inputs:
   check:
@@ -11,7 +11,10 @@ inputs:
     description: Whether the report is also a comment on the pull request. The job then needs to write `pull-requests`.
     default: "true"
   version:
-    description: The release, such as 0.1.0. The default is the version of this action's own source.
+    description: >-
+      The release to download, such as 0.1.0. The default is the version of this action's own source. If neither this
+      input nor one below is given, and the action is not used at the tag of a release, it builds its own source instead,
+      and caches the programs.
   repository:
     description: The OWNER/NAME of the repository with the release. The default is that of this action.
   token:
@@ -24,16 +27,42 @@ inputs:
 runs:
   using: composite
   steps:
-    - shell: sh
+    # The choice depends only on the workflow. A download that fails never turns into a build of other code.
+    - id: choice
+      shell: sh
       run: |
-        "$GITHUB_ACTION_PATH/packaging/install" "$RUNNER_TEMP/gregor"
+        release=$GREGOR_VERSION$GREGOR_REPOSITORY$GREGOR_TOKEN$GREGOR_SOURCE$GREGOR_SHA256
+        if [ -n "$release" ] || [ "$ACTION_REF" = "v$("$GITHUB_ACTION_PATH/packaging/version")" ]; then
+          GREGOR_REPOSITORY=${GREGOR_REPOSITORY:-$ACTION_REPOSITORY} "$GITHUB_ACTION_PATH/packaging/install" "$RUNNER_TEMP/gregor"
+        else
+          key=$("$GITHUB_ACTION_PATH/packaging/cache-key")
+          echo "key=$key" >>"$GITHUB_OUTPUT"
+        fi
         echo "$RUNNER_TEMP/gregor" >>"$GITHUB_PATH"
       env:
+        ACTION_REF: ${{ github.action_ref }}
+        ACTION_REPOSITORY: ${{ github.action_repository }}
         GREGOR_VERSION: ${{ inputs.version }}
-        GREGOR_REPOSITORY: ${{ inputs.repository || github.action_repository }}
+        GREGOR_REPOSITORY: ${{ inputs.repository }}
         GREGOR_TOKEN: ${{ inputs.token }}
         GREGOR_SOURCE: ${{ inputs.source }}
         GREGOR_SHA256: ${{ inputs.sha256 }}
+    - id: cache
+      if: steps.choice.outputs.key != ''
+      uses: actions/cache/restore@v4
+      with:
+        path: ${{ runner.temp }}/gregor
+        key: ${{ steps.choice.outputs.key }}
+    - if: steps.choice.outputs.key != '' && steps.cache.outputs.cache-hit != 'true'
+      shell: sh
+      run: |
+        "$GITHUB_ACTION_PATH/packaging/install" --build "$RUNNER_TEMP/gregor"
+    # actions/cache would save at the end of the job, and only if the job has passed.
+    - if: steps.choice.outputs.key != '' && steps.cache.outputs.cache-hit != 'true'
+      uses: actions/cache/save@v4
+      with:
+        path: ${{ runner.temp }}/gregor
+        key: ${{ steps.choice.outputs.key }}
     - if: inputs.check != ''
       shell: sh
       run: |

@@ -44,6 +44,19 @@ jobs:
           path: gregor-runs
           if-no-files-found: ignore
 
+  # As in a user's job: the action builds this commit, or takes it from the cache.
+  action:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-latest, ubuntu-24.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./
+      - run: gregor sim run examples/ci/scenarios
+
   interop:
     runs-on: ubuntu-latest
     timeout-minutes: 180

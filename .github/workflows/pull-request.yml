@@ -14,7 +14,11 @@ concurrency:
 
 jobs:
   test:
-    runs-on: ubuntu-latest
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-latest, ubuntu-24.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
@@ -24,7 +28,7 @@ jobs:
         if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: gregor-runs-test
+          name: gregor-runs-test-${{ matrix.runner }}
           path: gregor-runs
           if-no-files-found: ignore
 

@@ -13,10 +13,13 @@ jobs:
   archive:
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        include:
+          # Programs that are linked with the runner's newer glibc would not start on Debian 12 or Ubuntu 22.04.
+          - { runner: ubuntu-24.04, container: "rust:1-bookworm" }
+          - { runner: ubuntu-24.04-arm, container: "rust:1-bookworm" }
+          - { runner: macos-15, container: "" }
     runs-on: ${{ matrix.runner }}
-    # Programs that are linked with the runner's newer glibc would not start on Debian 12 or Ubuntu 22.04.
-    container: rust:1-bookworm
+    container: ${{ matrix.container }}
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
@@ -45,7 +48,7 @@ jobs:
   test:
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
@@ -74,7 +77,7 @@ jobs:
     needs: packages
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
@@ -83,7 +86,9 @@ jobs:
         with:
           name: release
           path: target/dist
-      - run: make check-packages
+      # The wheels, the jar and the npm package are for Linux.
+      - if: runner.os == 'Linux'
+        run: make check-packages
       - uses: ./
         with:
           source: target/dist

@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+import tempfile
 import threading
 from pathlib import Path
 
@@ -78,11 +79,11 @@ def test_wheel_works_without_rust_on_path(install, work, check):
         assert "broker-crash" in example.run("gregor", "sim", "check", "--config", config, "--no-advice")
     with check("a test with a fault passes"):
         assert "1 passed" in example.run(*example.command("response_is_lost"))
-    with check("gregor sim init uses the action of this release"):
+    with check("gregor sim init gives the action only inputs that it has"):
         example.run("gregor", "sim", "init")
         workflow = yaml.safe_load((example.directory / ".github/workflows/gregor.yml").read_text())
         steps = {step.get("name"): step.get("with") for step in workflow["jobs"]["scenarios"]["steps"]}
-        assert steps["Check out gregor's action"]["ref"] == f"v{VERSION}"
+        assert re.fullmatch("([0-9a-f]{40})?", workflow["env"]["SOURCE_COMMIT"])
         assert steps["Install gregor, and check the deployment"].keys() <= ACTION["inputs"].keys()
 
 
@@ -98,18 +99,103 @@ def test_npm_package_passes_test_with_fault_and_has_simulator(install):
     example.run("npx", "--no", "--", "gregor", "sim", "run", "leader-power-loss", "--seeds", 1)
 
 
-def run_action(runner, variables=(), **inputs):
-    """Runs the action's first step as a runner does. Returns the directory that it adds to the PATH, and its errors."""
-    step = ACTION["runs"]["steps"][0]
+def run_action(runner, variables=(), action=ROOT, ref="", **inputs):
+    """Runs the steps that install gregor as a new runner does, with its cache in runner/cache.
+
+    Returns the directory that they add to the PATH, and their errors.
+    """
     assert inputs.keys() <= ACTION["inputs"].keys()
-    given = {name: str(inputs.get(re.search(r"inputs\.(\w+)", value)[1], "")) for name, value in step["env"].items()}
-    paths = {"GITHUB_ACTION_PATH": ROOT, "RUNNER_TEMP": runner / "a b", "GITHUB_PATH": runner / "path"}
-    environment = os.environ | paths | given | {"no_proxy": "*"} | dict(variables)
-    result = subprocess.run([step["shell"], "-ec", step["run"]], env=environment, capture_output=True, text=True)
-    if result.returncode != 0:
-        assert not paths["RUNNER_TEMP"].exists() and not paths["GITHUB_PATH"].exists(), result.stderr
-        return None, result.stderr
-    return Path(paths["GITHUB_PATH"].read_text().strip()), result.stderr
+    job = Path(tempfile.mkdtemp(dir=runner))
+    paths = {"RUNNER_TEMP": job / "a b", "GITHUB_PATH": job / "path", "GITHUB_OUTPUT": job / "output"}
+    paths["GITHUB_OUTPUT"].touch()
+    context = {f"inputs.{name}": str(inputs.get(name, "")) for name in ACTION["inputs"]}
+    context |= {"github.action_ref": ref, "github.action_repository": "team/gregor" if ref else ""}
+    context |= {"runner.temp": str(paths["RUNNER_TEMP"]), "steps.cache.outputs.cache-hit": ""}
+
+    def expand(values):
+        return {name: re.sub(r"\$\{\{ (\S+) }}", lambda found: context[found[1]], text) for name, text in values.items()}
+
+    for step in ACTION["runs"]["steps"][:-1]:
+        conditions = [text.split(" != ") for text in step["if"].split(" && ")] if "if" in step else []
+        if any(context[name] == value.strip("'") for name, value in conditions):
+            continue
+        given = expand(step.get("with", {}))
+        if step.get("uses") == "actions/cache/save@v4":
+            shutil.copytree(given["path"], runner / "cache" / given["key"])
+        elif step.get("uses") == "actions/cache/restore@v4":
+            if (runner / "cache" / given["key"]).exists():
+                shutil.copytree(runner / "cache" / given["key"], given["path"])
+                context["steps.cache.outputs.cache-hit"] = "true"
+        else:
+            environment = os.environ | paths | {"GITHUB_ACTION_PATH": action, "no_proxy": "*"} | dict(variables)
+            environment |= expand(step.get("env", {}))
+            result = subprocess.run([step["shell"], "-ec", step["run"]], env=environment, capture_output=True, text=True)
+            if result.returncode != 0:
+                assert not paths["RUNNER_TEMP"].exists(), result.stderr
+                return None, result.stderr
+            context["steps.choice.outputs.key"] = paths["GITHUB_OUTPUT"].read_text().strip().removeprefix("key=")
+    return Path(paths["GITHUB_PATH"].read_text().strip()), ""
+
+
+def write_scripts(directory, scripts):
+    """Writes programs, and returns a PATH on which they come first."""
+    directory.mkdir(exist_ok=True)
+    for name, script in scripts.items():
+        (directory / name).write_text(f"#!/bin/sh\n{script}\n")
+        (directory / name).chmod(0o755)
+    return f"{directory}{os.pathsep}{os.environ['PATH']}"
+
+
+@pytest.fixture
+def action_source(tmp_path):
+    """A source whose programs print the file `code`, and the variables of a job in which it builds."""
+    source = tmp_path / "source"
+    shutil.copytree(ROOT / "packaging", source / "packaging")
+    shutil.copy(ROOT / "Cargo.toml", source)
+    (source / "code").write_text("echo first")
+    make = f'''echo "$2" >>"{tmp_path}/builds"
+        [ "$1 $3" = "-C install" ] && [ -z "$RUSTFLAGS" ] && sh "$2/code" && mkdir "${{4#PREFIX=}}/bin" || exit 2
+        for name in gregor gregor-sim; do (echo '#!/bin/sh'; cat "$2/code") >"${{4#PREFIX=}}/bin/$name"; done'''
+    return source, {"PATH": write_scripts(tmp_path / "tools", {"make": make, "cargo": "", "cc": ""}), "RUSTFLAGS": "-Dwarnings"}
+
+
+def test_action_builds_each_source_once(action_source, tmp_path):
+    source, variables = action_source
+    for code, builds in ("first", 1), ("first", 1), ("second", 2), ("first", 2):
+        (source / "code").write_text(f"echo {code}")
+        directory, errors = run_action(tmp_path, variables, source, ref="main")
+        assert directory, errors
+        assert [run(directory / name).strip() for name in ("gregor", "gregor-sim")] == [code, code]
+        assert len((tmp_path / "builds").read_text().splitlines()) == builds
+    assert str(source) not in (tmp_path / "builds").read_text()
+
+
+def test_action_caches_nothing_when_build_fails(action_source, tmp_path):
+    source, variables = action_source
+    (source / "code").write_text("false")
+    directory, errors = run_action(tmp_path, variables, source)
+    assert not directory and "the build has failed" in errors and not (tmp_path / "cache").exists(), errors
+
+
+def test_action_does_not_build_when_download_fails(action_source, tmp_path):
+    source, variables = action_source
+    variables["GITHUB_SERVER_URL"] = f"file://{tmp_path}"
+    for given in {"ref": f"v{VERSION}"}, {"ref": "main", "version": VERSION}, {"repository": "team/gregor"}:
+        directory, errors = run_action(tmp_path, variables, source, **given)
+        assert not directory and "cannot get SHA256SUMS" in errors and not (tmp_path / "builds").exists(), errors
+
+
+def test_action_finds_archive_that_macos_has_packed(tmp_path):
+    uname = "case $1 in -s) echo Darwin ;; -m) echo arm64 ;; -sm) echo Darwin arm64 ;; esac"
+    programs = {"uname": uname, "gregor": f"echo gregor {VERSION}", "gregor-sim": ""}
+    macos = {"PATH": write_scripts(tmp_path / "programs", programs)}
+    archive = run(ROOT / "packaging/archive", tmp_path / "programs", tmp_path, env=os.environ | macos).strip()
+    (tmp_path / "SHA256SUMS").write_text(run(ROOT / "packaging/sha256", Path(archive).name, cwd=tmp_path))
+    directory, errors = run_action(tmp_path, macos, source=tmp_path)
+    assert directory, errors
+
+    packaged = subprocess.run([ROOT / "packaging/packages", tmp_path], capture_output=True, text=True)
+    assert packaged.returncode == 1 and f"no archive of gregor {VERSION} for Linux" in packaged.stderr
 
 
 def test_action_installs_release_from_server(release, tmp_path):
@@ -121,7 +207,7 @@ def test_action_installs_release_from_server(release, tmp_path):
         threading.Thread(target=server.serve_forever, daemon=True).start()
         github = {"GITHUB_SERVER_URL": f"http://127.0.0.1:{server.server_port}"}
         _, missing = run_action(tmp_path, github, repository="team/gregor", version="v99.0.0")
-        directory, errors = run_action(tmp_path, github, repository="team/gregor")
+        directory, errors = run_action(tmp_path, github, ref=f"v{VERSION}")
         server.shutdown()
     assert "name a published release" in missing
     assert directory, errors
@@ -140,7 +226,7 @@ def test_action_installs_nothing_unless_checksum_matches(tmp_path):
         (f"{right}  another.tar.gz", {}, "does not list"),
         ("", {}, "does not list"),
         ("", {"version": "1/../2"}, "is not a version"),
-        ("", {"source": ""}, "set the repository"),
+        ("", {"source": "", "version": VERSION}, "set the repository"),
     ]:
         sums.write_text(listed)
         directory, errors = run_action(tmp_path, **{"source": tmp_path} | inputs)
@@ -167,7 +253,7 @@ def test_action_compares_with_base_of_merge_and_updates_its_comment(tmp_path):
     stale, base, head = (git("commit-tree", "-m", name, tree) for name in ("stale", "base", "head"))
     git("update-ref", "HEAD", git("commit-tree", "-m", "merge", "-p", base, "-p", head, tree))
 
-    step = ACTION["runs"]["steps"][1]
+    step = ACTION["runs"]["steps"][-1]
     given = {"CHECK": "kafka\n--racks '3'", "COMMENT": "true", "BASE": stale, "HEAD": head, "PULL_REQUEST": "7"}
     given = {f"GREGOR_{name}": value for name, value in given.items()}
     assert given.keys() <= step["env"].keys()
