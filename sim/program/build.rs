@@ -8,6 +8,7 @@ const SCENARIOS: &str = "../../scenarios";
 
 fn main() -> Result<(), Box<dyn Error>> {
     code_version::emit()?;
+    code_version::checkout::emit();
     println!("cargo:rerun-if-changed={SCENARIOS}");
     let scenarios = code_version::scenarios(SCENARIOS)?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("scenarios.rs"), format!("&{scenarios:?}"))?;

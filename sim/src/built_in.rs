@@ -11,6 +11,19 @@ pub struct BuiltIn {
     pub code_version: &'static str,
     /// The name and the TOML text of each scenario.
     pub scenarios: &'static [(&'static str, &'static str)],
+    /// Where the source code came from.
+    pub checkout: Checkout,
+}
+
+/// The state of the Git clone in which the program was built.
+#[derive(Clone, Copy, Default)]
+pub struct Checkout {
+    /// The `OWNER/NAME` of its origin on GitHub, or an empty string.
+    pub repository: &'static str,
+    /// The whole hash of its commit, or an empty string.
+    pub commit: &'static str,
+    /// Whether its files differed from that commit.
+    pub is_modified: bool,
 }
 
 static INSTALLED: OnceLock<BuiltIn> = OnceLock::new();
@@ -33,6 +46,11 @@ pub fn scenarios() -> &'static [(&'static str, &'static str)] {
     installed().scenarios
 }
 
+/// Returns [`BuiltIn::checkout`].
+pub fn checkout() -> Checkout {
+    installed().checkout
+}
+
 #[cfg(not(test))]
 fn installed() -> &'static BuiltIn {
     INSTALLED.get().expect("the program has called BuiltIn::install")
@@ -44,6 +62,6 @@ fn installed() -> &'static BuiltIn {
     INSTALLED.get_or_init(|| {
         let files = code_version::scenarios("../scenarios").expect("the scenarios are readable").leak();
         let scenarios: Vec<_> = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
-        BuiltIn { code_version: "00000000", scenarios: scenarios.leak() }
+        BuiltIn { code_version: "00000000", scenarios: scenarios.leak(), checkout: Checkout::default() }
     })
 }

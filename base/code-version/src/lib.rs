@@ -5,6 +5,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "a build script runs on the build host")]
 
+pub mod checkout;
+
 use std::{error::Error, fs, hash::Hasher};
 
 /// The files and directories of the source code, from the root of the workspace.

@@ -1,6 +1,6 @@
 //! The program `gregor-sim`: all of `gregor`, with the simulator and its built-in scenarios.
 
-use sim::built_in::BuiltIn;
+use sim::built_in::{BuiltIn, Checkout};
 
 /// A run allocates many small values, for which this is faster than the C library.
 ///
@@ -12,5 +12,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
     let scenarios = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
-    sim_commands::main(BuiltIn { code_version: env!("GREGOR_CODE_VERSION"), scenarios })
+    let checkout = Checkout {
+        repository: env!("GREGOR_CHECKOUT_REPOSITORY"),
+        commit: env!("GREGOR_CHECKOUT_COMMIT"),
+        is_modified: env!("GREGOR_CHECKOUT_IS_MODIFIED") == "true",
+    };
+    sim_commands::main(BuiltIn { code_version: env!("GREGOR_CODE_VERSION"), scenarios, checkout })
 }

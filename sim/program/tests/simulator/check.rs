@@ -138,6 +138,68 @@ fn check_names_line_of_invalid_value() {
 }
 
 #[test]
+fn check_reads_no_file_that_gregor_has_written() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |path: &str, text: &str| {
+        let path = folder.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    };
+    let check = |code| sim(folder.path(), "check . --no-advice --only rolling-restart -o json", code).0;
+    let server = "default.replication.factor=3\nmin.insync.replicas=2\n";
+    write("server.properties", server);
+    check(0);
+
+    sim(folder.path(), "init", 0);
+    let example = fs::read_to_string(folder.path().join("scenarios/example.toml")).unwrap();
+    write("scenarios/example.toml", &example.replace("title = \"", "title = \"Kafka, min.insync.replicas: "));
+    sim(folder.path(), "replay scenarios/example.toml --seed 1 --out kept", 0);
+    write("gregor-data/cluster/node-1/server.properties", server);
+    let report = check(0);
+    for name in ["scenario.schema.json", "run.json", "gregor-data"] {
+        assert!(!report.contains(name), "{report}");
+    }
+
+    // A file of the user's is not skipped for its name.
+    write("mine/run.json", r#"{"kafka": {"min.insync.replicas": 1}}"#);
+    assert!(check(7).contains("run.json"));
+}
+
+#[test]
+fn init_pins_job_to_commit_of_build() {
+    let folder = tempfile::tempdir().unwrap();
+    sim(folder.path(), "init", 0);
+    let workflow = fs::read_to_string(folder.path().join(".github/workflows/gregor.yml")).unwrap();
+    assert!(workflow.contains(concat!("SOURCE_COMMIT: \"", env!("GREGOR_CHECKOUT_COMMIT"), "\"\n")), "{workflow}");
+    assert!(workflow.contains(concat!("SOURCE_REPOSITORY: \"", env!("GREGOR_CHECKOUT_REPOSITORY"), "\"\n")));
+}
+
+#[test]
+fn repository_of_job_has_no_credentials_or_local_path() {
+    use code_version::checkout::github_repository;
+    for url in [
+        "https://github.com/team/gregor",
+        "https://alice:s3c@ret@github.com/team/gregor.git/",
+        "git@github.com:team/gregor.git",
+        "ssh://git@github.com/team/gregor.git",
+    ] {
+        assert_eq!(github_repository(url), Some("team/gregor"), "{url}");
+    }
+    for url in [
+        "",
+        "/home/alice/gregor",
+        "../alice@github.com:team/gregor",
+        "file://github.com/team/gregor",
+        "https://github.com.example.org/team/gregor",
+        "https://github.com@example.org/team/gregor",
+        "https://github.com/team/gregor?token=secret",
+        "https://github.com/team/gregor/secret",
+    ] {
+        assert_eq!(github_repository(url), None, "{url}");
+    }
+}
+
+#[test]
 fn init_writes_scenario_that_passes_and_overwrites_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let workflow = folder.path().join(".github/workflows/gregor.yml");

@@ -1,11 +1,19 @@
 # Fails if a pull request makes the Kafka deployment worse, or if a scenario in scenarios/ misses its expectation.
-#
-# Set the repository variable GREGOR_REPOSITORY to the OWNER/NAME of a repository that has published gregor's release
-# v{version}; gregor's docs/installing.md says how to make one. For a private repository, also set the secret
-# GREGOR_TOKEN to a token that can read it.
 name: Failure scenarios
 
-on: [pull_request, workflow_dispatch]
+on:
+  pull_request:
+  workflow_dispatch:
+  # Pull requests share only the cache of the default branch. Write its name here.
+  push:
+    branches: [main, master]
+
+env:
+  # The OWNER/NAME of a repository with gregor's source. If it is private, set the secret GREGOR_TOKEN to a token that
+  # can read it.
+  SOURCE_REPOSITORY: "{repository}"
+  # The whole hash of the commit to build. To replay a failed run, build the same commit on your machine.
+  SOURCE_COMMIT: "{commit}"
 
 permissions:
   contents: read
@@ -15,31 +23,33 @@ permissions:
 jobs:
   scenarios:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
-      - name: Check that gregor's repository is known
-        if: vars.GREGOR_REPOSITORY == ''
-        run: echo "::error::Set the repository variable GREGOR_REPOSITORY" && exit 1
+      - name: Check that gregor's source is known
+        if: env.SOURCE_REPOSITORY == '' || env.SOURCE_COMMIT == ''
+        run: echo "::error::Set SOURCE_REPOSITORY and SOURCE_COMMIT in .github/workflows/gregor.yml" && exit 1
       - uses: actions/checkout@v4
-      # `uses` takes no variable. For a public repository, `uses: OWNER/NAME@v{version}` can replace these two steps.
-      - name: Check out gregor's action
+      - name: Check out gregor
         uses: actions/checkout@v4
         with:
-          repository: ${{ vars.GREGOR_REPOSITORY }}
-          ref: v{version}
+          repository: ${{ env.SOURCE_REPOSITORY }}
+          ref: ${{ env.SOURCE_COMMIT }}
           token: ${{ secrets.GREGOR_TOKEN || github.token }}
           persist-credentials: false
           path: .gregor
+      # The first run builds gregor, in about ten minutes. Later runs take it from the cache.
+      - name: Install gregor
+        if: github.event_name == 'push'
+        uses: ./.gregor
       - name: Install gregor, and check the deployment
+        if: github.event_name != 'push'
         uses: ./.gregor
         with:
-          repository: ${{ vars.GREGOR_REPOSITORY }}
-          token: ${{ secrets.GREGOR_TOKEN }}
           # The files and directories of the deployment, and any options of `gregor sim check`. If empty, none is checked.
           check: "{check}"
       - name: Run the scenarios
         run: gregor sim run scenarios --junit scenarios.xml --summary "$GITHUB_STEP_SUMMARY"
-      # Each failed run has a directory with a report.html, which `gregor sim replay` repeats on any machine.
+      # Each failed run has a directory with a report.html, which `gregor sim replay` repeats on your machine.
       - name: Upload the reports
         if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4
