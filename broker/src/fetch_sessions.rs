@@ -30,7 +30,7 @@ const EVICTION_MS: u64 = 120_000;
 /// exhausts memory.
 const BYTES_MAX: usize = 128 << 20;
 /// The memory of a cached partition without its topic's name: its entries in two maps, whose nodes may be half empty.
-const PARTITION_BYTES: usize = 2 * (size_of::<(u64, CachedPartition)>() + size_of::<(SessionPartition, u64)>());
+const PARTITION_BYTES: usize = 288;
 /// The idle time after which a session is removed even if the cache has room. Its connection has been closed by then,
 /// with the default `connections.max.idle.ms`. Kafka keeps it until it needs the slot.
 const EXPIRY_MS: u64 = 600_000;

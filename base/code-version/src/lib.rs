@@ -7,12 +7,19 @@
 
 pub mod checkout;
 
-use std::{error::Error, fs, hash::Hasher};
+use std::{error::Error, fs, hash::Hasher, path::Path};
 
 /// The files and directories of the source code, from the root of the workspace.
 const INPUTS: &[&str] = &[
     "Cargo.lock",
-    "*/src",
+    // It selects the features of the dependencies.
+    "Cargo.toml",
+    // A pattern would also match a project that a user keeps in the clone.
+    "broker/src",
+    "client/src",
+    "controller/src",
+    "node/src",
+    "sim/src",
     "base/*/src",
     "base/*/build.rs",
     "base/protocol/messages",
@@ -46,7 +53,9 @@ pub fn emit() -> Result<(), Box<dyn Error>> {
             println!("cargo:rerun-if-changed={}", input.display());
             for file in glob::glob(&format!("{}/**/[!.]*", input.display()))?.chain([Ok(input)]) {
                 let file = file?;
-                if file.extension().is_some_and(|found| EXTENSIONS.iter().any(|extension| found == *extension)) {
+                let is_source =
+                    file.extension().is_some_and(|found| EXTENSIONS.iter().any(|extension| found == *extension));
+                if is_source && !is_in_run_directory(&file) {
                     digest.write(file.as_os_str().as_encoded_bytes());
                     digest.write(&fs::read(file)?);
                 }
@@ -55,6 +64,11 @@ pub fn emit() -> Result<(), Box<dyn Error>> {
     }
     println!("cargo:rustc-env=GREGOR_CODE_VERSION={:08x}", digest.finish() >> 32);
     Ok(())
+}
+
+/// A failed run leaves files in its working directory, which Git ignores and another clone lacks.
+fn is_in_run_directory(path: &Path) -> bool {
+    path.iter().any(|name| name == "gregor-runs")
 }
 
 /// Returns the name and the text of each scenario below `folder`, in the order of their paths. The name is the path
@@ -66,6 +80,9 @@ pub fn scenarios(folder: &str) -> Result<Vec<(String, String)>, Box<dyn Error>> 
     let mut all = Vec::new();
     for path in glob::glob(&format!("{folder}/**/[!.]*.toml"))? {
         let path = path?;
+        if is_in_run_directory(&path) {
+            continue;
+        }
         all.push((path.strip_prefix(folder)?.with_extension("").display().to_string(), fs::read_to_string(&path)?));
     }
     assert!(!all.is_empty(), "{folder} has no scenario");

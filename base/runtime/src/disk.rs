@@ -440,7 +440,10 @@ impl File {
     /// `UnexpectedEof` if the file ends before the buffer is full, or any other I/O error.
     pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         let count = self.read_at(buffer, position)?;
-        if count == buffer.len() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+        if count < buffer.len() {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "unexpected end of file"));
+        }
+        Ok(())
     }
 
     /// Overwrites the bytes at a position, extending the file if the data reaches past its end.

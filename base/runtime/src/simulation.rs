@@ -23,6 +23,7 @@ mod clock;
 mod context;
 pub mod disk;
 pub mod dns;
+mod errors;
 mod executor;
 mod hold;
 pub mod net;

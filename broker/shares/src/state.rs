@@ -99,7 +99,7 @@ fn precedence(batch: &StateBatch) -> (bool, i16, DeliveryState) {
 
 /// Gives each offset from `next` on the batch with the highest precedence, and joins equal neighbours.
 fn combine(mut batches: Vec<StateBatch>, mut next: Offset) -> Vec<StateBatch> {
-    batches.sort_unstable_by_key(|batch| batch.first_offset);
+    batches.sort_by_key(|batch| batch.first_offset);
     let mut later = batches.into_iter().peekable();
     let mut begun = BinaryHeap::new();
     let mut combined: Vec<StateBatch> = Vec::new();

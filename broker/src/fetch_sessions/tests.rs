@@ -339,3 +339,9 @@ fn larger_session_does_not_evict_active_one_of_other_principal() {
     use_later(&mut sessions, id);
     assert_eq!(open_as(&mut sessions, consumer("eve"), 50, LATER), 0);
 }
+
+#[test]
+fn charge_for_partition_covers_its_entries() {
+    let bytes = 2 * (size_of::<(u64, CachedPartition)>() + size_of::<(SessionPartition, u64)>());
+    assert!(bytes <= PARTITION_BYTES, "raise PARTITION_BYTES to {bytes}");
+}

@@ -63,6 +63,8 @@ pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(1);
 const PREFETCHES_MAX: usize = 4;
 /// The bytes that a consumer fetch verifies before it yields to cheap requests. Hundreds can be ready at once.
 const UNPACED_CHECK_BYTES_MAX: u64 = 128 << 10;
+/// The size of an aborted transaction in a response: a producer id and an offset.
+const ABORTED_BYTES: usize = 2 * size_of::<i64>();
 
 struct Fetch {
     services: Arc<Services>,
@@ -302,7 +304,7 @@ impl Fetch {
             results.statuses.push(status);
             match &fetched {
                 Ok(fetched) => {
-                    results.bytes += length(fetched) + size_of_val(&fetched.aborted_transactions[..]);
+                    results.bytes += length(fetched) + fetched.aborted_transactions.len() * ABORTED_BYTES;
                     results.is_uncached |= fetched.uncached_bytes.is_some();
                     let partial = fetched.records.as_ref().filter(|records| records.next_offset < fetched.max_offset);
                     results.available += length(fetched).max(if partial.is_some() { limits.bytes_max } else { 0 });

@@ -293,7 +293,8 @@ impl ReplicaManager {
                     return Err(error);
                 }
                 if !is_other_topic && !directory::has_room(disk, size_of(disk, name)) {
-                    return Err(LogError::io("replace", name, std::io::ErrorKind::StorageFull.into()));
+                    let full = std::io::Error::new(std::io::ErrorKind::StorageFull, "no storage space");
+                    return Err(LogError::io("replace", name, full));
                 }
                 tracing::warn!(partition = %tp, %topic, "quarantining log that cannot be opened");
                 self.quarantine(dir_index, name);

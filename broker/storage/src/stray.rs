@@ -119,5 +119,9 @@ impl SegmentTail {
 }
 
 fn check_space(disk: &Disk, bytes: u64) -> io::Result<()> {
-    if directory::has_room(disk, bytes) { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    if directory::has_room(disk, bytes) {
+        Ok(())
+    } else {
+        Err(io::Error::new(io::ErrorKind::StorageFull, "no storage space"))
+    }
 }

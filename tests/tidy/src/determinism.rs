@@ -1,6 +1,10 @@
-//! Checks that pure files are pure, and that no code chooses among ready futures at random.
+//! Checks that pure files are pure, that no code chooses among ready futures at random, and that a simulated run does
+//! not depend on the platform.
 
-use crate::repository::{Files, assert_none, files_of, is_comment, numbered_lines, sources, without_tests};
+use crate::manifests::crates;
+use crate::repository::{
+    Files, assert_none, files_of, is_comment, is_test, numbered_lines, read, regex, sources, without_tests,
+};
 
 /// The names and keywords that a pure file must not use.
 const IMPURE: &[&str] = &[
@@ -81,4 +85,121 @@ fn tokio_select_is_used_only_by_its_wrapper_and_its_canary() {
 fn select_check_rejects_tokio_macro() {
     let files = files_of(&[("a.rs", "tokio::select! {}"), ("b.rs", "runtime::select! {}")]);
     assert_eq!(random_selects(&files), ["a.rs: tokio's select! picks a branch at random: use runtime::select!"]);
+}
+
+/// The folders with code that runs in a simulation, or that generates its scenario.
+const SIMULATED: &[&str] = &[
+    "base/",
+    "broker/",
+    "client/",
+    "controller/",
+    "node/",
+    "sim/checker/",
+    "sim/src/",
+    "tools/history/",
+    "tools/mirror/",
+    "tools/scenario/",
+];
+
+/// Something whose result depends on the C library, the processor, or the version or the options of the compiler.
+struct PlatformDependence {
+    pattern: &'static str,
+    advice: &'static str,
+    /// The starts of the paths in which it cannot change a run.
+    harmless_in: &'static [&'static str],
+}
+
+const PLATFORM_DEPENDENCES: &[PlatformDependence] = &[
+    PlatformDependence {
+        pattern: r"from_raw_os_error|ErrorKind::\w+\.into\(\)|io::Error::from\(",
+        advice: "the text of this error depends on the platform: use io::Error::new with a text",
+        // Real files and sockets, and what no node does with a file in memory.
+        harmless_in: &["base/runtime/src/disk", "base/runtime/src/net/"],
+    },
+    PlatformDependence {
+        pattern: r"size_of::<[A-Z(]|size_of_val",
+        advice: "the compiler chooses this size: write a number, and test that it is large enough",
+        // The sizes of integers.
+        harmless_in: &["base/protocol/src/internal/body.rs", "broker/storage/src/transaction_index.rs"],
+    },
+    PlatformDependence {
+        pattern: r"\.capacity\(\)",
+        advice: "the standard library chooses a capacity: decide by the length",
+        harmless_in: &[
+            // These decide only when memory is freed.
+            "base/collections/src/chunks.rs",
+            "base/protocol/src/compression.rs",
+            "base/runtime/src/net/",
+            "broker/src/remote_storage/wait.rs",
+            "broker/src/share_partitions/fetching.rs",
+            // A simulated socket chooses the capacity of the buffer that it reads into.
+            "base/socket-server/src/server/connection",
+        ],
+    },
+    PlatformDependence {
+        pattern: r"\.(ln|ln_1p|log2|log10|exp|exp2|exp_m1|powf|powi|cbrt|hypot|sin|cos|tan|tanh)\(",
+        advice: "the last digits depend on the C library: use integers, arithmetic or sqrt",
+        harmless_in: &[],
+    },
+    PlatformDependence {
+        pattern: r"sort_unstable_by|select_nth_unstable_by",
+        advice: "the order of equal elements depends on the version of Rust: use a stable sort",
+        harmless_in: &[],
+    },
+    PlatformDependence {
+        pattern: r"\.hash\(&mut|hash_one|DefaultHasher|type_name(_of_val|::<)",
+        advice: "the result depends on the version of Rust: write the bytes to an FnvHasher",
+        // A canary, and states that a sweep only counts.
+        harmless_in: &["base/runtime/src/simulation/canaries.rs", "sim/src/recording/states.rs"],
+    },
+    PlatformDependence {
+        pattern: r"will_wake",
+        advice: "the result depends on the optimizer: compare Waker::data",
+        // These only save a clone.
+        harmless_in: &["base/runtime/src/simulation/executor.rs", "base/runtime/src/sync/watch.rs"],
+    },
+];
+
+fn is_in(path: &str, starts: &[&str]) -> bool {
+    starts.iter().any(|start| path.starts_with(*start))
+}
+
+fn platform_dependences(files: &Files) -> Vec<String> {
+    let mut problems = Vec::new();
+    for PlatformDependence { pattern, advice, harmless_in } in PLATFORM_DEPENDENCES {
+        let pattern = regex(pattern);
+        for (path, text) in files {
+            if !is_in(path, SIMULATED) || is_in(path, harmless_in) || is_test(path) || !pattern.is_match(text) {
+                continue;
+            }
+            for (number, line) in numbered_lines(without_tests(text)) {
+                if !is_comment(line) && pattern.is_match(line) {
+                    problems.push(format!("{path}:{number}: {advice}"));
+                }
+            }
+        }
+    }
+    problems
+}
+
+#[test]
+fn simulated_code_does_not_depend_on_platform() {
+    assert_none(&platform_dependences(&sources()));
+}
+
+#[test]
+fn platform_check_rejects_size_of_struct_only_in_simulated_code() {
+    let text = "size_of::<u64>()\nsize_of::<Entry>()";
+    let problems = platform_dependences(&files_of(&[("broker/src/a.rs", text), ("tools/cli/src/a.rs", text)]));
+    assert!(problems.len() == 1 && problems[0].starts_with("broker/src/a.rs:2: "), "{problems:?}");
+}
+
+/// The crates within a folder are found by a pattern.
+#[test]
+fn code_version_covers_each_crate_at_top_level() {
+    let inputs = read("base/code-version/src/lib.rs");
+    for member in crates().iter().filter(|member| !member.directory.contains('/')) {
+        let input = format!("\"{}/src\"", member.directory);
+        assert!(inputs.contains(&input), "add {input} to INPUTS in base/code-version/src/lib.rs");
+    }
 }

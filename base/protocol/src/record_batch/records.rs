@@ -9,7 +9,11 @@ use crate::compression::{self, Compression, CompressionError};
 use crate::ids::{Offset, WallMillis};
 use bytes::Bytes;
 use std::borrow::Cow;
-use std::mem::size_of;
+
+/// The memory of a [`Record`], without what it points to.
+const DECODED_RECORD_BYTES: usize = 104;
+/// The memory of a [`RecordHeader`], without what it points to.
+const DECODED_HEADER_BYTES: usize = 56;
 
 /// A record header. Keys need not be unique within a record, and values may be null.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -320,8 +324,8 @@ pub fn records(batch: &[u8], budget: usize) -> Result<Vec<Record>, BatchError> {
     let mut records = Vec::new();
     for view in RecordViews::new(&header, &bytes) {
         let view = view?;
-        used_bytes = used_bytes
-            .saturating_add(size_of::<Record>() + view.header_count.saturating_mul(size_of::<RecordHeader>()));
+        used_bytes =
+            used_bytes.saturating_add(DECODED_RECORD_BYTES + view.header_count.saturating_mul(DECODED_HEADER_BYTES));
         if used_bytes > budget {
             return Err(BatchError::OverBudget { budget });
         }
@@ -400,5 +404,12 @@ mod tests {
                 assert!(fast.eq(slow), "bit {bit}, {back} bytes before the end");
             }
         }
+    }
+
+    #[test]
+    fn charges_cover_record_and_header() {
+        let [record, header] = [size_of::<Record>(), size_of::<RecordHeader>()];
+        assert!(record <= DECODED_RECORD_BYTES, "raise DECODED_RECORD_BYTES to {record}");
+        assert!(header <= DECODED_HEADER_BYTES, "raise DECODED_HEADER_BYTES to {header}");
     }
 }

@@ -134,8 +134,9 @@ impl Timer {
         }
         // A timer that is armed for an earlier time is kept, and rearmed when it fires. This makes repeatedly extending
         // a deadline free.
-        let armed = self.armed.as_ref();
-        let is_armed = armed.is_some_and(|a| a.at > now && a.at <= self.at && a.waker.will_wake(context.waker()));
+        let kept = self.armed.as_ref().filter(|armed| armed.at > now && armed.at <= self.at);
+        // `Waker::will_wake` also compares the addresses of vtables, which the compiler may or may not merge.
+        let is_armed = kept.is_some_and(|armed| armed.waker.data() == context.waker().data());
         if !is_armed {
             self.disarm();
             let waker = context.waker().clone();

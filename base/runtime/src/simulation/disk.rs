@@ -18,8 +18,9 @@ pub(crate) use file::as_if_cached;
 
 use self::{contents::FileContents, faults::DiskDraw};
 use super::{
-    ProcessId, between, chance, check_alive, count_fault, draw, earliest_send_time, is_alive, now_ns, prf,
-    sleep_until_ns,
+    ProcessId, between, chance, check_alive, count_fault, draw, earliest_send_time,
+    errors::{EIO, ENOSPC, io_error},
+    is_alive, now_ns, prf, sleep_until_ns,
 };
 use crate::{
     disk::{DirEntry, DiskSpace, OpenMode},
@@ -33,8 +34,6 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-const EIO: i32 = 5;
-const ENOSPC: i32 = 28;
 /// The capacity that a simulated disk reports.
 const SPACE_BYTES: u64 = 1 << 40;
 /// The interval at which a stalled sync checks whether the stall has ended.
@@ -106,10 +105,6 @@ pub struct SimLock {
     lock_id: u64,
 }
 
-fn os_error(code: i32) -> io::Error {
-    io::Error::from_raw_os_error(code)
-}
-
 impl SimDisk {
     /// Creates an empty disk. `key` makes its random draws independent of those of other disks.
     pub fn new(key: u64) -> Self {
@@ -155,9 +150,9 @@ impl SimDisk {
         Ok(DiskSpace { total_bytes: SPACE_BYTES, usable_bytes: if faults.no_space { 0 } else { SPACE_BYTES } })
     }
 
-    fn fail_with<T>(&self, code: i32) -> io::Result<T> {
+    fn fail_with<T>(&self, kind: io::ErrorKind) -> io::Result<T> {
         lock(&self.state).injected_errors += 1;
-        Err(os_error(code))
+        Err(io_error(kind))
     }
 
     /// Simulates a power loss: the disk keeps the synced data and a random part of the rest. Crash the node first.
@@ -287,8 +282,8 @@ impl SimDisk {
     fn find(&self, path: &str) -> io::Result<Inode> {
         let mut inode = lock(&self.state).root.clone();
         for name in path.split('/').filter(|name| !name.is_empty()) {
-            let Inode::Directory(directory) = inode else { return Err(io::ErrorKind::NotADirectory.into()) };
-            inode = lock(&directory).names.get(name).cloned().ok_or(io::ErrorKind::NotFound)?;
+            let Inode::Directory(directory) = inode else { return Err(io_error(io::ErrorKind::NotADirectory)) };
+            inode = lock(&directory).names.get(name).cloned().ok_or_else(|| io_error(io::ErrorKind::NotFound))?;
         }
         Ok(inode)
     }
@@ -296,7 +291,7 @@ impl SimDisk {
     fn find_directory(&self, path: &str) -> io::Result<Arc<Mutex<Directory>>> {
         match self.find(path)? {
             Inode::Directory(directory) => Ok(directory),
-            Inode::File(_) => Err(io::ErrorKind::NotADirectory.into()),
+            Inode::File(_) => Err(io_error(io::ErrorKind::NotADirectory)),
         }
     }
 
@@ -312,10 +307,10 @@ impl SimDisk {
         let (directory, name) = self.directory_of(path)?;
         let directory = &mut *lock(&directory);
         let contents = match directory.names.get(name) {
-            Some(_) if mode == OpenMode::CreateNew => return Err(io::ErrorKind::AlreadyExists.into()),
+            Some(_) if mode == OpenMode::CreateNew => return Err(io_error(io::ErrorKind::AlreadyExists)),
             Some(Inode::File(contents)) => contents.clone(),
-            Some(Inode::Directory(_)) => return Err(io::ErrorKind::IsADirectory.into()),
-            None if mode == OpenMode::Existing => return Err(io::ErrorKind::NotFound.into()),
+            Some(Inode::Directory(_)) => return Err(io_error(io::ErrorKind::IsADirectory)),
+            None if mode == OpenMode::Existing => return Err(io_error(io::ErrorKind::NotFound)),
             None if faults.no_space => return self.fail_with(ENOSPC),
             None => {
                 let contents = Arc::new(Mutex::new(FileContents::new(path_key(self.key, path))));
@@ -339,7 +334,7 @@ impl SimDisk {
             let known = lock(&directory).names.get(name).cloned();
             directory = match known {
                 Some(Inode::Directory(inner)) => inner,
-                Some(Inode::File(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
+                Some(Inode::File(_)) => return Err(io_error(io::ErrorKind::AlreadyExists)),
                 None if faults.no_space => return self.fail_with(ENOSPC),
                 None => {
                     let inner = Arc::<Mutex<Directory>>::default();
@@ -370,11 +365,11 @@ impl SimDisk {
         let (directory, old_name) = self.directory_of(from)?;
         let (_, new_name) = self.directory_of(to)?;
         let directory = &mut *lock(&directory);
-        let inode = directory.names.get(old_name).cloned().ok_or(io::ErrorKind::NotFound)?;
+        let inode = directory.names.get(old_name).cloned().ok_or_else(|| io_error(io::ErrorKind::NotFound))?;
         if let (Some(Inode::Directory(_)), _) | (Some(Inode::File(_)), Inode::Directory(_)) =
             (directory.names.get(new_name), &inode)
         {
-            return Err(io::ErrorKind::AlreadyExists.into());
+            return Err(io_error(io::ErrorKind::AlreadyExists));
         }
         directory.change(Some(old_name.to_owned()), Some((new_name.to_owned(), inode)));
         Ok(())
@@ -387,8 +382,8 @@ impl SimDisk {
         let directory = &mut *lock(&directory);
         match directory.names.get(name) {
             Some(Inode::File(_)) => directory.change(Some(name.to_owned()), None),
-            Some(Inode::Directory(_)) => return Err(io::ErrorKind::IsADirectory.into()),
-            None => return Err(io::ErrorKind::NotFound.into()),
+            Some(Inode::Directory(_)) => return Err(io_error(io::ErrorKind::IsADirectory)),
+            None => return Err(io_error(io::ErrorKind::NotFound)),
         }
         Ok(())
     }
@@ -430,7 +425,7 @@ impl SimDisk {
         self.open(path, OpenMode::Create)?;
         let state = &mut *lock(&self.state);
         if state.locks.get(path).is_some_and(|(holder, _)| is_alive(*holder)) {
-            return Err(io::ErrorKind::WouldBlock.into());
+            return Err(io_error(io::ErrorKind::WouldBlock));
         }
         state.last_lock_id += 1;
         state.locks.insert(path.to_owned(), (process, state.last_lock_id));

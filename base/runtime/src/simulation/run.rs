@@ -137,7 +137,7 @@ impl fmt::Display for SimFailure {
 impl std::error::Error for SimFailure {}
 
 /// Runs a scenario to completion from a seed. It runs on a new thread, because some third-party state is thread-local,
-/// and the calling thread acts as the watchdog. The same seed, options, scenario and build produce the same outcome,
+/// and the calling thread acts as the watchdog. The same seed, options, scenario and code produce the same outcome,
 /// including the trace hash.
 ///
 /// After a successful run, all nodes are stopped and the remaining futures are dropped. After a failed run the futures

@@ -273,7 +273,7 @@ impl RequestBudget {
                 Some(((since, Reverse((bytes, *id))), holder))
             })
             .collect();
-        candidates.sort_unstable_by_key(|(order, _)| *order);
+        candidates.sort_by_key(|(order, _)| *order);
         let mut count = 0;
         for (_, holder) in candidates.iter().take_while(|_| is_short()) {
             self.release(holder);

@@ -235,7 +235,8 @@ impl Handshake {
 
     async fn receive(&mut self) -> io::Result<()> {
         let usage = MemoryUsage { active: self.received.len(), delayed: 0 };
-        self.share.set(usage, WaitingFor::Peer).map_err(|_| io::ErrorKind::OutOfMemory)?;
+        let evicted = |_| io::Error::new(io::ErrorKind::OutOfMemory, "out of memory");
+        self.share.set(usage, WaitingFor::Peer).map_err(evicted)?;
         match self.stream.read(&mut self.received).await? {
             0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed by peer")),
             _ => Ok(()),

@@ -117,7 +117,7 @@ pub struct StreamsMemberValue {
 }
 
 /// The address at which a process serves interactive queries.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UserEndpoint {
     /// A name or an address, which the coordinator only passes on.
     pub host: String,

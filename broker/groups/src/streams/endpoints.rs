@@ -11,11 +11,11 @@ use crate::record::{Subtopology, TaskRole, Topology, UserEndpoint};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::PartitionIndex;
 use protocol::messages::{streams_group_heartbeat_response as wire, topic_name};
-use std::hash::{Hash, Hasher};
+use std::hash::Hasher;
 
 type NamedPartitions<'a> = SortedMap<&'a TopicName, SortedSet<PartitionIndex>>;
 
-#[derive(Default, Hash)]
+#[derive(Default)]
 struct DirectoryEntry<'a> {
     active: NamedPartitions<'a>,
     standby: NamedPartitions<'a>,
@@ -49,8 +49,15 @@ impl<'a> EndpointDirectory<'a> {
         if self.0.is_empty() {
             return 0;
         }
+
+        // The trait `Hash` would feed other bytes on another platform, or with another version of Rust.
         let mut hasher = fnv::FnvHasher::default();
-        self.0.hash(&mut hasher);
+        for (endpoint, entry) in self.0.iter() {
+            hash_text(&mut hasher, &endpoint.host);
+            hasher.write(&endpoint.port.to_be_bytes());
+            hash_partitions(&mut hasher, &entry.active);
+            hash_partitions(&mut hasher, &entry.standby);
+        }
         1 + (hasher.finish() % i32::MAX as u64) as i32
     }
 
@@ -63,6 +70,22 @@ impl<'a> EndpointDirectory<'a> {
                 .with_standby_partitions(wire_partitions(&entry.standby))
         });
         entries.collect()
+    }
+}
+
+fn hash_text(hasher: &mut fnv::FnvHasher, text: &str) {
+    hasher.write(&(text.len() as u64).to_be_bytes());
+    hasher.write(text.as_bytes());
+}
+
+fn hash_partitions(hasher: &mut fnv::FnvHasher, topics: &NamedPartitions<'_>) {
+    hasher.write(&(topics.len() as u64).to_be_bytes());
+    for (topic, partitions) in topics.iter() {
+        hash_text(hasher, topic);
+        hasher.write(&(partitions.len() as u64).to_be_bytes());
+        for partition in partitions.iter() {
+            hasher.write(&partition.0.to_be_bytes());
+        }
     }
 }
 

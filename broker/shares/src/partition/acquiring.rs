@@ -81,7 +81,7 @@ impl LogBatch {
     /// Describes consecutive batches. `aborted` has the producer id and the first offset of each aborted transaction
     /// among them, and is empty with `read_uncommitted`.
     pub fn of_headers(headers: &[BatchHeader], mut aborted: Vec<(ProducerId, Offset)>) -> Vec<Self> {
-        aborted.sort_unstable_by_key(|(_, first_offset)| *first_offset);
+        aborted.sort_by_key(|(_, first_offset)| *first_offset);
         let mut aborted = aborted.into_iter().peekable();
         let mut aborting = SortedSet::new();
         let describe = |header: &BatchHeader| {

@@ -22,8 +22,8 @@ use protocol::{
 use runtime::{buggify, rand, reachable};
 use socket_server::{authorizer::AclOperation, context::RequestContext};
 
-/// The memory that a fetch holds for one partition while it waits.
-const PARTITION_BYTES: usize = size_of::<PartitionFetch>() + size_of::<LogReadResult>();
+/// The memory that a fetch holds for one partition while it waits: a [`PartitionFetch`] and a [`LogReadResult`].
+const PARTITION_BYTES: usize = 576;
 
 /// Applies the request to its session, and returns the partitions to read.
 pub(super) fn resolve(
@@ -156,5 +156,16 @@ fn to_last_sent(fetched: &LogReadResult) -> LastSent {
         high_watermark: fetched.high_watermark,
         log_start_offset: fetched.log_start_offset,
         has_more: fetched.records.is_some() || fetched.diverging.is_some() || fetched.preferred_read_replica.is_some(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn charge_for_partition_covers_its_fetch_and_its_result() {
+        let bytes = size_of::<PartitionFetch>() + size_of::<LogReadResult>();
+        assert!(bytes <= PARTITION_BYTES, "raise PARTITION_BYTES to {bytes}");
     }
 }

@@ -116,7 +116,8 @@ impl Replica {
             let log_end_offset = self.state.log_end_offset();
             return Err(FetchRejection::OffsetOutOfRange { offset, log_start_offset, log_end_offset }.into());
         }
-        let removed = LogError::io("read", self.directory_name(), std::io::ErrorKind::NotFound.into());
+        let missing = std::io::Error::new(std::io::ErrorKind::NotFound, "entity not found");
+        let removed = LogError::io("read", self.directory_name(), missing);
         Err(ReadError::Log(removed).into())
     }
 

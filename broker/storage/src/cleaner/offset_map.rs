@@ -17,7 +17,7 @@ struct Slot {
 const EMPTY: Slot = Slot { hash: [0; HASH_BYTES], offset: Offset::UNKNOWN };
 
 /// The memory used per key, in bytes.
-pub(crate) const SLOT_BYTES: usize = size_of::<Slot>();
+pub(crate) const SLOT_BYTES: usize = HASH_BYTES + size_of::<i64>();
 
 /// A hash table from key hash to latest offset, with linear probing. Entries are never removed.
 pub(crate) struct OffsetMap {
@@ -92,6 +92,11 @@ mod tests {
     use super::*;
     use collections::SortedMap;
     use proptest::prelude::*;
+
+    #[test]
+    fn slot_has_no_padding() {
+        assert_eq!(size_of::<Slot>(), SLOT_BYTES);
+    }
 
     #[test]
     fn slot_takes_24_bytes_as_in_kafka() {

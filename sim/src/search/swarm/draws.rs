@@ -27,10 +27,18 @@ impl KeyedRng {
 
     /// Returns a log-uniform number in `least..=most`: 1 to 10 is as likely as 10 to 100.
     pub fn log_between(&self, key: &str, ordinal: u64, least: u64, most: u64) -> u64 {
-        let fraction = (self.draw(key, ordinal) >> 11) as f64 / (1u64 << 53) as f64;
-        let low = (least.max(1) as f64).ln();
-        let high = (most.max(1) as f64).ln();
-        ((low + (high - low) * fraction).exp().round() as u64).clamp(least, most)
+        let fraction = self.draw(key, ordinal);
+        let mut value = least.max(1) as f64;
+        let mut factor = most.max(1) as f64 / value;
+        // Raises the factor to the power of the fraction, bit by bit. Unlike `powf`, a square root has the same result
+        // with every C library.
+        for bit in (u64::BITS - f64::MANTISSA_DIGITS..u64::BITS).rev() {
+            factor = factor.sqrt();
+            if (fraction >> bit) & 1 == 1 {
+                value *= factor;
+            }
+        }
+        (value.round() as u64).clamp(least, most)
     }
 
     /// Returns an element of a list that is not empty.
@@ -72,4 +80,20 @@ fn mix(mut word: u64) -> u64 {
     word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     word ^ (word >> 31)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_uniform_draw_matches_power_function() {
+        let rng = KeyedRng { seed: 7 };
+        for ordinal in 0..1_000 {
+            let fraction = rng.draw("size", ordinal) as f64 / u64::MAX as f64;
+            let exact = 20.0 * 50_000_f64.powf(fraction);
+            let drawn = rng.log_between("size", ordinal, 20, 1_000_000);
+            assert!((drawn as f64 - exact).abs() < 0.51, "{drawn} is not {exact}");
+        }
+    }
 }

@@ -136,9 +136,11 @@ fn disk_faults_inject_errors_and_delays() {
         let set = |faults: DiskFaults| device.set_faults(faults);
 
         set(DiskFaults { append_error: 1000, ..DiskFaults::default() });
-        assert_eq!(file.append(b"x").expect_err("EIO").raw_os_error(), Some(EIO));
+        let failed = file.append(b"x").expect_err("EIO");
+        assert_eq!((failed.kind(), failed.raw_os_error()), (io::ErrorKind::Other, None), "{failed}");
         set(DiskFaults { no_space: true, ..DiskFaults::default() });
-        assert_eq!(file.append(b"x").expect_err("ENOSPC").raw_os_error(), Some(ENOSPC));
+        let full = file.append(b"x").expect_err("ENOSPC");
+        assert_eq!((full.kind(), full.raw_os_error()), (io::ErrorKind::StorageFull, None), "{full}");
         assert!(disk.open("g", OpenMode::Create).is_err());
         set(DiskFaults { read_error: 1000, ..DiskFaults::default() });
         assert!(disk.read("f").is_err());

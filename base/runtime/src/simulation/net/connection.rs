@@ -8,6 +8,7 @@ use crate::{
     simulation::{
         context::{ProcessId, Simulation},
         earliest_send_time,
+        errors::io_error,
         executor::ScheduledAction,
         random::{between, draw, prf},
         trace::{NetworkEvent, NetworkEventKind},
@@ -198,10 +199,10 @@ impl Connection {
             if let Some(kind) = self.ends[from].error {
                 // A write reports a retransmission timeout as `TimedOut`, and a reset as `BrokenPipe`.
                 let kind = if kind == ErrorKind::TimedOut { kind } else { ErrorKind::BrokenPipe };
-                return Poll::Ready(Err(kind.into()));
+                return Poll::Ready(Err(io_error(kind)));
             }
             if self.flows[to].finished {
-                return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+                return Poll::Ready(Err(io_error(ErrorKind::BrokenPipe)));
             }
             while pieces.front().is_some_and(Bytes::is_empty) {
                 pieces.pop_front();
@@ -464,7 +465,7 @@ impl Connection {
             let segment = flow.segments.front_mut().expect("a delivered segment is queued");
             let SegmentKind::Bytes(bytes) = &mut segment.kind else { break };
             let part = bytes.len().min(PACKET - count);
-            buffer.extend_from_slice(&bytes[..part]);
+            append(buffer, &bytes[..part]);
             bytes.advance(part);
             count += part;
             if bytes.is_empty() {
@@ -478,7 +479,7 @@ impl Connection {
             return Poll::Ready(Ok(count));
         }
         if let Some(kind) = self.ends[end].error {
-            return Poll::Ready(Err(kind.into()));
+            return Poll::Ready(Err(io_error(kind)));
         }
         if self.flows[end].delivered > 0 {
             return Poll::Ready(Ok(0)); // the FIN stays queued, so later reads also return 0
@@ -497,6 +498,17 @@ impl Connection {
             self.start_retransmit_timer(ctx, end);
         }
     }
+}
+
+/// Appends to a reader's buffer. A server charges the capacity of that buffer to its memory budget, so the standard
+/// library must not choose how far it grows.
+fn append(buffer: &mut BytesMut, bytes: &[u8]) {
+    if !buffer.try_reclaim(bytes.len()) {
+        let mut grown = Vec::from(std::mem::take(buffer));
+        grown.reserve_exact(bytes.len().max(grown.len()));
+        *buffer = BytesMut::from(Bytes::from(grown));
+    }
+    buffer.extend_from_slice(bytes);
 }
 
 impl Segment {

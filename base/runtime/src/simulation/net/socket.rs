@@ -12,6 +12,7 @@ use crate::{
     simulation::{
         context::{ProcessId, Simulation, check_alive, sim, try_sim},
         dns,
+        errors::io_error,
         executor::ScheduledAction,
         random::{draw, prf},
         sleep_until_ns,
@@ -87,10 +88,10 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
     if to.ip() == dns::SILENT_ADDRESS {
         let seconds: u64 = CONNECT_RETRIES.iter().sum();
         sleep_until_ns(super::super::now_ns() + seconds * super::SECOND).await;
-        return Err(ErrorKind::TimedOut.into());
+        return Err(io_error(ErrorKind::TimedOut));
     }
     let target = sim(|sim| sim.nodes.borrow().iter().position(|node| node.ip == to.ip()));
-    let target = NodeId(target.ok_or(ErrorKind::HostUnreachable)? as u32);
+    let target = NodeId(target.ok_or_else(|| io_error(ErrorKind::HostUnreachable))? as u32);
     // This draw identifies the task's connect call to this target, and keys all later draws of the connection.
     let number = draw("net.connect", sim(|sim| sim.current.get().task), u64::from(target.0));
     sim(|sim| {
@@ -112,7 +113,7 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
                 SynResult::Lost => {}
                 SynResult::Refused { reply_at } => {
                     sleep_until_ns(reply_at).await;
-                    return Err(ErrorKind::ConnectionRefused.into());
+                    return Err(io_error(ErrorKind::ConnectionRefused));
                 }
                 SynResult::Connected { reply_at, id } => {
                     // Creates the halves before waiting, so that a cancelled connect closes a connection that the
@@ -125,7 +126,7 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
         }
         sleep_until_ns(next_try).await;
     }
-    Err(ErrorKind::TimedOut.into())
+    Err(io_error(ErrorKind::TimedOut))
 }
 
 impl Network {
@@ -194,7 +195,7 @@ impl SimListener {
         sim(|sim| {
             let mut address = resolve(sim, process, address)?;
             if address.ip() != sim.nodes.borrow()[process.node.0 as usize].ip {
-                return Err(ErrorKind::AddrNotAvailable.into());
+                return Err(io_error(ErrorKind::AddrNotAvailable));
             }
             let mut net = sim.net.borrow_mut();
             while address.port() == 0 {
@@ -204,7 +205,7 @@ impl SimListener {
                 }
             }
             if net.listeners.contains_key(&address) {
-                return Err(ErrorKind::AddrInUse.into());
+                return Err(io_error(ErrorKind::AddrInUse));
             }
             net.listeners.insert(address, ListenerState { process, backlog: VecDeque::new(), waker: None });
             Ok(Self { process, address })
@@ -278,7 +279,7 @@ pub struct SimWriteHalf {
 
 fn address_of(id: u64, end: usize) -> io::Result<SocketAddr> {
     let address = try_sim(|sim| sim.net.borrow_mut().connection(id).map(|connection| connection.address(end)));
-    address.flatten().ok_or_else(|| ErrorKind::NotConnected.into())
+    address.flatten().ok_or_else(|| io_error(ErrorKind::NotConnected))
 }
 
 impl SimReadHalf {
@@ -362,7 +363,7 @@ impl SimWriteHalf {
 
 /// Returns the error for a half whose process has ended and whose connection the kernel has closed.
 fn not_connected() -> io::Error {
-    ErrorKind::NotConnected.into()
+    io_error(ErrorKind::NotConnected)
 }
 
 fn read_file(slice: &FileSlice) -> io::Result<Bytes> {
