@@ -13,6 +13,17 @@ pub struct BuiltIn {
     pub scenarios: &'static [(&'static str, &'static str)],
     /// Where the source code came from.
     pub checkout: Checkout,
+    /// For what and with what it was compiled.
+    pub platform: Platform,
+}
+
+/// The platform of a build. No run should depend on it.
+#[derive(Clone, Copy, Default)]
+pub struct Platform {
+    /// The target, such as `aarch64-apple-darwin`.
+    pub target: &'static str,
+    /// The compiler, such as `rustc 1.95.0`.
+    pub compiler: &'static str,
 }
 
 /// The state of the Git clone in which the program was built.
@@ -51,6 +62,11 @@ pub fn checkout() -> Checkout {
     installed().checkout
 }
 
+/// Returns [`BuiltIn::platform`].
+pub fn platform() -> Platform {
+    installed().platform
+}
+
 #[cfg(not(test))]
 fn installed() -> &'static BuiltIn {
     INSTALLED.get().expect("the program has called BuiltIn::install")
@@ -62,6 +78,11 @@ fn installed() -> &'static BuiltIn {
     INSTALLED.get_or_init(|| {
         let files = code_version::scenarios("../scenarios").expect("the scenarios are readable").leak();
         let scenarios: Vec<_> = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
-        BuiltIn { code_version: "00000000", scenarios: scenarios.leak(), checkout: Checkout::default() }
+        BuiltIn {
+            code_version: "00000000",
+            scenarios: scenarios.leak(),
+            checkout: Checkout::default(),
+            platform: Platform::default(),
+        }
     })
 }

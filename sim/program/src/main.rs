@@ -1,6 +1,6 @@
 //! The program `gregor-sim`: all of `gregor`, with the simulator and its built-in scenarios.
 
-use sim::built_in::{BuiltIn, Checkout};
+use sim::built_in::{BuiltIn, Checkout, Platform};
 
 /// A run allocates many small values, for which this is faster than the C library.
 ///
@@ -17,5 +17,6 @@ fn main() -> std::process::ExitCode {
         commit: env!("GREGOR_CHECKOUT_COMMIT"),
         is_modified: env!("GREGOR_CHECKOUT_IS_MODIFIED") == "true",
     };
-    sim_commands::main(BuiltIn { code_version: env!("GREGOR_CODE_VERSION"), scenarios, checkout })
+    let platform = Platform { target: env!("GREGOR_TARGET"), compiler: env!("GREGOR_COMPILER") };
+    sim_commands::main(BuiltIn { code_version: env!("GREGOR_CODE_VERSION"), scenarios, checkout, platform })
 }

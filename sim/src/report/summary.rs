@@ -29,6 +29,15 @@ pub struct RunSummary {
     pub mutant: Option<String>,
     /// The digest of the source code that ran.
     pub code_version: String,
+    /// The Git commit of that code. It is empty if it is unknown, or if the code had uncommitted changes.
+    #[serde(default)]
+    pub commit: String,
+    /// The target for which the code was compiled, such as `aarch64-apple-darwin`.
+    #[serde(default)]
+    pub target: String,
+    /// The compiler, such as `rustc 1.95.0`.
+    #[serde(default)]
+    pub compiler: String,
     /// The [`digest`] of the copy of the scenario in the run's directory.
     pub scenario_digest: String,
     /// The trace hash over all events.
@@ -65,6 +74,8 @@ pub struct RunSummary {
 impl RunSummary {
     /// Summarizes a job that this binary ran. The digest of the scenario is empty until a copy is written.
     pub fn of(job: &SimJob, variant: &Variant, outcome: &RunOutcome) -> Self {
+        let checkout = built_in::checkout();
+        let platform = built_in::platform();
         Self {
             token: ReplayToken::of(job).to_string(),
             source: job.source.clone(),
@@ -73,6 +84,9 @@ impl RunSummary {
             variant: variant.name.clone(),
             mutant: job.mutant.clone(),
             code_version: built_in::code_version().into(),
+            commit: if checkout.is_modified { String::new() } else { checkout.commit.into() },
+            target: platform.target.into(),
+            compiler: platform.compiler.into(),
             scenario_digest: String::new(),
             hash: outcome.hash.clone(),
             verdict: outcome.verdict(),

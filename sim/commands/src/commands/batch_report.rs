@@ -532,7 +532,7 @@ pub(super) mod tests {
     use history::outcomes::Outcomes;
     use sim::scenario::doubt::Doubt;
     use sim::{
-        built_in::{BuiltIn, Checkout},
+        built_in::{BuiltIn, Checkout, Platform},
         run::{FailureKind, RunFailure, RunOutcome},
         scenario::Scenario,
         search::token::SimJob,
@@ -548,7 +548,13 @@ pub(super) mod tests {
     /// Returns a run that lost as many records as its seed.
     pub fn result(seed: u64, kind: Option<FailureKind>) -> JobResult {
         // A report has replay tokens.
-        BuiltIn { code_version: "00000000", scenarios: &[], checkout: Checkout::default() }.install();
+        BuiltIn {
+            code_version: "00000000",
+            scenarios: &[],
+            checkout: Checkout::default(),
+            platform: Platform::default(),
+        }
+        .install();
         let failure = |kind| RunFailure { kind, what: "a \"b\" & c\u{7}".into(), ..RunFailure::default() };
         let outcomes = Outcomes { lost: Some(seed), ..Outcomes::default() };
         let outcome = RunOutcome { failure: kind.map(failure), outcomes, ..RunOutcome::default() };

@@ -70,6 +70,7 @@ impl PinArgs {
             let message = format!("not saved: the run did not finish: {}", failure.what);
             return Err(CliError { message, code: EXIT_INTERNAL_ERROR });
         }
+        run.warn_if_different(&ran.last().expect("the plan has the run's job").outcome);
         if service_testing::jobs::is_unusable(&ran[0].outcome) {
             return Err(CliError::usage(format!("not saved. {}", ran[0].outcome.verdict())));
         }

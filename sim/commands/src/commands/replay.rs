@@ -10,9 +10,10 @@ use sim::{
         saving::{self, SavedScenario},
         selection::ScenarioSelection,
     },
-    built_in, mutants,
+    built_in::{self, Platform},
+    mutants,
     report::summary::RunSummary,
-    run::{RunFailure, RunOptions},
+    run::{RunFailure, RunOptions, RunOutcome},
     scenario::{Scenario, TimeSpan, Variant},
     search::{
         driver,
@@ -52,6 +53,10 @@ pub struct LocatedRun {
     recorded_hash: Option<String>,
     /// The failure that a run directory has recorded.
     pub recorded_failure: Option<RunFailure>,
+    /// The commit that a run directory has recorded, or an empty string.
+    recorded_commit: String,
+    /// The target and the compiler that a run directory has recorded, in words, if this build has others.
+    other_platform: Option<String>,
     /// Whether the code or the scenario has changed since the run.
     has_changed: bool,
     /// Whether the scenario has.
@@ -74,6 +79,9 @@ impl RunLocator {
         let own = built_in::code_version();
         if code_version != own {
             eprintln!("warning: the run is from build {code_version} and this is build {own}: it may differ");
+            if !run.recorded_commit.is_empty() {
+                eprintln!("To repeat it exactly, build gregor from commit {}.", run.recorded_commit);
+            }
         }
         Ok(LocatedRun { has_changed: run.has_changed || code_version != own, ..run })
     }
@@ -113,6 +121,8 @@ impl LocatedRun {
             variant,
             recorded_hash: None,
             recorded_failure: None,
+            recorded_commit: String::new(),
+            other_platform: None,
             has_changed: false,
             is_edited: false,
         })
@@ -124,10 +134,41 @@ impl LocatedRun {
         saving::save(scenario, source, path, heading).await.map_err(cli_error)
     }
 
+    /// Warns on standard error if a repetition differs from the recorded run, although it has the same code and scenario.
+    pub fn warn_if_different(&self, outcome: &RunOutcome) {
+        // A service that is started again runs on a real clock.
+        let must_repeat = !self.has_changed && self.variant.scenario.service().is_none();
+        let differs = self.recorded_hash.as_ref().is_some_and(|hash| *hash != outcome.hash);
+        if !must_repeat || !differs || driver::process_failure(outcome).is_some() {
+            return;
+        }
+
+        let reason = match &self.other_platform {
+            Some(recorded) => explain_platforms(recorded),
+            None => "It is not deterministic, which is a bug in gregor.".into(),
+        };
+        eprint!("{}", results::wrap(&format!("warning: the run differs from the recorded one. {reason}"), ""));
+    }
+
     /// Names the run in words: its scenario, variant and seed.
     pub fn describe(&self) -> String {
         results::describe_run(&self.source, self.variant.name.as_deref(), self.job.seed)
     }
+}
+
+fn describe_platform(target: &str, compiler: &str) -> String {
+    format!("for {target} with {compiler}")
+}
+
+/// Explains a run that differs from one that the same code has recorded on another platform.
+fn explain_platforms(recorded: &str) -> String {
+    let Platform { target, compiler } = built_in::platform();
+    format!(
+        "The gregor that recorded it was built {recorded}, and this one {}. That should make no difference, so please \
+         report it with the run's directory. Meanwhile, use a gregor that is built like the first, or read the recorded \
+         run with `gregor sim show`.",
+        describe_platform(target, compiler)
+    )
 }
 
 /// Returns the run in a directory, and the code version that ran it.
@@ -141,6 +182,11 @@ fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
     if run.is_edited {
         eprintln!("warning: {} was edited after the run: it may differ", file.display());
     }
+    let Platform { target, compiler } = built_in::platform();
+    if summary.target != target || summary.compiler != compiler {
+        run.other_platform = Some(describe_platform(&summary.target, &summary.compiler));
+    }
+    run.recorded_commit = summary.commit;
     run.source = summary.source;
     run.variant.name = summary.variant;
     run.recorded_hash = Some(summary.hash);
@@ -228,7 +274,9 @@ impl ReplayArgs {
         }
         let other_hash = run.recorded_hash.as_ref().filter(|hash| **hash != outcome.hash);
         let comparison = match other_hash {
-            Some(other) if run.has_changed => format!(": differs from the recorded run ({other})"),
+            Some(other) if run.has_changed || run.other_platform.is_some() => {
+                format!(": differs from the recorded run ({other})")
+            }
             Some(other) => format!(": NOT DETERMINISTIC, the recorded run has {other}"),
             None if run.recorded_hash.is_some() => ": the same as the recorded run".into(),
             None => String::new(),
@@ -237,12 +285,15 @@ impl ReplayArgs {
             println!("\nThe recording has stood in for the service. `gregor sim run` starts the service again.");
         }
         println!("\n{} events, hash {}{comparison}", outcome.events, outcome.hash);
+        let is_leak = other_hash.is_some() && !run.has_changed;
+        if is_leak && let Some(recorded) = &run.other_platform {
+            print!("{}", results::wrap(&explain_platforms(recorded), ""));
+        }
         if let Some(path) = &self.out {
             recording.iter().try_for_each(|recording| jobs::write_recording(path, recording)).map_err(cli_error)?;
             folder::record(path, &run.source, (&run.job, &run.variant), &outcome).map_err(cli_error)?;
             println!("report: {}", path.join(folder::REPORT).display());
         }
-        let is_leak = other_hash.is_some() && !run.has_changed;
         let code = if is_leak {
             EXIT_NOT_DETERMINISTIC
         } else if outcome.is_inconclusive() {

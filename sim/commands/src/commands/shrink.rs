@@ -72,6 +72,7 @@ impl ShrinkArgs {
         progress.set("repeating the run");
         let first = runner.run(std::slice::from_ref(&scenario), &|_| {}).await.map_err(cli_error)?.remove(0);
         progress.suspend(|| print!("{}\n{}", run.describe(), results::wrap(&results::verdict(&first), "")));
+        progress.suspend(|| run.warn_if_different(&first));
         let failure = first.failure.as_ref().filter(|failure| failure.kind != FailureKind::Scenario);
         let Some((failure, start)) = failure.zip(shrink::for_any_size(scenario.clone(), &first.missed)) else {
             drop(progress);

@@ -104,10 +104,40 @@ fn moved_run_directory_replays_shrinks_and_pins_without_its_scenario() {
     assert!(shrunk.contains("misses the expectation for 'lost' in 3 of 3 runs"), "{shrunk}");
     assert!(laptop.sim("pin shrunk.toml --name loss", 0).1.contains("ci/producer.properties was not found"));
     assert!(laptop.read("scenarios/loss.toml").contains("isolate"));
+    assert!(!laptop.sim("pin run --name whole", 0).1.contains("differs"));
     assert!(laptop.sim("pin run --name loss", 2).1.contains("scenarios/loss.toml exists"));
 
     laptop.write("run/scenario.toml", &laptop.read("run/scenario.toml").replace("\"isolate\"", "\"restart\""));
     assert!(laptop.sim("replay run", 0).1.contains("warning: run/scenario.toml was edited"));
+}
+
+#[test]
+fn run_that_differs_from_its_directory_is_explained_by_platform_or_commit() {
+    let project = Project::new();
+    project.sim("replay ci/orders.toml --out run", 1);
+    let mut summary: Value = serde_json::from_str(&project.read("run/run.json")).unwrap();
+    assert_eq!(summary["target"], env!("GREGOR_TARGET"));
+    let mut record = |key: &str, value: &str| {
+        summary[key] = value.into();
+        project.write("run/run.json", &summary.to_string());
+    };
+
+    record("compiler", "rustc 1.0.0");
+    let (output, errors) = project.sim("replay run", 1);
+    assert!(output.ends_with("the same as the recorded run\n") && !errors.contains("warning"), "{output}{errors}");
+
+    record("hash", "0");
+    let (output, _) = project.sim("replay run", 3);
+    assert!(output.contains("1.0.0,") && !output.contains("NOT DETERMINISTIC"), "{output}");
+    assert!(project.sim("shrink run --for 0s", 0).1.contains("1.0.0,"));
+    assert!(project.sim("pin run --name loss", 0).1.contains("1.0.0,"));
+
+    record("compiler", env!("GREGOR_COMPILER"));
+    assert!(project.sim("replay run", 3).0.contains("NOT DETERMINISTIC"));
+
+    record("code_version", "0");
+    record("commit", "5bd1e9");
+    assert!(project.sim("replay run", 1).1.contains("build gregor from commit 5bd1e9"));
 }
 
 /// The leader acknowledges records alone, and then loses its disk. The last step needs the ISR to have shrunk.
