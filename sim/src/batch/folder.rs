@@ -153,7 +153,7 @@ pub fn read_summary(folder: &Path) -> Result<RunSummary, BatchError> {
     if !is_run(folder) {
         let folder = folder.display();
         return Err(BatchError::Usage(format!(
-            "{folder} is not a run directory: it has no {RUN}; see those in {RUNS}"
+            "{folder} is not a run directory: it has no {RUN}; write one like {RUNS}/orders-1"
         )));
     }
     let path = folder.join(RUN);
