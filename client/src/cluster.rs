@@ -24,7 +24,6 @@ use runtime::sync::{Lock, LockRank, Notify, watch};
 use runtime::{rand, task, time};
 use std::future::Future;
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -551,7 +550,7 @@ async fn back_off(shared: &Shared, mut wait: Duration) {
 /// Opens a connection, and requests metadata refreshes periodically while the attempt is pending. A host that lost
 /// power neither accepts nor refuses the connection, and its partitions may have new leaders by now.
 async fn connect(shared: &Shared, endpoint: &str) -> Result<Connection, ClientError> {
-    let mut connecting = pin!(Connection::connect(endpoint, shared.options.connection.clone()));
+    let mut connecting = Connection::connect(endpoint, shared.options.connection.clone());
     loop {
         match time::timeout(CONNECT_REFRESH_INTERVAL, connecting.as_mut()).await {
             Ok(connected) => return connected,

@@ -88,8 +88,16 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Connect`], [`ClientError::ConnectTimedOut`], [`ClientError::Authentication`],
     /// [`ClientError::Protocol`] if a response is invalid, and [`ClientError::Closed`] if the peer disconnects first.
-    pub async fn connect(address: &str, options: ConnectionOptions) -> Result<Self, ClientError> {
-        let opened = Box::pin(handshake::open(address, &options)).await;
+    pub fn connect(
+        address: &str,
+        options: ConnectionOptions,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, ClientError>> + Send + '_>> {
+        // Without the box, each crate that connects would compile the whole handshake again.
+        Box::pin(Self::open(address, options))
+    }
+
+    async fn open(address: &str, options: ConnectionOptions) -> Result<Self, ClientError> {
+        let opened = handshake::open(address, &options).await;
         if let (Err(ClientError::Authentication { cause, .. }), Some(security)) = (&opened, &options.security) {
             security.report_failure(address, cause);
         }

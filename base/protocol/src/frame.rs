@@ -3,6 +3,10 @@
 //! A frame is a four-byte length followed by that many bytes. A request starts with the API key, API version,
 //! correlation id and client id; a response starts with the correlation id. No memory is reserved based on a declared
 //! length: buffers grow only as bytes arrive.
+//!
+//! The functions that encode or decode a message are `#[inline(never)]`. A crate then calls the code that its
+//! dependencies have compiled for that message, instead of compiling it again. That code is only as
+//! optimized as the dependency.
 
 use crate::api::{self, Api, ApiKey, Plane};
 use crate::cost::{self, RequestCost};
@@ -263,6 +267,7 @@ fn take_client_id(body: &mut Bytes) -> Result<Option<StrBytes>, FrameError> {
 ///
 /// # Panics
 /// If `T` is not the request type of the header's API key.
+#[inline(never)]
 pub fn decode_body<T: Request>(head: &RequestHead) -> Result<T, FrameError> {
     assert_eq!(T::KEY, head.api_key.0, "the request type must match the API key");
     let version = head.api_version;
@@ -296,6 +301,7 @@ fn decode_exact<T: Decodable>(name: &'static str, version: i16, mut body: Bytes)
 ///
 /// # Errors
 /// `Unencodable` if a field is set that the version does not support, or if a string is too long.
+#[inline(never)]
 pub fn encode_request<T: Request>(
     correlation_id: i32,
     client_id: Option<&str>,
@@ -335,6 +341,7 @@ pub fn encode_response<T: Encodable + HeaderVersion>(
 ///
 /// # Errors
 /// Also `Unencodable` for such a response.
+#[inline(never)]
 pub fn encode_response_within<T: Encodable + HeaderVersion>(
     correlation_id: i32,
     version: i16,
@@ -391,6 +398,7 @@ pub fn response_correlation_id(frame: &[u8]) -> Result<i32, FrameError> {
 ///
 /// # Errors
 /// `BadHeader`; `UnknownApi` if `R` is not a supported API; `Rejected` and `Undecodable` as in [`decode_body`].
+#[inline(never)]
 pub fn decode_response<R: Request>(version: i16, frame: Bytes) -> Result<R::Response, FrameError> {
     let api = api::find(ApiKey(R::KEY)).ok_or(FrameError::UnknownApi(ApiKey(R::KEY)))?;
     let mut body = frame;

@@ -178,18 +178,34 @@ pub(super) fn with_successor(successor: Successor, work: impl FnOnce()) -> Optio
 
 /// Like [`may_block`], for a call that is expected to last. It hands the thread's other tasks off at once.
 pub fn will_block<T>(call: impl FnOnce() -> T) -> T {
-    if !IS_WORKER.get() {
-        return call();
-    }
-    drop(KEPT.try_with(RefCell::take));
-    tokio::task::block_in_place(|| as_blocking_thread(call))
+    call_through(hand_off_at_once, call)
 }
 
 /// Makes a call that is usually quick. If it blocks or computes for long, it delays only the calling task.
 pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
+    call_through(hand_off_if_slow, call)
+}
+
+/// Passes `call` to `caller` without its type. The code of a hand-off is large, and is thus compiled only once.
+fn call_through<T>(caller: fn(&mut dyn FnMut()), call: impl FnOnce() -> T) -> T {
+    let mut call = Some(call);
+    let mut output = None;
+    caller(&mut || output = call.take().map(|call| call()));
+    output.expect("the call was made once")
+}
+
+fn hand_off_at_once(call: &mut dyn FnMut()) {
+    if !IS_WORKER.get() {
+        return call();
+    }
+    drop(KEPT.try_with(RefCell::take));
+    tokio::task::block_in_place(|| as_blocking_thread(call));
+}
+
+fn hand_off_if_slow(call: &mut dyn FnMut()) {
     let Some(runtime) = IS_WORKER.get().then(Handle::try_current).and_then(Result::ok) else { return call() };
     let standby = STANDBY.try_with(Cell::take).ok().flatten().filter(Standby::is_usable).or_else(Standby::start);
-    let Some(standby) = standby else { return will_block(call) };
+    let Some(standby) = standby else { return hand_off_at_once(call) };
     *lock(&standby.watched.kept) = KEPT.try_with(RefCell::take).unwrap_or_default();
     // An idle standby may have stopped watching just now.
     if standby.watched.is_over.load(SeqCst) {
@@ -197,18 +213,17 @@ pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
     }
     standby.watched.began_at.store(time::now().as_nanos(), SeqCst);
     standby.watched.edges.fetch_add(1, SeqCst);
-    let output = {
+    {
         let _standby_pool = standby.pool.as_ref().map(Runtime::enter);
         tokio::task::block_in_place(|| {
             let _own_pool = runtime.enter();
-            as_blocking_thread(call)
-        })
-    };
+            as_blocking_thread(call);
+        });
+    }
     standby.watched.edges.fetch_add(1, SeqCst);
     // These fail only while the thread exits.
     let _ = KEPT.try_with(|slot| slot.replace(standby.watched.take_kept()));
     let _ = STANDBY.try_with(|slot| slot.set(Some(standby)));
-    output
 }
 
 /// One step of [`run_in_order`].
