@@ -6,6 +6,8 @@ ONLY ?=
 ARGS ?=
 PREFIX ?= $(HOME)/.local
 CARGO ?= cargo
+# The recipes look for the programs here, wherever the user's settings put the output of other projects.
+export CARGO_TARGET_DIR = $(CURDIR)/target
 GREGOR = target/debug/gregor
 # `cluster` and `interop` run the development build, or with RELEASE=1 the optimised server.
 OPTIMISED = $(filter-out 0,$(RELEASE))
@@ -14,6 +16,8 @@ SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 DEVELOPMENT = --workspace
 # This package depends on all others, so selecting it as well gives any package the features of that build.
 SAME_FEATURES = -p gregor-sim-program
+# The make of macOS, version 3.81, lacks this option.
+OUTPUT_SYNC = $(if $(filter output-sync,$(.FEATURES)),--output-sync=target)
 # The benchmark program is a workspace of its own.
 BENCH_MANIFEST = --manifest-path tests/bench/Cargo.toml
 BENCH_BUILD = $(BENCH_MANIFEST) --target-dir target/bench --locked
@@ -47,13 +51,14 @@ simulator: ## Build the optimised simulator, at target/gregor-sim
 	$(CARGO) build --profile simulator -p gregor-sim-program
 	packaging/strip target/simulator/gregor-sim target/gregor-sim
 
-release: ## Build the optimised server, without the simulator, and strip it to target/gregor
+release: ## Build the fully optimised server for production, without the simulator, at target/gregor
 	$(CARGO) build --release
 	packaging/strip target/release/gregor target/gregor
 
-install: release simulator ## Install the optimised gregor and gregor-sim in PREFIX/bin; PREFIX=~/.local
+install: build ## Install gregor and gregor-sim of `make build` in PREFIX/bin; PREFIX=~/.local
 	install -d $(DESTDIR)$(PREFIX)/bin
-	install target/gregor target/gregor-sim $(DESTDIR)$(PREFIX)/bin
+	install $(GREGOR) $(GREGOR)-sim $(DESTDIR)$(PREFIX)/bin
+	@$(if $(DESTDIR),,packaging/check-path $(PREFIX)/bin)
 
 dist: release simulator ## Build a release archive with both programs, in target/dist
 	packaging/check target
@@ -96,7 +101,7 @@ quick: ## Run the unit tests and tidy; ONLY=groups selects a crate, and ARGS=reb
 
 test: ## Run the everyday tests, which need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
 	$(CARGO) build $(DEVELOPMENT) --bins --tests --examples
-	@$(MAKE) --no-print-directory --jobs=3 --keep-going --output-sync=target test-clusters test-crates test-examples
+	@$(MAKE) --no-print-directory --jobs=3 --keep-going $(OUTPUT_SYNC) test-clusters test-crates test-examples
 
 # The three parts of `test` run at once, and those that compute yield the CPU to the real clusters, which have timeouts.
 # `+` lets one part print as it runs; the others print when they end. Cargo has nothing to build, and needs no job slots.
@@ -143,8 +148,8 @@ check-alerts: ## Check the Prometheus alerting rules and run their tests; needs 
 
 check-workflows: ## Check the workflows and the scripts of a release; needs actionlint and shellcheck
 	actionlint .github/workflows/*.yml sim/commands/src/commands/init/workflow.yml
-	shellcheck $(addprefix packaging/,archive check gate install packages strip version) testkit/build testkit/node/bin/gregor \
-		sim/with-mutants packaging/helm/gregor/files/*.sh
+	shellcheck $(addprefix packaging/,archive cache-key check check-path gate install packages sha256 strip version) \
+		.cargo/rustc testkit/build testkit/node/bin/gregor sim/with-mutants packaging/helm/gregor/files/*.sh
 
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
 	$(CARGO) deny check
