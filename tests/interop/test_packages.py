@@ -66,8 +66,6 @@ def test_wheel_has_tag_that_auditwheel_finds(release):
 
 def test_wheel_works_without_rust_on_path(install, work, check):
     example = install(PythonExample)
-    # A local cluster starts its nodes with this program of the system.
-    (work / "venv/bin/nohup").symlink_to(shutil.which("nohup"))
     example.environment["PATH"] = str(work / "venv/bin")
     with check("gregor cluster start"):
         started = json.loads(example.run("gregor", "cluster", "start", "--free-ports", "-o", "json"))

@@ -54,7 +54,6 @@ pub fn main(program: &Program) -> ExitCode {
 }
 
 fn run(program: &Program) -> Result<ExitCode, CliError> {
-    supervisor::daemon::launch_if_requested()?;
     check_no_mutant()?;
     let mut args = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();

@@ -100,8 +100,8 @@ pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, Sup
     cluster.check_nodes_are_local()?;
     let path = cluster.folder().join(LOG_FILE);
     let log = files::append(&path)?;
-    let mut command = daemon::command()?;
-    command.arg(crate::program()?).args(["cluster", "supervise", "--dir"]).arg(cluster.folder());
+    let mut command = daemon::command(crate::program()?);
+    command.args(["cluster", "supervise", "--dir"]).arg(cluster.folder());
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut child = command.spawn().map_err(files::at(Path::new(command.get_program())))?;
     let check = || {

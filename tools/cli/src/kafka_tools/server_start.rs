@@ -50,10 +50,10 @@ fn daemon(config: &str, overrides: &[String]) -> Result<ExitCode, CliError> {
     let path = folder.join(OUTPUT_FILE);
     let output = File::create(&path).map_err(|error| CliError::new(format!("{}: {error}", path.display())))?;
 
-    let mut command = supervisor::daemon::command()?;
-    command.arg(supervisor::program()?).args(["server", "--config"]).arg(std::path::absolute(config)?);
+    let mut command = supervisor::daemon::command(supervisor::program()?);
+    command.args(["server", "--config"]).arg(std::path::absolute(config)?);
     command.args(overrides.iter().map(|pair| format!("--override={pair}")));
     command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-    supervisor::daemon::wait_for_launch(&mut command.spawn()?)?;
+    command.spawn()?;
     Ok(ExitCode::SUCCESS)
 }

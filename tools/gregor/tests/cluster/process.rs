@@ -194,11 +194,14 @@ fn cluster_stop_finds_nodes_when_dir_path_is_not_canonical() {
 }
 
 #[test]
-fn node_of_local_cluster_has_no_terminal() {
+fn node_of_local_cluster_has_no_terminal_and_survives_hangup() {
     let nodes = TestCluster::start("no-terminal", 1);
     let pid = std::fs::read_to_string(nodes.folder.join("node-1/pid")).expect("the node has started");
     let pid = Pid::from_raw(pid.trim().parse().expect("it is a number")).expect("it is not 0");
     assert_eq!(getsid(Some(pid)), Ok(pid));
+
+    kill_process(pid, Signal::HUP).expect("the node is running");
+    nodes.ok("topic create orders");
 }
 
 /// Runs a script when it is dropped, so also after a failed assertion.

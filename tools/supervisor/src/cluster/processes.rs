@@ -22,6 +22,7 @@ use std::{
     path::Path,
     time::Duration,
 };
+use sysinfo::ProcessesToUpdate;
 
 /// The time that a node has to start accepting connections, and to exit.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -105,8 +106,8 @@ impl LocalCluster {
             }
         };
         let log = files::append(&self.log_file(id))?;
-        let mut command = daemon::command()?;
-        command.args(program).arg(self.properties_file(id));
+        let mut command = daemon::command(&program[0]);
+        command.args(&program[1..]).arg(self.properties_file(id));
         // The node inherits the lock with its standard input, whatever its roles and its program are.
         command.stdin(self.lock_node_folder(id)?).stdout(log.try_clone()?).stderr(log);
         // A node would take the variables of a shell or a test, which are meant for clients, as properties.
@@ -116,10 +117,10 @@ impl LocalCluster {
         }
         let mut child = command.spawn().map_err(files::at(Path::new(command.get_program())))?;
         files::write(&self.node_folder(id).join("pid"), &format!("{}\n", child.id()))?;
-        let pid = child.id();
+        let pid = sysinfo::Pid::from_u32(child.id());
         task::spawn_detached_thread("node-reaper", move || drop(child.wait()))?;
-        // A process has no command line during `exec`, so it would look down while the launcher turns into the node.
-        let has_started = || async { Ok(if daemon::is_launching(pid) { Err(String::new()) } else { Ok(()) }) };
+        // A process has no command line during `exec`, so it would look down for a moment.
+        let has_started = || async { Ok(if is_launching(pid) { Err(String::new()) } else { Ok(()) }) };
         wait_until(START_TIMEOUT, has_started).await.ok();
         Ok(true)
     }
@@ -297,6 +298,12 @@ impl LocalCluster {
         };
         wait_until(STOP_TIMEOUT, check).await
     }
+}
+
+/// Returns whether the process exists and has no command line yet.
+fn is_launching(pid: sysinfo::Pid) -> bool {
+    let system = identity::load_processes(ProcessesToUpdate::Some(&[pid]));
+    system.process(pid).is_some_and(|process| process.cmd().is_empty())
 }
 
 /// Kills the nodes of the cluster in `folder` without its files, which may be missing. Returns whether it found any.
