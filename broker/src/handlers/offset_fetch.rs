@@ -17,7 +17,7 @@ use super::{
     coordination::{committed, shard_for},
     view::text,
 };
-use crate::group_coordinator::{OFFSETS_TOPIC, coordinator_of};
+use crate::group_coordinator::coordinator_of;
 use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{MemberEpoch, MemberId},
@@ -68,8 +68,6 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let services = services.clone();
     let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
-        await_offsets_topic(&services, &context, &request).await;
-
         let require_stable = request.require_stable;
         let probed = &mut ProbedShards::new();
         let response = || OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
@@ -97,23 +95,6 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         });
         context.respond(&response().with_error_code(error.code()).with_topics(topics.collect()))
     }))
-}
-
-/// Creates `__consumer_offsets` as FindCoordinator does, if this broker does not know it. The metadata is usually just
-/// late. If the topic is really missing, a client that keeps asking this broker would never cause its creation.
-async fn await_offsets_topic(services: &Services, context: &RequestContext, request: &OffsetFetchRequest) {
-    if services.metadata.image().topic_by_name(OFFSETS_TOPIC).is_some() {
-        return;
-    }
-    let may_describe = |group: &GroupId| context.is_authorized(AclOperation::Describe, Resource::Group(group.as_str()));
-    let is_authorized = if context.api_version >= GROUPS_SINCE {
-        request.groups.iter().any(|group| may_describe(&group.group_id))
-    } else {
-        may_describe(&request.group_id)
-    };
-    if is_authorized {
-        services.auto_creation.create_internal(OFFSETS_TOPIC, context.deadline).await;
-    }
 }
 
 /// Returns the code for an error of the coordinator: the client must ask again here, or else ask another broker.
@@ -178,7 +159,7 @@ async fn fetch(
     require_stable: bool,
     probed: &mut ProbedShards,
 ) -> Result<FetchedOffsets, ErrorCode> {
-    let for_client = |error| error_for_client(services, group, error);
+    let for_client = |error| mutated!("offset-fetch-is-not-retriable", error_for_client(services, group, error), error);
     let shard = shard_for(services, context, AclOperation::Describe, group.as_str()).map_err(for_client)?;
     let shard_id = (shard.context().tp, shard.context().leader_epoch);
     let probes = mutated!("deposed-coordinator-serves-offsets", require_stable && !probed.contains(&shard_id), false);

@@ -196,6 +196,7 @@ fn broker_is_not_coordinator_before_it_knows_offsets_topic() {
         let _cluster = cluster(1).await;
         let connection = Cluster::connect(1).await;
         assert_eq!(connection.call(&join("g", "")).await.unwrap().error_code, ErrorCode::NotCoordinator.code());
+        assert_fetches_fail(&connection, ErrorCode::CoordinatorLoadInProgress).await;
     });
 }
 
@@ -215,22 +216,6 @@ async fn assert_fetches_fail(connection: &Connection, expected: ErrorCode) {
         let response = connection.call_at(version, &request).await.unwrap();
         assert_eq!(ErrorCode::from_wire(response.groups[0].error_code), expected, "version {version}");
     }
-}
-
-#[test]
-fn offset_fetch_succeeds_without_lookup_when_offsets_topic_is_missing() {
-    run(30, || async {
-        let _cluster = cluster(1).await;
-        let connection = Cluster::connect(1).await;
-        eventually("the offsets", async || match fetch(&connection, "g", 0).await {
-            Ok(_) => true,
-            Err(error) => {
-                assert_eq!(error, ErrorCode::CoordinatorLoadInProgress);
-                false
-            }
-        })
-        .await;
-    });
 }
 
 #[test]

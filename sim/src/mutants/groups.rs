@@ -154,6 +154,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 3000,
     },
     Mutant {
+        name: "offset-fetch-is-not-retriable",
+        source: "librdkafka's rd_kafka_handle_OffsetFetch",
+        about: "a coordinator that cannot commit fails an OffsetFetch with a code after which librdkafka gives up",
+        expected: &["group_coordinator_matches_model"],
+        seeds_max: 500,
+    },
+    Mutant {
         name: "commit-drops-leader-epoch",
         source: "KIP-320",
         about: "a coordinator stores a committed offset without its leader epoch",

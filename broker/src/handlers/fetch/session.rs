@@ -4,7 +4,7 @@
 //! no session, or ends the one that it has. Omitting only that partition would not do: the consumer would never name it
 //! again, and get no records once it may read them.
 
-use super::{Fetch, PartitionFetch, ReadResults, TOPIC_IDS_SINCE, follower};
+use super::{Fetch, ReadResults, TOPIC_IDS_SINCE, follower};
 use crate::{
     fetch_sessions::{
         FetchContext, LastSent, PartitionFetchParams, SessionOwner, SessionPartition, SessionRequest, SessionTopic,
@@ -22,7 +22,7 @@ use protocol::{
 use runtime::{buggify, rand, reachable};
 use socket_server::{authorizer::AclOperation, context::RequestContext};
 
-/// The memory that a fetch holds for one partition while it waits: a [`PartitionFetch`] and a [`LogReadResult`].
+/// The memory that a fetch holds for one partition while it waits: a [`super::PartitionFetch`] and a [`LogReadResult`].
 const PARTITION_BYTES: usize = 576;
 
 /// Applies the request to its session, and returns the partitions to read.
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn charge_for_partition_covers_its_fetch_and_its_result() {
-        let bytes = size_of::<PartitionFetch>() + size_of::<LogReadResult>();
+        let bytes = size_of::<super::super::PartitionFetch>() + size_of::<LogReadResult>();
         assert!(bytes <= PARTITION_BYTES, "raise PARTITION_BYTES to {bytes}");
     }
 }
