@@ -6,6 +6,8 @@ pub const LENGTH_MAX: usize = 249;
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The internal topic that stores the delivery state of share groups.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// The topics in which the coordinators store their state.
+pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, crate::transaction::TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
 /// The feature with which a broker registers if one of its log directories ignores case. It is never finalized.
 ///
 /// `Orders-0` and `orders-0` are one directory there, so the controller rejects the second of the two topics.
@@ -13,7 +15,7 @@ pub const IGNORES_CASE_FEATURE: &str = "gregor.log.dir.ignores.case";
 
 /// Returns whether a coordinator stores its state in this topic (`Topic.isInternal`).
 pub fn is_internal(topic: &str) -> bool {
-    [OFFSETS_TOPIC, crate::transaction::TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&topic)
+    INTERNAL_TOPICS.contains(&topic)
 }
 
 /// The reason that a topic name is invalid. The messages follow Kafka's.

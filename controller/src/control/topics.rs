@@ -190,8 +190,10 @@ fn check_case(image: &Image, name: &str) -> Result<(), ApiError> {
     let found = image.brokers().find(|(_, broker)| broker.features.contains_key(topic_name::IGNORES_CASE_FEATURE));
     let Some((broker_id, _)) = found else { return Ok(()) };
 
-    let mut taken = image.topics_by_name().map(|topic| &*topic.name).chain([METADATA_TOPIC]);
-    let Some(other) = taken.find(|other| other.eq_ignore_ascii_case(name)) else { return Ok(()) };
+    // The internal topics are created when they are first needed, which no user's topic may prevent.
+    let reserved = topic_name::INTERNAL_TOPICS.into_iter().chain([METADATA_TOPIC]);
+    let mut taken = image.topics_by_name().map(|topic| &*topic.name).chain(reserved);
+    let Some(other) = taken.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else { return Ok(()) };
     let reason = format!(
         "Topic '{name}' collides with existing topic '{other}', because the file system of broker {broker_id} ignores \
          case: choose a name that differs in more than case."
