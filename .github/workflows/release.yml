@@ -12,6 +12,7 @@ permissions:
 jobs:
   archive:
     strategy:
+      fail-fast: false
       matrix:
         include:
           # Programs that are linked with the runner's newer glibc would not start on Debian 12 or Ubuntu 22.04.
@@ -32,6 +33,7 @@ jobs:
 
   image:
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
@@ -47,6 +49,7 @@ jobs:
 
   test:
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
@@ -76,6 +79,7 @@ jobs:
   check:
     needs: packages
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}

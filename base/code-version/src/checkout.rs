@@ -1,6 +1,6 @@
 //! The Git commit and the repository of the source tree, to which `gregor sim init` pins its CI job.
 //!
-//! Each is empty if it is unknown: git may be missing, and the source may be an unpacked archive.
+//! Each is empty if it is unknown: git may be missing, and the source may be a mere copy.
 
 use crate::ROOT;
 use std::{path::Path, process::Command};
@@ -8,12 +8,15 @@ use std::{path::Path, process::Command};
 /// Sets `GREGOR_CHECKOUT_COMMIT`, `GREGOR_CHECKOUT_REPOSITORY` and `GREGOR_CHECKOUT_IS_MODIFIED` for the package whose
 /// build script calls this. Each commit then recompiles that package.
 pub fn emit() {
-    let commit = git(&["rev-parse", "--verify", "HEAD"]).unwrap_or_default();
+    let commit = git(&["rev-parse", "--verify", "HEAD"]).unwrap_or_else(archived_commit);
     let url = git(&["config", "--get", "remote.origin.url"]).unwrap_or_default();
     let changes = git(&["status", "--porcelain", "--untracked-files=no"]).unwrap_or_default();
+    // A new scenario changes the code version, although no other file refers to it.
+    let added = git(&["ls-files", "--others", "--exclude-standard", "scenarios/*.toml"]).unwrap_or_default();
+    let is_modified = !changes.is_empty() || !added.is_empty();
     println!("cargo:rustc-env=GREGOR_CHECKOUT_COMMIT={commit}");
     println!("cargo:rustc-env=GREGOR_CHECKOUT_REPOSITORY={}", github_repository(&url).unwrap_or_default());
-    println!("cargo:rustc-env=GREGOR_CHECKOUT_IS_MODIFIED={}", !changes.is_empty());
+    println!("cargo:rustc-env=GREGOR_CHECKOUT_IS_MODIFIED={is_modified}");
 
     // A branch has no file while it is packed, but the log of HEAD then shows its next commit.
     let branch = git(&["symbolic-ref", "HEAD"]).unwrap_or_else(|| "HEAD".to_owned());
@@ -25,6 +28,12 @@ pub fn emit() {
             println!("cargo:rerun-if-changed={}", path.display());
         }
     }
+}
+
+/// Returns the commit that `git archive` has noted, as in the copy that GitHub Actions makes of an action.
+fn archived_commit() -> String {
+    let text = include_str!("../archived-commit").trim();
+    if text.chars().all(|symbol| symbol.is_ascii_hexdigit()) { text.to_owned() } else { String::new() }
 }
 
 /// Returns the output of a command that succeeds.

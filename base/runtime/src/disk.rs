@@ -417,7 +417,7 @@ impl File {
     /// Any I/O error. Part of the data may then have been written beyond the length that [`Self::len`] returns.
     pub fn append(&self, data: &[u8]) -> io::Result<u64> {
         match &self.0 {
-            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+            Handle::Memory(_) => Err(unsupported_in_memory()),
             Handle::Real(real) => real.write(data, None),
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.append(data),
@@ -452,7 +452,7 @@ impl File {
     /// Any I/O error. Part of the data may then have been written.
     pub fn write_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         match &self.0 {
-            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+            Handle::Memory(_) => Err(unsupported_in_memory()),
             Handle::Real(real) => real.write(data, Some(position)).map(drop),
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.write_at(data, position),
@@ -466,7 +466,7 @@ impl File {
     pub fn truncate(&self, length: u64) -> io::Result<()> {
         self.1.record(length);
         match &self.0 {
-            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+            Handle::Memory(_) => Err(unsupported_in_memory()),
             Handle::Real(real) => real.truncate(length),
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.truncate(length),
@@ -492,7 +492,7 @@ impl File {
     /// Any I/O error.
     pub fn modified(&self) -> io::Result<i64> {
         match &self.0 {
-            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+            Handle::Memory(_) => Err(unsupported_in_memory()),
             Handle::Real(real) => {
                 let since = real.call(fs::File::metadata)?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
                 Ok(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
@@ -508,7 +508,7 @@ impl File {
     /// Any I/O error.
     pub fn set_modified(&self, millis: i64) -> io::Result<()> {
         match &self.0 {
-            Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+            Handle::Memory(_) => Err(unsupported_in_memory()),
             Handle::Real(real) => {
                 let since = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
                 real.call(|file| file.set_modified(UNIX_EPOCH + since))
@@ -551,7 +551,7 @@ impl File {
         let handle = self.0.clone();
         async move {
             match handle {
-                Handle::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
+                Handle::Memory(_) => Err(unsupported_in_memory()),
                 Handle::Real(real) => real.disk.clone().run(DiskWork::Sync, move || real.sync()).await?,
                 #[cfg(feature = "simulation")]
                 Handle::Simulated(file) => file.sync(token.expect("a simulated file has a sync token")).await,
@@ -610,6 +610,10 @@ impl FileSlice {
         self.file.read_exact_at(&mut bytes, self.position)?;
         Ok(bytes)
     }
+}
+
+fn unsupported_in_memory() -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, "a file in memory does not support this")
 }
 
 #[cfg(test)]

@@ -111,13 +111,13 @@ struct PlatformDependence {
 
 const PLATFORM_DEPENDENCES: &[PlatformDependence] = &[
     PlatformDependence {
-        pattern: r"from_raw_os_error|ErrorKind::\w+\.into\(\)|io::Error::from\(",
+        pattern: r"from_raw_os_error|ErrorKind::\w+\.into\(\)|io::Error::from\(|(ok_or\(|\|_\| )(io::)?ErrorKind::",
         advice: "the text of this error depends on the platform: use io::Error::new with a text",
-        // Real files and sockets, and what no node does with a file in memory.
-        harmless_in: &["base/runtime/src/disk", "base/runtime/src/net/"],
+        // Real files and sockets.
+        harmless_in: &["base/runtime/src/disk/", "base/runtime/src/http.rs", "base/runtime/src/net/"],
     },
     PlatformDependence {
-        pattern: r"size_of::<[A-Z(]|size_of_val",
+        pattern: r"size_of::<([A-Z(]|\w+::)|size_of_val",
         advice: "the compiler chooses this size: write a number, and test that it is large enough",
         // The sizes of integers.
         harmless_in: &["base/protocol/src/internal/body.rs", "broker/storage/src/transaction_index.rs"],

@@ -79,8 +79,9 @@ impl RunLocator {
         let own = built_in::code_version();
         if code_version != own {
             eprintln!("warning: the run is from build {code_version} and this is build {own}: it may differ");
-            if !run.recorded_commit.is_empty() {
-                eprintln!("To repeat it exactly, build gregor from commit {}.", run.recorded_commit);
+            let commit = &run.recorded_commit;
+            if !commit.is_empty() {
+                eprintln!("To repeat it exactly, build gregor from commit {commit}, without changed or added files.");
             }
         }
         Ok(LocatedRun { has_changed: run.has_changed || code_version != own, ..run })
@@ -165,8 +166,8 @@ fn explain_platforms(recorded: &str) -> String {
     let Platform { target, compiler } = built_in::platform();
     format!(
         "The gregor that recorded it was built {recorded}, and this one {}. That should make no difference, so please \
-         report it with the run's directory. Meanwhile, use a gregor that is built like the first, or read the recorded \
-         run with `gregor sim show`.",
+         report it with the run's directory. `gregor sim show` prints the recorded run. If two replays here have the same \
+         hash, a gregor that is built like the first should repeat it.",
         describe_platform(target, compiler)
     )
 }
