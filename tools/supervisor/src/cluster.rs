@@ -184,9 +184,10 @@ impl LocalCluster {
         }
         cluster.assign_ports(plan.ports, plan.has_proxy)?;
         cluster.check_ports()?;
-        // In a directory that has the user's files, the `.gitignore` is theirs to write.
-        if fs::read_dir(&cluster.folder).map_err(files::at(&cluster.folder))?.next().is_none() {
-            files::write(&cluster.folder.join(files::GITIGNORE), &gitignore())?;
+        // An existing one is the user's.
+        let ignore_file = cluster.folder.join(files::GITIGNORE);
+        if !ignore_file.exists() {
+            files::write(&ignore_file, &gitignore())?;
         }
         cluster.security().prepare(&cluster.bootstrap().join(","))?;
         // Apache Kafka would need a plug-in.

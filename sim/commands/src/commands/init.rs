@@ -95,7 +95,8 @@ impl InitArgs {
             Ok(_) => println!(
                 "Then check your deployment, as the job does in each pull request:\n  gregor sim check {project}"
             ),
-            Err(_) => {
+            Err(error) => {
+                println!("\nThe job checks no deployment, because gregor cannot read one here: {error}");
                 println!("To check your deployment in each pull request, name its files after `check:` in the job.")
             }
         }

@@ -68,7 +68,9 @@ fn files_at(path: &str, role: FileRole) -> Result<Vec<InputFile>, String> {
         files.push(InputFile { path: shown, text, role: FileRole::Found });
     }
     if files.is_empty() {
-        return Err(format!("{path} has no YAML, JSON or properties file: name the files to check"));
+        return Err(format!(
+            "{path} has no YAML, JSON or properties file except gregor's own: name the files to check"
+        ));
     }
     Ok(files)
 }

@@ -10,7 +10,7 @@ on:
 
 env:
   # The OWNER/NAME of a repository with gregor's source. If it is private, set the secret GREGOR_TOKEN to a token that
-  # can read it.
+  # can read it, for Actions and for Dependabot. A pull request from a fork gets no secrets.
   SOURCE_REPOSITORY: "{repository}"
   # The whole hash of the commit to build. To replay a failed run, build the same commit on your machine.
   SOURCE_COMMIT: "{commit}"
