@@ -290,9 +290,19 @@ impl ClusterSpec {
 
     /// Returns the value that a server property has on one node.
     pub fn value_on<T: ConfigValue>(&self, id: i32, key: BrokerKey<T>) -> T {
-        let properties = self.properties_of(id);
-        let own = properties.get(key.name()).and_then(|text| key.parse(text));
+        let own = self.property_of(id, key.name()).and_then(|text| key.parse(&text));
         own.unwrap_or_else(|| key.default_value())
+    }
+
+    /// Returns one of [`Self::properties_of`]. A run asks thousands of times, so this builds no map.
+    fn property_of(&self, id: i32, name: &str) -> Option<String> {
+        let rack = self.rack_of(id).filter(|_| name == RACK_PROPERTY);
+        let own = self.node_properties.get(&id.to_string()).and_then(|own| own.get(name));
+        if let Some(given) = rack.or(own).or(self.properties.get(name)) {
+            return Some(given.clone());
+        }
+        let default = self.default_properties().into_iter().rfind(|(other, _)| *other == name);
+        default.map(|(_, value)| value)
     }
 
     /// Returns how long the nodes' timeouts may keep them waiting for a node that has failed.

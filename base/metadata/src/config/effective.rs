@@ -150,9 +150,10 @@ pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> V
     if let Some(value) = overridden.filter(|value| is_valid(value)) {
         found.push(ConfigCandidate::new(key, value, ConfigSource::DynamicTopic));
     }
+    let broker_key = |name| keys::find(ConfigScope::Broker, name).expect("every synonym is a broker key");
+    let synonyms: Vec<_> = keys::synonyms(key.name).iter().map(|synonym| (synonym, broker_key(synonym.name))).collect();
     for source in BROKER_SOURCES {
-        for synonym in keys::synonyms(key.name) {
-            let broker_key = keys::find(ConfigScope::Broker, synonym.name).expect("every synonym is a broker key");
+        for &(synonym, broker_key) in &synonyms {
             let raw = layers.broker_config(source, broker_key);
             let converted = raw.and_then(|raw| Some((raw, convert(raw, synonym.conversion)?)));
             if let Some((raw, value)) = converted.filter(|(_, value)| is_valid(value)) {
