@@ -115,7 +115,7 @@ test-examples:
 	nice $(GREGOR) sim run examples/ci/scenarios
 
 # With `test`, this runs the first seed of every scenario. `make verify` runs all seeds, twice, and a sweep.
-test-slow: build ## Run what `make test` leaves out: the regression scenarios, the incidents and the pinned mutants
+test-slow: build ## Run what `make test` leaves out: regressions, incidents, pinned mutants and the longest tests
 	$(CARGO) test $(DEVELOPMENT) --tests --no-fail-fast --quiet -- slow::
 	$(GREGOR) sim run --pins-only
 

@@ -373,13 +373,17 @@ mod tests {
         assert!(!faults_of(&small).contains(&FaultKind::Kill), "the milder restart also reproduces the failure");
     }
 
-    #[test]
-    fn candidates_differ_from_input_and_round_trip_through_toml() {
-        for seed in 0..30 {
-            let scenario = swarm::scenario(seed);
-            for candidate in (0..PASSES.len()).flat_map(|pass| valid_candidates(pass, &scenario)) {
-                assert_ne!(candidate, scenario);
-                assert_eq!(Scenario::parse(&candidate.to_toml()).as_ref(), Ok(&candidate));
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn candidates_differ_from_input_and_round_trip_through_toml() {
+            for seed in 0..30 {
+                let scenario = swarm::scenario(seed);
+                for candidate in (0..PASSES.len()).flat_map(|pass| valid_candidates(pass, &scenario)) {
+                    assert_ne!(candidate, scenario);
+                    assert_eq!(Scenario::parse(&candidate.to_toml()).as_ref(), Ok(&candidate));
+                }
             }
         }
     }

@@ -48,47 +48,51 @@ fn node_events(scenario: &Scenario) -> (RunOutcome, Vec<String>) {
     (outcome, node_events)
 }
 
-#[test]
-fn every_fault_kind_changes_node_or_client_events() {
-    let fault_free = Scenario::parse(SCENARIO).expect("the scenario is valid");
-    let (_, without) = node_events(&fault_free);
-    // Only new connections use DNS.
-    let restart = "[[timeline]]\nat = '5s'\nfault = 'kill'\nnode = 'leader of orders-0'\nduration = '500ms'";
-    let restarting = Scenario::parse(&format!("{SCENARIO}{restart}")).expect("the scenario is valid");
-    let (_, with_restart) = node_events(&restarting);
-    let has_no_effect = |&kind: &FaultKind| {
-        let is_for_controllers = kind.target() == TargetKind::Controller;
-        let node = if is_for_controllers { "active controller" } else { "leader of orders-0" };
-        let mut step = TimelineStep {
-            at: Some(TimeSpan::millis(4_000)),
-            fault: Some(kind),
-            node: Some(node.into()),
-            duration: Some(TimeSpan::millis(3_000)),
-            api: (kind.target() == TargetKind::Messages).then(|| "Fetch".into()),
-            ..TimelineStep::default()
+mod slow {
+    use super::*;
+
+    #[test]
+    fn every_fault_kind_changes_node_or_client_events() {
+        let fault_free = Scenario::parse(SCENARIO).expect("the scenario is valid");
+        let (_, without) = node_events(&fault_free);
+        // Only new connections use DNS.
+        let restart = "[[timeline]]\nat = '5s'\nfault = 'kill'\nnode = 'leader of orders-0'\nduration = '500ms'";
+        let restarting = Scenario::parse(&format!("{SCENARIO}{restart}")).expect("the scenario is valid");
+        let (_, with_restart) = node_events(&restarting);
+        let has_no_effect = |&kind: &FaultKind| {
+            let is_for_controllers = kind.target() == TargetKind::Controller;
+            let node = if is_for_controllers { "active controller" } else { "leader of orders-0" };
+            let mut step = TimelineStep {
+                at: Some(TimeSpan::millis(4_000)),
+                fault: Some(kind),
+                node: Some(node.into()),
+                duration: Some(TimeSpan::millis(3_000)),
+                api: (kind.target() == TargetKind::Messages).then(|| "Fetch".into()),
+                ..TimelineStep::default()
+            };
+            // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may take
+            // to recover.
+            step.set_amount(faults::strength(kind).map(|(least, most)| (most / 2).max(least) as i64));
+            if kind.target() == TargetKind::Client {
+                step.node = None;
+            }
+            let (mut scenario, without) = match kind.effects().network == NetworkEffect::DnsFaulty {
+                true => (restarting.clone(), &with_restart),
+                false => (fault_free.clone(), &without),
+            };
+            scenario.timeline.push(step);
+            let (outcome, with) = node_events(&scenario);
+            assert_eq!(outcome.faults.get(kind.name()), Some(&1), "{kind} did not start");
+            with == *without
         };
-        // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may take
-        // to recover.
-        step.set_amount(faults::strength(kind).map(|(least, most)| (most / 2).max(least) as i64));
-        if kind.target() == TargetKind::Client {
-            step.node = None;
-        }
-        let (mut scenario, without) = match kind.effects().network == NetworkEffect::DnsFaulty {
-            true => (restarting.clone(), &with_restart),
-            false => (fault_free.clone(), &without),
-        };
-        scenario.timeline.push(step);
-        let (outcome, with) = node_events(&scenario);
-        assert_eq!(outcome.faults.get(kind.name()), Some(&1), "{kind} did not start");
-        with == *without
-    };
-    let check = |kinds: &[FaultKind]| kinds.iter().copied().filter(has_no_effect).collect::<Vec<_>>();
-    let (first, second) = faults::INJECTABLE.split_at(faults::INJECTABLE.len() / 2);
-    let ineffective = std::thread::scope(|scope| {
-        let on_second_core = scope.spawn(|| check(second));
-        [check(first), on_second_core.join().expect("the runs pass")].concat()
-    });
-    assert_eq!(ineffective, Vec::<FaultKind>::new());
+        let check = |kinds: &[FaultKind]| kinds.iter().copied().filter(has_no_effect).collect::<Vec<_>>();
+        let (first, second) = faults::INJECTABLE.split_at(faults::INJECTABLE.len() / 2);
+        let ineffective = std::thread::scope(|scope| {
+            let on_second_core = scope.spawn(|| check(second));
+            [check(first), on_second_core.join().expect("the runs pass")].concat()
+        });
+        assert_eq!(ineffective, Vec::<FaultKind>::new());
+    }
 }
 
 /// Runs a scenario that has these lines and a producer of `orders`, and asserts that it passes.

@@ -229,34 +229,38 @@ impl Table {
     }
 }
 
-#[test]
-fn simulator_agrees_with_kafka_except_in_known_misses() {
-    let known: Vec<KnownMiss> = read_json("misses");
-    let mut tables = Vec::from(SETS.map(|(set, heading)| Table::of_set(set, heading)));
-    for (name, scenario) in load_set("libraries") {
-        tables.push(Table::of_libraries(&name, scenario));
-    }
+mod slow {
+    use super::*;
 
-    let mut surprises = Vec::new();
-    let mut names = Vec::new();
-    for row in tables.iter().flat_map(|table| &table.rows) {
-        surprises.extend(row.surprises(&known));
-        names.push(row.name.clone());
-    }
-    let strays = known.iter().flat_map(|miss| miss.simulated.keys()).filter(|name| !names.contains(name));
-    surprises.extend(strays.map(|name| format!("there is no scenario {name}: remove it from misses.json")));
-    assert!(surprises.is_empty(), "{}", surprises.join("\n"));
+    #[test]
+    fn simulator_agrees_with_kafka_except_in_known_misses() {
+        let known: Vec<KnownMiss> = read_json("misses");
+        let mut tables = Vec::from(SETS.map(|(set, heading)| Table::of_set(set, heading)));
+        for (name, scenario) in load_set("libraries") {
+            tables.push(Table::of_libraries(&name, scenario));
+        }
 
-    let mut text: String = tables.iter().map(|table| table.to_markdown(&known)).collect();
-    text += "### The cause of each miss\n\n";
-    text.extend((1..).zip(&known).map(|(number, miss)| format!("{number}. {}\n", miss.cause)));
-    let page = fs::read_to_string(PAGE).unwrap();
-    let (before, after) = page.split_once(START).zip(page.split_once(END)).map(|(a, b)| (a.0, b.1)).unwrap();
-    let generated = format!("{before}{START}\n{text}\n{END}{after}");
-    if env::var_os("GREGOR_BLESS").is_some() {
-        return fs::write(PAGE, generated).unwrap();
+        let mut surprises = Vec::new();
+        let mut names = Vec::new();
+        for row in tables.iter().flat_map(|table| &table.rows) {
+            surprises.extend(row.surprises(&known));
+            names.push(row.name.clone());
+        }
+        let strays = known.iter().flat_map(|miss| miss.simulated.keys()).filter(|name| !names.contains(name));
+        surprises.extend(strays.map(|name| format!("there is no scenario {name}: remove it from misses.json")));
+        assert!(surprises.is_empty(), "{}", surprises.join("\n"));
+
+        let mut text: String = tables.iter().map(|table| table.to_markdown(&known)).collect();
+        text += "### The cause of each miss\n\n";
+        text.extend((1..).zip(&known).map(|(number, miss)| format!("{number}. {}\n", miss.cause)));
+        let page = fs::read_to_string(PAGE).unwrap();
+        let (before, after) = page.split_once(START).zip(page.split_once(END)).map(|(a, b)| (a.0, b.1)).unwrap();
+        let generated = format!("{before}{START}\n{text}\n{END}{after}");
+        if env::var_os("GREGOR_BLESS").is_some() {
+            return fs::write(PAGE, generated).unwrap();
+        }
+        assert!(page == generated, "docs/kafka-comparison.md does not match the runs: run `make bless`, and review it");
     }
-    assert!(page == generated, "docs/kafka-comparison.md does not match the runs: run `make bless`, and review it");
 }
 
 #[test]

@@ -61,12 +61,16 @@ fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
     assert_eq!(std::fs::read_to_string(path).unwrap(), scenario);
 }
 
-#[test]
-fn sweep_shows_the_growth_of_its_coverage() {
-    let out = gregor(&["sim", "sweep", "--seeds", "16", "--twice-every", "8"]);
-    let output = text(&out.stdout);
-    assert!(out.status.success(), "{output}");
-    assert!(output.contains("2 identical, 0 different") && output.contains("Coverage still grows"), "{output}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn sweep_shows_the_growth_of_its_coverage() {
+        let out = gregor(&["sim", "sweep", "--seeds", "16", "--twice-every", "8"]);
+        let output = text(&out.stdout);
+        assert!(out.status.success(), "{output}");
+        assert!(output.contains("2 identical, 0 different") && output.contains("Coverage still grows"), "{output}");
+    }
 }
 
 #[test]
