@@ -96,8 +96,8 @@ impl InitArgs {
                 "Then check your deployment, as the job does in each pull request:\n  gregor sim check {project}"
             ),
             Err(error) => {
-                println!("\nThe job checks no deployment, because gregor cannot read one here: {error}");
-                println!("To check your deployment in each pull request, name its files after `check:` in the job.")
+                println!("\nThe job checks no deployment, because `gregor sim check {project}` says:\n  {error}");
+                println!("To check yours in each pull request, name its files after `check:` in the job.")
             }
         }
         Ok(ExitCode::SUCCESS)
