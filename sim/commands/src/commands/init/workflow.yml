@@ -47,7 +47,9 @@ jobs:
         with:
           # The files and directories of the deployment, and any options of `gregor sim check`. If empty, none is checked.
           check: "{check}"
+      # Also after a failed check, so that a pull request shows both results.
       - name: Run the scenarios
+        if: ${{ !cancelled() }}
         run: gregor sim run scenarios --junit scenarios.xml --summary "$GITHUB_STEP_SUMMARY"
       # Each failed run has a directory with a report.html, which `gregor sim replay` repeats on your machine.
       - name: Upload the reports
