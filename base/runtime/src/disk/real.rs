@@ -51,6 +51,7 @@ pub(super) struct RealDisk {
     /// open (Linux 5.8).
     root_descriptor: OnceLock<fs::File>,
     /// The history of `syncfs` calls, which cover the whole file system.
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux has syncfs"))]
     syncs: Mutex<SyncHistory>,
     pub sync_latency: LatencyHistogram,
 }
