@@ -6,7 +6,6 @@
 pub mod advice;
 pub mod auto_mutants;
 pub mod bench;
-pub mod check;
 pub mod folder;
 pub mod minimize;
 pub mod pins;

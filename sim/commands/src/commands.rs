@@ -20,7 +20,6 @@ mod bench;
 mod check;
 mod coverage;
 mod init;
-mod inputs;
 mod junit;
 mod output_file;
 mod pin;
