@@ -3,15 +3,19 @@
 //! This file only wires the components together. The layers, each of which uses only those below it: `server` reads
 //! requests and sends responses; `handlers` implement the APIs; `replication` fetches from leaders and reports ISR
 //! changes to the controller; `replica_manager` applies metadata changes to the replicas, and `lifecycle` manages
-//! registration and heartbeats; `partition` is one replica, and `metadata_cache` holds the cluster metadata.
+//! registration and heartbeats; `partition` is one replica, and `metadata_cache` holds the cluster metadata;
+//! `remote_storage` is the object store of tiered storage.
 
 // To prove a task `Send`, the compiler follows its types from the services down to the queues of a disk.
 #![recursion_limit = "256"]
 
+pub mod clock;
 pub mod config;
 mod controller_addresses;
 pub mod controller_link;
 pub mod coordinator;
+pub mod current_image;
+pub mod delayed_fetch;
 mod expiry;
 pub mod fetch_sessions;
 pub mod group_coordinator;
@@ -222,7 +226,8 @@ impl Broker {
         task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
         let repairs = partitions.clone().run_repairs(fetching.brokers.clone(), channels.repairs, stop.clone());
         let context = partitions.context().clone();
-        let sweeper = FolderSweeper::new(&context);
+        let sweeper =
+            FolderSweeper::new(context.local, context.remote.clone(), context.image.clone(), context.expiry.clone());
         if let Some(sweeper) = &sweeper {
             let sweeping = sweep(sweeper.clone(), services.forwarding.clone(), serving.clone(), stop.clone());
             task::spawn_critical("remote-folder-sweeper", sweeping);

@@ -11,11 +11,11 @@
 mod selector;
 
 use crate::{
+    clock::monotonic_now,
     controller_addresses::{ControllerAddresses, describe_controllers},
     controller_link::ControllerLink,
     event::ReplicaEvent,
     failure::BrokerFailure,
-    partition::context::monotonic_now,
 };
 use bytes::Bytes;
 use collections::SortedMap;

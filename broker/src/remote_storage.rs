@@ -8,6 +8,8 @@
 //! - `broker/src/remote_storage/ownership.rs` keeps a copy of the cluster from changing the store.
 //!
 //! No request runs under a lock, and neither a produce request, a follower nor a read of the local log waits for one.
+//!
+//! Replicas call this module, and it never calls them. Work that needs a replica's state or log belongs in `partition`.
 
 mod cache;
 mod confirmation;

@@ -5,10 +5,11 @@
 
 mod tiering;
 
+use crate::clock::monotonic_now;
 use crate::config::BrokerConfig;
 use crate::handlers::Services;
 use crate::metrics::{Counter, ReplicaTraffic};
-use crate::partition::{Partition, context::monotonic_now};
+use crate::partition::Partition;
 use crate::replica_manager::ReplicaManager;
 use collections::SortedMap;
 use metadata::config::ElectionConfig;

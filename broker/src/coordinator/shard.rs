@@ -23,12 +23,9 @@ use super::{
     CoordinatorShard, ShardContext, ShardEffects,
     loading::{self, ReplayedLog, ShardLoadError},
 };
+use crate::clock::{monotonic_now, wall_now};
 use crate::partition::{
-    Partition, Replica,
-    acknowledgement::AckError,
-    context::{monotonic_now, wall_now},
-    rejection::AppendRejection,
-    replica::appending::AppendError,
+    Partition, Replica, acknowledgement::AckError, rejection::AppendRejection, replica::appending::AppendError,
 };
 use bytes::BytesMut;
 use collections::SortedMap;

@@ -1,7 +1,7 @@
 //! Topic metadata lookups for consumer group subscriptions.
 
 use super::regex_matcher::ResolvedRegexes;
-use crate::partition::context::CurrentImage;
+use crate::current_image::CurrentImage;
 use collections::SortedSet;
 use groups::{
     consumer::{InvalidRegex, TopicSpec, Topics},

@@ -18,13 +18,13 @@ use super::{
     new_partitions,
 };
 use crate::{
+    delayed_fetch::DelayedFetch,
     fetch_sessions::{FetchContext, PartitionFetchParams, SessionPartition, SessionTopic},
     partition::{
         Partition,
         idle::ChangedReplicas,
         isr::FollowerFetch,
         position::{FetchOrigin, FetchPosition, IsolationLevel},
-        purgatory::DelayedFetch,
         replica::{
             fetching::{FetchAttempt, FetchLimits, LogReadResult},
             verifying::INLINE_CHECK_BYTES_MAX,

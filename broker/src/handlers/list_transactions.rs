@@ -6,7 +6,7 @@ use super::{
     context::{HandlerResult, RequestContext, ResponseAction},
     view::text,
 };
-use crate::partition::context::wall_now;
+use crate::clock::wall_now;
 use collections::SortedSet;
 use groups::consumer::InvalidRegex;
 use protocol::{

@@ -19,7 +19,8 @@ use super::{
     share_acknowledge::{RequestedPartitions, ShareExchange, refuse},
 };
 use crate::{
-    partition::{purgatory::DelayedFetch, replica::fetching::FetchLimits},
+    delayed_fetch::DelayedFetch,
+    partition::replica::fetching::FetchLimits,
     share_partitions::{ShareFetchLimits, SharePartition, SharedRecords},
 };
 use protocol::{

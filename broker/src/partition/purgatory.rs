@@ -22,29 +22,17 @@
 //! fetched in the new epoch, and so has dropped whatever the other leader wrote there.
 
 use super::acknowledgement::{AckError, CommitStatus};
+use crate::delayed_fetch::DelayedFetch;
 use crate::event::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
-use runtime::sync::{Notify, oneshot};
-use runtime::{observe, sometimes, time};
-use std::sync::atomic::{AtomicU8, Ordering};
+use runtime::sync::oneshot;
+use runtime::{observe, sometimes};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 /// The number of delayed fetches at which cancelled ones are first purged. The next purge runs when the count has
 /// doubled.
 const PURGE_THRESHOLD: usize = 16;
-
-/// How long a follower fetch waits for records when only the high watermark has changed. If records arrive more often
-/// than this, the high watermark travels with them and causes no extra fetches. On an idle partition, each follower
-/// gets one extra response.
-const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(10);
-
-/// Flag of a delayed fetch: more data may be available.
-const READY: u8 = 1;
-
-/// Flag of a delayed fetch: the follower's high watermark is out of date.
-const STALE: u8 = 2;
 
 /// The requests that wait on one replica.
 pub(super) struct Purgatory {
@@ -179,7 +167,7 @@ impl Purgatory {
             if known.take_if(|known| *known < high_watermark).is_some()
                 && let Some(fetch) = fetch.upgrade()
             {
-                fetch.set_flag(STALE);
+                fetch.notify_stale();
             }
         }
     }
@@ -209,54 +197,10 @@ pub(super) struct QueuedProduce {
     pub duplicate: bool,
 }
 
-/// A fetch that waits for data. Dropping it cancels the wait on every partition.
-pub struct DelayedFetch {
-    flags: AtomicU8,
-    wakeup: Notify,
-}
-
-impl DelayedFetch {
-    /// Creates a delayed fetch to pass to [`super::Replica::delay_fetch`] for each of its partitions.
-    pub fn new() -> Arc<Self> {
-        Arc::new(Self { flags: AtomicU8::new(0), wakeup: Notify::new() })
-    }
-
-    /// Waits until a partition has more data, or a high watermark update has been pending for long enough. The caller
-    /// then reads again, and creates a new delayed fetch if the data is still insufficient.
-    pub async fn ready(&self) {
-        loop {
-            match self.flags.load(Ordering::Acquire) {
-                0 => self.wakeup.notified().await,
-                STALE => {
-                    if time::timeout(HIGH_WATERMARK_LINGER, self.wakeup.notified()).await.is_err() {
-                        return;
-                    }
-                }
-                _ => return,
-            }
-        }
-    }
-
-    /// Returns whether [`Self::ready`] would return immediately.
-    pub fn is_notified(&self) -> bool {
-        self.flags.load(Ordering::Acquire) & READY != 0
-    }
-
-    /// Signals that more data may be available.
-    pub(crate) fn notify(&self) {
-        self.set_flag(READY);
-    }
-
-    fn set_flag(&self, flag: u8) {
-        if self.flags.fetch_or(flag, Ordering::AcqRel) & flag == 0 {
-            self.wakeup.notify_one();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::delayed_fetch::{READY, STALE};
     use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
     use proptest::prelude::*;
     use protocol::ids::{PartitionIndex, TopicId};
@@ -336,7 +280,7 @@ mod tests {
     fn follower_fetch_is_notified_once_for_high_watermark_and_again_on_append() {
         let mut purgatory = purgatory();
         let fetches = [(); 4].map(|()| DelayedFetch::new());
-        let take_flags = || fetches.each_ref().map(|fetch| fetch.flags.swap(0, Ordering::AcqRel));
+        let take_flags = || fetches.each_ref().map(|fetch| fetch.take_flags());
         purgatory.add_follower(&fetches[0], Some(Offset(5)));
         purgatory.add_follower(&fetches[1], Some(Offset(7)));
         purgatory.add_follower(&fetches[2], None);

@@ -10,14 +10,16 @@ mod read_committed;
 mod transactions;
 
 use super::*;
+use crate::clock::{SharedExpiryClock, monotonic_now};
+use crate::current_image::CurrentImage;
+use crate::delayed_fetch::DelayedFetch;
 use crate::partition::replica::{appending, replicating};
 use crate::partition::{
     acknowledgement::{AckError, Acks},
     config::{ReplicaConfig, ThrottledRoles},
-    context::{CurrentImage, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, monotonic_now},
+    context::{QueuedIsrProposal, ReplicaContext},
     isr::{CommittedIsr, FollowerFetch, IsrResponse},
     position::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel},
-    purgatory::DelayedFetch,
     replica::{
         appending::LogAppendResult,
         fetching::{FetchAttempt, FetchLimits, LogReadResult},
@@ -95,14 +97,14 @@ struct Fixture {
 
 fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIsrProposal>) {
     let (proposals, receiver) = mpsc::unbounded_channel();
-    let image = CurrentImage::default();
+    let image = Arc::new(CurrentImage::default());
     image.set(Arc::new(self::image()));
     let failures = mpsc::unbounded_channel().0;
     let assignments = mpsc::unbounded_channel().0;
     let local = BrokerId(local);
     let throttles = Throttles::new(&Properties::new());
     let lag_max = LAG_MAX;
-    let expiry = SharedExpiryClock::default();
+    let expiry = Arc::new(SharedExpiryClock::default());
     let quarantine_permits = vec![Semaphore::new(1)];
     let context = ReplicaContext {
         producers: Arc::default(),

@@ -6,12 +6,12 @@
 //!
 //! A cluster whose metadata was restored cannot be told from a copy. It waits for an operator to delete the record.
 
-use super::{RemoteError, presence::PresenceCheck};
-use crate::partition::context::{ReplicaContext, wall_now};
+use super::{RemoteError, RemoteStorage, presence::PresenceCheck};
+use crate::{clock::wall_now, current_image::CurrentImage};
 use collections::SortedSet;
 use metadata::config::tiering::TopicFolder;
 use metadata::image::Image;
-use protocol::ids::TermId;
+use protocol::ids::{BrokerId, TermId};
 use runtime::objects::PutCondition;
 use runtime::time;
 use std::time::Duration;
@@ -23,21 +23,25 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Fails unless this process has once found that its cluster owns the folder `quorum_id`.
-pub(crate) async fn check(context: &ReplicaContext, quorum_id: TermId) -> Result<(), RemoteError> {
-    context.remote.is_owner.get_or_try_init(|| renew(context, quorum_id)).await.copied()
+pub(crate) async fn check(
+    remote: &RemoteStorage,
+    current_image: &CurrentImage,
+    quorum_id: TermId,
+) -> Result<(), RemoteError> {
+    remote.is_owner.get_or_try_init(|| renew(remote, current_image, quorum_id)).await.copied()
 }
 
 /// Keeps the owner record current for ever, and looks for the other brokers, while the cluster has tiered topics.
-pub(super) async fn keep_renewing(context: &ReplicaContext) {
-    let pause = context.remote.task_interval().min(RENEWAL_PAUSE_MAX);
-    let mut presence = PresenceCheck::default();
+pub(super) async fn keep_renewing(remote: &RemoteStorage, current_image: &CurrentImage, local: BrokerId) {
+    let pause = remote.task_interval().min(RENEWAL_PAUSE_MAX);
+    let mut presence = PresenceCheck::new(local);
     loop {
-        let image = context.image.get();
+        let image = current_image.get();
         let mut result = Ok(());
         if let Some(quorum_id) = image.quorum_id().filter(|_| !used_folders(&image).is_empty()) {
-            result = renew(context, quorum_id).await;
+            result = renew(remote, current_image, quorum_id).await;
             if result.is_ok() {
-                result = presence.run(context, quorum_id, pause + context.remote.request_timeout).await;
+                result = presence.run(remote, current_image, quorum_id, pause + remote.request_timeout).await;
             }
         }
         if let Err(error) = &result {
@@ -48,28 +52,32 @@ pub(super) async fn keep_renewing(context: &ReplicaContext) {
         let failure = result.err().filter(|error| {
             matches!(error, RemoteError::Request { .. } | RemoteError::NotShared { .. }) && !error.is_conflict()
         });
-        context.remote.on_renewal(failure);
+        remote.on_renewal(failure);
         time::sleep(pause).await;
     }
 }
 
 /// Fails unless the cluster owns the folder `quorum_id` now. Brings the record up to date if the store accepts that.
-pub(super) async fn renew(context: &ReplicaContext, quorum_id: TermId) -> Result<(), RemoteError> {
+pub(super) async fn renew(
+    remote: &RemoteStorage,
+    current_image: &CurrentImage,
+    quorum_id: TermId,
+) -> Result<(), RemoteError> {
     let key = format!("{quorum_id}/{OWNER_NAME}");
     for _ in 0..RETRIES {
-        match try_renew(context, &key).await {
+        match try_renew(remote, current_image, &key).await {
             Err(RemoteError::OtherOwner { .. }) => {}
             Err(error) if error.is_conflict() => {}
             result => return result,
         }
         time::sleep(RETRY_PAUSE).await;
     }
-    try_renew(context, &key).await
+    try_renew(remote, current_image, &key).await
 }
 
-async fn try_renew(context: &ReplicaContext, key: &str) -> Result<(), RemoteError> {
-    let stored = context.remote.get(key).await?;
-    let image = context.image.get();
+async fn try_renew(remote: &RemoteStorage, current_image: &CurrentImage, key: &str) -> Result<(), RemoteError> {
+    let stored = remote.get(key).await?;
+    let image = current_image.get();
     let history = image.history();
 
     let mut condition = PutCondition::Absent;
@@ -86,7 +94,7 @@ async fn try_renew(context: &ReplicaContext, key: &str) -> Result<(), RemoteErro
 
     let folders = used_folders(&image).iter().map(ToString::to_string).collect();
     let record = OwnerRecord::new(history.position(), folders, wall_now());
-    match context.remote.put(key, record.encode().into(), condition).await {
+    match remote.put(key, record.encode().into(), condition).await {
         // The owner must be able to delete topics from a store that is full.
         Err(error) if stored.is_some() && !error.is_conflict() => Ok(()),
         written => written.map(drop),

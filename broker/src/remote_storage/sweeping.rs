@@ -16,15 +16,16 @@
 
 use super::ownership::{self, used_folders};
 use super::{RemoteError, RemoteStorage, confirmation};
+use crate::clock::SharedExpiryClock;
 use crate::controller_link::ControllerLink;
-use crate::partition::context::ReplicaContext;
+use crate::current_image::CurrentImage;
 use collections::{SortedMap, SortedSet};
 use futures_util::future::join4;
 use metadata::config::tiering::{self, TopicFolder};
 use metadata::delta::MetadataChanges;
 use metadata::image::Image;
 use metadata::record::ConfigResource;
-use protocol::ids::{MetadataOffset, TermId, TopicId};
+use protocol::ids::{BrokerId, MetadataOffset, TermId, TopicId};
 use runtime::objects::PutCondition;
 use runtime::sync::{Lock, LockRank};
 use runtime::time;
@@ -38,7 +39,10 @@ const SWEEPS: usize = 10;
 
 /// The task that deletes unused folders.
 pub struct FolderSweeper {
-    context: Arc<ReplicaContext>,
+    local: BrokerId,
+    remote: Arc<RemoteStorage>,
+    image: Arc<CurrentImage>,
+    expiry: Arc<SharedExpiryClock>,
     watched: Lock<SortedMap<TopicFolder, WatchedFolder>>,
 }
 
@@ -79,10 +83,15 @@ impl fmt::Display for FolderLink {
 }
 
 impl FolderSweeper {
-    /// Returns `None` if the broker has no object store.
-    pub fn new(context: &Arc<ReplicaContext>) -> Option<Arc<Self>> {
+    /// Returns `None` if the broker `local` has no object store.
+    pub fn new(
+        local: BrokerId,
+        remote: Arc<RemoteStorage>,
+        image: Arc<CurrentImage>,
+        expiry: Arc<SharedExpiryClock>,
+    ) -> Option<Arc<Self>> {
         let watched = Lock::new(LockRank::Innermost, SortedMap::new());
-        context.remote.is_enabled().then(|| Arc::new(Self { context: context.clone(), watched }))
+        remote.is_enabled().then(|| Arc::new(Self { local, remote, image, expiry, watched }))
     }
 
     /// Notes the folders that topics begin to use. It must see every image.
@@ -102,7 +111,7 @@ impl FolderSweeper {
     /// Sweeps, renews the owner record and confirms topics for ever. The broker's metadata must have caught up first.
     pub(crate) async fn run(&self, controllers: &ControllerLink) {
         let sweeping = Box::pin(self.keep_sweeping());
-        let renewing = Box::pin(ownership::keep_renewing(&self.context));
+        let renewing = Box::pin(ownership::keep_renewing(&self.remote, &self.image, self.local));
         let confirming = Box::pin(self.keep_confirming(controllers));
         let searching = Box::pin(self.report_forgotten_folders());
         join4(sweeping, renewing, confirming, searching).await;
@@ -110,10 +119,10 @@ impl FolderSweeper {
 
     async fn keep_confirming(&self, controllers: &ControllerLink) {
         loop {
-            time::sleep(self.remote().task_interval()).await;
-            let image = self.context.image.get();
+            time::sleep(self.remote.task_interval()).await;
+            let image = self.image.get();
             if self.rank(&image) == Some(0) {
-                confirmation::confirm_topics(self.remote(), controllers, &image).await;
+                confirmation::confirm_topics(&self.remote, controllers, &image).await;
             }
         }
     }
@@ -124,20 +133,20 @@ impl FolderSweeper {
             // The sweeps report a store that fails.
             if let Some(folders) = self.find_forgotten_folders().await {
                 let is_done = folders.is_empty();
-                self.remote().health.lock().forgotten_folders = folders;
+                self.remote.health.lock().forgotten_folders = folders;
                 if is_done {
                     return;
                 }
             }
-            time::sleep(self.remote().task_interval()).await;
+            time::sleep(self.remote.task_interval()).await;
         }
     }
 
     async fn find_forgotten_folders(&self) -> Option<SortedMap<TopicId, TopicFolder>> {
-        let root = self.context.image.get().quorum_id()?.to_string();
-        let names = self.remote().list(&root).await.ok()?.folders;
+        let root = self.image.get().quorum_id()?.to_string();
+        let names = self.remote.list(&root).await.ok()?.folders;
 
-        let image = self.context.image.get();
+        let image = self.image.get();
         let used = used_folders(&image);
         let folders = names.iter().filter_map(|name| TopicFolder::parse(&format!("{root}/{name}")));
         let forgotten = folders.filter(|folder| is_forgotten(&image, *folder) && !used.contains(folder));
@@ -146,8 +155,8 @@ impl FolderSweeper {
 
     async fn keep_sweeping(&self) {
         loop {
-            time::sleep(self.remote().task_interval()).await;
-            let image = self.context.image.get();
+            time::sleep(self.remote.task_interval()).await;
+            let image = self.image.get();
             let Some(rank) = self.rank(&image) else { continue };
             let Some(quorum_id) = image.quorum_id() else { continue };
             let used = used_folders(&image);
@@ -165,13 +174,9 @@ impl FolderSweeper {
         }
     }
 
-    fn remote(&self) -> &RemoteStorage {
-        &self.context.remote
-    }
-
     /// Returns how many active brokers have a lower id, if this one is active.
     fn rank(&self, image: &Image) -> Option<usize> {
-        image.brokers().filter(|(id, _)| image.is_active(*id)).position(|(id, _)| id == self.context.local)
+        image.brokers().filter(|(id, _)| image.is_active(*id)).position(|(id, _)| id == self.local)
     }
 
     /// Counts a round, and returns the watched folders whose turn it is, each with its last owner.
@@ -198,11 +203,11 @@ impl FolderSweeper {
     async fn sweep_listed_folders(&self, quorum_id: TermId) -> Result<(), RemoteError> {
         let root = quorum_id.to_string();
         let markers = format!("{root}/strays");
-        let names = self.remote().list(&root).await?.folders;
-        if names.is_empty() && used_folders(&self.context.image.get()).is_empty() {
+        let names = self.remote.list(&root).await?.folders;
+        if names.is_empty() && used_folders(&self.image.get()).is_empty() {
             return Ok(());
         }
-        ownership::check(&self.context, quorum_id).await?;
+        ownership::check(&self.remote, &self.image, quorum_id).await?;
 
         let mut owners = SortedMap::new();
         for name in names {
@@ -214,8 +219,8 @@ impl FolderSweeper {
             owners.insert(link.folder, link.owner);
         }
 
-        let mut marked = self.remote().list(&markers).await?.objects;
-        let image = self.context.image.get();
+        let mut marked = self.remote.list(&markers).await?.objects;
+        let image = self.image.get();
         let used = used_folders(&image);
 
         for (folder, owner) in owners {
@@ -234,7 +239,7 @@ impl FolderSweeper {
         // Their folders are gone or in use, and must get the full time if they are unknown again.
         for marker in marked {
             let key = format!("{markers}/{marker}");
-            self.remote().delete(key).await?;
+            self.remote.delete(key).await?;
         }
         Ok(())
     }
@@ -242,15 +247,15 @@ impl FolderSweeper {
     /// Gives each restored topic a link, and deletes the links that lead to nothing. Returns those of former topics.
     async fn update_links(&self, quorum_id: TermId) -> Result<Vec<FolderLink>, RemoteError> {
         let path = format!("{quorum_id}/restored");
-        let names = self.remote().list(&path).await?.objects;
+        let names = self.remote.list(&path).await?.objects;
         let stored: Vec<FolderLink> = names.iter().filter_map(|name| FolderLink::parse(name)).collect();
-        let current = FolderLink::all_of(&self.context.image.get());
+        let current = FolderLink::all_of(&self.image.get());
 
         for link in &current {
             if !stored.contains(link) {
                 let key = format!("{path}/{link}");
                 // A store that is full must not stop the deletions.
-                warn_on_failure(self.remote().put(&key, bytes::Bytes::new(), PutCondition::Always).await.map(drop));
+                warn_on_failure(self.remote.put(&key, bytes::Bytes::new(), PutCondition::Always).await.map(drop));
             }
         }
 
@@ -261,9 +266,9 @@ impl FolderSweeper {
             }
             let is_restored_again = current.iter().any(|other| other.folder == link.folder);
             let target = link.folder.to_string();
-            if is_restored_again || self.remote().list(&target).await?.folders.is_empty() {
+            if is_restored_again || self.remote.list(&target).await?.folders.is_empty() {
                 let key = format!("{path}/{link}");
-                self.remote().delete(key).await?;
+                self.remote.delete(key).await?;
             } else {
                 former.push(link);
             }
@@ -279,27 +284,27 @@ impl FolderSweeper {
         folder: TopicFolder,
         marked: &mut Vec<String>,
     ) -> Result<bool, RemoteError> {
-        let now = self.context.expiry.now().0;
+        let now = self.expiry.now().0;
         let prefix = format!("{}_", folder.name());
         if let Some(position) = marked.iter().position(|marker| marker.starts_with(&prefix)) {
             let since = marked.remove(position)[prefix.len()..].parse().unwrap_or(now);
-            return Ok(now.saturating_sub(since) > self.remote().stray_retention_ms());
+            return Ok(now.saturating_sub(since) > self.remote.stray_retention_ms());
         }
 
         tracing::warn!(%folder, "object store has an unknown topic: it is deleted after log.stray.retention.ms unless it is restored");
         let key = format!("{markers}/{prefix}{now}");
-        self.remote().put(&key, bytes::Bytes::new(), PutCondition::Always).await?;
+        self.remote.put(&key, bytes::Bytes::new(), PutCondition::Always).await?;
         Ok(false)
     }
 
     /// Deletes a folder, unless another topic than `owner` has claimed one of its partitions.
     async fn delete_folder(&self, quorum_id: TermId, folder: TopicFolder, owner: TopicId) -> Result<(), RemoteError> {
-        ownership::renew(&self.context, quorum_id).await?;
+        ownership::renew(&self.remote, &self.image, quorum_id).await?;
         let path = folder.to_string();
-        let partitions = self.remote().list(&path).await?.folders;
+        let partitions = self.remote.list(&path).await?.folders;
         let partitions: Vec<String> = partitions.iter().map(|index| format!("{path}/{index}")).collect();
         for partition in &partitions {
-            if self.remote().read_manifest(partition).await?.is_some_and(|(manifest, _)| manifest.topic.id != owner) {
+            if self.remote.read_manifest(partition).await?.is_some_and(|(manifest, _)| manifest.topic.id != owner) {
                 return Ok(());
             }
         }
@@ -307,12 +312,12 @@ impl FolderSweeper {
         // The manifests go first, so that a topic cannot be restored from half a folder.
         for partition in &partitions {
             let key = format!("{partition}/{MANIFEST_NAME}");
-            self.remote().delete(key).await?;
+            self.remote.delete(key).await?;
         }
         for partition in &partitions {
-            for name in self.remote().list(partition).await?.objects {
+            for name in self.remote.list(partition).await?.objects {
                 let key = format!("{partition}/{name}");
-                self.remote().delete(key).await?;
+                self.remote.delete(key).await?;
             }
             tracing::info!(folder = %partition, "broker deleted an unused partition from tiered storage");
         }

@@ -1,6 +1,6 @@
 //! The wait of requests for work on the object store. The work goes on when they give up.
 
-use crate::partition::purgatory::DelayedFetch;
+use crate::delayed_fetch::DelayedFetch;
 use runtime::sync::{Lock, LockRank};
 use std::fmt;
 use std::sync::{Arc, Weak};

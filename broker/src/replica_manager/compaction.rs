@@ -8,7 +8,8 @@
 //! moving to another log directory until it has moved.
 
 use super::ReplicaManager;
-use crate::partition::{Partition, Replica, changes::Job, context::monotonic_now};
+use crate::clock::monotonic_now;
+use crate::partition::{Partition, Replica, changes::Job};
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use metadata::config::effective::{ConfigLayers, broker_value};

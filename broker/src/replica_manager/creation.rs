@@ -17,9 +17,9 @@
 use super::loading::METADATA_LOG;
 use super::removal::observe_quarantine;
 use super::{HostedPartition, LogDirectory, ReplicaManager, ReplicaMap, is_out_of_sync, log_config};
+use crate::clock::wall_now;
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
-use crate::partition::context::wall_now;
 use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, TopicPartition};

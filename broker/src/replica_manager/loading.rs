@@ -17,13 +17,11 @@ mod moved_logs;
 use super::checkpoints::RECOVERY_POINT_COPY;
 use super::topic_ids;
 use super::{Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, ReplicaManager, ReplicaMap, log_config};
+use crate::clock::wall_now;
 use crate::event::DirectoryAction;
 use crate::partition::{
     Partition, Replica,
-    context::{
-        CurrentImage, DirAssignment, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock,
-        wall_now,
-    },
+    context::{DirAssignment, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext},
 };
 use crate::remote_storage::RemoteStorage;
 use crate::throttle::Throttles;
@@ -172,13 +170,13 @@ impl ReplicaManager {
             local: config.node_id,
             lag_max: config.properties.value(broker_keys::REPLICA_LAG_TIME_MAX_MS),
             transaction_timeout_max_ms: config.properties.value(broker_keys::TRANSACTION_MAX_TIMEOUT_MS.in_millis()),
-            image: CurrentImage::default(),
+            image: Arc::default(),
             proposals,
             failures,
             assignments,
             throttles: Throttles::new(&config.properties),
             producers: Arc::default(),
-            expiry: SharedExpiryClock::default(),
+            expiry: Arc::default(),
             quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
             repairs,
             leader_lost: Notify::new(),

@@ -23,10 +23,11 @@ mod copying;
 mod plan;
 
 use super::{ReplicaManager, removal::remove_directory};
+use crate::clock::wall_now;
 use crate::event::DirectoryAction;
 use crate::partition::{
     Partition,
-    context::{DirAssignment, wall_now},
+    context::DirAssignment,
     replica::moving::{FreezeGuard, MoveSource},
     storage_error,
 };

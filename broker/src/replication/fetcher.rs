@@ -20,9 +20,10 @@ pub use partitions::FetcherPartitions;
 
 use super::session::{FetchRequestData, FetchSessionHandler};
 use super::truncation;
+use crate::clock::monotonic_now;
 use crate::partition::{
     Partition, Replica,
-    context::{ReplicaContext, monotonic_now},
+    context::ReplicaContext,
     position::{EpochEnd, FollowerPosition, Truncation},
     rejection::NOT_READ,
     replica::{

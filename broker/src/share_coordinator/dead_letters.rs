@@ -10,8 +10,9 @@
 
 use super::calls::{PRODUCE_TIMEOUT, ProduceCall, while_leader};
 use super::persister::{BACKOFF_MAX, BACKOFF_MIN, CREATION_BACKOFF};
+use crate::clock::wall_now;
 use crate::inter_broker::{InterBrokerClient, channel::BrokerChannel};
-use crate::partition::{acknowledgement::Acks, context::wall_now, storage_error};
+use crate::partition::{acknowledgement::Acks, storage_error};
 use crate::{auto_creation::AutoTopicCreation, batch_validation::validate_own_batch};
 use crate::{metadata_cache::MetadataCache, metrics::DeadLetterMetrics};
 use crate::{replica_manager::ReplicaManager, topic_configs::TopicConfigCache};

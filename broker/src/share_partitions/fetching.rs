@@ -3,11 +3,11 @@
 //! process has written recently, only batch headers.
 
 use super::SharePartition;
+use crate::clock::monotonic_now;
+use crate::delayed_fetch::DelayedFetch;
 use crate::event::{ChangeCause, DeliveryAction};
 use crate::partition::{
-    context::monotonic_now,
     position::{FetchOrigin, FetchPosition, IsolationLevel},
-    purgatory::DelayedFetch,
     replica::fetching::{FetchAttempt, FetchLimits, LogReadResult},
     storage_error,
 };

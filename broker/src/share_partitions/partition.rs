@@ -2,9 +2,11 @@
 
 use super::{SharePartitionManager, metrics::DeliveryMetrics};
 use crate::{
+    clock::monotonic_now,
+    delayed_fetch::DelayedFetch,
     event::{ChangeCause, DeliveryAction, ShareEvent},
     metadata_cache::MetadataCache,
-    partition::{Partition, context::monotonic_now, purgatory::DelayedFetch},
+    partition::Partition,
 };
 use collections::SortedMap;
 use metadata::config::{Properties, share::ShareGroupConfig};

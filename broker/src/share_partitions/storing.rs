@@ -3,9 +3,9 @@
 
 use super::{SharePartition, SharePartitionManager, partition::Delivery};
 use crate::{
+    clock::{monotonic_now, wall_now},
     event::{ChangeCause, DeliveryAction},
     partition::{
-        context::{monotonic_now, wall_now},
         position::IsolationLevel,
         replica::offset_lookup::{LookupOrigin, OffsetSpec},
     },

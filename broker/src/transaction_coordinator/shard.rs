@@ -5,9 +5,9 @@ use super::{
     TransactionCoordinator,
     completion::{Completion, DecisionSource, ShardAddress},
 };
+use crate::clock::monotonic_now;
 use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects};
 use crate::event::TransactionEvent;
-use crate::partition::context::monotonic_now;
 use bytes::Bytes;
 use collections::SortedMap;
 use protocol::{

@@ -23,17 +23,10 @@ const BROKER_LAYERS: Layers = &[
         "voter_tracking",
     ],
     &["reachability", "auto_creation", "replica_manager"],
-    &[
-        "partition",
-        "remote_storage",
-        "controller_link",
-        "forwarding",
-        "inter_broker",
-        "metadata_cache",
-        "config",
-        "fetch_sessions",
-    ],
-    &["controller_addresses", "batch_validation", "throttle", "topic_configs", "expiry", "failure", "metrics"],
+    &["partition", "metadata_cache", "fetch_sessions"],
+    &["remote_storage", "controller_link", "forwarding", "inter_broker", "config"],
+    &["controller_addresses", "batch_validation", "throttle", "topic_configs", "failure", "metrics"],
+    &["clock", "current_image", "delayed_fetch", "expiry"],
 ];
 
 const SIM_LAYERS: Layers = &[

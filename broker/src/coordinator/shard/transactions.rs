@@ -5,10 +5,10 @@
 //! is appended, because the marker makes the records atomic, and not the batch.
 
 use super::{Active, BATCH_BYTES, CommitBarrier, Shard, ShardState, UncommittedResult, check_size, require_active};
+use crate::clock::wall_now;
 use crate::coordinator::{CoordinatorShard, ShardContext};
 use crate::partition::{
     Partition,
-    context::wall_now,
     replica::transactions::{TransactionMarker, VerificationGuard},
 };
 use bytes::BytesMut;

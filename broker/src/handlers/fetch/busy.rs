@@ -9,10 +9,10 @@
 //!   take a missing entry to mean that it has caught up.
 
 use super::{Fetch, PartitionFetch, ReadResults};
+use crate::delayed_fetch::DelayedFetch;
 use crate::partition::{
     Partition, Replica,
     position::FetchOrigin,
-    purgatory::DelayedFetch,
     rejection::NOT_READ,
     replica::fetching::{FetchAttempt, FetchLimits, LogReadResult},
     storage_error,

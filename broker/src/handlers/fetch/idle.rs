@@ -6,12 +6,12 @@
 
 use super::{Fetch, ReadResults};
 use crate::{
+    delayed_fetch::DelayedFetch,
     fetch_sessions::{FetchContext, SessionTopic},
     handlers::Services,
     partition::{
         idle::{ChangedReplicas, IdleCondition},
         position::FetchOrigin,
-        purgatory::DelayedFetch,
     },
 };
 use protocol::ids::{BrokerEpoch, BrokerId};

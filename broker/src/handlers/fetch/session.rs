@@ -6,11 +6,12 @@
 
 use super::{Fetch, ReadResults, TOPIC_IDS_SINCE, follower};
 use crate::{
+    clock::monotonic_now,
     fetch_sessions::{
         FetchContext, LastSent, PartitionFetchParams, SessionOwner, SessionPartition, SessionRequest, SessionTopic,
     },
     handlers::{Services, locate::TopicRef},
-    partition::{context::monotonic_now, replica::fetching::LogReadResult},
+    partition::replica::fetching::LogReadResult,
 };
 use collections::SortedSet;
 use metadata::image::Image;

@@ -12,8 +12,8 @@
 //!   Kafka has no such rule.
 
 use super::{Partition, Replica};
+use crate::clock::monotonic_now;
 use crate::event::ReplicaEvent;
-use crate::partition::context::monotonic_now;
 use protocol::ids::Offset;
 use protocol::internal::CompactionState;
 use runtime::{buggify, observe};

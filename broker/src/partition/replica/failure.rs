@@ -9,9 +9,9 @@
 //! rebuilds the index from its own records, and the retry succeeds.
 
 use super::{Partition, Replica};
+use crate::clock::wall_now;
 use crate::partition::acknowledgement::AckError;
 use crate::partition::activity::LogGeneration;
-use crate::partition::context::wall_now;
 use crate::partition::state::ReplicaRole;
 use runtime::{mutated, reachable};
 use storage::LogError;

@@ -12,12 +12,12 @@
 //! [`Partition::pin`] keeps a truncation from changing the records of a response.
 
 use super::{FollowerPrefetch, Partition, Replica};
+use crate::clock::monotonic_now;
+use crate::delayed_fetch::DelayedFetch;
 use crate::event::ReplicaEvent;
 use crate::partition::activity::LogGeneration;
-use crate::partition::context::monotonic_now;
 use crate::partition::isr::FollowerFetch;
 use crate::partition::position::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, IsolationLevel};
-use crate::partition::purgatory::DelayedFetch;
 use crate::partition::rejection::FetchRejection;
 use crate::partition::state::ReplicaRole;
 use crate::partition::summary::ReplicaSummary;

@@ -6,9 +6,9 @@
 //! (`UnifiedLog.append`). Other appends are not delayed.
 
 use super::{Partition, Replica};
+use crate::clock::wall_now;
 use crate::partition::acknowledgement::{AckError, FlushWait};
 use crate::partition::changes::Job;
-use crate::partition::context::wall_now;
 use protocol::ids::{Offset, WallMillis};
 use runtime::task::JoinHandle;
 use runtime::{mutated, task};

@@ -2,7 +2,7 @@
 //! would have aborted them (KIP-664). Driven by the retention check and by `report`.
 
 use super::Replica;
-use crate::partition::context::monotonic_now;
+use crate::clock::monotonic_now;
 use runtime::time::format_wall;
 use storage::producer_state::OpenTransaction;
 

@@ -5,9 +5,9 @@
 //! fail. A Produce request waits for the end of that, and the coordinators' requests and the fetcher are retried.
 
 use super::{Partition, Replica};
+use crate::clock::wall_now;
 use crate::event::DirectoryAction;
 use crate::partition::activity::{LogGeneration, Repair};
-use crate::partition::context::wall_now;
 use crate::partition::state::ReplicaRole;
 use protocol::internal::LogDescription;
 use runtime::disk::Stalled;

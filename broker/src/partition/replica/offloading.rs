@@ -265,7 +265,7 @@ impl Offloader {
     ) -> Result<ObjectVersion, RemoteError> {
         let context = &self.partition.context;
         let probe_folder = format!("{}/probes/{}", placement.quorum_id, context.local);
-        ownership::check(context, placement.quorum_id).await?;
+        ownership::check(&self.remote, &context.image, placement.quorum_id).await?;
         self.remote.check_contract(&probe_folder).await?;
         self.remote.write_manifest(&placement.folder, manifest, condition).await
     }

@@ -3,7 +3,7 @@
 
 use super::Replica;
 use super::fetching::LogReadResult;
-use crate::partition::context::monotonic_now;
+use crate::clock::monotonic_now;
 use crate::partition::position::{FetchOrigin, FetchPosition, FollowerPosition};
 use protocol::ids::{BrokerId, MonotonicMillis, Offset};
 use runtime::reachable;

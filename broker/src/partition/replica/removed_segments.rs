@@ -20,7 +20,7 @@
 
 use super::Replica;
 use super::fetching::FetchError;
-use crate::partition::context::wall_now;
+use crate::clock::wall_now;
 use crate::partition::isr::BrokerLookup;
 use crate::partition::position::FetchOrigin;
 use crate::partition::rejection::FetchRejection;

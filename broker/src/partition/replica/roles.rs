@@ -3,11 +3,12 @@
 //! [`crate::partition::state`] decides. This file carries out the effects, such as a new high watermark or an ISR proposal.
 
 use super::{Partition, Replica};
+use crate::clock::monotonic_now;
 use crate::event::ReplicaEvent;
 use crate::partition::acknowledgement::{AckError, CommitStatus};
 use crate::partition::changes::Job;
 use crate::partition::config::ReplicaConfig;
-use crate::partition::context::{QueuedIsrProposal, monotonic_now};
+use crate::partition::context::QueuedIsrProposal;
 use crate::partition::isr::{IsrProposal, IsrResponse};
 use crate::partition::state::{ReplicaEffects, RoleTransition};
 use crate::partition::update::PartitionUpdate;

@@ -11,8 +11,8 @@
 //! the whole mechanism.
 
 use super::{Partition, Replica};
+use crate::clock::monotonic_now;
 use crate::partition::acknowledgement::AckError;
-use crate::partition::context::monotonic_now;
 use crate::partition::rejection::{AppendRejection, DeleteRecordsError};
 use protocol::error_code::ErrorCode;
 use protocol::record_batch::BatchHeader;

@@ -1,7 +1,7 @@
 //! The replication throttles of a replica (KIP-73): whose fetches they delay, and which bytes count.
 
 use super::{Partition, Replica};
-use crate::partition::context::monotonic_now;
+use crate::clock::monotonic_now;
 use crate::partition::isr::FollowerFetch;
 use crate::partition::position::FetchOrigin;
 use runtime::sometimes;

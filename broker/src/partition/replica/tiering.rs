@@ -8,8 +8,8 @@
 //! reports -1 as that offset, and serves everything that needs only the local log.
 
 use super::Replica;
+use crate::clock::wall_now;
 use crate::event::TierEvent;
-use crate::partition::context::wall_now;
 use crate::partition::rejection::DeleteRecordsError;
 use crate::partition::remote_session::{LoadedTier, RemoteSession, RemoteSessionId};
 use crate::remote_storage::{RemoteError, RemoteWait, downloads::RemoteReader};

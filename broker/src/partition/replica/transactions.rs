@@ -13,8 +13,8 @@
 use super::appending::{AppendError, LogAppendResult};
 use super::delayed_produce::DelayedProduce;
 use super::{Partition, Replica};
+use crate::clock::{monotonic_now, wall_now};
 use crate::partition::acknowledgement::Acks;
-use crate::partition::context::{monotonic_now, wall_now};
 use crate::partition::rejection::AppendRejection;
 use crate::partition::transactions::GuardKey;
 use protocol::ids::{CoordinatorEpoch, LeaderEpoch, Offset};

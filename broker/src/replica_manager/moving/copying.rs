@@ -3,7 +3,8 @@
 
 use super::plan::{CopyPlan, CopyPosition, Source, Step, with_history};
 use super::{MoveError, MoveProgress, POLL_INTERVAL};
-use crate::partition::{Partition, activity::Repair, context::monotonic_now, replica::moving::MoveSource};
+use crate::clock::monotonic_now;
+use crate::partition::{Partition, activity::Repair, replica::moving::MoveSource};
 use crate::replica_manager::{ReplicaManager, peers::Peers, repairs::RETRY_BACKOFF};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::{CompactionState, LogDescription, RepairStatus, ReplicaReadResponse};

@@ -1,7 +1,8 @@
 //! Renews the leases under which followers serve consumers (`broker/src/partition/state/read_replica.rs`).
 
 use super::Fetcher;
-use crate::partition::{context::monotonic_now, position::FollowerPosition, rejection::NOT_READ};
+use crate::clock::monotonic_now;
+use crate::partition::{position::FollowerPosition, rejection::NOT_READ};
 use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, Offset, PartitionIndex, TopicId, TopicPartition};

@@ -4,9 +4,9 @@
 //! state changes (`broker/src/partition/idle.rs`).
 
 use super::batching::{self, AdditionBatcher};
+use crate::clock::monotonic_now;
 use crate::partition::{
     Partition, STALL_POLL_INTERVAL,
-    context::monotonic_now,
     idle::{ChangedReplicas, IdleCondition, IdleWatch},
     position::FollowerPosition,
 };

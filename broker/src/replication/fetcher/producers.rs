@@ -2,7 +2,8 @@
 //! producer state.
 
 use super::{FetchFailure, Fetcher};
-use crate::partition::{Partition, context::wall_now, position::FollowerPosition, storage_error};
+use crate::clock::wall_now;
+use crate::partition::{Partition, position::FollowerPosition, storage_error};
 use futures_util::future::join_all;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{Offset, TopicPartition};
