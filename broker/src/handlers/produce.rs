@@ -7,8 +7,9 @@
 //! A batch for a stalled replica waits for at most two seconds, and is then rejected. If its own write hangs, its
 //! outcome is unknown, and its retry is appended behind it.
 
+mod appends;
+mod failure;
 mod mirror;
-mod transactional;
 mod validation;
 
 pub(super) use validation::ValidationSlots;
@@ -21,9 +22,8 @@ use super::{
     view::text,
 };
 use crate::partition::{
-    Partition, Replica, STALL_POLL_INTERVAL, STALL_WAIT_MAX,
+    Partition, STALL_POLL_INTERVAL, STALL_WAIT_MAX,
     acknowledgement::{AckError, Acks},
-    rejection::AppendRejection,
     replica::{
         appending::{AppendError, LogAppendResult},
         delayed_produce::DelayedProduce,
@@ -31,7 +31,9 @@ use crate::partition::{
     },
 };
 use crate::transaction_coordinator::verification::VerificationError;
+use appends::{RequestAppends, ValidBatch};
 use bytes::{Bytes, BytesMut};
+use failure::BatchFailure;
 use futures_util::{FutureExt, future::join_all};
 use metadata::{
     config::share::accepts_dead_letters,
@@ -56,7 +58,6 @@ use runtime::{
 };
 use socket_server::authorizer::{AclOperation, Resource};
 use std::{sync::Arc, time::Duration};
-use transactional::{TransactionalAppends, ValidBatch};
 use validation::BatchValidator;
 
 /// The first version that identifies topics by id (KIP-516).
@@ -94,7 +95,7 @@ enum AckCondition {
     Flushed(PendingFlush),
 }
 
-/// The reason why a batch is rejected.
+/// The reason why a batch is rejected. A step that can wait must fail with a [`BatchFailure`] instead.
 enum Rejection {
     Code(ErrorCode),
     Batch(BatchError),
@@ -144,11 +145,12 @@ fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceR
     let image = services.metadata.image();
     let waits = (request.acks, request.timeout_ms);
     let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str().to_owned());
-    let transactional = TransactionalAppends::new(services, transactional_id, context.api_version);
+    let has_several_directories = services.partitions.has_several_directories();
+    let appends = RequestAppends::new(transactional_id, context.api_version, has_several_directories);
     let topics = extract_batches(context, &image, request);
     let services = services.clone();
     let context = context.clone();
-    let mut appending = Box::pin(async move { append(services, context, &image, waits, topics, transactional).await });
+    let mut appending = Box::pin(async move { append(services, context, &image, waits, topics, appends).await });
     // Nearly every request is appended without a wait, and needs no task.
     appending.as_mut().now_or_never().unwrap_or_else(|| HandlerResult::Running(appending))
 }
@@ -213,7 +215,7 @@ async fn append(
     image: &Arc<Image>,
     (acks, timeout_ms): (i16, i32),
     topics: Vec<TopicBatches>,
-    mut transactional: TransactionalAppends,
+    mut appends: RequestAppends,
 ) -> HandlerResult {
     let mut pending = Vec::new();
     let version = context.api_version;
@@ -228,12 +230,8 @@ async fn append(
                 (None, _) => Some(Err(Rejection::Code(ErrorCode::InvalidRequiredAcks))),
                 (Some(_), Some(error)) => Some(Err(Rejection::Code(error))),
                 (Some(acks), None) => match validate(&services, image, tp, records, &mut validator).await {
-                    Ok((replica, bytes, header)) if header.is_transactional() => {
-                        transactional.append(ValidBatch { partition: replica, bytes, header, acks, position }).await
-                    }
                     Ok((replica, bytes, header)) => {
-                        let batch = ValidBatch { partition: replica, bytes, header, acks, position };
-                        Some(append_batch(&services, batch).await)
+                        appends.append(ValidBatch { partition: replica, bytes, header, acks, position }).await
                     }
                     Err(rejection) => Some(Err(rejection)),
                 },
@@ -249,9 +247,9 @@ async fn append(
             .with_partition_responses(partitions);
         response.responses.push(result);
     }
-    if transactional.awaits_verification() {
+    if appends.awaits_verification() {
         // Boxed, so that other requests do not allocate room for this future.
-        for (position, outcome) in Box::pin(transactional.verify(&services.verifier)).await {
+        for (position, outcome) in Box::pin(appends.verify(&services.verifier)).await {
             let result = &mut response.responses[position.0].partition_responses[position.1];
             *result = append_result(PartitionIndex(result.index), position, outcome, version, &mut pending);
         }
@@ -272,48 +270,24 @@ async fn append(
     }))
 }
 
-/// Appends a batch that is not transactional.
-async fn append_batch(services: &Services, batch: ValidBatch) -> Result<LogAppendResult, Rejection> {
-    let ValidBatch { partition, mut bytes, header, acks, .. } = batch;
-    let isolated_from = services.partitions.has_several_directories().then(|| partition.clone());
-    let append = async move {
-        let mut append = |leader: &mut Replica| leader.append_as_leader(&mut bytes, &[header], acks);
-        let mut appended = partition.append_when_ready(&mut append).await;
-        let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
-        let leads_now = is_not_leader && Box::pin(partition.wait_for_next_epoch(&header)).await;
-        if mutated!("new-epoch-rejects-produce", leads_now, false) {
-            appended = partition.append_when_ready(append).await;
-        }
-        if matches!(appended, Err(AppendError::Rejected(AppendRejection::Stalled | AppendRejection::Frozen))) {
-            partition.expect_retry_after_stall(&header);
-        }
-        appended.inspect_err(|_| partition.traffic().failed_produces.add(1))
-    };
-    isolate(isolated_from, header, append).await?.map_err(Rejection::Append)
-}
-
 /// Runs an append. Given its replica, isolates it, so that the connection can go on to other log
 /// directories if the write hangs.
 async fn isolate<T: Send + 'static>(
-    replica: Option<Arc<Partition>>,
-    header: BatchHeader,
+    replica: Option<&Partition>,
     append: impl Future<Output = T> + Send + 'static,
-) -> Result<T, Rejection> {
+) -> Result<T, BatchFailure> {
     let Some(replica) = replica else { return Ok(append.await) };
     Box::pin(async move {
         let hangs = replica.unresponsive(STALL_WAIT_MAX + 2 * STALL_POLL_INTERVAL);
-        let rejection = if replica.rejects_appends() {
-            Rejection::Append(AppendRejection::Stalled.into())
+        if replica.rejects_appends() {
+            Err(BatchFailure::Stalled)
         } else if let Some(appended) = task::isolate(append, hangs).await {
-            return Ok(appended);
+            Ok(appended)
         } else if replica.disk().has_timed_out() {
-            Rejection::Code(ErrorCode::KafkaStorageError)
+            Err(BatchFailure::DiskTimedOut)
         } else {
-            Rejection::Code(ErrorCode::RequestTimedOut)
-        };
-        replica.expect_retry_after_stall(&header);
-        replica.traffic().failed_produces.add(1);
-        Err(rejection)
+            Err(BatchFailure::AppendHangs)
+        }
     })
     .await
 }
@@ -330,12 +304,8 @@ async fn validate(
     let replica = locate::replica_even_if_stalled(services, topic, tp.partition).map_err(Rejection::Code)?;
     let config = services.topic_configs.get(image, &topic.name);
     let sent = BatchHeader::parse(&records).ok();
-    let (records, header) = validator.validate(records, config).await.inspect_err(|rejection| {
-        // The producer's next batch may be in another size class, and must not overtake the retry.
-        if let (Rejection::Code(ErrorCode::RequestTimedOut), Some(sent)) = (rejection, &sent) {
-            replica.expect_retry_after_stall(sent);
-        }
-    })?;
+    let validated = validator.validate(records, config).await;
+    let (records, header) = validated.map_err(|failure| failure.reject(&replica, sent.as_ref()))?;
     // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a
     // copy.
     Ok((replica, records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])), header))

@@ -32,6 +32,7 @@ use crate::throttle::Throttles;
 use collections::{SortedMap, SortedSet};
 use futures_util::FutureExt;
 pub(crate) use idle::following;
+pub(crate) use leader_epochs::between_epochs;
 use metadata::config::Properties;
 use metadata::delta::Delta;
 use metadata::image::Image;

@@ -113,10 +113,15 @@ impl MirrorAppend {
         let (mut bytes, headers) = validated.map_err(Rejection::Batch)?;
 
         let first = headers[0];
-        let isolated_from = self.services.partitions.has_several_directories().then(|| replica.clone());
+        let isolated_from = self.services.partitions.has_several_directories().then_some(&*replica);
+        let partition = replica.clone();
         let append =
-            async move { replica.append_when_ready(|leader| leader.append_mirrored(&mut bytes, &headers)).await };
-        isolate(isolated_from, first, append).await?.map_err(Rejection::Append)
+            async move { partition.append_when_ready(|leader| leader.append_mirrored(&mut bytes, &headers)).await };
+        match isolate(isolated_from, append).await {
+            // A copier's batches name their offsets, so none can overtake a retry.
+            Ok(appended) => appended.map_err(Rejection::Append),
+            Err(failure) => Err(failure.reject(&replica, Some(&first))),
+        }
     }
 }
 

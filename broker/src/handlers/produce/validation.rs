@@ -12,13 +12,12 @@
 //! A batch waits only behind batches of its own size class, so a small one never waits for a large one. It gets
 //! `REQUEST_TIMED_OUT` if it has no thread by the request's timeout.
 
-use super::Rejection;
+use super::failure::BatchFailure;
 use crate::batch_validation::{codec, validate};
 use bytes::Bytes;
 use metadata::config::TopicConfig;
 use protocol::{
     compression::Compression,
-    error_code::ErrorCode,
     record_batch::{BatchError, BatchHeader},
 };
 use runtime::{
@@ -100,7 +99,7 @@ impl<'a> BatchValidator<'a> {
         &mut self,
         mut records: Bytes,
         config: Arc<TopicConfig>,
-    ) -> Result<(Bytes, BatchHeader), Rejection> {
+    ) -> Result<(Bytes, BatchHeader), BatchFailure> {
         let version = self.api_version;
         let compression = BatchHeader::parse(&records).ok().and_then(|header| header.compression());
         let recompression = codec(&config).filter(|(codec, _)| compression != Some(*codec));
@@ -116,7 +115,7 @@ impl<'a> BatchValidator<'a> {
             }
             match validate(&mut records, &config, version, &mut (cost * INLINE_RATIO_MAX)) {
                 Err(BatchError::OverBudget { .. }) => {}
-                result => return result.map(|header| (records, header)).map_err(Rejection::Batch),
+                result => return result.map(|header| (records, header)).map_err(BatchFailure::Invalid),
             }
         }
         let is_high_level = leveled.is_some_and(|(codec, level)| codec.is_high_level(level));
@@ -126,7 +125,7 @@ impl<'a> BatchValidator<'a> {
         loop {
             let (bytes_max, slots) = pool.0[class].clone();
             let slot = time::timeout_at(self.deadline, slots.acquire_owned()).await;
-            let slot = slot.map_err(|_| Rejection::Code(ErrorCode::RequestTimedOut))?;
+            let slot = slot.map_err(|_| BatchFailure::ValidationTimedOut)?;
             let slot = slot.expect("the semaphore is never closed");
             let config = config.clone();
             let budget = bytes_max.min(self.allowance_bytes);
@@ -137,10 +136,10 @@ impl<'a> BatchValidator<'a> {
                 (records, result, budget - unused)
             });
             let (result, used);
-            (records, result, used) = validation.await.map_err(|_| Rejection::Code(ErrorCode::UnknownServerError))?;
+            (records, result, used) = validation.await.map_err(|_| BatchFailure::ValidationAborted)?;
             self.allowance_bytes -= used;
             if result != Err(BatchError::OverBudget { budget: bytes_max }) {
-                return result.map(|header| (records, header)).map_err(Rejection::Batch);
+                return result.map(|header| (records, header)).map_err(BatchFailure::Invalid);
             }
             class += 1;
         }
@@ -177,7 +176,7 @@ mod tests {
         stored: CompressionType,
         level: i32,
         value: &[u8],
-    ) -> Result<BatchHeader, Rejection> {
+    ) -> Result<BatchHeader, BatchFailure> {
         let config = TopicConfig {
             compression_type: stored,
             compression_gzip_level: level,
@@ -204,7 +203,7 @@ mod tests {
                     busy.forget_permits(usize::MAX);
                 }
                 assert!(validate(b"value").await.is_ok());
-                assert!(matches!(validate(&larger).await, Err(Rejection::Code(ErrorCode::RequestTimedOut))));
+                assert!(matches!(validate(&larger).await, Err(BatchFailure::ValidationTimedOut)));
             }
         });
     }

@@ -72,27 +72,34 @@ pub struct LogAppendResult {
     pub delayed: Option<DelayedProduce>,
 }
 
+/// How the wait for a leader's next leader epoch has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EpochWait {
+    /// The replica leads.
+    Leads,
+    /// The replica is not elected, or is offline.
+    NotElected,
+    /// The epoch takes too long to become durable, or the replica is stalled. It may lead soon.
+    TimedOut,
+}
+
 impl Partition {
-    /// Waits while a leader makes its next leader epoch durable, and returns whether the replica then leads. In Kafka
-    /// an append waits for the lock of `Partition.makeLeader`.
-    ///
-    /// If that takes too long, the rejected batch with this header is remembered, so that no later one overtakes its retry.
-    pub async fn wait_for_next_epoch(&self, header: &BatchHeader) -> bool {
+    /// Waits while a leader makes its next leader epoch durable. In Kafka an append waits for the lock of
+    /// `Partition.makeLeader`.
+    pub async fn wait_for_next_epoch(&self) -> EpochWait {
         loop {
             let flush_ended = self.shared.flush_ended.notified();
             let wait = match self.lock_unless_stalled() {
-                Ok(replica) if replica.state.is_leader() => return true,
+                Ok(replica) if replica.state.is_leader() => return EpochWait::Leads,
                 Ok(replica) if replica.state.is_elected() => replica.activity.epoch_wait(monotonic_now()),
-                Ok(_) | Err(Stalled::Permanent) => return false,
+                Ok(_) | Err(Stalled::Permanent) => return EpochWait::NotElected,
                 Err(Stalled::Temporary) => None,
             };
-            let Some(wait) = wait else { break };
+            let Some(wait) = wait else { return EpochWait::TimedOut };
             if time::timeout(wait, flush_ended).await.is_err() {
-                break;
+                return EpochWait::TimedOut;
             }
         }
-        self.expect_retry_after_stall(header);
-        false
     }
 
     /// Calls `append` with the locked replica, after the earlier appends and the readers' turn. If it finds the log

@@ -84,6 +84,7 @@ impl Partition {
     }
 
     /// Like [`Replica::expect_retry`], for any batch that fails while the replica's lock may be held.
+    /// `broker/src/handlers/produce/failure.rs` decides which batches need either.
     pub fn expect_retry_after_stall(&self, header: &BatchHeader) {
         if header.producer_id.0 < 0 {
             return;

@@ -2,6 +2,14 @@
 
 use super::*;
 
+/// Returns a leader with one record and no followers, whose next leader epoch starts when the election is finished.
+pub(crate) async fn between_epochs() -> (Arc<Partition>, PendingElection) {
+    let fixture = Fixture::leading(&[1]).await;
+    fixture.append(Acks::Leader).unwrap();
+    let election = fixture.elect(1, 1, &[1]);
+    (fixture.partition, election)
+}
+
 #[test]
 fn delayed_produce_succeeds_when_leader_stays_in_new_epoch_without_its_follower() {
     run(|| async {
@@ -83,30 +91,5 @@ fn record_deletion_keeps_waiting_when_leader_stays_in_new_epoch() {
             fixture.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::First).unwrap();
         }
         assert_eq!(waiting.await, Ok(Offset(1)));
-    });
-}
-
-#[test]
-fn first_batch_is_not_overtaken_after_it_has_waited_in_vain_for_next_epoch() {
-    run(|| async {
-        let batch_at = |sequence| {
-            let mut builder = BatchBuilder::new(Compression::None);
-            builder.push(WallMillis(0), None, Some(b"value"), &[]);
-            builder.finish(ProducerId(7), ProducerEpoch(0), Sequence(sequence)).to_vec()
-        };
-        let fixture = Fixture::leading(&[1]).await;
-        fixture.append(Acks::Leader).unwrap();
-        let election = fixture.elect(1, 1, &[1]);
-        time::sleep(Duration::from_secs(1)).await;
-        assert!(!fixture.partition.wait_for_next_epoch(&BatchHeader::parse(&batch_at(0)).unwrap()).await);
-        election.finish().await;
-
-        let errors = [1, 0, 1].map(|sequence| {
-            let mut batch = batch_at(sequence);
-            let header = BatchHeader::parse(&batch).unwrap();
-            let appended = fixture.partition.locked().append_as_leader(&mut batch, &[header], Acks::Leader);
-            appended.err().map(|error| error.error_code())
-        });
-        assert_eq!(errors, [Some(ErrorCode::OutOfOrderSequenceNumber), None, None]);
     });
 }
