@@ -11,5 +11,6 @@ pub mod open_transactions;
 pub mod placement;
 pub mod records;
 pub mod schema_registry;
+pub mod shell;
 pub mod text;
 pub mod times;

@@ -152,14 +152,16 @@ fn with_session<T>(
     })
 }
 
-/// Returns the version string, which also shows how much of the simulator the program includes, and its cryptography.
+/// Returns the version string, which also shows how much of the simulator the program includes, its code version and
+/// its cryptography. The scripts in `packaging` read its first word, and look for the word `simulator`.
 fn version(program: &Program) -> String {
     let simulator = match program.simulator {
         Some(_) => " with the simulator",
         None if runtime::HAS_SIMULATION => " with the simulator's runtime",
         None => "",
     };
-    format!("{}{simulator} (cryptography: {})", env!("CARGO_PKG_VERSION"), security::provider_name())
+    let details = format!("code version {}, cryptography: {}", program.code_version, security::provider_name());
+    format!("{}{simulator} ({details})", env!("CARGO_PKG_VERSION"))
 }
 
 /// Returns the definition of the program's command line.
@@ -186,7 +188,15 @@ impl Cli {
 
 /// Parses the arguments of the process, and runs the selected subcommand, or the development server if there is none.
 pub fn run(program: &Program) -> Result<ExitCode, CliError> {
-    let arguments = Cli::from_arg_matches(&definition(program).get_matches()).unwrap_or_else(|error| error.exit());
+    let mut gregor = definition(program);
+    let matches = match gregor.try_get_matches_from_mut(std::env::args_os()) {
+        Ok(matches) => matches,
+        Err(error) => return Err(bootstrap::explain_dir_option(&gregor, &error).unwrap_or_else(|| error.exit())),
+    };
+    // A server would keep the definition for as long as it runs.
+    drop(gregor);
+
+    let arguments = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     arguments.init_logging();
     if arguments.command.is_some() && arguments.security.flags().is_enabled() {
         return Err(CliError::usage(

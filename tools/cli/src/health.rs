@@ -31,18 +31,11 @@ pub async fn survey(target: &ClusterTarget, scope: &SurveyScope, timeout: Durati
 
 /// Looks up the current states of a local cluster's nodes.
 pub async fn observe(cluster: &LocalCluster) -> LocalNodes {
-    let folder = cluster.folder();
-    let is_default = supervisor::default_directory().canonicalize().is_ok_and(|default| default == folder);
-    let current = std::env::current_dir().unwrap_or_default();
-    let relative = folder.strip_prefix(current).ok().filter(|path| !path.as_os_str().is_empty());
     LocalNodes {
         states: cluster.states().await,
         ports: cluster.brokers().map(|node| (node.kafka_port, node.id)).collect(),
         voters: cluster.controllers().map(|node| node.id).collect(),
-        dir_option: match is_default {
-            true => String::new(),
-            false => format!(" --dir {}", relative.unwrap_or(folder).display()),
-        },
+        dir_option: cluster.dir_option(),
         lacks_proxy: cluster.has_proxy() && cluster.control_address().is_none(),
     }
 }

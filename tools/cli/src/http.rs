@@ -56,7 +56,7 @@ pub async fn bind(properties: &Properties) -> Result<Option<Listener>, CliError>
     match Listener::bind(address).await {
         Ok(listener) => Ok(Some(listener)),
         Err(error) if properties.explicit(LISTENER_KEY).is_some() => {
-            Err(CliError::new(format!("cannot bind {LISTENER_KEY} to {address}: {error}")))
+            Err(CliError::new(supervisor::cannot_listen(address, &error, &format!("write another {LISTENER_KEY}"))))
         }
         Err(error) => {
             tracing::warn!(address, %error, "HTTP listener failed to bind, metrics and health checks are disabled: set \

@@ -5,7 +5,8 @@ use crate::{
     logging::{self, announce},
     output::CliError,
 };
-use broker::Broker;
+use broker::{Broker, BrokerError};
+use controller::ControllerError;
 use futures_util::FutureExt;
 use metadata::config::{Properties, PropertyOrigin, broker_keys};
 use node::{Node, NodeConfig, NodeError};
@@ -89,7 +90,7 @@ async fn run(
     let health = Arc::new(OnceLock::new());
     let http = http::bind(node.config().properties()).await?;
     let _http = http.map(|listener| task::spawn("http-listener", http::serve(listener, health.clone(), stopping)));
-    let running = roles.start().await?;
+    let running = roles.start().await.map_err(start_error)?;
     let health = health.get_or_init(|| NodeHealth {
         broker: running.broker(),
         controller: running.controller(),
@@ -130,6 +131,17 @@ async fn run(
             () = future::ready(()) => Err(restart_process()),
         },
         result => result.map_err(CliError::from).and(setup_result),
+    }
+}
+
+/// Converts an error of a node's start. One about a port in use names the local cluster that has it.
+fn start_error(error: NodeError) -> CliError {
+    match &error {
+        NodeError::BrokerStart(BrokerError::Bind { address, cause })
+        | NodeError::ControllerStart(ControllerError::Bind { address, cause }) => {
+            CliError::new(supervisor::cannot_listen(address, cause, "write another address in listeners"))
+        }
+        _ => error.into(),
     }
 }
 

@@ -14,7 +14,10 @@ pub use names::did_you_mean;
 pub use watch::{Access, Activity, Dependency, PendingWork};
 
 use crate::{commands::ADMIN_TIMEOUT, health, logging::announce, output::CliError};
-use administration::health::{LocalNodes, Probe, ProbePlan, connection_problem};
+use administration::{
+    health::{LocalNodes, Probe, ProbePlan, connection_problem},
+    shell::quote_path,
+};
 use client::{
     BrokerId,
     admin::Admin,
@@ -22,7 +25,7 @@ use client::{
 };
 use runtime::time;
 use std::{path::PathBuf, time::Duration};
-use supervisor::{LocalCluster, NodeState};
+use supervisor::{DEFAULT_BASE_PORT, DIRECTORY_VARIABLE, LocalCluster, NodeState, PortHolder};
 
 /// The time that a server first gets to respond. It doubles with each attempt, for the sake of slow networks.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,6 +69,16 @@ impl ClusterTarget {
         let is_stopped = self.origin == AddressOrigin::Directory && local.is_some_and(|local| !local.is_running());
         if is_stopped { &[] } else { self.options.bootstrap.as_slice() }
     }
+
+    /// Returns what to append to a failure to connect if nothing names a cluster, and the default address leads to one
+    /// in another directory, where its credentials are.
+    fn other_cluster_advice(&self) -> Option<String> {
+        if self.origin != AddressOrigin::Default {
+            return None;
+        }
+        let PortHolder::Cluster(folder) = PortHolder::find(DEFAULT_BASE_PORT)? else { return None };
+        Some(format!("; for the local cluster on that port, run `export {DIRECTORY_VARIABLE}={}`", quote_path(&folder)))
+    }
 }
 
 /// The clients of a cluster that has responded.
@@ -104,7 +117,7 @@ impl Session {
             let problem = connection_problem(&probes, target.origin, local.as_ref());
             let remaining = limit.saturating_sub(started_at.elapsed());
             if remaining.is_zero() || problem.is_permanent && target.wait.is_none() {
-                return Err(CliError::new(problem.message));
+                return Err(CliError::new(problem.message + &target.other_cluster_advice().unwrap_or_default()));
             }
             notice.show(problem.message);
             timeout = (timeout * 2).min(target.options.connection.connect_timeout).min(remaining).max(PROBE_TIMEOUT);

@@ -1,17 +1,6 @@
 //! Pure. Writes the commands that the console shows, so that any name is safe to paste into a shell.
 
-/// Returns a word in the quotes that it needs.
-pub(crate) fn quote(word: &str) -> String {
-    let is_plain = |symbol: char| symbol.is_ascii_alphanumeric() || "-_.,:/=@%+".contains(symbol);
-    if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    if !word.contains(char::is_control) {
-        return format!("'{}'", word.replace('\'', r"'\''"));
-    }
-    // A terminal would act on a control character before the shell sees it.
-    format!("$'{}'", word.as_bytes().escape_ascii())
-}
+pub(crate) use administration::shell::quote;
 
 /// Returns a `gregor` command for one topic or group. `connection` selects the cluster.
 pub(crate) fn command(subcommand: &str, name: &str, options: &[&str], connection: &[String]) -> String {

@@ -1,19 +1,21 @@
 //! A cluster of real node processes on this host. Each node has a subdirectory with its properties, log and pid file.
 
+mod directory;
 mod lock;
 mod nodes;
 mod processes;
 mod properties;
 
 pub use administration::health::NodeState;
+pub use directory::{ClusterDirectory, DATA_DIRECTORY, DEFAULT_DIRECTORY, DIRECTORY_VARIABLE, DirectoryOrigin};
 pub use lock::DirectoryLock;
 pub use nodes::{LocalNode, ProcessRoles};
 pub(crate) use processes::{kill_all_in, kill_in};
 pub use properties::{check_property, is_managed_key};
 
 use crate::{
-    ExternalListener, KafkaInstallation, LocalSecurity, PortChoice, SecurityFlags, SupervisorError, credentials,
-    detached, files,
+    ExternalListener, KafkaInstallation, LocalSecurity, PortChoice, PortHolder, SecurityFlags, SupervisorError,
+    credentials, detached, files, port_holder,
     ports::{self, Reservation},
     wait_until,
 };
@@ -25,7 +27,7 @@ use runtime::time;
 use scenario::{ClusterSpec, ClusterView, FIRST_CONTROLLER, NodeSelector};
 use serde::{Deserialize, Serialize};
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -33,10 +35,6 @@ use std::{
 
 /// The `client.id` of the supervisor and of `gregor cluster`. The proxy exempts it from faults, and does not record it.
 pub const CLIENT_ID: &str = "gregor-supervisor";
-/// The environment variable that replaces `--dir`.
-pub const DIRECTORY_VARIABLE: &str = "GREGOR_CLUSTER_DIR";
-/// The directory in a user's project that has the default cluster, and the data of the development server.
-pub const DATA_DIRECTORY: &str = "gregor-data";
 
 const STATE_FILE: &str = "cluster.json";
 /// The files beside the directories of a cluster, ending with the one that makes it a cluster.
@@ -48,12 +46,6 @@ const CONTROLLER_ENDPOINTS: i8 = 2;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The distance from the base port to the control API.
 const CONTROL_PORT_OFFSET: u16 = 551;
-
-/// Returns the directory of the local cluster that commands use by default.
-pub fn default_directory() -> PathBuf {
-    let given = std::env::var_os(DIRECTORY_VARIABLE).filter(|path| !path.is_empty());
-    given.map_or_else(|| Path::new(DATA_DIRECTORY).join("cluster"), PathBuf::from)
-}
 
 /// What a new cluster is made of.
 #[derive(Clone, Debug)]
@@ -111,11 +103,14 @@ impl LocalCluster {
 
     /// Returns the files and directories in `folder` that belong to a cluster. Changes nothing.
     pub fn paths_in(folder: &Path) -> Vec<PathBuf> {
-        let text = files::read_text(&folder.join(STATE_FILE)).unwrap_or_default();
-        match serde_json::from_str::<Self>(&text) {
-            Ok(cluster) => Self { folder: folder.to_owned(), ..cluster }.own_paths(),
-            Err(_) => Vec::new(),
-        }
+        Self::read(folder).map_or_else(Vec::new, |cluster| cluster.own_paths())
+    }
+
+    /// Returns the cluster in `folder`, if it has a readable one. Unlike [`Self::open`], it changes nothing.
+    pub(crate) fn read(folder: &Path) -> Option<Self> {
+        let text = files::read_text(&folder.join(STATE_FILE)).ok()?;
+        let cluster: Self = serde_json::from_str(&text).ok()?;
+        Some(Self { folder: folder.to_owned(), ..cluster })
     }
 
     /// Opens the cluster in `folder`. If that was moved or copied, its nodes use it from now on.
@@ -126,7 +121,7 @@ impl LocalCluster {
         let path = folder.display();
         let file = folder.join(STATE_FILE);
         if !Self::exists(folder) {
-            let advice = "start one with `gregor cluster start -n 3`";
+            let advice = "start one with `gregor cluster start`, or name its directory with --dir";
             return Err(SupervisorError::conflict(format!("there is no cluster in {path}: {advice}")));
         }
         let parsed = serde_json::from_str(&files::read_text(&file)?);
@@ -248,23 +243,27 @@ impl LocalCluster {
     /// Checks the ports of the nodes that are down, and of the proxy if it is.
     ///
     /// # Errors
-    /// Names the first port that is in use.
+    /// Names the first port that is in use, and the cluster or the development server that has it.
     pub fn check_ports(&self) -> Result<(), SupervisorError> {
         let proxy_is_down = self.has_proxy() && self.control_address().is_none();
         for node in &self.nodes {
             let own = self.pid(node.id).is_none().then(|| node.listening_ports()).into_iter().flatten();
-            for port in own.chain(node.advertised_ports().filter(|_| proxy_is_down)) {
-                ports::check(port).map_err(|error| {
-                    let problem = match error.kind() {
-                        std::io::ErrorKind::AddrInUse => "is in use".to_owned(),
-                        _ => format!("is not available ({error})"),
-                    };
-                    let advice = "write --free-ports, or another --base-port";
-                    SupervisorError::conflict(format!("port {port} of node {} {problem}: {advice}", node.id))
-                })?;
+            for port in node.advertised_ports().filter(|_| proxy_is_down).chain(own) {
+                ports::check(port).map_err(|error| self.port_failure(node.id, port, &error))?;
             }
         }
         Ok(())
+    }
+
+    fn port_failure(&self, id: i32, port: u16, error: &io::Error) -> SupervisorError {
+        let subject = format!("port {port} of node {id}");
+        let advice = "write --free-ports, or another --base-port";
+        SupervisorError::conflict(match error.kind() {
+            io::ErrorKind::AddrInUse => {
+                port_holder::in_use(&subject, PortHolder::find_other(port, &self.folder), advice)
+            }
+            _ => format!("{subject} is not available ({error}): {advice}"),
+        })
     }
 
     /// Returns how the ports were chosen.

@@ -5,6 +5,7 @@
 //! setup is for development: it does not protect a cluster from the other users of its host.
 
 use crate::{SupervisorError, files};
+use administration::shell::quote;
 use metadata::config::file as properties;
 use protocol::security::SecurityProtocol;
 use security::{
@@ -263,7 +264,8 @@ impl LocalSecurity {
         }
         let lines = [
             format!("clients connect with {}{login}", self.flags.protocol().name()),
-            format!("  gregor  export {}={folder}/{CLIENT_FILE}", FILE_VARIABLE),
+            // The variable outlasts a change of directory.
+            format!("  gregor  export {FILE_VARIABLE}={}", quote(&self.path(CLIENT_FILE))),
             format!("  kcat    kcat -F {folder}/{LIBRDKAFKA_FILE} -L"),
             format!("  Java    properties.load(new FileReader(\"{folder}/{CLIENT_FILE}\"));"),
             format!(

@@ -101,7 +101,7 @@ pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, Sup
     let path = cluster.folder().join(LOG_FILE);
     let log = files::append(&path)?;
     let mut command = daemon::command(crate::program()?);
-    command.args(["cluster", "supervise", "--dir"]).arg(cluster.folder());
+    command.args(["cluster", "supervise", "--dir"]).arg(cluster.folder()).current_dir(cluster.working_directory());
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut child = command.spawn().map_err(files::at(Path::new(command.get_program())))?;
     let check = || {

@@ -77,23 +77,35 @@ fn recognize(folder: &Path, process: &Process) -> Option<ClusterProcess> {
 
 /// Returns false for a process of another container, which a host lists among its own.
 pub fn shares_pid_namespace(process: &Process) -> bool {
+    shares_namespace(process, "pid")
+}
+
+/// Returns whether the process is in this one's namespace of a kind that Linux has, such as `net`.
+pub(crate) fn shares_namespace(process: &Process, kind: &str) -> bool {
     // Other systems have no namespaces, and that of another user's process cannot be read.
-    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/pid")).ok();
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/{kind}")).ok();
     namespace(&process.pid().to_string()).is_none_or(|other| Some(other) == namespace("self"))
 }
 
-/// An editor, another command or someone's Kafka may have a file of the cluster in its command line too.
 fn role_in(folder: &Path, command: &[OsString]) -> Option<ClusterRole> {
+    let (named, role) = cluster_of(command)?;
+    (named == folder).then_some(role)
+}
+
+/// Returns the directory of the cluster whose node or supervisor has this command line. An editor, another command or
+/// someone's Kafka may have a file of a cluster in its command line too.
+pub(crate) fn cluster_of(command: &[OsString]) -> Option<(&Path, ClusterRole)> {
     let config = match command {
         [.., name, option, dir] if name == "supervise" && option == "--dir" => {
-            return (Path::new(dir) == folder).then_some(ClusterRole::Supervisor);
+            return Some((Path::new(dir), ClusterRole::Supervisor));
         }
-        [.., name, option, config] if name == "server" && option == "--config" => config,
-        [.., class, config] if class == "kafka.Kafka" => config,
+        [.., name, option, config] if name == "server" && option == "--config" => Path::new(config),
+        [.., class, config] if class == "kafka.Kafka" => Path::new(config),
         _ => return None,
     };
-    let inside = Path::new(config).strip_prefix(folder).ok()?.to_str()?;
-    inside.strip_prefix("node-")?.strip_suffix("/server.properties")?.parse().ok().map(ClusterRole::Node)
+    let node_folder = config.parent().filter(|_| config.ends_with("server.properties"))?;
+    let id = node_folder.file_name()?.to_str()?.strip_prefix("node-")?.parse().ok()?;
+    Some((node_folder.parent()?, ClusterRole::Node(id)))
 }
 
 #[cfg(test)]

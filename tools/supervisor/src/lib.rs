@@ -1,7 +1,7 @@
 //! A cluster of real processes on this host, and the faults that tests inject into it.
 //!
 //! - A [`LocalCluster`] is a directory with the nodes' properties, logs, data and process ids. Any process can open it,
-//!   and start, kill or pause a node.
+//!   and start, kill or pause a node. [`ClusterDirectory`] finds the one that a command means.
 //! - A [`Supervisor`] runs the [`proxy`] in front of the nodes' listeners, and the control API that `openapi.yaml`
 //!   describes. The nodes have no fault hooks, and can be Apache Kafka's.
 //! - A [`Player`] plays the timeline of a scenario on a cluster.
@@ -23,6 +23,7 @@ mod kafka;
 mod monitor;
 mod object_store;
 mod player;
+mod port_holder;
 mod ports;
 pub mod proxy;
 pub mod schema_registry;
@@ -31,8 +32,8 @@ mod temporary;
 pub mod watchdog;
 
 pub use cluster::{
-    CLIENT_ID, ClusterPlan, DATA_DIRECTORY, DIRECTORY_VARIABLE, DirectoryLock, LocalCluster, LocalNode, NodeState,
-    ProcessRoles, check_property, default_directory, is_managed_key,
+    CLIENT_ID, ClusterDirectory, ClusterPlan, DATA_DIRECTORY, DEFAULT_DIRECTORY, DIRECTORY_VARIABLE, DirectoryLock,
+    DirectoryOrigin, LocalCluster, LocalNode, NodeState, ProcessRoles, check_property, is_managed_key,
 };
 pub use control::ControlClient;
 pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
@@ -47,7 +48,8 @@ pub use player::{
     ClientFault, ClientProcesses, EventPrinter, PLAYER_TICK, PlayedTimeline, Player, PlayerSetup, ProcessFault,
     SentOperation,
 };
-pub use ports::PortChoice;
+pub use port_holder::{PortHolder, cannot_listen, check_development_ports};
+pub use ports::{DEFAULT_BASE_PORT, DEVELOPMENT_PORTS, PortChoice};
 pub use supervision::{NodeFault, Readiness, SelectorContext, Supervisor, leave_share_group, leave_streams_group};
 pub use temporary::TemporaryCluster;
 

@@ -5,7 +5,7 @@
 //! the host by binding its first port for UDP, which leaves TCP free and ends with the process. The test
 //! libraries lock a shared cluster in the same way, with the port after that of the control API.
 
-use crate::SupervisorError;
+use crate::{SupervisorError, cannot_listen};
 use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
@@ -13,6 +13,10 @@ use std::{
     time::Duration,
 };
 
+/// The client port of the first node, unless the user chooses another.
+pub const DEFAULT_BASE_PORT: u16 = 9092;
+/// The client port and the controller port of the development server.
+pub const DEVELOPMENT_PORTS: [u16; 2] = [DEFAULT_BASE_PORT, DEFAULT_BASE_PORT + 1];
 /// The number of ports in a block, which starts at a multiple of it.
 pub(crate) const BLOCK_PORTS: u16 = 8;
 /// Linux takes ephemeral ports from 32768 to 60999, and macOS from 49152.
@@ -76,7 +80,7 @@ pub(crate) fn check_external(address: SocketAddr) -> Result<(), SupervisorError>
             io::ErrorKind::AddrNotAvailable => {
                 format!("{} is not an address of this host: write --listen-address with one that is", address.ip())
             }
-            _ => format!("cannot listen on {address}: {error}: write another --advertised-port"),
+            _ => cannot_listen(&address.to_string(), &error, "write another --advertised-port"),
         })
     })
 }

@@ -104,8 +104,9 @@ impl Proxy {
                 is_for_clients: port == node.kafka_port,
                 checks: checks.clone(),
             });
-            let unavailable = |error| SupervisorError::conflict(format!("cannot listen on {address}: {error}"));
-            let listener = route.bind().await.map_err(unavailable)?;
+            let advice = "move the cluster with `gregor cluster start --free-ports`";
+            let bound = route.bind().await.map_err(|error| crate::cannot_listen(&address.to_string(), &error, advice));
+            let listener = bound.map_err(SupervisorError::conflict)?;
             let acceptor = self.spawn("proxy-acceptor", route.serve(listener, requests));
             self.acceptors.lock().push(acceptor);
         }

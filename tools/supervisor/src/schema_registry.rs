@@ -1,6 +1,6 @@
 //! The schema registry of a local cluster or of the development server.
 
-use crate::{LocalCluster, SupervisorError, files, ports};
+use crate::{LocalCluster, SupervisorError, cannot_listen, files, ports};
 use registry::Registry;
 use runtime::{net::Listener, sync::Shutdown};
 
@@ -32,8 +32,10 @@ pub async fn listen(preferred: u16) -> Result<Listener, SupervisorError> {
             Err(_) => Ok(bind(0).await?),
         };
     };
-    let unusable = || SupervisorError::failed(format!("{PORT_VARIABLE}={chosen}: write a free port, or 0 for any"));
-    bind(chosen.parse().map_err(|_| unusable())?).await.map_err(|_| unusable())
+    let advice = "write a free port, or 0 for any";
+    let unusable = |problem: &str| SupervisorError::failed(format!("{PORT_VARIABLE}={chosen}: {problem}"));
+    let port: u16 = chosen.parse().map_err(|_| unusable(advice))?;
+    bind(port).await.map_err(|error| unusable(&cannot_listen(&format!("127.0.0.1:{port}"), &error, advice)))
 }
 
 /// Serves the cluster's registry as its super user, whom no request fault strikes.
@@ -71,7 +73,7 @@ impl LocalCluster {
     /// Returns the port that the schema registry prefers: Confluent's beside Kafka's, or else one next to the console's.
     pub fn registry_port(&self) -> u16 {
         match self.ports() {
-            ports::PortChoice::Base(9092) => registry::DEFAULT_PORT,
+            ports::PortChoice::Base(ports::DEFAULT_BASE_PORT) => registry::DEFAULT_PORT,
             ports::PortChoice::Base(_) => self.console_port().saturating_sub(1),
             ports::PortChoice::Free => self.console_port().saturating_add(1),
         }

@@ -17,7 +17,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
-use supervisor::watchdog::marked;
+use supervisor::{PortHolder, watchdog::marked};
 
 /// Linux's tables of sockets.
 const SOCKET_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
@@ -33,7 +33,8 @@ pub async fn listen(port: u16, scenario: &Scenario) -> Result<Vec<Listener>, Str
         match Listener::bind(&format!("{host}:{port}")).await {
             Ok(listener) => listeners.push(listener),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                return Err(format!("port {port} is in use: stop the server or the other run that listens on it"));
+                let unknown = format!("port {port} is in use: stop the server or the other run that listens on it");
+                return Err(PortHolder::find(port).map_or(unknown, |holder| holder.describe(port)));
             }
             Err(error) if host == LOOPBACK => return Err(format!("cannot open port {port}: {error}; write another")),
             // The host has no IPv6.

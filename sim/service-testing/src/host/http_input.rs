@@ -14,6 +14,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use supervisor::PortHolder;
 use ureq::{Agent, http::Request};
 
 /// Below the ephemeral ports of Linux and macOS, or any socket could take the port while the service is down.
@@ -40,7 +41,8 @@ impl HttpInput {
         if let Some(port) = url.port {
             input.ports.push(port);
             if is_listening(&format!("{}:{port}", url.host)) {
-                return Err(format!("port {port} is in use: stop the program that listens on it"));
+                let unknown = format!("port {port} is in use: stop the program that listens on it");
+                return Err(PortHolder::find(port).map_or(unknown, |holder| holder.describe(port)));
             }
             return Ok(input);
         }

@@ -71,7 +71,9 @@ pub fn connection_problem(probes: &[Probe], origin: AddressOrigin, local: Option
         (Some(advice), _) if probes.is_empty() => advice,
         (Some(advice), _) => format!("{symptom}; {advice}"),
         (None, AddressOrigin::Default) if local.is_none() => {
-            format!("{symptom}; start a cluster with `gregor cluster start`, or name one with --bootstrap")
+            let advice =
+                "start a cluster with `gregor cluster start`, or name one with --bootstrap or GREGOR_CLUSTER_DIR";
+            format!("{symptom}; {advice}")
         }
         (None, _) => symptom + &origin.remark(),
     };

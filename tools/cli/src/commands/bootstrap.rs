@@ -8,6 +8,7 @@ use crate::{
     session::{AddressOrigin, ClusterTarget, Session},
 };
 use administration::{health::is_same_address, schema_registry::RegistryClient};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use client::{ConnectionOptions, cluster::ClusterOptions};
 use metadata::config::duration;
 use std::{
@@ -15,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use supervisor::{DIRECTORY_VARIABLE, LocalCluster};
+use supervisor::{ClusterDirectory, DIRECTORY_VARIABLE, DirectoryOrigin, LocalCluster};
 
 const OWN_VARIABLE: &str = "GREGOR_BOOTSTRAP";
 /// The environment variable from which Kafka clients conventionally take their bootstrap servers.
@@ -28,8 +29,8 @@ const DEFAULT_PORT: &str = "9092";
 #[derive(clap::Args)]
 #[allow(missing_docs, reason = "see above")]
 pub struct BootstrapArgs {
-    /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, GREGOR_CLUSTER_DIR, the current profile,
-    /// the local cluster, localhost:9092)
+    /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, the local cluster in the directory
+    /// GREGOR_CLUSTER_DIR, the current profile, the cluster in gregor-data/cluster here or above, localhost:9092)
     #[arg(long, short, env = OWN_VARIABLE, value_name = "HOST:PORT,..", global = true)]
     #[arg(visible_alias = "bootstrap-server", alias = "bootstrap-servers")]
     pub(super) bootstrap: Option<String>,
@@ -71,13 +72,14 @@ impl BootstrapArgs {
     /// # Errors
     /// An address is invalid. The profiles or the client's properties cannot be read, or are invalid. It is unclear
     /// whether the profile's file or the environment's applies. The environment's file is for other servers, or its
-    /// directory has no cluster.
+    /// directory has no cluster. The local cluster that would be used belongs to another user.
     pub fn target(&self) -> Result<ClusterTarget, CliError> {
         let inherited = std::env::var_os(client_config::FILE_VARIABLE).filter(|path| !path.is_empty());
         let inherited = inherited.map(PathBuf::from).filter(|_| self.command_config.is_none());
         let mut file = self.command_config.clone().or(inherited.clone());
         let mut named = self.named_servers(file.as_deref())?;
-        let names_folder = std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|path| !path.is_empty());
+        let directory = ClusterDirectory::find(None);
+        let names_folder = directory.as_ref().is_ok_and(|directory| directory.origin == DirectoryOrigin::Variable);
         if named.is_none()
             && !names_folder
             && let Some(profile) = profile::current()?
@@ -92,28 +94,24 @@ impl BootstrapArgs {
             named = Some((profile.bootstrap, AddressOrigin::Setting("the current profile")));
             file = file.or(profile.command_config);
         }
-        let folder = supervisor::default_directory();
-        let local = LocalCluster::exists(&folder).then(|| LocalCluster::open(&folder));
+        // A command that names its servers needs no local cluster, so this is not an error yet.
+        let local = directory.and_then(|directory| match names_folder || LocalCluster::exists(&directory.path) {
+            true => LocalCluster::open(&directory.existing()?).map(Some),
+            false => Ok(None),
+        });
         let default = format!("{DEFAULT_HOST}:{DEFAULT_PORT}");
         let (servers, origin, local) = match named {
             Some((text, origin)) => {
                 let servers = parse_servers(&text, origin)?;
                 check_inherited_file(inherited.as_deref(), &servers)?;
                 let is_named = |local: &LocalCluster| servers.iter().any(|server| is_among(server, &local.bootstrap()));
-                let local = local.and_then(Result::ok).filter(is_named);
+                let local = local.ok().flatten().filter(is_named);
                 (servers, origin, local)
             }
-            None => match local.transpose()? {
+            None => match local? {
                 Some(local) if names_folder || local.is_running() || !is_among(&default, &local.bootstrap()) => {
                     file = file.or(local.security().client_file());
                     (local.bootstrap(), AddressOrigin::Directory, Some(local))
-                }
-                None if names_folder => {
-                    return Err(CliError::new(format!(
-                        "there is no cluster in {}, which {DIRECTORY_VARIABLE} names: start one with `gregor cluster \
-                         start`, or unset the variable",
-                        folder.display()
-                    )));
                 }
                 // The development server may have taken over the port of a stopped cluster.
                 stopped => (vec![default], AddressOrigin::Default, stopped),
@@ -166,6 +164,23 @@ impl BootstrapArgs {
         let mut set = candidates.into_iter().filter_map(|(text, origin)| Some((text?, origin)));
         Ok(set.find(|(text, origin)| *origin == AddressOrigin::CommandLine || !text.trim().is_empty()))
     }
+}
+
+/// Returns the advice for a user who has given the `--dir` of `gregor cluster` to a command that has
+/// [`BootstrapArgs`] instead; `None` if `gregor` has refused its arguments for another reason.
+pub(super) fn explain_dir_option(gregor: &clap::Command, error: &clap::Error) -> Option<CliError> {
+    let is_dir = matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(option)) if option == "--dir");
+    if error.kind() != ErrorKind::UnknownArgument || !is_dir {
+        return None;
+    }
+    let command = std::env::args_os().skip(1).find_map(|word| gregor.find_subcommand(word))?;
+    let connects = command.get_arguments().any(|argument| argument.get_long() == Some("bootstrap"));
+    connects.then(|| {
+        CliError::usage(format!(
+            "`gregor {}` has no --dir: name the cluster's directory with `export {DIRECTORY_VARIABLE}=DIR`",
+            command.get_name()
+        ))
+    })
 }
 
 /// Returns the `bootstrap.servers` of a client's properties, unless they are missing or empty.

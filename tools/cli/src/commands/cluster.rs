@@ -20,7 +20,7 @@ use std::{
     process::ExitCode,
     time::Duration,
 };
-use supervisor::{LocalCluster, detached};
+use supervisor::{ClusterDirectory, DEFAULT_BASE_PORT, DirectoryOrigin, LocalCluster, PortHolder, detached};
 
 /// Start, inspect, break and stop the nodes of a local cluster
 #[derive(clap::Args)]
@@ -30,7 +30,8 @@ use supervisor::{LocalCluster, detached};
          restart --rolling"
 )]
 pub struct ClusterArgs {
-    /// Data directory of the local cluster (default: GREGOR_CLUSTER_DIR, or gregor-data/cluster)
+    /// Data directory of the local cluster (default: GREGOR_CLUSTER_DIR, which all commands read, or
+    /// gregor-data/cluster here or above)
     #[arg(long, global = true)]
     dir: Option<PathBuf>,
     #[command(subcommand)]
@@ -100,14 +101,17 @@ enum Command {
 impl ClusterArgs {
     /// Runs the selected `gregor cluster` subcommand.
     pub fn run(self, program: &Program) -> Result<ExitCode, CliError> {
-        let dir = self.dir.clone().unwrap_or_else(supervisor::default_directory);
-        let open = || LocalCluster::open(&dir);
+        let find = || ClusterDirectory::find(self.dir.as_deref());
+        let existing = || find()?.existing();
+        let open = || LocalCluster::open(&existing()?);
         block_on_real(async {
             match self.command {
                 Command::Run(run) => return program.require_simulator()?.cluster_run(run.0).await,
-                Command::Start(start) => start.run(&dir).await?,
+                Command::Start(start) => start.run(&find()?).await?,
                 Command::Status { output, watch: None } => return status::run(&open()?, output).await,
-                Command::Status { output, watch: Some(interval) } => watch_status(&dir, output, interval).await?,
+                Command::Status { output, watch: Some(interval) } => {
+                    watch_status(&existing()?, output, interval).await?
+                }
                 Command::Logs(logs) => logs.run(&open()?).await?,
                 Command::Kill(selector) => nodes::kill(&open()?, &selector).await?,
                 Command::Pause(selector) => nodes::pause(&open()?, &selector).await?,
@@ -118,16 +122,37 @@ impl ClusterArgs {
                 Command::Restart { nodes, rolling: false } => nodes::restart(&open()?, &nodes).await?,
                 Command::Restart { nodes, rolling: true } => nodes::rolling_restart(&open()?, &nodes).await?,
                 Command::Heal => nodes::heal(&open()?).await?,
-                Command::Add { rack } => nodes::add(&nodes::open_locked(&dir).await?.0, rack.as_deref()).await?,
+                Command::Add { rack } => {
+                    nodes::add(&nodes::open_locked(&existing()?).await?.0, rack.as_deref()).await?
+                }
                 Command::Upgrade(upgrade) => upgrade.run(self.dir.as_deref()).await?,
-                Command::Stop(selector) => nodes::stop(&nodes::open_locked(&dir).await?.0, &selector).await?,
-                Command::Purge => nodes::purge(&nodes::open_locked(&dir).await?.0).await?,
-                Command::Supervise => supervise(&dir).await?,
-                Command::Watchdog => supervisor::watchdog::run_watchdog(dir.clone()).await?,
+                Command::Stop(selector) => stop(&find()?, &selector).await?,
+                Command::Purge => nodes::purge(&nodes::open_locked(&existing()?).await?.0).await?,
+                Command::Supervise => supervise(&existing()?).await?,
+                Command::Watchdog => supervisor::watchdog::run_watchdog(find()?.path).await?,
             }
             Ok(ExitCode::SUCCESS)
         })
     }
+}
+
+/// Stops nodes, and helps a user who has meant another cluster.
+async fn stop(directory: &ClusterDirectory, selector: &SelectorArgs) -> Result<(), CliError> {
+    let (cluster, _lock) = nodes::open_locked(&directory.existing()?).await?;
+    if matches!(directory.origin, DirectoryOrigin::Above | DirectoryOrigin::Variable) {
+        eprintln!("note: using the cluster in {}", cluster.folder().display());
+    }
+
+    let was_running = cluster.is_running();
+    nodes::stop(&cluster, selector).await?;
+
+    if !was_running {
+        let ports = [cluster.node(1)?.kafka_port, DEFAULT_BASE_PORT];
+        if let Some(other) = ports.into_iter().find_map(|port| Some(PortHolder::find(port)?.describe(port))) {
+            eprintln!("note: {other}");
+        }
+    }
+    Ok(())
 }
 
 /// The cluster does not depend on its console.

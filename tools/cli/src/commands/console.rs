@@ -21,7 +21,7 @@ use std::{
     pin::Pin,
     process::ExitCode,
 };
-use supervisor::{ControlClient, LocalCluster, SupervisorError, detached};
+use supervisor::{ControlClient, LocalCluster, SupervisorError, cannot_listen, detached};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -55,7 +55,7 @@ impl ConsoleArgs {
         block_on_real(async {
             let listener = match self.port {
                 Some(port) => console::listen(port).await.map_err(|error| {
-                    CliError::new(format!("cannot listen on port {port}: {error}: write another --port"))
+                    CliError::new(cannot_listen(&format!("localhost:{port}"), &error, "write another --port"))
                 })?,
                 None => listen_near(console::DEFAULT_PORT).await?,
             };

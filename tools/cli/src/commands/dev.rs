@@ -10,7 +10,7 @@ use node::random_cluster_id;
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
-use supervisor::{DATA_DIRECTORY, LocalSecurity, SecurityFlags};
+use supervisor::{DATA_DIRECTORY, DEVELOPMENT_PORTS, LocalSecurity, SecurityFlags};
 
 /// Runs the server until Ctrl-C. Each combination of flags has its own data, because a cluster gets its first SCRAM
 /// users only when it is formatted.
@@ -19,13 +19,14 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
     for variable in super::server::unused_variables() {
         tracing::warn!(variable = variable.as_str(), "environment variable has no effect");
     }
+    supervisor::check_development_ports()?;
     let mut properties = Properties::new();
     supervisor::hide_from_git(Path::new(DATA_DIRECTORY))?;
     let folder = format!("{DATA_DIRECTORY}/dev{}", flags.suffix());
     let data = if flags.is_enabled() { format!("{folder}/data") } else { folder.clone() };
     let security = LocalSecurity::new(flags, &std::path::absolute(&folder)?);
     security.prepare("localhost:9092")?;
-    set_defaults(&mut properties, [9092, 9093], &data, &security)?;
+    set_defaults(&mut properties, DEVELOPMENT_PORTS, &data, &security)?;
     // It cannot be inside the log directory.
     for (key, value) in supervisor::create_object_store(&std::path::absolute(format!("{folder}-objects"))?)? {
         properties.set(&key, &value, PropertyOrigin::DevelopmentMode)?;

@@ -235,8 +235,8 @@ async fn promote(mut mirror: Mirror, format: OutputFormat) -> Result<(), CliErro
 async fn run(mut mirror: Mirror, metrics: Option<String>) -> Result<(), CliError> {
     if let Some(address) = metrics {
         let listener = Listener::bind(address.as_str()).await;
-        let listener =
-            listener.map_err(|error| CliError::new(format!("cannot bind --metrics to {address}: {error}")))?;
+        let listener = listener
+            .map_err(|error| CliError::new(supervisor::cannot_listen(&address, &error, "write another --metrics")))?;
         task::spawn("mirror-metrics", report::serve_metrics(listener, mirror.progress()));
     }
     task::spawn("mirror-report", report::print_progress(mirror.progress()));

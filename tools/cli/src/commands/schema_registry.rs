@@ -47,7 +47,7 @@ impl SchemaRegistryArgs {
         block_on_real(async {
             let address = SocketAddr::new(self.bind, self.port).to_string();
             let listener = Listener::bind(&address).await.map_err(|error| {
-                CliError::new(format!("cannot listen on {address}: {error}: write another --port or --bind"))
+                CliError::new(supervisor::cannot_listen(&address, &error, "write another --port or --bind"))
             })?;
             let signals = TerminationSignals::install()?;
             let (_trigger, stop) = shutdown();

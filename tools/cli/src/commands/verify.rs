@@ -75,7 +75,7 @@ pub struct VerifyArgs {
     #[command(flatten)]
     faults: FaultArgs,
     /// Data directory of a local cluster to verify instead (default with a fault: GREGOR_CLUSTER_DIR, or
-    /// gregor-data/cluster)
+    /// gregor-data/cluster here or above)
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Output format
@@ -234,12 +234,12 @@ impl VerifyArgs {
 
     async fn create_topics(&self, suffixes: &[&str]) -> Result<Target, CliError> {
         let has_faults = self.faults.selected().is_some();
-        let target = match self.dir.clone().or_else(|| has_faults.then(supervisor::default_directory)) {
-            Some(folder) => {
-                self.bootstrap.require_local(&folder)?;
-                self.bootstrap.local_target(&folder)?
-            }
-            None => self.bootstrap.target()?,
+        let target = if has_faults || self.dir.is_some() {
+            let directory = supervisor::ClusterDirectory::find(self.dir.as_deref())?;
+            self.bootstrap.require_local(&directory.path)?;
+            self.bootstrap.local_target(&directory.existing()?)?
+        } else {
+            self.bootstrap.target()?
         };
         let local = target.local.clone().filter(|_| has_faults);
         let session = Session::connect(target).await?;

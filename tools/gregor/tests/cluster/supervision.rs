@@ -85,10 +85,11 @@ impl Drop for Served {
 }
 
 #[test]
-fn start_takes_another_base_port_after_port_clash_and_keeps_data() {
+fn cluster_moves_after_port_clash_and_is_found_by_its_ports_and_from_subdirectory() {
     let folder = TempDir::new().unwrap();
     let [first, second] = [free_ports(1), free_ports(1)];
-    let nodes = TestCluster::at(folder.path().join("cluster"), second);
+    let project = folder.path().canonicalize().unwrap();
+    let nodes = TestCluster::at(project.join("gregor-data/cluster"), second);
     let start = |port: u16| nodes.cluster(&["start", "-n", "1", "--base-port", &port.to_string()]);
     let taken = TcpListener::bind(("127.0.0.1", first)).unwrap();
     expect(start(first), 1, &format!("port {first} of node 1 is in use: write --free-ports, or another --base-port"));
@@ -99,6 +100,51 @@ fn start_takes_another_base_port_after_port_clash_and_keeps_data() {
     expect(nodes.cluster(&["stop"]), 0, "node 1 stopped");
     expect(start(first), 0, &format!("bootstrap servers  localhost:{first}\n"));
     expect(nodes.gregor(&["topic", "list", "-b", &format!("localhost:{first}")]).output().unwrap(), 0, "orders");
+
+    assert_ports_are_attributed_to(&nodes, first);
+    assert_commands_find_cluster_from_subdirectory(&project, &nodes);
+}
+
+/// Checks the errors of other commands that want the ports of a running cluster with this base port.
+fn assert_ports_are_attributed_to(nodes: &TestCluster, port: u16) {
+    let folder = nodes.folder.display();
+    let holder = format!("is in use by the cluster in {folder}: stop that with `gregor cluster stop --dir {folder}`");
+    let elsewhere = TempDir::new().unwrap();
+    let other = TestCluster::at(elsewhere.path().join("other"), port);
+    let base_port = port.to_string();
+    expect(other.cluster(&["start", "--base-port", &base_port]), 1, &format!("port {port} of node 1 {holder}"));
+
+    let console_port = (port + 550).to_string();
+    expect(nodes.gregor(&["console", "--port", &console_port]).output().unwrap(), 1, &holder);
+
+    // A stopped cluster that has the same ports.
+    std::fs::create_dir(&other.folder).unwrap();
+    let text = std::fs::read_to_string(nodes.folder.join("cluster.json")).unwrap();
+    let mut state: Value = serde_json::from_str(&text).unwrap();
+    state["folder"] = "".into();
+    std::fs::write(other.folder.join("cluster.json"), state.to_string()).unwrap();
+    expect(other.cluster(&["stop"]), 0, &format!("node 1 was not running\nnote: port {port} {holder}\n"));
+}
+
+/// Needs a running cluster with the topic `orders` in `project`, and deletes it.
+fn assert_commands_find_cluster_from_subdirectory(project: &Path, nodes: &TestCluster) {
+    let below = project.join("src/main");
+    std::fs::create_dir_all(&below).unwrap();
+    let run = |line: &str| {
+        let mut command = Command::new(PROGRAM);
+        command.args(line.split(' ')).current_dir(&below).env_clear().env("HOME", project);
+        command.output().unwrap()
+    };
+    let folder = nodes.folder.display();
+
+    expect(run("topic list"), 0, "orders");
+    expect(run("topic list --dir elsewhere"), 2, "`export GREGOR_CLUSTER_DIR=DIR`");
+    expect(run("cluster start"), 0, &format!("note: using the cluster in {folder};"));
+    expect(run("cluster start --tls"), 1, "`gregor cluster purge`, or choose another --dir");
+    expect(run("cluster stop"), 0, &format!("note: using the cluster in {folder}\n"));
+    expect(run("cluster purge"), 0, &format!("deleted the cluster in {folder}\n"));
+    expect(run("cluster status"), 1, "there is no cluster in gregor-data/cluster, here or above");
+    assert_eq!(below.read_dir().unwrap().count(), 0);
 }
 
 #[test]

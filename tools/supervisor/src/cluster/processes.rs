@@ -3,7 +3,7 @@
 
 use super::{LocalCluster, plaintext_options};
 use crate::{
-    ControlClient, NodeState, SupervisorError, daemon, files,
+    ControlClient, NodeState, PortHolder, SupervisorError, daemon, files,
     identity::{self, ClusterProcess, ClusterRole},
     wait_until,
 };
@@ -107,7 +107,7 @@ impl LocalCluster {
         };
         let log = files::append(&self.log_file(id))?;
         let mut command = daemon::command(&program[0]);
-        command.args(&program[1..]).arg(self.properties_file(id));
+        command.args(&program[1..]).arg(self.properties_file(id)).current_dir(self.working_directory());
         // The node inherits the lock with its standard input, whatever its roles and its program are.
         command.stdin(self.lock_node_folder(id)?).stdout(log.try_clone()?).stderr(log);
         // A node would take the variables of a shell or a test, which are meant for clients, as properties.
@@ -133,7 +133,7 @@ impl LocalCluster {
             properties.set(&key, &value, PropertyOrigin::File).map_err(|error| failed(error.to_string()))?;
         }
         let config = NodeConfig::parse(properties, "localhost").map_err(|error| failed(error.to_string()))?;
-        let node = Node::new(config, |path| Disk::real_unchecked(path));
+        let node = Node::new(config, |path| Disk::real_unchecked(self.working_directory().join(path)));
         let users = self.security().scram_users()?;
         let options = node::FormatOptions { users, ..node::FormatOptions::unless_formatted() };
         Box::pin(node.format(&self.cluster_id, &options)).await.map(drop).map_err(|error| failed(error.to_string()))
@@ -204,7 +204,10 @@ impl LocalCluster {
             match counted {
                 Ok(Ok(Some(count))) if count >= brokers => Ok(Ok(())),
                 Ok(Ok(Some(_))) => Ok(Err(format!("node {id} does not know all brokers: see {}", log.display()))),
-                Ok(Ok(None)) => Err(SupervisorError::conflict(format!("port {port} is in use by another cluster"))),
+                Ok(Ok(None)) => Err(SupervisorError::conflict(match PortHolder::find_other(port, self.folder()) {
+                    Some(holder) => holder.describe(port),
+                    None => format!("port {port} is in use by another cluster"),
+                })),
                 Ok(Err(error @ ClientError::Authentication { .. })) => {
                     Err(SupervisorError::failed(format!("node {id}, or another cluster on its port: {error}")))
                 }

@@ -9,13 +9,18 @@ use crate::{
     output::{CliError, OutputFormat, print_json},
     properties,
 };
+use administration::shell::quote_path;
 use collections::SortedMap;
 use scenario::ClusterSpec;
-use std::path::{Path, PathBuf};
-use supervisor::{ClusterPlan, DirectoryLock, LocalCluster, PortChoice, SecurityFlags, detached};
+use std::path::PathBuf;
+use supervisor::{
+    ClusterDirectory, ClusterPlan, DEFAULT_BASE_PORT, DEFAULT_DIRECTORY, DIRECTORY_VARIABLE, DirectoryLock,
+    DirectoryOrigin, LocalCluster, PortChoice, SecurityFlags, detached,
+};
 
 const NODES_DEFAULT: i32 = 3;
-const BASE_PORT_DEFAULT: u16 = 9092;
+/// The ends of the keys whose value is a file. The name of a listener may come before them.
+const FILE_KEYS: [&str; 3] = ["ssl.keystore.location", "ssl.truststore.location", security::JAAS_FILE];
 
 // Not a doc comment, which clap would show as the description of each command that has these options.
 #[derive(clap::Args)]
@@ -51,6 +56,17 @@ fn quorum(text: &str) -> Result<i32, String> {
 fn rack(text: &str) -> Result<String, String> {
     let is_word = !text.is_empty() && !text.contains(char::is_whitespace);
     is_word.then(|| text.to_owned()).ok_or_else(|| "write names without spaces, such as a,b,c".to_owned())
+}
+
+/// Returns the value of a server property, with a relative path to a file made absolute. The cluster keeps the value,
+/// and its nodes may run in another directory than this command.
+fn with_absolute_path(key: &str, value: String) -> String {
+    let is_file = FILE_KEYS.iter().any(|end| key.ends_with(end));
+    let is_placeholder = value.starts_with("${");
+    match std::path::absolute(&value) {
+        Ok(path) if is_file && !is_placeholder => path.display().to_string(),
+        _ => value,
+    }
 }
 
 impl ShapeArgs {
@@ -112,19 +128,22 @@ impl ShapeArgs {
                 let set = checked.set(key, value, metadata::config::PropertyOrigin::File);
                 set.map_err(|error| CliError::usage(format!("{}: {error}", path.display())))?;
             }
-            all.extend(others);
+            for (key, value) in others {
+                let value = with_absolute_path(&key, value);
+                all.insert(key, value);
+            }
         }
         for pair in &self.overrides {
             let invalid = || CliError::usage(format!("invalid override '{pair}': expected KEY=VALUE"));
             let (key, value) = pair.split_once('=').ok_or_else(invalid)?;
             supervisor::check_property(key.trim(), value)?;
-            all.insert(key.trim().to_owned(), value.trim().to_owned());
+            all.insert(key.trim().to_owned(), with_absolute_path(key.trim(), value.trim().to_owned()));
         }
         Ok(all)
     }
 
     /// Checks that the options that were given describe an existing cluster.
-    fn check_against(&self, cluster: &LocalCluster, dir: &Path) -> Result<(), CliError> {
+    fn check_against(&self, cluster: &LocalCluster) -> Result<(), CliError> {
         let shape = cluster.shape();
         let security = self.security.flags();
         let racks = ClusterSpec { racks: self.racks.clone(), ..ClusterSpec::default() };
@@ -140,9 +159,11 @@ impl ShapeArgs {
         } else {
             return Ok(());
         };
-        let dir = dir.display();
         Err(CliError::new(format!(
-            "{dir} contains a cluster {has}: omit {option} to start it, or choose another --dir for a new one"
+            "{} contains a cluster {has}: omit {option} to start it, delete it and its data with `gregor cluster \
+             purge{}`, or choose another --dir for a new one",
+            cluster.folder().display(),
+            cluster.dir_option()
         )))
     }
 }
@@ -178,15 +199,22 @@ pub struct StartArgs {
 }
 
 impl StartArgs {
-    /// Starts the cluster in `dir`, and prints how to connect to it.
-    pub async fn run(self, dir: &Path) -> Result<(), CliError> {
+    /// Starts the cluster in `directory`, and prints how to connect to it.
+    pub async fn run(self, directory: &ClusterDirectory) -> Result<(), CliError> {
+        directory.check_owner()?;
+        let dir = directory.path.as_path();
+        if directory.origin == DirectoryOrigin::Above {
+            let advice = format!("for another one in this directory, write --dir {DEFAULT_DIRECTORY}");
+            eprintln!("note: using the cluster in {}; {advice}", dir.display());
+        }
+
         let lock = waiting_for("another command on this cluster", DirectoryLock::acquire(dir)).await?;
         let is_new = !LocalCluster::exists(dir);
         if is_new {
-            let ports = self.ports().unwrap_or(PortChoice::Base(BASE_PORT_DEFAULT));
+            let ports = self.ports().unwrap_or(PortChoice::Base(DEFAULT_BASE_PORT));
             LocalCluster::create(dir, &self.shape.plan(&[], ports, self.faults)?).await?;
         } else {
-            self.update(LocalCluster::open(dir)?, dir)?;
+            self.update(LocalCluster::open(dir)?)?;
         }
         let cluster = LocalCluster::open(dir)?;
         let signals = self.foreground.then(runtime::task::TerminationSignals::install).transpose()?;
@@ -207,7 +235,7 @@ impl StartArgs {
                 described["schema_registry_url"] = cluster.registry_url().into();
                 print_json(&described)?;
             }
-            OutputFormat::Table => self.print_summary(&cluster, dir).await?,
+            OutputFormat::Table => self.print_summary(&cluster).await?,
         }
         if let Some(signals) = signals {
             eprintln!("press Ctrl-C to stop the nodes");
@@ -222,8 +250,8 @@ impl StartArgs {
     }
 
     /// Applies the options to an existing cluster.
-    fn update(&self, mut cluster: LocalCluster, dir: &Path) -> Result<(), CliError> {
-        self.shape.check_against(&cluster, dir)?;
+    fn update(&self, mut cluster: LocalCluster) -> Result<(), CliError> {
+        self.shape.check_against(&cluster)?;
         let properties = self.shape.properties()?;
         let has_proxy = self.faults || (cluster.has_proxy() && !self.no_faults);
         let keeps_ports = match self.ports() {
@@ -244,7 +272,7 @@ impl StartArgs {
         Ok(cluster.security().prepare(&cluster.bootstrap().join(","))?)
     }
 
-    async fn print_summary(&self, cluster: &LocalCluster, dir: &Path) -> Result<(), CliError> {
+    async fn print_summary(&self, cluster: &LocalCluster) -> Result<(), CliError> {
         status::print_nodes(cluster, OutputFormat::Table).await?;
         println!("\nbootstrap servers  {}", cluster.bootstrap().join(","));
         println!("control API        {}", cluster.control_address().unwrap_or_default());
@@ -258,12 +286,28 @@ impl StartArgs {
             }
         }
         print!("{}", cluster.security().instructions());
-        if dir != supervisor::default_directory() {
-            println!("for other commands: export {}={}", supervisor::DIRECTORY_VARIABLE, cluster.folder().display());
+        if !cluster.is_default() {
+            println!("for other commands: export {DIRECTORY_VARIABLE}={}", quote_path(cluster.folder()));
         }
         if !self.foreground {
             println!("next: gregor topic create orders -p 3 -r {}", cluster.brokers().count().min(3));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_relative_path_of_file_becomes_absolute() {
+        let stored = |key, value: &str| with_absolute_path(key, value.to_owned());
+        let expected = std::env::current_dir().expect("the directory exists").join("ca.pem");
+        assert_eq!(stored("listener.name.ssl.ssl.truststore.location", "ca.pem"), expected.display().to_string());
+        for value in ["/etc/ca.pem", "${env:CA}", ""] {
+            assert_eq!(stored("ssl.truststore.location", value), value);
+        }
+        assert_eq!(stored("ssl.truststore.type", "PEM"), "PEM");
     }
 }

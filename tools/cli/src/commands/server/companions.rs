@@ -61,7 +61,7 @@ async fn listen(name: &str, usual_port: u16) -> Result<Option<Listener>, CliErro
     }
     match Listener::bind(&address).await {
         Ok(listener) => Ok(Some(listener)),
-        Err(error) => Err(CliError::new(format!("cannot listen on {address}: {error}: write another {name}"))),
+        Err(error) => Err(CliError::new(supervisor::cannot_listen(&address, &error, &format!("write another {name}")))),
     }
 }
 
