@@ -54,6 +54,10 @@ fn simulator_rejects_caller_with_other_code_version() {
     assert_eq!(list(env!("GREGOR_CODE_VERSION")).0, Some(0));
     let completion = run(Command::new(&simulator).args(["completion", "bash"]).env("GREGOR_CALLER_CODE_VERSION", "0"));
     assert_eq!(completion.0, Some(0), "{}", completion.2);
+    for program in [Path::new(PROGRAM), simulator.as_path()] {
+        let (_, version, _) = run(Command::new(program).arg("--version"));
+        assert!(version.contains(concat!("(code version ", env!("GREGOR_CODE_VERSION"), ", ")), "{version}");
+    }
     let (code, _, error) = list("0");
     assert!(
         code == Some(2) && error.contains("gregor has code version 0") && error.contains("`make build`"),
