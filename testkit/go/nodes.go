@@ -74,6 +74,12 @@ func (k *Kafka) Restart(nodes Selector) []int {
 	return k.nodeFault("restart", nodes)
 }
 
+// RollingRestart restarts nodes one at a time, each once all replicas are in sync, and returns their ids.
+func (k *Kafka) RollingRestart(nodes Selector) []int {
+	k.t.Helper()
+	return k.nodeFault("rolling-restart", nodes)
+}
+
 // Isolate cuts nodes off from all other nodes, and returns their ids. Clients still reach them.
 func (k *Kafka) Isolate(nodes Selector) []int {
 	k.t.Helper()

@@ -85,6 +85,8 @@ export interface TestCluster {
   pause(selector: Selector, options?: SelectorOptions): Promise<number[]>
   /** Shuts nodes down cleanly if they are running, starts them, and returns their ids once they serve. */
   restart(selector: Selector, options?: SelectorOptions): Promise<number[]>
+  /** Restarts nodes one at a time, each once all replicas are in sync, and returns their ids. */
+  rollingRestart(selector: Selector, options?: SelectorOptions): Promise<number[]>
   /** Cuts nodes off from all other nodes, and returns their ids. Clients still reach them. */
   isolate(selector: Selector, options?: SelectorOptions): Promise<number[]>
   /** Cuts the clients off from nodes, and returns their ids. */

@@ -151,6 +151,10 @@ class TestCluster {
     return this.#nodeFault('restart', selector, query)
   }
 
+  rollingRestart(selector, query) {
+    return this.#nodeFault('rolling-restart', selector, query)
+  }
+
   isolate(selector, query) {
     return this.#nodeFault('isolate', selector, query)
   }

@@ -261,7 +261,7 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
     console.button("Kill", console.node(leader))
     expect(console.dialog).to_contain_text("until another replica takes over")
     console.audit("kill")
-    console.confirm(f"gregor cluster kill {leader}", f"Killed broker {leader}")
+    console.confirm(f"gregor cluster kill {leader}", f"Broker {leader} was killed")
     expect(first.locator(".leader")).to_have_text(re.compile(f"^[^{leader}]"))
     expect(first).to_contain_text(f"Broker {leader} is down")
     expect(console.node(leader)).to_contain_text("Down")
@@ -286,11 +286,12 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
     assert result["outcomes"]["leader_changes"] > 0
     watcher.button("Close", watcher.dialog)
 
-    for fault, state in ("Pause", "Paused"), ("Isolate", "Isolated"), ("Restart", "Started"):
+    states = {"Pause": "paused", "Isolate": "isolated", "Client-cut": "cut off from clients", "Restart": "restarted"}
+    for fault, state in states.items():
         console.button(fault, console.node(leader))
-        console.confirm(f"gregor cluster {fault.lower()} {leader}", f"{state} broker {leader}")
+        console.confirm(f"gregor cluster {fault.lower()} {leader}", f"Broker {leader} was {state}")
         if fault != "Restart":
-            expect(console.node(leader)).to_contain_text(state)
+            expect(console.node(leader)).to_contain_text(state.capitalize())
             console.button("Heal")
             expect(console.toast).to_contain_text("all replicas are in sync")
         expect(console.page.locator(".health")).to_have_text("Healthy")
@@ -298,8 +299,8 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
     expect(console.toast).to_contain_text("Stopped the sample traffic")
     expect(figure("Lost")).to_have_text("0")
     expect(figure("Duplicated")).to_have_text("0")
-    assert re.findall(r'fault = "(\w+)"', request(cluster.url, "GET", "/scenario/file").read().decode()) == [
-        "kill", "pause", "isolate", "restart",
+    assert re.findall(r'fault = "([\w-]+)"', request(cluster.url, "GET", "/scenario/file").read().decode()) == [
+        "kill", "pause", "isolate", "client-cut", "restart",
     ]  # fmt: skip
 
 

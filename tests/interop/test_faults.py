@@ -264,7 +264,7 @@ def test_kill_fails_request_in_flight_and_refuses_connections(cluster, client, t
         socket.create_connection(("127.0.0.1", int(node.address.split(":")[-1])))
 
 
-@pytest.mark.parametrize("fault", ["kill", "restart"])
+@pytest.mark.parametrize("fault", ["kill", "restart", "rolling_restart"])
 def test_producer_and_consumer_move_to_new_leader(cluster, client, topic, fault):
     topic.connect(*IDEMPOTENT)
     topic.join()

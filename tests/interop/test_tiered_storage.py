@@ -262,7 +262,7 @@ def test_verify_reads_offloaded_records_through_faults(cluster, minio, mode, fau
     options = ["--dir", cluster.directory, "--for", "25s", "--rate", "500", "--keep", *mode]
     options += repeated("--topic-config", [*CONFIGS, "segment.ms=1000"])
     if fault == "kills":
-        options += ["--kill-every", "6s"]
+        options += ["--fault", "kill", "--every", "6s"]
     verify = subprocess.Popen([cluster.gregor, "verify", *options])
 
     eventually("a copied segment", lambda: set(minio.names()) - {"manifest"})

@@ -133,13 +133,15 @@ paths:
       - name: fault
         in: path
         required: true
-        schema: { type: string, enum: [kill, pause, restart, isolate, client-cut] }
+        schema: { type: string, enum: [kill, pause, restart, rolling-restart, isolate, client-cut] }
         description: |
           Each has the meaning that it has in a scenario, and lasts until `heal`.
 
           - `kill`: SIGKILL. Returns when the node's ports refuse connections.
           - `pause`: SIGSTOP.
           - `restart`: shuts the node down cleanly if it is running, starts it, and returns when it serves.
+          - `rolling-restart`: restarts one node at a time, each once every replica is in its ISR, and returns when that
+            holds after the last. No node may have another fault.
           - `isolate`: cuts the nodes off from all other nodes. Clients still reach them.
           - `client-cut`: cuts the clients off from the nodes.
       - $ref: "#/components/parameters/Group"

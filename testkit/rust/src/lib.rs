@@ -281,6 +281,12 @@ impl Kafka {
         self.node_fault("restart", nodes.into())
     }
 
+    /// Restarts nodes one at a time, each once all replicas are in sync, and returns their ids.
+    #[track_caller]
+    pub fn rolling_restart(&self, nodes: impl Into<Selector>) -> Vec<i32> {
+        self.node_fault("rolling-restart", nodes.into())
+    }
+
     /// Cuts nodes off from all other nodes, and returns their ids. Clients still reach them.
     #[track_caller]
     pub fn isolate(&self, nodes: impl Into<Selector>) -> Vec<i32> {

@@ -7,6 +7,8 @@ mod produce;
 mod schemas;
 mod topics;
 
+pub(crate) use nodes::faults_of_one_node;
+
 use crate::{
     Console,
     pages::widgets::{command, dialog_heading, error},
@@ -43,15 +45,15 @@ struct ActionForm {
     title: String,
     /// The explanation and the fields.
     body: Markup,
-    button: &'static str,
+    button: String,
     is_destructive: bool,
     /// Whether the dialog closes at once, so that the user can watch the effect.
     is_watched: bool,
 }
 
 impl ActionForm {
-    fn new(title: impl Into<String>, button: &'static str, body: Markup) -> Self {
-        Self { title: title.into(), body, button, is_destructive: false, is_watched: false }
+    fn new(title: impl Into<String>, button: &str, body: Markup) -> Self {
+        Self { title: title.into(), body, button: button.to_owned(), is_destructive: false, is_watched: false }
     }
 
     fn destructive(self) -> Self {

@@ -34,7 +34,7 @@ use runtime::{
     sync::{AsyncMutex, Semaphore, Shutdown},
     task,
 };
-use scenario::{ClusterSpec, fault::FaultKind};
+use scenario::{ClusterSpec, fault::real::NodeFault};
 use std::{io, sync::Arc};
 
 /// The port of the console of a cluster at Kafka's default port.
@@ -70,8 +70,8 @@ impl ConsoleOptions {
 pub trait LocalControl: Send + Sync {
     /// Returns the current state of the nodes, unless the cluster has been deleted.
     fn observe(&self) -> BoxFuture<'_, Option<LocalObservation>>;
-    /// Injects the fault with this name in scenario files.
-    fn inject(&self, fault: FaultKind, node: i32) -> BoxFuture<'_, Result<(), String>>;
+    /// Injects a fault into one node.
+    fn inject(&self, fault: NodeFault, node: i32) -> BoxFuture<'_, Result<(), String>>;
     /// Ends every fault, and waits until every replica is in sync.
     fn heal(&self) -> BoxFuture<'_, Result<(), String>>;
     /// Returns the nodes, their racks and their server properties, as a scenario has them.
@@ -89,7 +89,7 @@ pub struct LocalObservation {
     pub racks: SortedMap<i32, String>,
     /// The absolute path of the cluster's directory.
     pub directory: String,
-    /// Whether nodes can be isolated.
+    /// Whether the faults of the network can be injected.
     pub has_proxy: bool,
 }
 

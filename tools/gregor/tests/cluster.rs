@@ -183,8 +183,8 @@ fn free_ports(nodes: u16) -> u16 {
 fn cluster_loses_no_acknowledged_records_when_leaders_are_killed() {
     let nodes = TestCluster::start("kills", 3);
     let dir = nodes.folder.to_string_lossy().into_owned();
-    let verify = ["verify", "--dir", &dir, "--for", "6s", "--rate", "500", "--kill-every", "2s", "-o", "json"];
-    let out = nodes.gregor(&verify).output().expect("the binary runs");
+    let verify = ["verify", "--dir", &dir, "--for", "6s", "--rate", "500", "-o", "json"];
+    let out = nodes.gregor(&verify).args(["--fault", "kill", "--every", "2s"]).output().expect("the binary runs");
     let output = String::from_utf8_lossy(&out.stdout);
     assert!(out.status.success(), "{output}{}", String::from_utf8_lossy(&out.stderr));
     let report: serde_json::Value = serde_json::from_str(&output).expect("the report is JSON");
@@ -280,7 +280,7 @@ fn kafka_tools_work_on_cluster_with_dedicated_controllers() {
                     synonyms={DYNAMIC_TOPIC_CONFIG:cleanup.policy=compact,delete, DEFAULT_CONFIG:log.cleanup.policy=delete}\n";
     assert_eq!(run("kafka-configs.sh", "--describe --entity-type topics --entity-name orders", "").0, expected);
     assert_configs_of_other_entities(&|arguments| run("kafka-configs.sh", arguments, ""));
-    let rolled = nodes.cluster(&["restart", "--rolling"]);
+    let rolled = nodes.cluster(&["rolling-restart"]);
     let output = String::from_utf8_lossy(&rolled.stdout);
     assert!(rolled.status.success() && output.starts_with("node 101 is running"), "{output}");
     assert!(run("kafka-topics.sh", "--delete --topic orders", "").1);

@@ -1,8 +1,9 @@
 //! Pure. The faults that a timeline can name, with the target, the parameter and the effects of each.
 //!
-//! `fault/table.rs` declares them, and says how to add one.
+//! `fault/table.rs` declares them, and says how to add one. [`real`] lists those that need no simulator.
 
 mod effects;
+pub mod real;
 mod table;
 
 pub use effects::{ClockEffect, DiskEffect, FaultEffects, NetworkEffect, ProcessEffect};

@@ -8,7 +8,7 @@ mod extraction;
 pub use client::ControlClient;
 
 use crate::{
-    FailureKind, NodeFault, Readiness, SelectorContext, Supervisor, SupervisorError,
+    FailureKind, Readiness, SelectorContext, Supervisor, SupervisorError,
     proxy::{RequestFault, RequestFilter},
     wait_until,
 };
@@ -25,6 +25,7 @@ use collections::SortedMap;
 use extraction::{JsonBody, Parameters, Segments};
 use metadata::config::file::split_list;
 use runtime::{http::origin::foreign_header, task};
+use scenario::fault::real::NodeFault;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -255,8 +256,7 @@ async fn inject_node_fault(
     Parameters(context): Parameters<SelectorContext>,
     _: JsonBody<NoParameters>,
 ) -> Reply {
-    let fault: NodeFault =
-        serde_json::from_value(fault.into()).map_err(|error| SupervisorError::invalid("fault", error))?;
+    let fault = NodeFault::parse(&fault).map_err(|message| SupervisorError::invalid("fault", message))?;
     let nodes = supervisor.select(&selector, &context).await?;
     supervisor.inject(fault, &nodes).await?;
     Ok(JsonReply(json!({"nodes": nodes})))

@@ -1,9 +1,9 @@
-//! Plays a timeline on real processes, for `gregor cluster run`, `gregor test --scenario` and `gregor verify`. The
-//! [`Schedule`] decides, as in the simulator. A shutdown and an admin request are tasks, so that they delay no step.
+//! Plays a timeline on real processes, for `gregor cluster run` and `gregor test --scenario`. The [`Schedule`]
+//! decides, as in the simulator. A shutdown and an admin request are tasks, so that they delay no step.
 
 mod faults;
 
-pub use faults::{ClientFault, ClientProcesses, ProcessFault};
+pub use faults::ClientProcesses;
 
 use crate::{ClusterMonitor, LocalCluster, SupervisorError, proxy::Proxy};
 use collections::{SortedMap, SortedSet};

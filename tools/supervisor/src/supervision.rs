@@ -1,6 +1,7 @@
 //! The supervisor: what the control API does to a cluster.
 
 mod clients;
+mod faults;
 mod readiness;
 mod selection;
 
@@ -12,7 +13,7 @@ use crate::{
     DIRECTORY_VARIABLE, LocalCluster, NodeState, SupervisorError, control,
     detached::{DetachedProcess, SupervisorLock},
     files,
-    proxy::{CLIENTS, FaultStatus, Link, LinkFault, Proxy, links},
+    proxy::{CLIENTS, FaultStatus, Link, LinkFault, Proxy},
     schema_registry,
 };
 use client::Connection;
@@ -23,29 +24,11 @@ use runtime::{
     sync::{AsyncMutex, AsyncMutexGuard, Lock, LockRank, ShutdownTrigger, shutdown},
     task,
 };
-use scenario::fault::FaultKind;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 /// How long a cluster may take to bring every replica back into its ISR.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A fault of nodes or of their network, by its name in scenario files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum NodeFault {
-    /// SIGKILL.
-    Kill,
-    /// SIGSTOP.
-    Pause,
-    /// A clean shutdown, if the node is running, and a start.
-    Restart,
-    /// No bytes pass between the selected nodes and the others.
-    Isolate,
-    /// No bytes pass between the selected nodes and the clients.
-    ClientCut,
-}
 
 /// Runs the proxy, the control API and the schema registry of one cluster.
 pub struct Supervisor {
@@ -231,39 +214,6 @@ impl Supervisor {
         Ok(ids.iter().zip(were_down).filter(|(_, was_down)| *was_down).map(|(id, _)| *id).collect())
     }
 
-    /// Injects a fault, which lasts until [`Self::heal`].
-    ///
-    /// # Errors
-    /// The fault would have no effect, needs a proxy, or does not complete in time.
-    pub async fn inject(&self, fault: NodeFault, ids: &[i32]) -> Result<(), SupervisorError> {
-        let cluster = self.cluster();
-        let kind = match fault {
-            NodeFault::Isolate => FaultKind::Isolate,
-            NodeFault::ClientCut => FaultKind::ClientCut,
-            NodeFault::Restart => return self.restart(ids).await,
-            NodeFault::Kill | NodeFault::Pause => {
-                if let Some(id) = ids.iter().find(|id| cluster.pid(**id).is_none()) {
-                    return Err(SupervisorError::conflict(format!("node {id} is down")));
-                }
-                let is_kill = fault == NodeFault::Kill;
-                return if is_kill { cluster.kill_all(ids).await } else { cluster.pause_all(ids).await }.map(drop);
-            }
-        };
-        let links: Vec<_> = ids.iter().flat_map(|id| links(&cluster.shape(), kind, (*id, ids), None)).collect();
-        if links.is_empty() {
-            return Err(SupervisorError::conflict("no other node would be on the other side: select fewer nodes"));
-        }
-        self.proxy()?.network.add(&links, LinkFault::Block);
-        Ok(())
-    }
-
-    async fn restart(&self, ids: &[i32]) -> Result<(), SupervisorError> {
-        let cluster = self.cluster();
-        cluster.stop_all(ids).await?;
-        self.start_nodes(ids).await?;
-        cluster.wait_for_restarted(ids, &self.states()).await.map(drop)
-    }
-
     fn has_quorum(&self, states: &SortedMap<i32, NodeState>) -> bool {
         self.cluster().has_quorum(states)
     }
@@ -274,6 +224,10 @@ impl Supervisor {
     /// A node fails to start, or the cluster does not recover in time.
     pub async fn heal(&self) -> Result<(), SupervisorError> {
         self.end_faults().await?;
+        self.wait_until_in_sync().await
+    }
+
+    async fn wait_until_in_sync(&self) -> Result<(), SupervisorError> {
         self.wait_until_ready(&Readiness { in_sync: true, ..Readiness::default() }, RECOVERY_TIMEOUT).await
     }
 

@@ -3,9 +3,9 @@
 use sim::scenario::{
     ClientSplit, ClusterSpec, Defaults, NodeSelector, Scenario, Step, StepAction, StepFault, WorkloadKind,
     condition::{Measure, StepCondition},
-    fault::FaultKind,
+    fault::{FaultKind, real::ProcessFault},
 };
-use supervisor::{KafkaInstallation, ProcessFault};
+use supervisor::KafkaInstallation;
 
 /// Checks that a scenario can run on real processes, and returns notes on what differs from a simulated run. With
 /// `has_program`, each client is a process.

@@ -20,7 +20,7 @@ use runtime::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
-use sim::scenario::{ClientOptions, Scenario, Workload, WorkloadKind};
+use sim::scenario::{ClientOptions, Scenario, Workload, WorkloadKind, fault::real::ClientFault};
 use std::{
     fs::File,
     io::{BufRead, BufReader, Write},
@@ -28,7 +28,7 @@ use std::{
     process::{Child, ChildStdout, Command, Stdio},
     sync::{Arc, OnceLock},
 };
-use supervisor::{ClientFault, ClientProcesses, LocalCluster, PLAYER_TICK};
+use supervisor::{ClientProcesses, LocalCluster, PLAYER_TICK};
 
 /// A line of a process. Partitions are those of its topic.
 #[derive(Deserialize)]

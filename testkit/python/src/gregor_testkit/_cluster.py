@@ -258,6 +258,12 @@ class Cluster:
         """Shuts nodes down cleanly if they are running, starts them, and waits until they serve."""
         return self._node_fault("restart", nodes, group, transactional_id)
 
+    def rolling_restart(
+        self, nodes: Selector, *, group: str | None = None, transactional_id: str | None = None
+    ) -> list[int]:
+        """Restarts nodes one at a time, each once all replicas are in sync."""
+        return self._node_fault("rolling-restart", nodes, group, transactional_id)
+
     def isolate(self, nodes: Selector, *, group: str | None = None, transactional_id: str | None = None) -> list[int]:
         """Cuts nodes off from the other nodes, until `heal`. Clients still reach them."""
         return self._node_fault("isolate", nodes, group, transactional_id)

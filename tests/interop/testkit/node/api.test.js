@@ -65,6 +65,7 @@ test('node faults', withKafka(async kafka => {
     await kafka.heal()
     assert.equal(await state(kafka, 2), 'running')
   }
+  assert.deepEqual(await kafka.rollingRestart('1,2'), [1, 2])
   await kafka.kill(3)
 }))
 

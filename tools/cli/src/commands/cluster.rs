@@ -1,5 +1,6 @@
 //! `gregor cluster`: manages a local cluster of real processes and sockets, for experiments and failure testing.
 
+mod faults;
 mod logs;
 mod nodes;
 pub(super) mod start;
@@ -14,7 +15,6 @@ use crate::{
 use clap::Subcommand;
 use nodes::SelectorArgs;
 use runtime::task::block_on_real;
-use scenario::fault::FaultKind;
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
@@ -27,7 +27,7 @@ use supervisor::{ClusterDirectory, DEFAULT_BASE_PORT, DirectoryOrigin, LocalClus
 #[command(
     after_help = "Examples:\n  gregor cluster start -n 3 --faults\n  gregor cluster status --watch\n  gregor cluster kill \
          leader of orders-0\n  gregor cluster isolate active controller\n  gregor cluster heal\n  gregor cluster \
-         restart --rolling"
+         rolling-restart"
 )]
 pub struct ClusterArgs {
     /// Data directory of the local cluster (default: GREGOR_CLUSTER_DIR, which all commands read, or
@@ -53,27 +53,8 @@ enum Command {
     },
     /// Print the logs of the nodes, merged by time
     Logs(logs::LogsArgs),
-    /// Kill nodes with SIGKILL
-    #[command(mut_arg("selector", |selector| selector.required(true)))]
-    Kill(SelectorArgs),
-    /// Freeze nodes with SIGSTOP, until `heal`
-    #[command(mut_arg("selector", |selector| selector.required(true)))]
-    Pause(SelectorArgs),
-    /// Cut nodes off from the other nodes but not from clients, until `heal`; needs `start --faults`
-    #[command(mut_arg("selector", |selector| selector.required(true)))]
-    Isolate(SelectorArgs),
-    /// Cut clients off from nodes, until `heal`; needs `start --faults`
-    #[command(mut_arg("selector", |selector| selector.required(true)))]
-    ClientCut(SelectorArgs),
-    /// Restart nodes, or start them if they are down
-    #[command(mut_arg("selector", |selector| selector.required_unless_present("rolling")))]
-    Restart {
-        #[command(flatten)]
-        nodes: SelectorArgs,
-        /// Restart the nodes (default: all) one at a time, waiting after each until all replicas are in sync
-        #[arg(long)]
-        rolling: bool,
-    },
+    #[command(flatten)]
+    Fault(faults::FaultCommand),
     /// End every fault, start the nodes that are down, and wait until all replicas are in sync
     Heal,
     /// Add a broker
@@ -113,14 +94,7 @@ impl ClusterArgs {
                     watch_status(&existing()?, output, interval).await?
                 }
                 Command::Logs(logs) => logs.run(&open()?).await?,
-                Command::Kill(selector) => nodes::kill(&open()?, &selector).await?,
-                Command::Pause(selector) => nodes::pause(&open()?, &selector).await?,
-                Command::Isolate(selector) => nodes::cut(&open()?, &selector, FaultKind::Isolate, "isolated").await?,
-                Command::ClientCut(selector) => {
-                    nodes::cut(&open()?, &selector, FaultKind::ClientCut, "cut from clients").await?
-                }
-                Command::Restart { nodes, rolling: false } => nodes::restart(&open()?, &nodes).await?,
-                Command::Restart { nodes, rolling: true } => nodes::rolling_restart(&open()?, &nodes).await?,
+                Command::Fault(fault) => fault.run(&open()?).await?,
                 Command::Heal => nodes::heal(&open()?).await?,
                 Command::Add { rack } => {
                     nodes::add(&nodes::open_locked(&existing()?).await?.0, rack.as_deref()).await?

@@ -15,7 +15,7 @@ use runtime::{
     sync::{Shutdown, shutdown},
     task::{TerminationSignals, block_on_real},
 };
-use scenario::{ClusterSpec, fault::FaultKind};
+use scenario::{ClusterSpec, fault::real::NodeFault};
 use std::{
     path::{Path, PathBuf},
     pin::Pin,
@@ -152,7 +152,7 @@ impl LocalControl for LocalDirectory {
         })
     }
 
-    fn inject(&self, fault: FaultKind, node: i32) -> BoxFuture<'_, Result<(), String>> {
+    fn inject(&self, fault: NodeFault, node: i32) -> BoxFuture<'_, Result<(), String>> {
         let inject = async move { self.supervisor().await?.inject(fault, &[node]).await };
         Box::pin(async { inject.await.map_err(|error| error.to_string()) })
     }

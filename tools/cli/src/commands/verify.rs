@@ -1,6 +1,9 @@
 //! `gregor verify`: an end-to-end check that produces numbered records, reads them back, and counts the lost,
-//! duplicated and reordered ones. It works against any Kafka cluster. With `--kill-every` and similar options, it also
-//! injects faults into a local cluster. With `--transactions` it checks [`transactions`] instead.
+//! duplicated and reordered ones. It works against any Kafka cluster. With `--fault`, it also injects faults into a
+//! local cluster. With `--transactions` it checks [`transactions`] instead.
+//!
+//! The [`Ledger`] judges the records, and not the outcomes of the crate `history`. Those keep much more for each
+//! record, and count neither a rejected record that is in the log, nor one that has left the offset of its acknowledgement.
 
 mod fault_injection;
 mod transactions;
@@ -18,7 +21,7 @@ use client::{
     producer::{ProduceError, ProduceErrorKind, Producer, ProducerOptions, ProducerRecord, RecordMetadata},
 };
 use collections::{SortedMap, SortedSet};
-use fault_injection::NodeFault;
+use fault_injection::FaultArgs;
 use futures_util::future::OptionFuture;
 use metadata::config::duration;
 use protocol::ids::{Offset, PartitionIndex};
@@ -27,9 +30,10 @@ use runtime::{
     task::{self, block_on_real},
     time::{self, Instant},
 };
+use scenario::fault::real::NodeFault;
 use serde::Serialize;
 use std::{io::IsTerminal, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
-use supervisor::{LocalCluster, NodeState};
+use supervisor::{LocalCluster, NodeState, detached};
 
 /// The maximum number of records in flight.
 const IN_FLIGHT_MAX: usize = 20_000;
@@ -44,7 +48,7 @@ const INTERRUPTED: u8 = 130;
 /// Produce numbered records, read them back, and check for loss, duplication and reordering
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor verify --for 10s\n  gregor verify --for 2m --rate 5000 --kill-every 6s\n  gregor verify --for 1m --pause-every 15s\n  gregor verify --transactions --for 2m --kill-every 5s"
+    after_help = "Examples:\n  gregor verify --for 10s\n  gregor verify --for 2m --fault kill\n  gregor verify --for 2m --fault 'kill all' --every 20s\n  gregor verify --transactions --for 2m --fault pause"
 )]
 pub struct VerifyArgs {
     #[command(flatten)]
@@ -83,37 +87,6 @@ pub struct VerifyArgs {
     output: OutputFormat,
 }
 
-/// The fault to inject into the local cluster. All replicas must be in sync again before the next injection.
-#[derive(clap::Args)]
-#[group(multiple = false)]
-struct FaultArgs {
-    /// Kill a node with SIGKILL and restart it, at about this interval
-    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
-    kill_every: Option<Duration>,
-    /// Pause a leader's process for five seconds, at about this interval
-    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
-    pause_every: Option<Duration>,
-    /// Kill all nodes at once and restart them, at about this interval
-    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
-    blackout_every: Option<Duration>,
-    /// Perform a graceful rolling restart, at about this interval
-    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
-    roll_every: Option<Duration>,
-}
-
-impl FaultArgs {
-    /// Returns the fault, its name in the summary line, and its interval.
-    fn selected(&self) -> Option<(NodeFault, &'static str, Duration)> {
-        let all = [
-            (NodeFault::Kill, "kills", self.kill_every),
-            (NodeFault::Pause, "pauses", self.pause_every),
-            (NodeFault::Blackout, "blackouts", self.blackout_every),
-            (NodeFault::RollingRestart, "rolling restarts", self.roll_every),
-        ];
-        all.into_iter().find_map(|(fault, name, every)| Some((fault, name, every?)))
-    }
-}
-
 /// The cluster under test, with the topics that were created on it.
 struct Target {
     session: Session,
@@ -124,6 +97,8 @@ struct Target {
     local: Option<LocalCluster>,
     /// Its nodes that ran at the start. Those that the user has killed, paused or cut off are left alone.
     nodes: Vec<i32>,
+    /// Whether the faults are those of the network, which only `heal` ends.
+    has_network_faults: bool,
 }
 
 /// The produce results, by record number.
@@ -180,7 +155,7 @@ impl Findings for VerifyReport {
             "        {read} read, {} acknowledged per second, longest time without an acknowledgement {} ms{}",
             self.acknowledged_per_second,
             self.longest_gap_ms,
-            arguments.fault_summary(self.faults_injected)
+            arguments.faults.summary(self.faults_injected)
         );
     }
 }
@@ -192,10 +167,6 @@ impl VerifyArgs {
             true => block_on_real(self.on_new_topics(&["", "-output"], Self::verify_transactions)),
             false => block_on_real(self.on_new_topics(&[""], Self::verify)),
         }
-    }
-
-    fn fault_summary(&self, times: u64) -> String {
-        self.faults.selected().map_or_else(String::new, |(_, name, _)| format!(", {times} {name}"))
     }
 
     /// Creates a topic for each suffix of the name, runs a verification, cleans up, also after SIGINT or SIGTERM, and
@@ -243,6 +214,9 @@ impl VerifyArgs {
         };
         let local = target.local.clone().filter(|_| has_faults);
         let session = Session::connect(target).await?;
+        if let Some(local) = &local {
+            self.faults.check(local).await?;
+        }
         let group = format!("{}-{:08x}", self.topic.as_deref().unwrap_or("gregor-verify"), runtime::rand::next() >> 32);
         let name = self.topic.as_ref().unwrap_or(&group);
         let topics: Vec<String> = suffixes.iter().map(|suffix| format!("{name}{suffix}")).collect();
@@ -268,7 +242,8 @@ impl VerifyArgs {
         session.watch(Dependency::Controller, create).await?;
         let states = OptionFuture::from(local.as_ref().map(LocalCluster::states)).await.unwrap_or_default();
         let nodes = states.into_iter().filter(|(_, state)| *state == NodeState::Running).map(|(id, _)| id).collect();
-        Ok(Target { session, topics, group, local, nodes })
+        let has_network_faults = self.faults.selected().is_some_and(NodeFault::needs_proxy);
+        Ok(Target { session, topics, group, local, nodes, has_network_faults })
     }
 
     async fn verify(&self, target: &Target) -> Result<VerifyReport, CliError> {
@@ -378,6 +353,9 @@ impl Target {
     /// `keeps` them.
     async fn clean_up(&self, keeps: bool) -> Result<(), CliError> {
         if let Some(local) = &self.local {
+            if self.has_network_faults {
+                detached::ensure_running(local).await?.heal().await?;
+            }
             for id in &self.nodes {
                 local.resume(*id);
                 local.start(*id).await?;

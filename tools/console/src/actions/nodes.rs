@@ -3,7 +3,10 @@
 use super::{Action, ActionForm, ActionKind, ActionOutcome};
 use crate::{
     Console, LocalControl, LocalObservation,
-    pages::what_if::summary,
+    pages::{
+        what_if::summary,
+        widgets::{capitalized, sentence},
+    },
     parameters::Parameters,
     shell,
     snapshot::{ClusterSnapshot, NodeCondition, NodeStatus},
@@ -14,7 +17,7 @@ use administration::health::NodeState;
 use futures_util::future::BoxFuture;
 use maud::html;
 use runtime::time;
-use scenario::fault::FaultKind;
+use scenario::fault::real::{NodeAction, NodeFault};
 
 const NOT_LOCAL: &str = "this needs a local cluster: start one with `gregor cluster start`";
 
@@ -34,41 +37,10 @@ pub(super) static KINDS: [ActionKind; 3] = [
     },
 ];
 
-/// A fault that the console offers.
-struct FaultChoice {
-    /// Its name is also that in the control API and in `gregor cluster`.
-    kind: FaultKind,
-    verb: &'static str,
-    past: &'static str,
-    explanation: &'static str,
+/// Returns the faults that the card of a node offers. A rolling restart of one node would only be a restart.
+pub(crate) fn faults_of_one_node() -> impl Iterator<Item = NodeFault> {
+    NodeFault::ALL.into_iter().filter(|fault| fault.action != NodeAction::RollingRestart)
 }
-
-static FAULTS: [FaultChoice; 4] = [
-    FaultChoice {
-        kind: FaultKind::Kill,
-        verb: "Kill",
-        past: "Killed",
-        explanation: "The process gets SIGKILL, and stays down until you start it.",
-    },
-    FaultChoice {
-        kind: FaultKind::Pause,
-        verb: "Pause",
-        past: "Paused",
-        explanation: "The process freezes, as in a long garbage collection, until you heal the cluster.",
-    },
-    FaultChoice {
-        kind: FaultKind::Restart,
-        verb: "Restart",
-        past: "Started",
-        explanation: "The node hands its partitions over, shuts down cleanly, and starts again.",
-    },
-    FaultChoice {
-        kind: FaultKind::Isolate,
-        verb: "Isolate",
-        past: "Isolated",
-        explanation: "The node cannot reach the other nodes until you heal the cluster. Clients still reach it.",
-    },
-];
 
 fn local(cluster: &ClusterSnapshot) -> Result<&LocalObservation, String> {
     cluster.local.as_ref().ok_or_else(|| NOT_LOCAL.to_owned())
@@ -82,28 +54,26 @@ fn control(console: &Console) -> Result<&dyn LocalControl, String> {
     console.options.local.as_deref().ok_or_else(|| NOT_LOCAL.to_owned())
 }
 
-fn subject<'a>(
-    cluster: &'a ClusterSnapshot,
-    given: &Parameters,
-) -> Result<(&'static FaultChoice, &'a NodeStatus), String> {
-    let fault = FAULTS.iter().find(|fault| fault.kind.name() == given.text("fault"));
+fn subject<'a>(cluster: &'a ClusterSnapshot, given: &Parameters) -> Result<(NodeFault, &'a NodeStatus), String> {
+    let fault = NodeFault::parse(given.text("fault"))?;
     let node = given.number::<i32>("node")?.and_then(|id| cluster.nodes.get(&id));
-    Ok((
-        fault.ok_or("invalid fault: write kill, pause, restart or isolate")?,
-        node.ok_or("the cluster has no such node")?,
-    ))
+    Ok((fault, node.ok_or("the cluster has no such node")?))
 }
 
 struct Fault {
-    fault: &'static FaultChoice,
+    fault: NodeFault,
     node: NodeStatus,
     dir_option: String,
 }
 
 fn fault_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
     let (fault, node) = subject(cluster, given)?;
-    let body = html! { p { (fault.explanation) } (summary(&FailureImpact::of(cluster, &[node.id].into()))) };
-    let form = ActionForm::new(format!("{} {}?", fault.verb, node.name()), fault.verb, body);
+    let body = html! {
+        p { (sentence(fault.summary)) }
+        @if fault.moves_leaders() { (summary(&FailureImpact::of(cluster, &[node.id].into()))) }
+    };
+    let label = capitalized(fault.name());
+    let form = ActionForm::new(format!("{label} {}?", node.name()), &label, body);
     Ok(ActionForm { is_watched: true, ..form.destructive() })
 }
 
@@ -133,11 +103,11 @@ impl Action for Fault {
             if is_new {
                 history.lock().begin_injection(self.fault.kind, id, began_at, &cluster);
             }
-            let result = control.inject(self.fault.kind, id).await;
+            let result = control.inject(self.fault, id).await;
             if is_new {
                 history.lock().end_injection(id, began_at, time::wall_now(), result.is_err());
             }
-            result.map(|()| format!("{} {}.", self.fault.past, self.node.name()).into())
+            result.map(|()| format!("{} was {}.", capitalized(&self.node.name()), self.fault.participle).into())
         })
     }
 }

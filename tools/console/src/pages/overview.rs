@@ -17,6 +17,7 @@ use administration::health::{NodeState, Severity};
 use axum::response::Html;
 use collections::SortedMap;
 use maud::{Markup, html};
+use scenario::fault::FaultKind;
 use std::cmp::Reverse;
 
 /// The most problems, topics and groups that the page lists.
@@ -209,8 +210,10 @@ fn nodes(visit: &Visit) -> Markup {
 fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
     let id = node.id.to_string();
     let tone = Tone::of_node(node.condition);
-    let fault = |label: &str| visit.button("small", label, "fault", &[("fault", &label.to_lowercase()), ("node", &id)]);
-    let start = actions::address("fault", &[("fault", "restart"), ("node", &id), ("if-down", "1")]);
+    let fault_button = |kind: FaultKind| {
+        visit.button("small", &capitalized(kind.name()), "fault", &[("fault", kind.name()), ("node", &id)])
+    };
+    let start = actions::address("fault", &[("fault", FaultKind::Restart.name()), ("node", &id), ("if-down", "1")]);
     let has_proxy = visit.cluster.local.as_ref().is_some_and(|local| local.has_proxy);
     html! {
         article class={ "node " (tone.class()) } aria-label=(capitalized(&node.name())) {
@@ -236,11 +239,12 @@ fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
                         },
                         NodeCondition::Faulty(_) => {
                             button.small.primary type="button" data-run=(actions::address("heal", &[])) { "Heal all" }
-                            (fault("Kill"))
+                            (fault_button(FaultKind::Kill))
                         },
                         _ => {
-                            @for label in ["Kill", "Pause", "Restart"] { (fault(label)) }
-                            @if has_proxy { (fault("Isolate")) }
+                            @for fault in actions::faults_of_one_node() {
+                                @if has_proxy || !fault.needs_proxy() { (fault_button(fault.kind)) }
+                            }
                         },
                     }
                 }

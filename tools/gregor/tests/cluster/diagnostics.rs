@@ -141,8 +141,10 @@ fn commands_find_local_cluster_and_name_its_failed_nodes() {
     // The status is `unavailable` until the failover is complete.
     let settled = (0..600).map(|_| run("cluster status")).find(|status| status.code != Some(1));
     settled.expect("the failover completes").prints(3, &format!("degraded: {down}\n"));
-    run("verify -b localhost:1 --kill-every 1h").fails(2, "localhost:1 is not a broker of the local cluster in ");
-    run(&format!("verify -b 127.0.0.1:{second} --for 200ms -p 1 -r 2 --kill-every 1h")).prints(0, "verify: ");
+    run("verify -b localhost:1 --fault kill").fails(2, "localhost:1 is not a broker of the local cluster in ");
+    run(&format!("verify -b 127.0.0.1:{second} --for 200ms -p 1 -r 2 --fault kill --every 1h")).prints(0, "verify: ");
+    run("verify --fault rolling-restart").fails(1, "node 1 is down, and --fault rolling-restart needs all nodes");
+    run("verify --fault isolate").fails(1, "isolate needs the proxy");
     let status = run("cluster status");
     assert!(status.stdout.contains(down), "{status:#?}");
 

@@ -7,7 +7,7 @@ use std::process::Command;
 fn adapt_command(line: &str, port: u16) -> String {
     let start = format!("cluster start --base-port {port}");
     line.replace("cluster start", &start)
-        .replace("--for 30s --kill-every 5s", "--for 3s --kill-every 1s")
+        .replace("--for 30s --fault kill", "--for 3s --fault kill --every 1s")
         .replace("pytest -q", "true")
 }
 

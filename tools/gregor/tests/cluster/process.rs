@@ -145,7 +145,7 @@ fn nodes_log_no_raft_errors_on_graceful_shutdown() {
         let nodes = TestCluster::start("quiet-shutdown", count);
         // The active controller stops at least once, while its successor sends it entries.
         if count > 1 {
-            assert!(nodes.cluster(&["restart", "--rolling"]).status.success());
+            assert!(nodes.cluster(&["rolling-restart"]).status.success());
         }
         assert!(nodes.cluster(&["stop"]).status.success());
         for id in 1..=count {

@@ -177,6 +177,16 @@ fn test_command_survives_faults_of_cluster_commands() {
 }
 
 #[test]
+fn verify_injects_and_ends_faults_of_network_and_of_all_nodes() {
+    let script = "for fault in isolate 'kill all' rolling-restart; do
+        gregor verify -p 1 --rate 100 --for 2s --every 200ms --fault \"$fault\"; done; gregor doctor --wait 60s";
+    let all = expect(test_script(&[], script).0, 0, "healthy: 3 brokers");
+    for line in [" (isolate)\n", "kill 1,2,3: ", "rolling-restart 1,2,3: "] {
+        assert!(all.contains(line) && !all.contains(", 0 faults"), "{line} is not in:\n{all}");
+    }
+}
+
+#[test]
 fn test_command_fails_and_keeps_logs_when_step_of_scenario_does_not_happen() {
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("s.toml");

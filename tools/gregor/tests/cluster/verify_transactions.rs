@@ -11,7 +11,7 @@ fn transactions_of_both_protocols_have_no_anomaly_when_nodes_are_killed() {
     nodes.ok("group reset-offsets billing-1 --topic orders --to-earliest --execute");
     for version in ["1", "2"] {
         let mut verify = nodes.gregor(&["verify", "--transactions", "--transaction-version", version, "--dir", &dir]);
-        verify.args(["--for", "6s", "--rate", "2000", "--kill-every", "3s", "-o", "json"]);
+        verify.args(["--for", "6s", "--rate", "2000", "--fault", "kill", "--every", "3s", "-o", "json"]);
         verify.args(["--topic", &format!("billing-{version}")]);
         let out = verify.output().expect("the binary runs");
         let output = String::from_utf8_lossy(&out.stdout);

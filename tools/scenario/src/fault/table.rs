@@ -18,7 +18,7 @@
 //!
 //! Scenarios can now name the fault, the random search draws it, and a test checks that it changes a run. Run
 //! `make bless` to add it to the reference. A cluster of real processes refuses it, unless you also add it to
-//! `ProcessFault::of` in the `supervisor` crate.
+//! `real.rs`.
 //!
 //! Three things for users are opt-in, and affect no invariant: the faults that a sweep adds to their own scenario
 //! (`sim/src/search/swarm/given.rs`), the wording that explains a loss (`sim/src/run/findings.rs`), and the notes on where

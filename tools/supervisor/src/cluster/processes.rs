@@ -15,7 +15,7 @@ use node::{Node, NodeConfig};
 use protocol::messages::DescribeClusterRequest;
 use runtime::{disk::Disk, net::Stream, task};
 use rustix::process::{Pid, Signal, kill_process};
-use scenario::FIRST_CONTROLLER;
+use scenario::{FIRST_CONTROLLER, fault::real::NodeFault};
 use std::{
     ffi::OsString,
     fs::{File, TryLockError},
@@ -286,6 +286,32 @@ impl LocalCluster {
             try_join_all(nodes.into_iter().map(|id| self.stop(id))).await?;
         }
         Ok(running)
+    }
+
+    /// Returns the order in which a rolling restart takes these nodes: dedicated controllers first.
+    ///
+    /// # Errors
+    /// A node of the cluster has a fault, so its replicas would never be in sync.
+    pub fn rolling_order(&self, ids: &[i32], states: &SortedMap<i32, NodeState>) -> Result<Vec<i32>, SupervisorError> {
+        if let Some((id, state)) = states.iter().find(|(_, state)| **state != NodeState::Running) {
+            let advice = "a rolling restart needs all nodes: run `gregor cluster heal` first";
+            return Err(SupervisorError::conflict(format!("node {id} is {}, and {advice}", state.name())));
+        }
+        let mut order = ids.to_vec();
+        order.sort_by_key(|id| self.node(*id).is_ok_and(|node| node.is_broker()));
+        Ok(order)
+    }
+
+    /// Checks that the cluster has the proxy, if a fault needs it.
+    ///
+    /// # Errors
+    /// Says how to start the cluster with one.
+    pub fn require_proxy_for(&self, fault: NodeFault) -> Result<(), SupervisorError> {
+        if fault.needs_proxy() && !self.has_proxy() {
+            let advice = "run `gregor cluster stop`, and then `gregor cluster start --faults`";
+            return Err(SupervisorError::conflict(format!("{} needs the proxy: {advice}", fault.name())));
+        }
+        Ok(())
     }
 
     /// A process loses its command line before it closes its sockets. A connection also makes the proxy close its port.

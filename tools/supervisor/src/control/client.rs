@@ -1,9 +1,9 @@
-//! The calls of the control API that `gregor cluster` makes.
+//! The calls of the control API that gregor's own commands make.
 
 use crate::{FailureKind, NodeState, SelectorContext, SupervisorError};
 use collections::SortedMap;
 use runtime::task;
-use scenario::fault::FaultKind;
+use scenario::fault::real::NodeFault;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -60,9 +60,9 @@ impl ControlClient {
     }
 
     /// Injects a fault into these nodes.
-    pub async fn inject(&self, fault: FaultKind, ids: &[i32]) -> Result<(), SupervisorError> {
+    pub async fn inject(&self, fault: NodeFault, ids: &[i32]) -> Result<(), SupervisorError> {
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-        self.nodes(Method::POST, &format!("nodes/{}/{fault}", ids.join(",")), None).await.map(drop)
+        self.nodes(Method::POST, &format!("nodes/{}/{}", ids.join(","), fault.name()), None).await.map(drop)
     }
 
     /// Ends every fault, and waits until the cluster has recovered.

@@ -11,37 +11,14 @@ use rustix::process::Pid;
 use scenario::{
     NodeSelector, PartitionView, StepFault,
     external::StartedFault,
-    fault::FaultKind,
+    fault::{
+        FaultKind,
+        real::{ClientFault, NodeAction, ProcessFault},
+    },
     rolling_restart::{GAVE_UP, RollAction, RolledNode, RollingRestart},
     schedule::PlayedFault,
 };
 use std::{sync::Arc, time::Duration};
-
-/// What a fault of a scenario does to real processes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProcessFault {
-    /// SIGKILL, and this many more just after the following starts.
-    Kill(u32),
-    /// SIGSTOP.
-    Pause,
-    /// SIGTERM, and a start at the end.
-    Restart,
-    /// A [`RollingRestart`].
-    RollingRestart,
-    /// The proxy holds or delays the bytes on the fault's [`links`]. At the end, they go down this many more times.
-    Network(u32),
-    /// A signal to one of the [`ClientProcesses`].
-    Client(ClientFault),
-}
-
-/// What a fault does to the process of a client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientFault {
-    /// SIGKILL, and a new process at the end.
-    Kill,
-    /// SIGSTOP.
-    Pause,
-}
 
 /// The clients of a scenario, each of which is a process. They are numbered from 1, as in the selector `client 1`.
 pub trait ClientProcesses: Send + Sync {
@@ -55,33 +32,6 @@ pub trait ClientProcesses: Send + Sync {
     /// # Errors
     /// Says why the client does not run.
     fn end_fault(&self, client: i32, fault: ClientFault) -> Result<(), String>;
-}
-
-impl ProcessFault {
-    /// Returns `None` for a fault that needs the simulator.
-    pub fn of(kind: FaultKind) -> Option<Self> {
-        Some(match kind {
-            FaultKind::Kill | FaultKind::PowerLoss => Self::Kill(0),
-            FaultKind::CrashLoop => Self::Kill(3),
-            FaultKind::Pause => Self::Pause,
-            FaultKind::Restart => Self::Restart,
-            FaultKind::RollingRestart => Self::RollingRestart,
-            FaultKind::ClientKill => Self::Client(ClientFault::Kill),
-            FaultKind::ClientPause => Self::Client(ClientFault::Pause),
-            FaultKind::FlappingLink => Self::Network(7),
-            FaultKind::Isolate
-            | FaultKind::Partition
-            | FaultKind::OneWayCut
-            | FaultKind::Bridge
-            | FaultKind::ClientCut
-            | FaultKind::HeartbeatCut
-            | FaultKind::DataCut
-            | FaultKind::ControlDelay
-            | FaultKind::SlowLink
-            | FaultKind::Clog => Self::Network(0),
-            _ => return None,
-        })
-    }
 }
 
 /// A fault in progress.
@@ -125,43 +75,48 @@ impl Player {
         let setup = &self.setup;
         let kind = fault.kind;
         let shape = self.setup.cluster.shape();
-        let effect = ProcessFault::of(kind).ok_or("it needs the simulator")?;
-        if let (ProcessFault::Client(effect), NodeSelector::Client(client)) = (effect, &fault.node) {
-            return self.strike_client(step, kind, *client, effect);
-        }
+        let (action, repeats) = match (ProcessFault::of(kind), &fault.node) {
+            (None, _) => return Err("it needs the simulator".into()),
+            (Some(ProcessFault::Client(effect)), NodeSelector::Client(client)) => {
+                return self.strike_client(step, kind, *client, effect);
+            }
+            (Some(ProcessFault::Client(_)), _) => return Err("it names no client".into()),
+            (Some(ProcessFault::Nodes { action, repeats }), _) => (action, repeats),
+        };
         let selected = fault.eligible(&shape, setup.resolve(&fault.node).await?)?;
         let mut nodes = selected.clone();
         let mut stops = Vec::new();
         let mut others = Vec::new();
         let millis = fault.amount.map(i64::unsigned_abs);
-        let ending = match effect {
-            ProcessFault::Client(_) => return Err("it names no client".into()),
-            ProcessFault::Kill(kills_left) => {
+        let ending = match action {
+            NodeAction::Kill => {
                 nodes = setup.cluster.kill_all(&nodes).await.map_err(|error| error.message)?;
                 self.played.killed.extend(&nodes);
-                Ending::Start { kills_left }
+                Ending::Start { kills_left: repeats }
             }
-            ProcessFault::Pause => {
+            NodeAction::Pause => {
                 nodes.retain(|id| !setup.cluster.is_paused(*id));
                 nodes = setup.cluster.pause_all(&nodes).await.map_err(|error| error.message)?;
                 Ending::Resume(nodes.iter().filter_map(|id| setup.cluster.pid(*id)).collect())
             }
-            ProcessFault::Restart => {
+            NodeAction::Restart => {
                 nodes.retain(|id| setup.cluster.pid(*id).is_some());
                 stops.extend(nodes.iter().map(|id| setup.stop(*id)));
                 Ending::Start { kills_left: 0 }
             }
-            ProcessFault::RollingRestart => {
+            NodeAction::RollingRestart => {
                 let roll = RollingRestart::new(nodes.clone(), millis.unwrap_or_default());
                 Ending::Roll { roll, started_at: time::now() }
             }
-            ProcessFault::Network(flaps) => {
+            NodeAction::Network(affected) => {
                 if let Some(selector) = &fault.other {
                     others = setup.resolve(selector).await?;
                 }
                 let of_node = |id: &i32| match others.is_empty() {
-                    true => links(&shape, kind, (*id, &nodes), None),
-                    false => others.iter().flat_map(|other| links(&shape, kind, (*id, &nodes), Some(*other))).collect(),
+                    true => links(&shape, affected, (*id, &nodes), None),
+                    false => {
+                        others.iter().flat_map(|other| links(&shape, affected, (*id, &nodes), Some(*other))).collect()
+                    }
                 };
                 let of_nodes: Vec<Vec<Link>> = nodes.iter().map(of_node).collect();
                 if of_nodes.iter().any(Vec::is_empty) {
@@ -171,7 +126,7 @@ impl Player {
                 let links = of_nodes.concat();
                 let fault = millis.map_or(LinkFault::Block, |millis| LinkFault::Delay(Duration::from_millis(millis)));
                 proxy.network.add(&links, fault);
-                Ending::Reconnect { proxy, links, fault, toggles_left: 2 * flaps + 1 }
+                Ending::Reconnect { proxy, links, fault, toggles_left: 2 * repeats + 1 }
             }
         };
         let missed = selected.iter().find(|id| !nodes.contains(id));

@@ -2,7 +2,7 @@
 
 use collections::SortedMap;
 use runtime::{sync::watch, time};
-use scenario::{ClusterSpec, fault::FaultKind};
+use scenario::{ClusterSpec, fault::real::AffectedLinks};
 use std::time::Duration;
 
 /// The sender id of all clients.
@@ -80,10 +80,12 @@ fn blocks(faults: &FaultsByLink, link: Link) -> bool {
 }
 
 /// Returns the links that a network fault affects for node `id`, which is one of the `selected`.
-///
-/// # Panics
-/// If `fault` is not a network fault that the proxy can inject.
-pub fn links(cluster: &ClusterSpec, fault: FaultKind, (id, selected): (i32, &[i32]), other: Option<i32>) -> Vec<Link> {
+pub fn links(
+    cluster: &ClusterSpec,
+    affected: AffectedLinks,
+    (id, selected): (i32, &[i32]),
+    other: Option<i32>,
+) -> Vec<Link> {
     let all = cluster.nodes();
     let others = || all.iter().copied().filter(move |node| *node != id);
     let next = others().find(|node| *node > id).or_else(|| others().next());
@@ -91,19 +93,18 @@ pub fn links(cluster: &ClusterSpec, fault: FaultKind, (id, selected): (i32, &[i3
     let controllers = others().filter(|node| *node > cluster.brokers);
     let to = |node| (id, node);
     let both = |node| [(id, node), (node, id)];
-    match fault {
-        FaultKind::Isolate => others().filter(|node| !selected.contains(node)).flat_map(both).collect(),
-        FaultKind::ClientCut => both(CLIENTS).into(),
-        FaultKind::Partition | FaultKind::FlappingLink => peer.flat_map(both).collect(),
-        FaultKind::OneWayCut | FaultKind::Clog | FaultKind::SlowLink => peer.map(to).collect(),
-        FaultKind::HeartbeatCut => controllers.map(to).collect(),
-        FaultKind::ControlDelay => controllers.flat_map(both).collect(),
-        FaultKind::DataCut => others().filter(|node| *node <= cluster.brokers).flat_map(both).collect(),
-        FaultKind::Bridge => {
+    match affected {
+        AffectedLinks::UnselectedNodes => others().filter(|node| !selected.contains(node)).flat_map(both).collect(),
+        AffectedLinks::Clients => both(CLIENTS).into(),
+        AffectedLinks::Peer => peer.flat_map(both).collect(),
+        AffectedLinks::ToPeer => peer.map(to).collect(),
+        AffectedLinks::ToControllers => controllers.map(to).collect(),
+        AffectedLinks::Controllers => controllers.flat_map(both).collect(),
+        AffectedLinks::Brokers => others().filter(|node| *node <= cluster.brokers).flat_map(both).collect(),
+        AffectedLinks::BetweenOthers => {
             let across = |a: i32| others().skip(1).step_by(2).flat_map(move |b| [(a, b), (b, a)]);
             others().step_by(2).flat_map(across).collect()
         }
-        _ => unreachable!("{fault} is not a supported network fault"),
     }
 }
 
@@ -113,12 +114,15 @@ mod tests {
 
     #[test]
     fn isolation_keeps_links_to_clients_and_between_selected_nodes() {
-        assert_eq!(links(&ClusterSpec::default(), FaultKind::Isolate, (1, &[1, 2]), None), [(1, 3), (3, 1)]);
+        assert_eq!(
+            links(&ClusterSpec::default(), AffectedLinks::UnselectedNodes, (1, &[1, 2]), None),
+            [(1, 3), (3, 1)]
+        );
     }
 
     #[test]
     fn link_fault_takes_next_node_when_other_is_not_set() {
-        let cut = |id, other| links(&ClusterSpec::default(), FaultKind::OneWayCut, (id, &[id]), other);
+        let cut = |id, other| links(&ClusterSpec::default(), AffectedLinks::ToPeer, (id, &[id]), other);
         assert_eq!([cut(1, None), cut(3, None), cut(1, Some(3))], [[(1, 2)], [(3, 1)], [(1, 3)]]);
         assert!(cut(1, Some(1)).is_empty());
     }
@@ -126,9 +130,9 @@ mod tests {
     #[test]
     fn faults_tell_brokers_from_dedicated_controllers() {
         let cluster = ClusterSpec { brokers: 2, controllers: 1, combined: false, ..ClusterSpec::default() };
-        let of = |fault| links(&cluster, fault, (1, &[1]), None);
-        assert_eq!(of(FaultKind::HeartbeatCut), [(1, 101)]);
-        assert_eq!(of(FaultKind::DataCut), [(1, 2), (2, 1)]);
-        assert_eq!(of(FaultKind::Bridge), [(2, 101), (101, 2)]);
+        let of = |affected| links(&cluster, affected, (1, &[1]), None);
+        assert_eq!(of(AffectedLinks::ToControllers), [(1, 101)]);
+        assert_eq!(of(AffectedLinks::Brokers), [(1, 2), (2, 1)]);
+        assert_eq!(of(AffectedLinks::BetweenOthers), [(2, 101), (101, 2)]);
     }
 }

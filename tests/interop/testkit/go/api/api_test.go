@@ -93,6 +93,7 @@ func TestNodeFaults(t *testing.T) {
 			kafka.Heal()
 			equal(t, state(kafka, 2), "running")
 		}
+		equal(t, kafka.RollingRestart(gregortest.Nodes("1,2")), []int{1, 2})
 		kafka.Kill(gregortest.NodeID(3))
 	})
 	t.Run("the next test has all nodes", func(t *testing.T) {

@@ -93,6 +93,7 @@ fn node_faults() {
     check(kafka.pause(2), NodeState::Paused);
     check(kafka.isolate(2), NodeState::Isolated);
     check(kafka.client_cut(2), NodeState::CutFromClients);
+    assert_eq!(kafka.rolling_restart("1,2"), [1, 2]);
     kafka.kill(3);
     drop(kafka);
     assert_eq!(state(&Kafka::acquire(), 3), NodeState::Running);

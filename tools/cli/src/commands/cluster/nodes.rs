@@ -1,9 +1,8 @@
-//! The subcommands of `gregor cluster` that act on nodes. This process sends the signals and starts the nodes, so a
-//! restart runs the program and has the environment of its caller. The supervisor does the rest.
+//! The selector of the subcommands of `gregor cluster`, and those that heal, add, stop and delete nodes.
 
-use crate::output::{CliError, comma_list};
+use crate::output::CliError;
 use runtime::time;
-use scenario::{ClusterView, NodeSelector, fault::FaultKind};
+use scenario::{ClusterView, NodeSelector};
 use std::{path::Path, pin::pin, time::Duration};
 use supervisor::{DirectoryLock, LocalCluster, NodeState, SelectorContext, detached};
 
@@ -58,7 +57,7 @@ pub(super) async fn open_locked(dir: &Path) -> Result<(LocalCluster, DirectoryLo
     Ok((LocalCluster::open(dir)?, lock))
 }
 
-fn require_running(cluster: &LocalCluster) -> Result<(), CliError> {
+pub(super) fn require_running(cluster: &LocalCluster) -> Result<(), CliError> {
     let stopped = || CliError::new("the cluster is stopped: start it with `gregor cluster start`");
     cluster.is_running().then_some(()).ok_or_else(stopped)
 }
@@ -73,81 +72,10 @@ pub(super) async fn waiting_for<T>(what: &str, step: impl Future<Output = T>) ->
     step.await
 }
 
-fn report(selected: &[i32], affected: &[i32], outcome: &str) {
+pub(super) fn report(selected: &[i32], affected: &[i32], outcome: &str) {
     for id in selected {
         println!("node {id} {}", if affected.contains(id) { outcome } else { "was not running" });
     }
-}
-
-pub(super) async fn kill(cluster: &LocalCluster, selector: &SelectorArgs) -> Result<(), CliError> {
-    let ids = selector.resolve(cluster).await?;
-    report(&ids, &cluster.kill_all(&ids).await?, "was killed");
-    Ok(())
-}
-
-pub(super) async fn pause(cluster: &LocalCluster, selector: &SelectorArgs) -> Result<(), CliError> {
-    let ids = selector.resolve(cluster).await?;
-    report(&ids, &cluster.pause_all(&ids).await?, "is paused until `gregor cluster heal`");
-    Ok(())
-}
-
-/// Injects a network fault, which leaves the nodes in the `state`.
-pub(super) async fn cut(
-    cluster: &LocalCluster,
-    selector: &SelectorArgs,
-    fault: FaultKind,
-    state: &str,
-) -> Result<(), CliError> {
-    if !cluster.has_proxy() {
-        let advice = "run `gregor cluster stop`, and then `gregor cluster start --faults`";
-        return Err(CliError::new(format!("{fault} needs the proxy: {advice}")));
-    }
-    let ids = selector.resolve(cluster).await?;
-    require_running(cluster)?;
-    detached::ensure_running(cluster).await?.inject(fault, &ids).await?;
-    report(&ids, &ids, &format!("is {state} until `gregor cluster heal`"));
-    Ok(())
-}
-
-pub(super) async fn restart(cluster: &LocalCluster, selector: &SelectorArgs) -> Result<(), CliError> {
-    restart_together(cluster, &selector.resolve(cluster).await?).await
-}
-
-async fn restart_together(cluster: &LocalCluster, ids: &[i32]) -> Result<(), CliError> {
-    detached::ensure_running(cluster).await?;
-    waiting_for(&format!("node {} to shut down", comma_list(ids)), cluster.stop_all(ids)).await?;
-    for id in ids {
-        cluster.start(*id).await?;
-    }
-    let states = cluster.states().await;
-    let what = format!("node {} to serve", comma_list(ids));
-    let served = waiting_for(&what, cluster.wait_for_restarted(ids, &states)).await?;
-    for id in ids {
-        let state = if served.contains(id) { "" } else { ", and waits for a majority of the controllers" };
-        println!("node {id} is running{state}");
-    }
-    Ok(())
-}
-
-/// Restarts dedicated controllers first. After each node it waits for an active controller and a full ISR on every
-/// partition, so that no partition loses more than one replica at a time.
-pub(super) async fn rolling_restart(cluster: &LocalCluster, selector: &SelectorArgs) -> Result<(), CliError> {
-    let mut ids = selector.resolve(cluster).await?;
-    if let Some((id, state)) = cluster.states().await.into_iter().find(|(_, state)| *state != NodeState::Running) {
-        let advice = "a rolling restart needs all nodes: run `gregor cluster heal` first";
-        return Err(CliError::new(format!("node {id} is {}, and {advice}", state.name())));
-    }
-    ids.sort_by_key(|id| cluster.node(*id).is_ok_and(|node| node.is_broker()));
-    let supervisor = detached::ensure_running(cluster).await?;
-    let started_at = time::now();
-    waiting_for("all replicas to be in sync", supervisor.wait_until_in_sync()).await?;
-    for (index, id) in ids.iter().enumerate() {
-        restart_together(cluster, &[*id]).await?;
-        waiting_for("all replicas to be in sync", supervisor.wait_until_in_sync()).await?;
-        let seconds = started_at.elapsed().as_secs_f64();
-        eprintln!("t+{seconds:.1}s  {} of {} nodes restarted, all replicas in sync", index + 1, ids.len());
-    }
-    Ok(())
 }
 
 pub(super) async fn heal(cluster: &LocalCluster) -> Result<(), CliError> {

@@ -264,7 +264,7 @@ impl StartArgs {
         }
         cluster.check_ports()?;
         if !properties.is_empty() && !cluster.set_properties(&properties)?.is_empty() {
-            eprintln!("note: running nodes get the new properties with `gregor cluster restart --rolling`");
+            eprintln!("note: running nodes get the new properties with `gregor cluster rolling-restart`");
         }
         if let Some(id) = cluster.ids().into_iter().find(|id| cluster.is_paused(*id)) {
             return Err(CliError::new(format!("node {id} is paused: resume it with `gregor cluster heal`")));

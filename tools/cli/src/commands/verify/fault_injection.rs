@@ -1,34 +1,96 @@
-//! Fault injection for `gregor verify`. Injects one fault at a time into a local cluster, and waits until all replicas
-//! are in sync again before the next.
+//! `gregor verify --fault`. Injects one fault at a time into a local cluster, through its control API, and waits until
+//! all replicas are in sync again before the next.
 
 use super::{Ledger, Target, VerifyArgs};
-use crate::output::{CliError, comma_list};
+use crate::output::{CliError, comma_list, counted};
 use client::{PartitionIndex, PartitionName};
-use futures_util::future::join;
+use futures_util::future::try_join;
+use metadata::config::duration;
 use runtime::{
     sync::{self, Lock, Shutdown},
     time,
 };
-use scenario::{TimeSpan, TimelineStep, external::ServiceProgress, fault::FaultKind};
-use std::{sync::Arc, time::Duration};
-use supervisor::{Player, PlayerSetup};
+use scenario::{
+    NodeSelector,
+    fault::real::{NodeAction, NodeFault},
+};
+use std::time::Duration;
+use supervisor::{ClusterMonitor, ControlClient, LocalCluster, NodeState, SelectorContext, detached};
 
-/// The length of a pause. It exceeds the broker session timeout, so the paused leader is fenced and discovers that when
-/// it resumes.
-const PAUSE: Duration = Duration::from_secs(5);
+/// The length of a pause or of a fault of the network. It exceeds the broker session timeout, so a leader that is
+/// paused or isolated is fenced, and discovers that at the end.
+const SILENCE: Duration = Duration::from_secs(5);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The kind of fault to inject.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeFault {
-    /// Kills the leader of the first partition, or every fourth time the active controller.
-    Kill,
-    /// Pauses the process of the first partition's leader.
-    Pause,
-    /// Kills all nodes at once.
-    Blackout,
-    /// Restarts the nodes gracefully, one at a time.
-    RollingRestart,
+// Not a doc comment, which clap would show as the description of the command.
+#[derive(clap::Args)]
+pub(super) struct FaultArgs {
+    #[arg(long, value_parser = RepeatedFault::parse, help = fault_help())]
+    fault: Option<RepeatedFault>,
+    /// Approximate time between two faults
+    #[arg(long, default_value = "5s", requires = "fault", value_parser = duration::parse, value_name = "TIME")]
+    every: Duration,
+}
+
+fn fault_help() -> String {
+    let names = NodeFault::ALL.map(NodeFault::name).join(", ");
+    format!("Fault to inject repeatedly into the local cluster: {names}. A selector may follow, as in 'kill all'")
+}
+
+/// The value of `--fault`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct RepeatedFault {
+    fault: NodeFault,
+    /// The nodes that it strikes, if the user has named them.
+    selector: Option<String>,
+}
+
+impl RepeatedFault {
+    fn parse(text: &str) -> Result<Self, String> {
+        let (name, selector) = match text.trim().split_once(' ') {
+            Some((name, selector)) => (name, Some(selector)),
+            None => (text.trim(), None),
+        };
+        let fault = NodeFault::parse(name)?;
+        if let Some(selector) = selector {
+            NodeSelector::parse(selector)?;
+        }
+        Ok(Self { fault, selector: selector.map(str::to_owned) })
+    }
+}
+
+impl FaultArgs {
+    /// Returns the fault, if one is to be injected.
+    pub(super) fn selected(&self) -> Option<NodeFault> {
+        self.fault.as_ref().map(|repeated| repeated.fault)
+    }
+
+    /// Returns the end of the report's summary line, such as `, 3 faults (kill)`.
+    pub(super) fn summary(&self, injected: u64) -> String {
+        match self.selected() {
+            Some(fault) => format!(", {} ({})", counted(injected, "fault"), fault.name()),
+            None => String::new(),
+        }
+    }
+
+    /// Checks that the fault can be injected into this cluster.
+    ///
+    /// # Errors
+    /// The cluster lacks the proxy, or the fault cannot leave alone a node that has another one.
+    pub(super) async fn check(&self, cluster: &LocalCluster) -> Result<(), CliError> {
+        let Some(fault) = self.selected() else { return Ok(()) };
+        cluster.require_proxy_for(fault)?;
+        // Only `heal` ends a fault of the network, and it would end the user's own faults too.
+        let needs_all_nodes = fault.needs_proxy() || fault.action == NodeAction::RollingRestart;
+        match cluster.states().await.into_iter().find(|(_, state)| *state != NodeState::Running) {
+            Some((id, state)) if needs_all_nodes => Err(CliError::new(format!(
+                "node {id} is {}, and --fault {} needs all nodes: run `gregor cluster heal` first",
+                state.name(),
+                fault.name()
+            ))),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl VerifyArgs {
@@ -36,7 +98,7 @@ impl VerifyArgs {
     /// the work and the number of faults.
     ///
     /// # Errors
-    /// A node does not restart, or its replicas do not rejoin the ISR in time.
+    /// A fault cannot be injected, a node exits or does not restart, or its replicas do not rejoin the ISR in time.
     pub(super) async fn with_faults<T>(
         &self,
         target: &Target,
@@ -47,74 +109,150 @@ impl VerifyArgs {
         let work = async {
             let output = work.await;
             stop.request();
-            output
+            Ok::<T, CliError>(output)
         };
-        let (output, faults) = join(Box::pin(work), Box::pin(self.inject(target, ledger, stopping))).await;
-        Ok((output, faults?))
+        try_join(Box::pin(work), Box::pin(self.inject(target, ledger, stopping))).await
     }
 
     async fn inject(&self, target: &Target, ledger: &Lock<Ledger>, stopping: Shutdown) -> Result<u64, CliError> {
-        let Some((cluster, (fault, _, interval))) = target.local.as_ref().zip(self.faults.selected()) else {
-            return Ok(0);
-        };
-        let setup = PlayerSetup::watch(Arc::new(cluster.clone()))?;
+        let (Some(cluster), Some(repeated)) = (&target.local, &self.faults.fault) else { return Ok(0) };
+        let supervisor = detached::ensure_running(cluster).await?;
+        let injector = Injector { target, cluster, supervisor, monitor: ClusterMonitor::start(cluster)? };
+
         let mut count = 0;
-        while time::timeout(interval / 2, stopping.requested()).await.is_err() {
+        while time::timeout(self.faults.every / 2, stopping.requested()).await.is_err() {
             ledger.lock().gap_since_fault = Duration::ZERO;
-            let (step, description) = target.plan(&setup, fault, count, interval / 4).await;
-            let limit = step.duration.unwrap_or_default().0 + 2 * RECOVERY_TIMEOUT * target.nodes.len() as u32;
-            let mut player = Player::new(setup.clone(), vec![step.parse()], TimeSpan(limit));
-            player.play(|| Some(ServiceProgress::Busy), None).await;
-            if let Some(omitted) = player.into_result().await.omitted.pop() {
-                return Err(CliError::new(omitted.description));
-            }
-            for id in &target.nodes {
-                cluster.wait_ready(*id).await?;
-            }
-            let is_own = |tp: &PartitionName, _: &_| *tp.topic == target.topics[0];
-            let recovery = setup.monitor.wait_until_healthy((cluster, &target.nodes), RECOVERY_TIMEOUT, &is_own);
-            recovery.await.map_err(CliError::new)?;
+            let controller = cluster.active_controller().await;
+            let ids = injector.select(repeated, controller, count).await?;
+            Box::pin(injector.strike(repeated.fault, &ids, self.faults.every / 4)).await?;
+            injector.wait_for_recovery().await?;
             count += 1;
-            eprintln!("{description}: {} ms without an acknowledgement", ledger.lock().current_gap().as_millis());
+
+            let role = if controller.is_some_and(|id| ids == [id]) { " (the active controller)" } else { "" };
+            let gap_ms = ledger.lock().current_gap().as_millis();
+            eprintln!("{} {}{role}: {gap_ms} ms without an acknowledgement", repeated.fault.name(), comma_list(&ids));
         }
         Ok(count)
     }
 }
 
-impl Target {
-    /// Returns the step for the fault with this number, and its description. Without a leader, any broker takes its place.
-    async fn plan(
+/// Injects the faults of one verification.
+struct Injector<'a> {
+    target: &'a Target,
+    cluster: &'a LocalCluster,
+    supervisor: ControlClient,
+    monitor: ClusterMonitor,
+}
+
+impl Injector<'_> {
+    /// Returns the nodes for the fault with this number, from 0. Never empty.
+    async fn select(
         &self,
-        PlayerSetup { cluster, monitor, .. }: &PlayerSetup,
-        fault: NodeFault,
+        repeated: &RepeatedFault,
+        controller: Option<i32>,
         count: u64,
-        downtime: Duration,
-    ) -> (TimelineStep, String) {
-        let controller = cluster.active_controller().await;
-        let first = PartitionName::new(&self.topics[0], PartitionIndex(0));
-        let leader = monitor.observed().partition(&first).and_then(|view| view.leader);
-        let brokers: Vec<i32> = cluster.brokers().map(|node| node.id).filter(|id| self.nodes.contains(id)).collect();
-        let chosen = controller.filter(|_| fault == NodeFault::Kill && count % 4 == 3).or(leader);
-        let victim = chosen.unwrap_or_else(|| brokers[count as usize % brokers.len()]);
-        let role = if controller == Some(victim) { " (the active controller)" } else { "" };
-        let one = victim.to_string();
-        let all = comma_list(&self.nodes);
-        let (kind, node, duration, description) = match fault {
-            NodeFault::Kill => (FaultKind::Kill, one, Some(downtime), format!("killed node {victim}{role}")),
-            NodeFault::Pause => {
-                (FaultKind::Pause, one, Some(PAUSE), format!("paused node {victim}{role} for {} s", PAUSE.as_secs()))
+    ) -> Result<Vec<i32>, CliError> {
+        let RepeatedFault { fault, selector } = repeated;
+        let mut ids = match selector {
+            Some(selector) => {
+                // The coordinators are those of the pipeline and of the first producer.
+                let group = &self.target.group;
+                let context =
+                    SelectorContext { group: Some(group.clone()), transactional_id: Some(format!("{group}-1")) };
+                self.supervisor.select(selector, &context).await?
             }
-            NodeFault::Blackout => (FaultKind::Kill, all, Some(downtime), "killed all nodes".into()),
-            NodeFault::RollingRestart => {
-                (FaultKind::RollingRestart, all, None, "restarted all nodes one at a time".into())
+            None if fault.action == NodeAction::RollingRestart => self.target.nodes.clone(),
+            None => {
+                let is_controllers_turn = count % 4 == 3 && fault.moves_leaders();
+                let victim = controller.filter(|_| is_controllers_turn).or_else(|| self.leader());
+                Vec::from_iter(victim)
             }
         };
-        let fault = Some(kind);
-        let node = Some(node);
-        let duration = duration.map(TimeSpan);
-        let mut step = TimelineStep { fault, node, duration, ..TimelineStep::default() };
-        // In a rolling restart, each node starts again at once.
-        step.set_amount(Some(1));
-        (step, description)
+        ids.retain(|id| self.target.nodes.contains(id));
+        if ids.is_empty() {
+            return Err(CliError::new(
+                "--fault selects no node that was running at the start: run `gregor cluster heal`",
+            ));
+        }
+        Ok(ids)
+    }
+
+    /// Returns the leader of the first partition. Without one, any broker takes its place.
+    fn leader(&self) -> Option<i32> {
+        let first = PartitionName::new(&self.target.topics[0], PartitionIndex(0));
+        let leader = self.monitor.observed().partition(&first).and_then(|view| view.leader);
+        let brokers = self.cluster.brokers().map(|node| node.id);
+        leader.into_iter().chain(brokers).find(|id| self.target.nodes.contains(id))
+    }
+
+    /// Injects a fault and ends it. A killed node stays down for `downtime`.
+    async fn strike(&self, fault: NodeFault, ids: &[i32], downtime: Duration) -> Result<(), CliError> {
+        match fault.action {
+            NodeAction::Kill => {
+                self.supervisor.inject(fault, ids).await?;
+                time::sleep(downtime).await;
+                for id in ids {
+                    self.cluster.start(*id).await?;
+                }
+            }
+            NodeAction::Pause => {
+                self.supervisor.inject(fault, ids).await?;
+                time::sleep(SILENCE).await;
+                for id in ids {
+                    self.cluster.resume(*id);
+                }
+            }
+            NodeAction::Restart => {
+                // The restart would hide that a node has exited by itself.
+                self.require_processes()?;
+                self.supervisor.inject(fault, ids).await?;
+            }
+            NodeAction::RollingRestart => {
+                // A call for each node, because the supervisor completes a call even after Ctrl-C.
+                for id in self.cluster.rolling_order(ids, &self.cluster.states().await)? {
+                    self.supervisor.inject(fault, &[id]).await?;
+                }
+            }
+            NodeAction::Network(_) => {
+                self.supervisor.inject(fault, ids).await?;
+                time::sleep(SILENCE).await;
+                // `heal` would hide that a node has exited by itself.
+                self.require_processes()?;
+                self.supervisor.heal().await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn require_processes(&self) -> Result<(), CliError> {
+        match self.target.nodes.iter().find(|id| self.cluster.pid(**id).is_none()) {
+            Some(id) => Err(CliError::new(format!("node {id} exited: see {}", self.cluster.log_file(*id).display()))),
+            None => Ok(()),
+        }
+    }
+
+    async fn wait_for_recovery(&self) -> Result<(), CliError> {
+        let target = self.target;
+        for id in &target.nodes {
+            self.cluster.wait_ready(*id).await?;
+        }
+        let topic = &target.topics[0];
+        let is_own = |tp: &PartitionName, _: &_| *tp.topic == *topic;
+        let recovery = self.monitor.wait_until_healthy((self.cluster, &target.nodes), RECOVERY_TIMEOUT, &is_own);
+        recovery.await.map_err(CliError::new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fault_option_takes_name_and_optional_selector() {
+        let parse = |text| RepeatedFault::parse(text).map(|repeated| (repeated.fault.name(), repeated.selector));
+        assert_eq!(parse("rolling-restart"), Ok(("rolling-restart", None)));
+        assert_eq!(parse("kill all brokers"), Ok(("kill", Some("all brokers".to_owned()))));
+        assert!(parse("kil").unwrap_err().contains("did you mean 'kill'"));
+        assert!(parse("pause activ controller").unwrap_err().contains("did you mean 'active controller'"));
     }
 }

@@ -114,7 +114,7 @@ impl Findings for TransactionReport {
     }
 
     fn print(&self, arguments: &VerifyArgs) {
-        let faults = arguments.fault_summary(self.faults_injected);
+        let faults = arguments.faults.summary(self.faults_injected);
         let TransactionStats { sent, read, processed, forgiven, .. } = self.stats;
         println!("verify: {}   {}", self.stats, if self.is_clean() { "OK" } else { "FAILED" });
         println!("        records sent {sent}  read {read}  processed by the pipeline {processed}");

@@ -273,6 +273,11 @@ public final class Gregor implements AutoCloseable {
         return nodeFault("restart", nodes);
     }
 
+    /** Restarts nodes one at a time, each once all replicas are in sync. */
+    public List<Integer> rollingRestart(Selector nodes) {
+        return nodeFault("rolling-restart", nodes);
+    }
+
     /** Cuts nodes off from the other nodes, until {@link #heal}. Clients still reach them. */
     public List<Integer> isolate(Selector nodes) {
         return nodeFault("isolate", nodes);

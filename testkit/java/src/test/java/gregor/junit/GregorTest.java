@@ -139,6 +139,7 @@ class GregorTest {
             gregor.ready(Readiness.topics(topic).inSync());
             assertTrue(gregor.nodes().stream().allMatch(node -> node.state().equals("running")));
         });
+        assertEquals(List.of(2), gregor.rollingRestart(Selector.node(2)));
     }
 
     @Test
