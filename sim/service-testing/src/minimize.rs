@@ -35,6 +35,8 @@ pub enum MinimizationError {
 pub struct MinimizedService {
     /// The smallest scenario that fails in the same way.
     pub scenario: Scenario,
+    /// Whether every smaller scenario was tried before the deadline.
+    pub is_minimal: bool,
     /// The number of its last `runs` that failed.
     pub failed: usize,
     /// The number of runs that measured its rate.
@@ -65,7 +67,7 @@ async fn run(runner: &ServiceRunner, scenario: &Scenario) -> Result<RunOutcome, 
 
 impl<'a> Minimization<'a> {
     /// Runs the service without faults, and then with them until it fails, unless the name of its failure is `known`.
-    /// Returns `None` if it does not fail. No candidate starts after the deadline.
+    /// Returns `None` if it does not fail. No candidate runs after the deadline.
     pub async fn start(
         mut scenario: Scenario,
         known: Option<String>,
@@ -101,8 +103,9 @@ impl<'a> Minimization<'a> {
     /// Runs the candidates, and measures how often the best one fails.
     pub async fn run(&self) -> Result<MinimizedService, MinimizationError> {
         let reduced = shrink::scripted(&self.reduce(self.scenario.clone()).await?);
+        let is_minimal = time::now() < self.deadline;
         let (scenario, (failed, runs)) = self.steady(reduced, &self.profile).await?;
-        Ok(MinimizedService { scenario, failed, runs, total_runs: self.runner.started.get() })
+        Ok(MinimizedService { scenario, is_minimal, failed, runs, total_runs: self.runner.started.get() })
     }
 
     async fn fails_once(&self, scenario: &Scenario) -> Result<bool, MinimizationError> {
@@ -112,7 +115,9 @@ impl<'a> Minimization<'a> {
     async fn fails(&self, scenario: &Scenario) -> Result<bool, MinimizationError> {
         let mut votes = [0, 0];
         while !votes.contains(&VOTES) && time::now() < self.deadline {
-            votes[usize::from(self.fails_once(scenario).await?)] += 1;
+            // Dropping the run ends all its processes.
+            let Ok(fails) = time::timeout_at(self.deadline, self.fails_once(scenario)).await else { break };
+            votes[usize::from(fails?)] += 1;
         }
         Ok(votes[1] == VOTES)
     }

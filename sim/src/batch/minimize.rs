@@ -17,7 +17,7 @@ pub struct Minimization<'a> {
     pub job: &'a SimJob,
     /// Its outcome, which has a failure.
     pub failed: &'a RunOutcome,
-    /// The time after which no candidate starts.
+    /// The time at which the search ends, even in the middle of a run.
     pub deadline: time::Instant,
 }
 
@@ -52,8 +52,10 @@ impl Minimization<'_> {
             if candidates.is_empty() || time::now() >= self.deadline {
                 return Ok(candidates.is_empty());
             }
-            let fails = self.test(&candidates).await?;
-            shrinker.record_results(candidates, &fails);
+            // Dropping the runs kills their processes.
+            let tested = time::timeout_at(self.deadline, self.test(&candidates)).await;
+            let Ok(fails) = tested else { return Ok(false) };
+            shrinker.record_results(candidates, &fails?);
         }
     }
 }

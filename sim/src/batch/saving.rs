@@ -1,25 +1,64 @@
 //! Saves the scenario of a run as a file that a user keeps, and that passes once its failure is fixed.
 
-use super::{BatchError, folder};
+use super::{BatchError, folder, runner::ScenarioRunner};
 use crate::loading;
-use scenario::{Scenario, TimelineStep, fault::FaultKind};
+use scenario::{RunFailure, Scenario, TimelineStep, fault::FaultKind};
 use std::path::Path;
 
-/// Makes each step optional that may need a state which only the failure reaches: a condition, a leader, or a node that
-/// is up. The first faults stay required, because they meet a healthy cluster.
-pub fn allowing_a_fix(mut scenario: Scenario) -> Scenario {
-    let start = scenario.timeline.iter().filter(|step| step.when.is_none()).map(|step| step.at).min();
-    let is_first = |index, step: &TimelineStep| start.map_or(index == 0, |at| step.when.is_none() && step.at == at);
-    let waits = |step: &TimelineStep| {
-        step.until.is_some()
-            || step.every.is_some()
-            || matches!(step.fault, Some(FaultKind::RollingRestart | FaultKind::ListenerChange))
+/// Returns for each step whether it is one of the first, which meet a healthy cluster.
+fn first_steps(timeline: &[TimelineStep]) -> Vec<bool> {
+    let start = timeline.iter().filter(|step| step.when.is_none()).map(|step| step.at).min();
+    let is_first = |(index, step): (usize, &TimelineStep)| match start {
+        Some(at) => step.when.is_none() && step.at == at,
+        None => index == 0,
     };
+    timeline.iter().enumerate().map(is_first).collect()
+}
+
+/// Makes each step optional that may need a state which only the failure reaches: a condition, a leader, or a node that
+/// is up. The first steps stay required.
+///
+/// The caller must know that the failure needs those, because the scenario is minimal or from [`needs_first_steps`].
+/// Otherwise a run could pass with nothing but a harmless step.
+pub fn allowing_a_fix(mut scenario: Scenario) -> Scenario {
     // The steps of a generated timeline are all optional.
-    for (index, step) in scenario.timeline.iter_mut().enumerate().filter(|_| scenario.generated.is_none()) {
-        step.optional |= !is_first(index, step) || waits(step);
+    if scenario.generated.is_some() {
+        return scenario;
+    }
+
+    let first = first_steps(&scenario.timeline);
+    for (step, is_first) in scenario.timeline.iter_mut().zip(first) {
+        let waits = step.until.is_some()
+            || step.every.is_some()
+            || matches!(step.fault, Some(FaultKind::RollingRestart | FaultKind::ListenerChange));
+        step.optional |= !is_first || waits;
     }
     scenario
+}
+
+/// Returns whether a scenario is known to have its `failure` only with its first steps. If it has later steps, this runs
+/// them alone. One run of a service would prove nothing, because its runs differ.
+///
+/// # Errors
+/// The process of the run cannot be started.
+pub async fn needs_first_steps(scenario: &Scenario, failure: &RunFailure) -> Result<bool, BatchError> {
+    let mut later = Vec::new();
+    for (step, is_first) in scenario.timeline.iter().zip(first_steps(&scenario.timeline)) {
+        if !is_first {
+            // An omitted step must not hide the failure.
+            later.push(TimelineStep { optional: true, ..step.clone() });
+        }
+    }
+    if later.is_empty() {
+        return Ok(true);
+    }
+    if scenario.service().is_some() || scenario.generated.is_some() {
+        return Ok(false);
+    }
+
+    let runner = ScenarioRunner { parallel: 1, mutant: None };
+    let outcome = runner.run(&[Scenario { timeline: later, ..scenario.clone() }], &|_| {}).await?.remove(0);
+    Ok(outcome.failure.is_none_or(|other| other.name != failure.name))
 }
 
 /// Makes a scenario name its properties files from a new file at `path`. Their paths start at the working directory of

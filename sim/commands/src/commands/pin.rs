@@ -80,7 +80,10 @@ impl PinArgs {
         }
         let mut outcome = ran.swap_remove(0).outcome;
         let mut scenario = folder::with_run(run.variant.scenario.clone(), &run.job);
-        if outcome.failure.as_ref().is_some_and(|failure| failure.kind != FailureKind::Scenario) {
+        if let Some(failure) = &outcome.failure
+            && failure.kind != FailureKind::Scenario
+            && block_on_real(saving::needs_first_steps(&scenario, failure)).map_err(cli_error)?
+        {
             scenario = saving::allowing_a_fix(scenario);
         }
         let saved = block_on_real(run.save(&scenario, &path, &format!("# Pinned from {}.\n", run.describe())))?;
@@ -95,7 +98,9 @@ impl PinArgs {
         let command = format!("`gregor sim run {}`", results::quoted(&parent.to_string_lossy()));
         let prospect = match (&outcome.failure, &run.job.mutant) {
             (Some(_), _) => format!("{} {command} fails in CI until that is fixed.", outcome.verdict()),
-            (None, Some(mutant)) => format!("It passes. {command} fails in CI if it fails or stops catching {mutant}."),
+            (None, Some(mutant)) => {
+                format!("It passes. `gregor sim selftest pins` checks that it still catches {mutant}.")
+            }
             (None, None) => format!("It passes. {command} fails in CI if that changes."),
         };
         print!("{}", results::wrap(&prospect, ""));

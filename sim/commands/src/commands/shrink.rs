@@ -29,14 +29,14 @@ const MINIMIZED: &str = "Minimized from";
 /// The arguments of `gregor sim shrink`.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor sim shrink gregor-runs/orders-sweep-7\n  gregor sim shrink orders.toml \
-                        --seed 2 --out small.toml\n  gregor sim shrink swarm:5bd1e9+ack-after-stepdown@3f2a9c1b")]
+                        --seed 2 --out small.toml")]
 pub struct ShrinkArgs {
     #[command(flatten)]
     run: RunLocator,
     /// Output file for the minimized scenario
     #[arg(long, value_name = "FILE", default_value = "shrunk.toml")]
     out: PathBuf,
-    /// Time limit
+    /// Time limit of the search. The result then runs again, to confirm it
     #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = TimeSpan::parse)]
     time_limit: TimeSpan,
     /// Number of parallel processes (default: the number of CPU cores)
@@ -61,12 +61,12 @@ impl ShrinkArgs {
         if loading::read_text(&self.out).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
             return Err(CliError::usage(format!("{} exists: give --out another file", self.out.display())));
         }
-        let limit = self.time_limit.0;
+        let deadline = time::now() + self.time_limit.0;
         if scenario.service().is_some() {
             let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
             let titled = (scenario, format!("{MINIMIZED}: {}", run.variant.scenario.title));
             let known = known.map(|it| it.name);
-            return services::shrink::minimize(run, titled, known, &self.out, time::now() + limit).await;
+            return services::shrink::minimize(run, titled, known, &self.out, deadline).await;
         }
         let progress = Progress::start("shrink");
         progress.set("repeating the run");
@@ -81,7 +81,6 @@ impl ShrinkArgs {
         let fails = results::describe_failure(failure);
         let length = self.time_limit;
         progress.suspend(|| println!("Searching for up to {length} for a smaller scenario that also {fails}."));
-        let deadline = time::now() + limit;
         let search = Minimization { runner, job, failed: &first, deadline };
         let mut shrinker = shrink::Shrinker::new(start);
         let show = |shrinker: &shrink::Shrinker| {
@@ -90,7 +89,8 @@ impl ShrinkArgs {
             progress.set(format!("{} candidates tried; the best has {steps} in {duration}", shrinker.evaluated));
         };
         let is_complete = search.reduce(&mut shrinker, &show).await.map_err(cli_error)?;
-        let best = folder::with_run(saving::allowing_a_fix(shrinker.best.clone()), job);
+        let best = folder::with_run(shrinker.best.clone(), job);
+        let best = if is_complete { saving::allowing_a_fix(best) } else { best };
         let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
         let saved = run.save(&minimized, &self.out, "").await?;
         progress.suspend(|| {

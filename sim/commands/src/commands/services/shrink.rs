@@ -28,7 +28,8 @@ pub async fn minimize(
     };
     let failure = search.failure.clone();
     progress.suspend(|| println!("Searching for a smaller scenario in which the service also fails with '{failure}'."));
-    let MinimizedService { scenario: best, failed, runs, total_runs } = search.run().await.map_err(explain)?;
+    let MinimizedService { scenario: best, is_minimal, failed, runs, total_runs } =
+        search.run().await.map_err(explain)?;
     drop(search);
     drop(progress);
     if failed == 0 {
@@ -36,7 +37,8 @@ pub async fn minimize(
         return Ok(EXIT_NOT_REPRODUCED);
     }
     let best = Scenario { title: format!("{title} ({failure})"), ..best };
-    let saved = run.save(&saving::allowing_a_fix(best.clone()), out, "").await?;
+    let best = if is_minimal { saving::allowing_a_fix(best) } else { best };
+    let saved = run.save(&best, out, "").await?;
     for warning in &saved.warnings {
         eprintln!("warning: {warning}");
     }
