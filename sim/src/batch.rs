@@ -1,11 +1,8 @@
-//! The work of the commands that execute many runs, each in its own process: the [`selection`] of scenarios, the
-//! [`check`] of a configuration, the test of [`advice`], the search's [`score`], [`minimize`], [`pins`], the
-//! [`selftest`], the [`auto_mutants`], and the run directories in [`folder`]. Nothing here prints: a caller passes
-//! a function that shows the progress.
+//! The work of the commands that execute many runs, each in its own process: the [`selection`] of scenarios, the test
+//! of [`advice`], the search's [`score`], [`minimize`], [`pins`], the [`selftest`], and the run directories in
+//! [`folder`]. Nothing here prints: a caller passes a function that shows the progress.
 
 pub mod advice;
-pub mod auto_mutants;
-pub mod bench;
 pub mod folder;
 pub mod minimize;
 pub mod pins;

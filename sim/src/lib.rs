@@ -14,9 +14,7 @@ pub mod operations;
 pub mod recording;
 pub mod report;
 pub mod run;
-pub mod scale;
 pub mod search;
-pub mod service;
 pub mod workloads;
 pub mod world;
 

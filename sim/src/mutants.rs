@@ -2,7 +2,7 @@
 //! occur.
 //!
 //! The code declares each mutant with `runtime::mutated!`, and release builds contain none of them. `gregor sim
-//! selftest` verifies that the random search catches every mutant. `auto` has the generated mutants.
+//! selftest mutants` verifies that the random search catches every mutant. `auto` has the generated mutants.
 
 pub mod auto;
 mod cleanup;
@@ -104,7 +104,7 @@ pub fn find(name: &str) -> Option<&'static Mutant> {
 /// Returns a message if there is no such mutant.
 pub fn resolve(names: &str) -> Result<String, String> {
     match names.split(',').find(|name| find(name).is_none() && auto::find(name).is_none()) {
-        Some(name) => Err(format!("unknown mutant '{name}': see `gregor sim list --all`")),
+        Some(name) => Err(format!("unknown mutant '{name}': see `gregor sim selftest list`")),
         None => Ok(names.to_owned()),
     }
 }

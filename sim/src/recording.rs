@@ -13,7 +13,6 @@ pub mod rejections;
 pub mod shares;
 pub mod states;
 pub mod timeline;
-pub mod traffic;
 
 use crate::{
     event::{

@@ -10,11 +10,10 @@ use crate::{
     recording::{
         Recorder, Recording, RunPhase, logs,
         states::{ReachedState, StateRecorder},
-        traffic::TrafficMeter,
     },
     time::{SimTime, in_seconds},
-    workloads::{self, ProgramUnderTest, RunningClients, SetupError},
-    world::SimCluster,
+    workloads::{self, RunningClients, SetupError},
+    world::{ClientProgram, SimCluster},
 };
 use collections::SortedMap;
 use protocol::api::{self, Api, ApiKey};
@@ -68,34 +67,33 @@ pub struct RunOptions {
     pub record: bool,
     /// The determinism leak to inject: see [`simulation::canaries`].
     pub canary: Option<String>,
-    /// Whether to skip all invariants, to measure the cost of a run without them.
+    /// Whether to skip all invariants, in a run of which only the outcomes matter.
     pub unchecked: bool,
     /// The user's service, without which a scenario with a `service` workload cannot run.
     pub external: Option<Arc<dyn ServiceHarness>>,
     /// What the nodes' wall clocks read at the start, in milliseconds since the Unix epoch. The default derives from the
     /// seed.
     pub start_date_ms: Option<i64>,
-    /// The periods of the timeline in which to measure the traffic between the nodes. They must not overlap.
-    pub measured_periods: Vec<Range<Duration>>,
+    /// A program that runs on a host of its own from the start of the timeline. It must contact no node. A test shows with
+    /// it that the random draws of one host do not change those of the others.
+    pub bystander: Option<fn() -> ClientProgram>,
 }
 
 /// Runs a scenario with a seed, on a dedicated thread. With `compare_outages`, the verdict can take further runs.
 pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     let mutant = options.mutant.clone();
-    let mut outcome = run_with(scenario, seed, options, None);
+    let mut outcome = run_once(scenario, seed, options);
     if scenario.compare_outages && outcome.failure.is_none() {
         outcome.failure = outage_comparison::check(scenario, seed, mutant, &outcome);
     }
     outcome
 }
 
-/// Like [`run`], with a program under test. The program starts with the timeline and must finish successfully after the
-/// faults have ended.
-pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Option<ProgramUnderTest>) -> RunOutcome {
+fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     let recorder = options.record.then(Recording::recorder);
     let canary = options.canary.as_deref().and_then(simulation::canaries::find);
     let sim_options = simulation::SimOptions {
-        observe_network: options.record || !options.measured_periods.is_empty(),
+        observe_network: options.record,
         mutant: options.mutant.clone(),
         keep_lines: options.keep.clone(),
         buggify: scenario.stress,
@@ -113,7 +111,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
             if let Some(canary) = canary {
                 simulation::canaries::inject(canary);
             }
-            play(scenario, options, service, recorder, began_at)
+            play(scenario, options, recorder, began_at)
         }
     });
     let began_at = began_at.get().copied().unwrap_or(SimTime::START);
@@ -176,8 +174,6 @@ struct Runner {
     unremoved_voter: Option<i32>,
     /// Why the cluster rejected the scenario.
     setup_error: Option<String>,
-    /// The error that the program under test returned.
-    program_error: Option<String>,
     harness: Option<Arc<dyn ServiceHarness>>,
     /// How the user's service was judged.
     service_result: Option<ServiceResult>,
@@ -192,19 +188,16 @@ struct Runner {
 async fn play(
     scenario: Scenario,
     options: RunOptions,
-    service: Option<ProgramUnderTest>,
     recorder: Option<Recorder>,
     began_at: Arc<OnceLock<SimTime>>,
 ) -> RunOutcome {
     let _logs = recorder.clone().map(logs::capture);
     let mut cluster = SimCluster::new(&scenario, recorder);
     cluster.external = options.external.clone().map(|harness| harness as _);
-    let traffic = (!options.measured_periods.is_empty()).then(|| TrafficMeter::new(options.measured_periods));
-    cluster.shared().borrow_mut().traffic = traffic;
     if options.unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
     }
-    if service.is_some() || scenario.service().is_some() {
+    if scenario.service().is_some() {
         cluster.shared().borrow_mut().checker.ledger.setup.untagged_topics = None;
     }
     let mut runner = Runner {
@@ -218,14 +211,13 @@ async fn play(
         former_replicas: Vec::new(),
         unremoved_voter: None,
         setup_error: None,
-        program_error: None,
         harness: options.external,
         service_result: None,
         leader_changes: None,
         recovery_time: Duration::ZERO,
         offline: None,
     };
-    let mut end = match runner.run_phases(service, &began_at).await {
+    let mut end = match runner.run_phases(options.bystander, &began_at).await {
         Ok(end) => end,
         Err(SetupError::TimedOut(why)) => RunEnd { unsettled: Some(why.into()), drained: false },
         Err(SetupError::Rejected(why)) => {
@@ -237,10 +229,9 @@ async fn play(
         runner.setup_error = Some(why);
         end = RunEnd::default();
     }
-    let periods = runner.cluster.shared().borrow_mut().traffic.take().map(TrafficMeter::finish).unwrap_or_default();
     let states = runner.cluster.shared().borrow_mut().states.take();
     let states = states.map(StateRecorder::finish).unwrap_or_default();
-    RunOutcome { reached: message_points(), periods, states, ..runner.verdict(&end) }
+    RunOutcome { reached: message_points(), states, ..runner.verdict(&end) }
 }
 
 /// Returns the name of the coverage point that a run reaches if it sends a request of this API.
@@ -261,7 +252,7 @@ impl Runner {
     /// Starts the nodes and the clients, and plays the scenario. Stores the start of the timeline in `began_at`.
     async fn run_phases(
         &mut self,
-        service: Option<ProgramUnderTest>,
+        bystander: Option<fn() -> ClientProgram>,
         began_at: &OnceLock<SimTime>,
     ) -> Result<RunEnd, SetupError> {
         let limit = START_TIMEOUT + self.allowance();
@@ -272,7 +263,7 @@ impl Runner {
         if self.scenario.service().is_some() {
             return Box::pin(self.run_with_service(began_at)).await;
         }
-        let mut running = workloads::start(&mut self.cluster, &self.scenario);
+        let running = workloads::start(&mut self.cluster, &self.scenario);
         // The groups that exist when the timeline starts must have formed.
         runtime::select! {
             () = running.groups_ready() => self.begin_timeline(began_at),
@@ -282,8 +273,9 @@ impl Runner {
             }
         }
         running.begin();
-        if let Some(service) = service {
-            running.start_service(&mut self.cluster, service);
+        if let Some(bystander) = bystander {
+            let id = self.cluster.add_client();
+            self.cluster.start_client(id, bystander());
         }
         Ok(self.run_with_clients(running).await)
     }
@@ -298,9 +290,6 @@ impl Runner {
         let shared = self.cluster.shared();
         let shared = &mut *shared.borrow_mut();
         shared.timeline.begin(self.began_at, &shared.checker.ledger);
-        if let Some(traffic) = &mut shared.traffic {
-            traffic.begin(self.began_at);
-        }
         if let Some(recorder) = &shared.recorder {
             recorder.lock().phase(self.began_at, RunPhase::Timeline);
         }

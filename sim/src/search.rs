@@ -12,10 +12,10 @@ pub mod shrink;
 pub mod swarm;
 pub mod token;
 
-/// One in this many seeds is a plain scenario. `gregor sim sweep --shard 25/25` runs only those.
+/// One in this many seeds is a plain scenario. `gregor sim selftest sweep --shard 25/25` runs only those.
 const PLAIN_EVERY: u64 = 25;
 
-/// Returns the scenario that a sweep runs for a seed.
+/// Returns the scenario that `gregor sim selftest sweep` runs for a seed.
 pub fn generate(seed: u64) -> scenario::Scenario {
     if seed.is_multiple_of(PLAIN_EVERY) { plain::scenario(seed) } else { swarm::scenario(seed) }
 }

@@ -31,7 +31,6 @@ use runtime::{
 use scenario::{AdminOperation, ClientOptions, Scenario, TopicSpec, Workload, WorkloadKind};
 use std::{
     net::IpAddr,
-    pin::Pin,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU32, Ordering},
@@ -92,10 +91,6 @@ const LATE_REQUEST_MAX: Duration = Duration::from_secs(11);
 /// The process number of a client that has stopped for good.
 const NO_PROCESS: u32 = 0;
 
-/// A program under test. It receives the bootstrap addresses and returns an error message if it fails.
-pub type ProgramUnderTest =
-    Box<dyn FnOnce(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send>;
-
 /// The environment in which clients run: simulated hosts, or this process.
 pub trait ClientHosts {
     /// Returns the address of each broker, in the order of their ids.
@@ -133,7 +128,6 @@ pub struct RunningClients {
     pipelines: SortedMap<usize, PipelineStage>,
     /// The completion channels of the group members and the consumers without a group.
     members: Vec<oneshot::Receiver<()>>,
-    application: Option<oneshot::Receiver<Result<(), String>>>,
     /// The producers without a record limit: the number of each one's current process, and its topic.
     writers: Vec<(Arc<AtomicU32>, String)>,
     /// The standalone consumers that tail a topic: the number of each one's current process, and its topic.
@@ -197,19 +191,6 @@ impl RunningClients {
         }
     }
 
-    /// Starts an application under test on a separate host.
-    pub fn start_service(&mut self, world: &mut SimCluster, service: ProgramUnderTest) {
-        let id = world.add_client();
-        let bootstrap = world.bootstrap();
-        let (done, result) = oneshot::channel();
-        world.start_client(id, async move {
-            let outcome = service(bootstrap).await;
-            // The receiver is dropped if an invariant was violated.
-            done.send(outcome).ok();
-        });
-        self.application = Some(result);
-    }
-
     /// Stops the producers and the admin clients, and waits until they have completed their pending sends and
     /// transactions. Pipelines then process the rest of their input.
     pub async fn stop_writers(&mut self) {
@@ -229,21 +210,13 @@ impl RunningClients {
         }
     }
 
-    /// Stops all clients and waits for them. Consumers first read to the end of the log. An application under test is
-    /// not signalled, and must exit on its own.
-    ///
-    /// # Errors
-    /// Returns the error of the application under test.
-    pub async fn stop(mut self) -> Result<(), String> {
+    /// Stops all clients and waits for them. Consumers first read to the end of the log.
+    pub async fn stop(mut self) {
         self.stop_writers().await;
         self.groups.request();
         for done in self.members {
             let _ = done.await;
         }
-        if let Some(application) = self.application {
-            application.await.unwrap_or_else(|_| Err("the application exited without a result".into()))?;
-        }
-        Ok(())
     }
 }
 
@@ -279,7 +252,6 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
         operators_done: Vec::new(),
         pipelines: SortedMap::new(),
         members: Vec::new(),
-        application: None,
         writers: Vec::new(),
         readers: Vec::new(),
         transactors: Vec::new(),

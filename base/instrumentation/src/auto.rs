@@ -1,25 +1,13 @@
 //! Automatic mutants: the small bugs that `#[mutate]` generates, and the switch that enables one.
 //!
-//! A simulated run enables one by its id, like a hand-written mutant. A test binary has no such option, so the
-//! environment variable [`VARIABLE`] enables one for the whole process. With the value [`REPORT`], the process enables
-//! none, and prints the id of each mutant that would have changed a value. A test or a seed that does not print an id
-//! cannot catch that mutant, so `gregor sim selftest --auto` does not run it.
+//! A simulated run enables one by its id, like a hand-written mutant. With [`REPORT`] in place of an id, the run enables
+//! none, and counts each mutant that would have changed a value as having diverged once.
 
 use crate::{hooks, name_hash};
-use std::sync::{
-    LazyLock,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The environment variable that holds the id of a mutant, or [`REPORT`].
-pub const VARIABLE: &str = "GREGOR_AUTO_MUTANT";
-/// The value of [`VARIABLE`] that makes the process report the mutants that it reaches.
+/// The name of no mutant, with which the first run of a process reports the mutants that it reaches.
 pub const REPORT: &str = "report";
-/// The text that precedes each reported id on standard error.
-pub const REPORT_PREFIX: &str = "reached automatic mutant ";
-
-/// The name hash of the value of [`VARIABLE`], or zero.
-static SELECTED: LazyLock<u64> = LazyLock::new(|| std::env::var(VARIABLE).map_or(0, |value| name_hash(&value)));
 
 /// A part of the code of brokers and controllers. The benchmark has equally many mutants in each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +50,7 @@ pub struct AutoMutant {
     /// The unchanged code.
     pub code: &'static str,
     hash: u64,
-    is_reported: AtomicBool,
+    is_reached: AtomicBool,
 }
 
 /// The mutants of each function that has any.
@@ -100,7 +88,7 @@ impl AutoMutant {
         change: &'static str,
         code: &'static str,
     ) -> Self {
-        Self { id, layer, file, line, change, code, hash: name_hash(id), is_reported: AtomicBool::new(false) }
+        Self { id, layer, file, line, change, code, hash: name_hash(id), is_reached: AtomicBool::new(false) }
     }
 
     /// Returns whether the mutant is enabled. The caller has found that it makes a difference here.
@@ -110,11 +98,16 @@ impl AutoMutant {
             hooks::installed().inspect(|hooks| (hooks.count_diverged)(self.id));
             return true;
         }
-        let selected = *SELECTED;
-        if selected == const { name_hash(REPORT) } && !self.is_reported.swap(true, Ordering::Relaxed) {
-            eprintln!("{REPORT_PREFIX}{}", self.id);
+        // Only the first call looks for `REPORT`, because the benchmark counts the CPU time of all calls.
+        if !self.is_reached.load(Ordering::Relaxed)
+            && let Some(simulation) = hooks::installed()
+        {
+            self.is_reached.store(true, Ordering::Relaxed);
+            if hooks::is_mutant_enabled(const { name_hash(REPORT) }) {
+                (simulation.count_diverged)(self.id);
+            }
         }
-        selected == self.hash
+        false
     }
 
     #[inline(never)]

@@ -1,6 +1,6 @@
 //! Instrumentation for simulation testing: coverage points, rare behavior injection, mutants and typed events.
 //!
-//! This crate does no I/O, except to report automatic mutants, and depends on no executor, so a pure state machine can use it. The simulator installs its
+//! This crate does no I/O and depends on no executor, so a pure state machine can use it. The simulator installs its
 //! hooks on the thread of a run. On any other thread, coverage points do nothing and `buggify!` never fires. A build
 //! without the feature `simulation` keeps only the events. `runtime` re-exports the macros and, in `runtime::observe`, the rest.
 

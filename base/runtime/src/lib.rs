@@ -58,13 +58,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Whether this build has the simulated variants, and with them the mutants and the coverage points.
 pub const HAS_SIMULATION: bool = cfg!(feature = "simulation");
 
-/// The environment variable that enables an automatic mutant, if this build can have any.
-#[cfg(feature = "simulation")]
-pub const MUTANT_VARIABLE: Option<&str> = Some(instrumentation::auto::VARIABLE);
-/// The environment variable that enables an automatic mutant, if this build can have any.
-#[cfg(not(feature = "simulation"))]
-pub const MUTANT_VARIABLE: Option<&str> = None;
-
 /// Locks a mutex, even if a thread panicked while holding it.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

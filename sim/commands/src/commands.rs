@@ -1,34 +1,30 @@
 //! The subcommands of `gregor sim`. Each has one variant in [`SimCommand`] and one match arm in its `run`.
 
 use clap::Subcommand;
-use cli::output::{self, CliError, OutputFormat};
-use runtime::simulation::canaries;
+use cli::output::CliError;
 use sim::{
-    batch::{BatchError, bench::cpu_seconds, folder},
-    built_in, invariants, mutants,
+    batch::{BatchError, folder},
+    mutants,
     run::RunOptions,
-    scenario::{fault::FaultKind, schema},
+    scenario::schema,
     search::{driver, token::SimJob},
 };
 use std::{path::PathBuf, process::ExitCode};
 
 mod advice;
-mod auto_mutants;
 pub(crate) mod batch;
 pub(crate) mod batch_report;
-mod bench;
 mod check;
 mod coverage;
 mod init;
 mod junit;
+mod list;
 mod output_file;
 mod pin;
-mod repin;
 mod replay;
 pub mod results;
+mod run;
 mod runner;
-mod scale;
-mod score;
 mod selftest;
 mod services;
 mod show;
@@ -41,13 +37,15 @@ const EXIT_NOT_REPRODUCED: u8 = 5;
 const EXIT_COVERAGE_MISSED: u8 = 6;
 /// The exit code when a run's process died or reached its time limit.
 const EXIT_INTERNAL_ERROR: u8 = 8;
+/// The highest value of `--seeds`.
+const SEEDS_MAX: u64 = 10_000_000;
 
 /// The headings of `--help`, each with the first variant of [`SimCommand`] that it covers.
 pub const HEADINGS: [(&str, &str); 4] = [
     ("Run scenarios", "check"),
+    ("Test your own program", "service"),
     ("Investigate a run", "replay"),
     ("Look up", "list"),
-    ("For gregor's maintainers", "selftest"),
 ];
 
 // Not a doc comment, which clap would show as the description of `gregor sim`.
@@ -58,9 +56,11 @@ pub enum SimCommand {
     /// Write a first scenario and a CI job
     Init(init::InitArgs),
     /// Run scenarios, and compare what their clients experience with the expectations
-    Run(sweep::SimRunArgs),
-    /// Search for faults that break your own service, or run random faults over a scenario or a random cluster
-    Sweep(Box<sweep::SweepArgs>),
+    Run(run::SimRunArgs),
+    /// Run random faults over the cluster and the clients of a scenario
+    Sweep(sweep::SweepArgs),
+    /// Search for the faults after which your service loses, duplicates or reorders records
+    Service(Box<services::search::ServiceSearchArgs>),
     /// Repeat one run, and print its event log and its outcomes
     Replay(replay::ReplayArgs),
     /// Print the event log and the outcomes in a run directory, optionally for one node or partition
@@ -69,33 +69,13 @@ pub enum SimCommand {
     Shrink(shrink::ShrinkArgs),
     /// Save a run as a scenario file with its seed, so that CI repeats it
     Pin(pin::PinArgs),
-    /// List the faults and the workloads of a scenario
-    List {
-        /// Also list what exists to test gregor itself: more faults and workloads, the built-in scenarios, invariants,
-        /// canaries and mutants
-        #[arg(long)]
-        all: bool,
-        /// Output format
-        #[arg(short, long, value_enum, default_value = "table")]
-        output: OutputFormat,
-    },
+    /// List the faults and the workloads that a scenario can have, or the built-in scenarios
+    List(list::ListArgs),
     /// Print the JSON Schema of scenario files, for completion in an editor
     Schema,
-    /// Test the simulator itself: check that it catches every mutant (injected bug) and canary (injected
-    /// nondeterminism)
+    /// Test gregor itself; the Makefile has a target for each test
+    #[command(hide = true)]
     Selftest(selftest::SelftestArgs),
-    /// Measure how many mutants the random search catches within a fixed CPU time
-    Score(score::ScoreArgs),
-    /// Find new seeds for the scenarios that no longer catch their pinned mutants, and update their files
-    Repin(repin::RepinArgs),
-    /// Measure the simulator's speed in virtual seconds per CPU second, idle and under load
-    Bench {
-        /// Output format
-        #[arg(short, long, value_enum, default_value = "table")]
-        output: OutputFormat,
-    },
-    /// Measure how the controllers' traffic and the failover time grow with the number of brokers
-    Scale(scale::ScaleArgs),
     #[command(hide = true)]
     One(SingleRunArgs),
     /// Internal: kill the processes of a service once standard input ends
@@ -109,7 +89,7 @@ pub struct SingleRunArgs {
     source: String,
     #[arg(long, value_parser = hexadecimal)]
     seed: u64,
-    #[arg(long, value_parser = mutants::resolve)]
+    #[arg(long, value_parser = mutants_or_report)]
     mutant: Option<String>,
     #[arg(long)]
     canary: Option<String>,
@@ -141,6 +121,15 @@ fn seed_number(text: &str) -> Result<u64, String> {
     seed.ok_or_else(|| "write a number, such as 7 or 0x5b".into())
 }
 
+fn seed_count(text: &str) -> Result<u64, String> {
+    let count = text.parse().ok().filter(|count| (1..=SEEDS_MAX).contains(count));
+    count.ok_or_else(|| format!("write a number from 1 to {SEEDS_MAX}"))
+}
+
+fn mutants_or_report(text: &str) -> Result<String, String> {
+    if text == mutants::auto::REPORT { Ok(text.to_owned()) } else { mutants::resolve(text) }
+}
+
 impl SimCommand {
     /// Runs the selected `gregor sim` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
@@ -149,20 +138,17 @@ impl SimCommand {
             Self::Init(init) => init.run(),
             Self::Run(run) => run.run(),
             Self::Sweep(sweep) => sweep.run(),
+            Self::Service(service) => service.run(),
             Self::Replay(replay) => replay.run(),
             Self::Show(show) => show.run(),
             Self::Shrink(shrink) => shrink.run(),
             Self::Pin(pin) => pin.run(),
-            Self::Repin(repin) => repin.run(),
-            Self::List { all, output } => list(all, output),
+            Self::List(list) => list.run(),
             Self::Schema => {
                 print!("{}", schema::json());
                 Ok(ExitCode::SUCCESS)
             }
             Self::Selftest(selftest) => selftest.run(),
-            Self::Score(score) => score.run(),
-            Self::Bench { output } => bench::run(output),
-            Self::Scale(scale) => scale.run(),
             Self::One(one) => one.run(),
             Self::Watchdog { directory } => services::watch(directory),
         }
@@ -207,7 +193,7 @@ impl SingleRunArgs {
             }
             outcome
         };
-        outcome.cpu_seconds = cpu_seconds();
+        outcome.cpu_seconds = driver::cpu_seconds();
         runtime::task::block_on_real(folder::write(&self.report, &serde_json::to_vec(&outcome)?)).map_err(cli_error)?;
         // Exit directly, so that a stuck thread or leaked tasks of the run end with the process.
         std::process::exit(0)
@@ -221,38 +207,4 @@ fn exit_when_stdin_closes() -> std::io::Result<()> {
         std::process::exit(1)
     };
     std::thread::Builder::new().spawn(watch).map(drop)
-}
-
-fn list(all: bool, format: OutputFormat) -> Result<ExitCode, CliError> {
-    let mut rows = Vec::new();
-    let mut add =
-        |kind: &str, name: &str, about: &str| rows.push(vec![kind.to_string(), name.to_string(), about.to_string()]);
-    for kind in FaultKind::for_users() {
-        add("fault", kind.name(), &kind.summary());
-    }
-    for (name, about) in schema::workload_kinds(false).iter() {
-        add("workload", name, about);
-    }
-    if all {
-        for kind in FaultKind::ALL.into_iter().filter(|kind| kind.spec().is_internal) {
-            add("fault", kind.name(), &kind.summary());
-        }
-        for (name, about) in schema::workload_kinds(true).iter() {
-            add("workload", name, about);
-        }
-        for (name, _) in built_in::scenarios() {
-            add("scenario", name, &driver::load(name).map_err(CliError::new)?.variants[0].scenario.title);
-        }
-        for invariant in invariants::all().iter() {
-            add("invariant", invariant.name, invariant.description);
-        }
-        for canary in canaries::ALL.iter() {
-            add("canary", canary.name, canary.about);
-        }
-        for mutant in mutants::all() {
-            add("mutant", mutant.name, mutant.about);
-        }
-    }
-    output::print_rows(format, &["KIND", "NAME", "DESCRIPTION"], &rows)?;
-    Ok(ExitCode::SUCCESS)
 }

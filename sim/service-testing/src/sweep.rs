@@ -67,8 +67,6 @@ pub struct SearchOptions<'a> {
     pub keeps_going: bool,
     /// Whether a run that passes gets a directory too.
     pub keeps_runs: bool,
-    /// Whether each run is replayed, to check determinism.
-    pub twice: bool,
 }
 
 /// What a search reports while it runs.
@@ -198,7 +196,7 @@ impl Search<'_> {
         }
         let scenario = Scenario { title, ..scenario.clone() };
         let started_at = time::now();
-        let done = self.runner.run(&scenario, folder.as_deref(), self.options.keeps_runs || self.options.twice).await?;
+        let done = self.runner.run(&scenario, folder.as_deref(), self.options.keeps_runs).await?;
         self.report.borrow_mut().unfinished.remove(&number);
         let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
         Ok(SearchedRun::new(number, (scenario, plan), done, folder, started_at.elapsed()))

@@ -4,6 +4,8 @@
 //! counts as caught only if the run fails with that mutant alone, and passes without it. All of these runs count towards
 //! the time.
 
+pub mod draw;
+
 use crate::{
     mutants::auto::{self, Layer},
     run::RunOutcome,

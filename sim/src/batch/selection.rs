@@ -53,11 +53,10 @@ pub struct ScenarioSelection {
 }
 
 impl ScenarioSelection {
-    /// Loads the named scenarios, or all built-in ones if there is no name. With `has_random_faults`, their jobs have
-    /// generated timelines.
+    /// Loads the named scenarios. With `has_random_faults`, their jobs have generated timelines.
     pub fn load(names: &[String], has_random_faults: bool) -> Result<Self, BatchError> {
         let mut selection = Self::default();
-        let mut files: Vec<String> = if names.is_empty() { builtin("") } else { Vec::new() };
+        let mut files: Vec<String> = Vec::new();
         for name in names {
             for file in selection.expand(name)? {
                 if !files.contains(&file) {

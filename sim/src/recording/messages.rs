@@ -26,21 +26,19 @@ const RESPONSE_HEAD: usize = SIZE + 4;
 
 /// What the header of a request or a response says.
 #[derive(Clone, Copy, Debug)]
-pub struct MessageHeader {
+struct MessageHeader {
     /// The API, or -1 for a response without a request.
-    pub key: ApiKey,
-    /// The API version.
-    pub version: i16,
-    /// Whether the message is a request rather than a response.
-    pub is_request: bool,
+    key: ApiKey,
+    version: i16,
+    is_request: bool,
     /// The size of the message in bytes, with its size prefix.
-    pub bytes: u64,
+    bytes: u64,
     /// The position in its flow at which the message ends.
     end: u64,
 }
 
 /// Returns the name of an API, or its key if it is unknown.
-pub fn api_name(key: ApiKey) -> String {
+fn api_name(key: ApiKey) -> String {
     api::find(key).map_or_else(|| format!("API {}", key.0), |api| api.name.to_owned())
 }
 
@@ -55,7 +53,7 @@ struct Flow {
 
 /// Finds the message boundaries on every connection.
 #[derive(Clone, Debug, Default)]
-pub struct MessageParser {
+struct MessageParser {
     flows: SortedMap<FlowId, Flow>,
     /// The initiator of each connection, which is the side that sends requests.
     initiators: SortedMap<u64, i32>,
@@ -65,12 +63,12 @@ pub struct MessageParser {
 
 impl MessageParser {
     /// Registers a new connection. `flow_id` points away from its initiator.
-    pub fn connected(&mut self, flow_id: FlowId) {
+    fn connected(&mut self, flow_id: FlowId) {
         self.initiators.insert(flow_id.connection, flow_id.from);
     }
 
     /// Consumes sent bytes, and calls `found` for each header that they complete.
-    pub fn sent(&mut self, flow_id: FlowId, pieces: &[bytes::Bytes], mut found: impl FnMut(MessageHeader)) {
+    fn sent(&mut self, flow_id: FlowId, pieces: &[bytes::Bytes], mut found: impl FnMut(MessageHeader)) {
         let is_request = self.initiators.get(&flow_id.connection) == Some(&flow_id.from);
         let head_length = if is_request { REQUEST_HEAD } else { RESPONSE_HEAD };
         for mut rest in pieces.iter().map(|piece| &piece[..]) {

@@ -80,7 +80,7 @@ impl Runner {
         self.within(limit + of_pipelines, why, running.stop_writers()).await?;
         self.await_transactions().await?;
         self.begin_share_progress_check();
-        self.program_error = self.within(limit, why, running.stop()).await?.err();
+        self.within(limit, why, running.stop()).await?;
         self.unfinished_share_group().map_or(Ok(()), |why| Err(Some(why)))?;
         self.offline = Some(self.drain_all().await?);
         if !self.scenario.final_idle_time.0.is_zero() {

@@ -66,7 +66,7 @@ impl ServiceResult {
 impl Runner {
     /// Starts the service, plays the timeline, and waits for the service's result.
     pub(super) async fn run_with_service(&mut self, began_at: &OnceLock<SimTime>) -> Result<RunEnd, SetupError> {
-        let missing = || SetupError::Rejected("a service runs only in `gregor sim run`, `sweep` and `replay`".into());
+        let missing = || SetupError::Rejected("a service runs only in `gregor sim run`, `service` and `replay`".into());
         let service = self.harness.clone().ok_or_else(missing)?;
         service.start(&mut self.cluster);
         self.await_service(&*service, |progress| progress != ServiceProgress::Starting).await;

@@ -4,7 +4,7 @@
 //! broker for metadata, and waits for its request timeout. So a longer outage counts only if further seeds confirm it.
 //! A rule that makes gregor wait does so with every seed.
 
-use super::{FailureKind, RunFailure, RunOptions, RunOutcome, run_with};
+use super::{FailureKind, RunFailure, RunOptions, RunOutcome, run_once};
 use history::outcomes::OutcomeName;
 use scenario::{Defaults, Scenario};
 
@@ -25,7 +25,7 @@ pub(super) fn check(scenario: &Scenario, seed: u64, mutant: Option<String>, own:
     as_kafka.cluster.defaults = Defaults::Kafka;
     let measure = |scenario: &Scenario, seed: u64, mutant: Option<String>| {
         let options = RunOptions { mutant, unchecked: true, ..RunOptions::default() };
-        run_with(scenario, seed, options, None)
+        run_once(scenario, seed, options)
     };
 
     let what = longer_outage(own, &measure(&as_kafka, seed, None))?;

@@ -4,11 +4,14 @@
 
 use crate::{
     external::ServiceSummary,
-    recording::{RecordingEntry, states::ReachedState, traffic::PeriodTraffic},
+    recording::{RecordingEntry, states::ReachedState},
 };
 use collections::SortedMap;
 use history::outcomes::{DelaySeries, Fates, OutcomeName, Outcomes};
-use scenario::{FailureKind, MissedExpectation, RunFailure, doubt::RunDoubts};
+use scenario::{
+    FailureKind, MissedExpectation, RunFailure,
+    doubt::{Caveat, RunDoubts},
+};
 use serde::{Deserialize, Serialize};
 
 /// The result of a run.
@@ -36,8 +39,8 @@ pub struct RunOutcome {
     pub findings: Vec<Finding>,
     /// The reasons why Kafka might do worse.
     pub doubts: RunDoubts,
-    /// What else limits the result, besides the open doubts, each in one sentence.
-    pub caveats: Vec<String>,
+    /// What else limits the result, besides the open doubts.
+    pub caveats: Vec<Caveat>,
     /// Each optional step that did not happen, with the reason. In a generated timeline, all steps are optional.
     pub omitted_steps: Vec<String>,
     /// How many of those steps the fault budget withheld, by the kind of fault.
@@ -74,9 +77,6 @@ pub struct RunOutcome {
     /// The times of the records, for the report's chart.
     #[serde(skip)]
     pub record_times: RecordTimes,
-    /// The measurements in each of `RunOptions::measured_periods`.
-    #[serde(skip)]
-    pub periods: Vec<PeriodTraffic>,
 }
 
 /// When the records of a run were acknowledged and consumed, in seconds and in ascending order.
@@ -112,6 +112,11 @@ pub struct Finding {
 }
 
 impl RunOutcome {
+    /// Returns the sentence of each caveat.
+    pub fn caveat_sentences(&self) -> Vec<String> {
+        self.caveats.iter().map(|caveat| caveat.sentence.clone()).collect()
+    }
+
     /// Returns whether the run is `ok`: it has not failed, and no doubt concerns an expectation.
     pub fn has_passed(&self) -> bool {
         self.failure.is_none() && self.doubts.open.is_empty()
@@ -147,8 +152,7 @@ impl RunOutcome {
             }
             FailureKind::Scenario => format!("The scenario did not run as written: {what}."),
             FailureKind::Expectation => format!("This configuration misses an expectation: {what}."),
-            FailureKind::Service if self.service.is_some() => format!("The service failed: {what}."),
-            FailureKind::Service => format!("The program under test failed: {what}."),
+            FailureKind::Service => format!("The service failed: {what}."),
         }
     }
 }

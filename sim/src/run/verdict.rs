@@ -105,7 +105,6 @@ impl Runner {
         let evidence = RunEvidence {
             setup_error: self.setup_error.as_deref(),
             omitted,
-            program_error: self.program_error.as_deref(),
             recovery_time: self.recovery_time,
             faults: ledger.faults.counts.values().sum(),
             ..RunEvidence::default()

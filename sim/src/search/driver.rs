@@ -71,6 +71,12 @@ pub fn run_in_process(job: &SimJob, scenario: &Scenario, options: RunOptions) ->
     run::run(scenario, job.seed, RunOptions { mutant: job.mutant.clone(), ..options })
 }
 
+/// Returns the CPU time that this process has used, in seconds.
+pub fn cpu_seconds() -> f64 {
+    let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
+}
+
 /// The result of a finished job.
 #[derive(Clone, Debug)]
 pub struct JobResult {
@@ -430,7 +436,7 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
 
 /// Limits the CPU time, memory and output of a process with mutants. The limits hold even if this process is killed first.
 #[cfg(target_os = "linux")]
-pub(crate) fn limit_resources(child: &Child, time_max: Duration) {
+fn limit_resources(child: &Child, time_max: Duration) {
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
     let cpu_seconds = time_max.as_secs() + 1;
     let limits =
@@ -442,7 +448,7 @@ pub(crate) fn limit_resources(child: &Child, time_max: Duration) {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn limit_resources(_: &Child, _: Duration) {}
+fn limit_resources(_: &Child, _: Duration) {}
 
 #[cfg(test)]
 mod tests {

@@ -2,27 +2,30 @@
 //! the schedule of faults or client operations.
 
 use crate::{
-    run::{RunOptions, run_with},
+    run::{RunOptions, run},
     search::swarm,
-    workloads::ProgramUnderTest,
+    world::ClientProgram,
 };
 use runtime::{rand, task, time};
 use std::time::Duration;
 
 /// Draws random numbers, logs, spawns and sleeps, without contacting any node.
-async fn bystander(_bootstrap: Vec<String>) -> Result<(), String> {
+async fn bystander() {
     for _ in 0..500 {
         let drawn = rand::range(1..60);
         tracing::info!(drawn, "extra log line");
         task::spawn("bystander", async move { time::sleep(Duration::from_millis(drawn)).await });
         time::sleep(Duration::from_millis(rand::range(1..90))).await;
     }
-    Ok(())
+}
+
+fn start_bystander() -> ClientProgram {
+    Box::pin(bystander())
 }
 
 /// Returns the fault starts and record sends of a run with this program, with their times.
-fn schedule(seed: u64, service: Option<ProgramUnderTest>) -> Vec<String> {
-    let options = RunOptions { keep: Some(0..u64::MAX), ..RunOptions::default() };
+fn schedule(seed: u64, bystander: Option<fn() -> ClientProgram>) -> Vec<String> {
+    let options = RunOptions { keep: Some(0..u64::MAX), bystander, ..RunOptions::default() };
     let mut scenario = swarm::scenario(seed);
     // Drop conditional steps, whose timing depends on the cluster, and operations: an admin request may take slightly
     // longer from another host.
@@ -31,7 +34,7 @@ fn schedule(seed: u64, service: Option<ProgramUnderTest>) -> Vec<String> {
     for load in &mut scenario.workloads {
         load.waits = false;
     }
-    let outcome = run_with(&scenario, seed, options, service);
+    let outcome = run(&scenario, seed, options);
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
     // The drain client is created last, so an extra program moves it to another host.
     let is_drain = |line: &str| line.contains(&format!("writer: {}", crate::event::RecordTag::DRAIN_WRITER));
@@ -52,7 +55,7 @@ fn extra_program_does_not_change_fault_or_send_schedule() {
     // Like a synchronous producer, a transactional one continues when a response arrives.
     for seed in (3..).filter(|seed| !swarm::scenario(*seed).has_transactions()).take(2) {
         let alone = schedule(seed, None);
-        let with_bystander = schedule(seed, Some(Box::new(|bootstrap| Box::pin(bystander(bootstrap)))));
+        let with_bystander = schedule(seed, Some(start_bystander));
         let differs = alone.iter().zip(&with_bystander).find(|(one, other)| one != other);
         assert_eq!(differs, None, "seed {seed}");
         assert!(alone.len() > 50 && alone.iter().any(|line| line.contains("FaultBegan")));

@@ -105,7 +105,9 @@ pub fn builtin_scenario(name: &str) -> Result<(&'static str, &'static str), Stri
     let found: Vec<_> = built_in::scenarios().iter().filter(matching).collect();
     match found[..] {
         [one] => Ok(*one),
-        [] => Err(format!("there is no scenario '{name}': write a .toml file, or a name from `gregor sim list --all`")),
+        [] => Err(format!(
+            "there is no scenario '{name}': write a .toml file, or a name from `gregor sim list --scenarios`"
+        )),
         _ => {
             let names: Vec<_> = found.iter().map(|(full, _)| *full).collect();
             Err(format!("scenario name '{name}' is ambiguous: write {}", names.join(" or ")))

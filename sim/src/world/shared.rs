@@ -9,7 +9,7 @@ use crate::{
     },
     invariants::InvariantChecker,
     ledger::{LogLocations, RoutedEvent},
-    recording::{Recorder, messages::FlowId, states::StateRecorder, traffic::TrafficMeter},
+    recording::{Recorder, states::StateRecorder},
     time::SimTime,
 };
 use broker::event::ReplicaEvent;
@@ -18,7 +18,7 @@ use metadata::{event::ControllerEvent, record::Record};
 use protocol::{api::ApiKey, ids::BrokerId};
 use runtime::{
     observe::{Event, EventEnvelope, NodeId},
-    simulation::net::{NetworkEvent, NetworkEventKind},
+    simulation::net::NetworkEvent,
 };
 use std::any::Any;
 use storage::event::LocatedLogEvent;
@@ -38,8 +38,6 @@ pub struct RunObservers {
     pub liveness: crate::recording::liveness::ClientLiveness,
     /// The full event recording, if the run is recorded.
     pub recorder: Option<Recorder>,
-    /// The traffic between the nodes, if the run measures it.
-    pub traffic: Option<TrafficMeter>,
     /// The abstract states, if the run is one of a search.
     pub states: Option<StateRecorder>,
     /// The APIs whose messages a step of the timeline is waiting for.
@@ -68,8 +66,8 @@ impl RunObservers {
 
     /// Passes an event to all observers.
     ///
-    /// Network events are observed only in runs that are recorded or measure their traffic. They must affect nothing
-    /// else, or such a run would diverge from the others.
+    /// Network events are observed only in runs that are recorded. They must affect nothing else, or such a run would
+    /// diverge from the others.
     pub(super) fn observe(&mut self, envelope: &EventEnvelope, event: &dyn Event) -> EventEffects {
         let any: &dyn Any = event;
         let broker = BrokerId(self.ids.get(&envelope.node).copied().unwrap_or(-1));
@@ -174,17 +172,9 @@ impl RunObservers {
         EventEffects::default()
     }
 
-    fn observe_network(&mut self, at: SimTime, event: &NetworkEvent) {
+    fn observe_network(&self, at: SimTime, event: &NetworkEvent) {
         if let Some(recorder) = &self.recorder {
             recorder.lock().network(at, event);
-        }
-        let ends = || self.ids.get(&event.from).copied().zip(self.ids.get(&event.to).copied());
-        let Some(traffic) = &mut self.traffic else { return };
-        let Some(flow_id) = ends().map(|(from, to)| FlowId { connection: event.connection, from, to }) else { return };
-        match event.kind {
-            NetworkEventKind::Connected => traffic.connected(flow_id),
-            NetworkEventKind::Sent => traffic.sent(at, flow_id, &event.payload),
-            _ => {}
         }
     }
 
@@ -228,9 +218,6 @@ impl RunObservers {
         }
         if let Some(states) = &mut self.states {
             states.observe(observed, ledger);
-        }
-        if let Some(traffic) = &mut self.traffic {
-            traffic.observe(observed, ledger);
         }
     }
 }

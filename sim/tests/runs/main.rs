@@ -5,4 +5,3 @@ mod explanations;
 mod fault_effects;
 mod guarantees;
 mod racks;
-mod scale;

@@ -1,11 +1,10 @@
 //! Tests that simulated nodes honour their racks.
 
-use client::{
-    admin::Admin,
-    cluster::{Cluster, ClusterOptions},
+use gregor_sim::{
+    recording::RecordedEvent,
+    run::{RunOptions, RunOutcome, run},
+    scenario::Scenario,
 };
-use gregor_sim::service;
-use std::time::Duration;
 
 /// Four brokers, and a topic with two replicas.
 const SCENARIO: &str = r#"
@@ -19,25 +18,35 @@ brokers = 4
 
 const RACKS: &str = r#"racks = ["east", "west"]"#;
 
-async fn check_placement(bootstrap: Vec<String>) -> Result<(), String> {
-    let admin = Admin::new(Cluster::new(ClusterOptions::new(bootstrap)), Duration::from_secs(10));
-    let topics = admin.describe_topics(&["orders".into()]).await.expect("the cluster responds");
-    let (_, topic) = topics.into_iter().next().expect("each topic has a result");
-    let partitions = topic.expect("the topic exists").partitions;
-    assert_eq!(partitions.len(), 12);
-    match partitions.iter().find(|partition| partition.replicas.iter().filter(|id| id.0 % 2 == 1).count() != 1) {
-        Some(partition) => Err(format!("{:?} are on one side", partition.replicas)),
-        None => Ok(()),
+fn record(scenario: &str, seed: u64) -> RunOutcome {
+    let scenario = Scenario::parse(scenario).expect("the scenario is valid");
+    run(&scenario, seed, RunOptions { record: true, ..RunOptions::default() })
+}
+
+/// Returns whether each partition has one replica with an odd id, and one with an even id.
+fn spans_both_sides(scenario: &str, seed: u64) -> bool {
+    let outcome = record(scenario, seed);
+    assert!(outcome.failure.is_none(), "{}", outcome.verdict());
+
+    // Without a fault, a partition has one change: its creation, with all replicas in the ISR.
+    let mut placements = Vec::new();
+    for entry in outcome.recorded {
+        if let RecordedEvent::Committed { partition, isr, .. } = entry.what
+            && partition.starts_with("orders-")
+        {
+            placements.push(isr);
+        }
     }
+    assert_eq!(placements.len(), 12, "{placements:?}");
+    placements.iter().all(|replicas| replicas[0] % 2 != replicas[1] % 2)
 }
 
 #[test]
 fn replicas_span_both_sides_only_when_brokers_have_racks() {
-    service::check(&format!("{SCENARIO}{RACKS}"), 1..=10, check_placement);
-
-    let without_racks = service::run(SCENARIO, 1, check_placement).expect("the scenario is valid");
-    let failure = without_racks.failure.expect("some partition has both replicas on one side");
-    assert!(failure.what.contains("are on one side"), "{}", failure.what);
+    for seed in 1..=10 {
+        assert!(spans_both_sides(&format!("{SCENARIO}{RACKS}"), seed), "seed {seed}");
+    }
+    assert!(!spans_both_sides(SCENARIO, 1));
 }
 
 #[test]
@@ -52,7 +61,6 @@ fn followers_that_cannot_keep_up_are_a_mistake_of_the_scenario() {
         rack_delay = "100ms"
         properties = { replica.fetch.max.bytes = 1024, replica.lag.time.max.ms = 5000 }
     "#;
-    let run = service::run(scenario, 1, async |_| Ok(())).expect("the scenario is valid");
-    let failure = run.failure.expect("the followers stay out of the ISR");
+    let failure = record(scenario, 1).failure.expect("the followers stay out of the ISR");
     assert!(failure.what.contains("fetches about 5120: raise 'replica.fetch.max.bytes'"), "{}", failure.what);
 }

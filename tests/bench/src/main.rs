@@ -13,7 +13,6 @@ mod partitions;
 mod production;
 mod publish;
 mod report;
-mod scale;
 mod share;
 mod soak;
 mod statistics;
@@ -35,8 +34,6 @@ enum Command {
     Compare(compare::CompareArgs),
     /// Measure idle CPU, memory, creation, restart and failover as the number of partitions grows
     Partitions(partitions::PartitionsArgs),
-    /// Draw how the controllers' traffic and the failover time grow with the number of brokers, in the simulator
-    Scale(scale::ScaleArgs),
     /// Check that three nodes lose and leak nothing under transactions, groups, compaction, topic churn and kills
     Soak(soak::SoakArgs),
     /// Copy the tables and charts of finished runs into the documentation
@@ -50,7 +47,6 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Compare(args) => prepare().and_then(|()| args.run()),
         Command::Partitions(args) => prepare().and_then(|()| args.run()),
-        Command::Scale(args) => args.run(),
         Command::Soak(args) => prepare().and_then(|()| args.run()),
         Command::Publish(args) => args.run(),
         Command::Ideal { id, directory, addresses } => ideal::serve(id, &addresses, &directory),

@@ -7,8 +7,8 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use serde::Serialize;
-use serde_json::{Value, json};
-use std::{env, fs, path::Path};
+use serde_json::json;
+use std::{env, fs};
 
 /// The results of a command.
 pub struct Report<T> {
@@ -24,7 +24,8 @@ pub struct Report<T> {
 impl<T: Serialize> Report<T> {
     /// Writes the three files with a description of the run, and prints the Markdown.
     pub fn write(&self, setup: &SetupArgs, targets: &[Target]) -> Result<()> {
-        self.print(&self.save(setup, targets)?, &setup.output);
+        println!("{}", self.save(setup, targets)?);
+        eprintln!("wrote {}.md, .json and .svg", setup.output.join(self.name).display());
         Ok(())
     }
 
@@ -35,29 +36,14 @@ impl<T: Serialize> Report<T> {
         facts.extend(targets.iter().map(|target| format!("- `{}`: {}", target.name, target.version)));
         let versions: serde_json::Map<_, _> =
             targets.iter().map(|target| (target.name.clone(), target.version.clone().into())).collect();
-        self.save_with(&setup.output, &facts, json!({ "machine": machine, "targets": versions }))
-    }
 
-    /// Like [`Self::write`], with the caller's description of the run: items of a Markdown list, and a JSON object.
-    pub fn write_with(&self, directory: &Path, facts: &[String], json: Value) -> Result<()> {
-        self.print(&self.save_with(directory, facts, json)?, directory);
-        Ok(())
-    }
-
-    fn print(&self, markdown: &str, directory: &Path) {
-        println!("{markdown}");
-        eprintln!("wrote {}.md, .json and .svg", directory.join(self.name).display());
-    }
-
-    fn save_with(&self, directory: &Path, facts: &[String], mut json: Value) -> Result<String> {
         let arguments: Vec<String> = env::args().skip(1).collect();
         let facts = format!("- Command: `gregor-bench {}`\n{}", arguments.join(" "), facts.join("\n"));
         let markdown = format!("# {}\n\n{facts}\n\n{}\n", self.chart.title, self.blocks.join("\n\n"));
-        json["arguments"] = json!(arguments);
-        json["results"] = json!(self.results);
+        let json = json!({ "machine": machine, "targets": versions, "arguments": arguments, "results": self.results });
 
         for (extension, text) in [("md", &markdown), ("json", &format!("{json:#}\n")), ("svg", &self.chart.to_svg())] {
-            let path = directory.join(self.name).with_extension(extension);
+            let path = setup.output.join(self.name).with_extension(extension);
             fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
         }
         Ok(markdown)

@@ -92,7 +92,7 @@ impl SetupArgs {
 
 impl Program {
     /// Returns the first line that the program prints about its version.
-    pub fn version(&self) -> Result<String> {
+    fn version(&self) -> Result<String> {
         match self {
             Self::Ideal => Ok("the least work that a broker can do".into()),
             Self::Kafka => {

@@ -34,7 +34,6 @@ const SIM_LAYERS: Layers = &[
     &["batch"],
     &["report"],
     &["search"],
-    &["scale", "service"],
     &["run"],
     &["workloads"],
     &["loading"],

@@ -54,23 +54,10 @@ pub fn main(program: &Program) -> ExitCode {
 }
 
 fn run(program: &Program) -> Result<ExitCode, CliError> {
-    check_no_mutant()?;
     let mut args = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
     match kafka_tools::run(&name, args) {
         Some(code) => Ok(code),
         None => commands::run(program),
-    }
-}
-
-/// Otherwise a server would run with an injected bug, and a replay token would not name it. Only the single runs that
-/// `sim selftest --auto` starts may have one.
-fn check_no_mutant() -> Result<(), CliError> {
-    let is_single_run = || std::env::args_os().skip(1).take(2).eq(["sim", "one"]);
-    match runtime::MUTANT_VARIABLE {
-        Some(variable) if std::env::var_os(variable).is_some() && !is_single_run() => Err(CliError::usage(format!(
-            "{variable} is only for unit tests: unset it, and use `gregor sim sweep --mutant ID`"
-        ))),
-        _ => Ok(()),
     }
 }

@@ -95,8 +95,8 @@ pub struct Scenario {
     /// The seeds to run. Each seed gives other message delays and replica placements. The default is seed 1.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seeds: Vec<u64>,
-    /// For gregor's own use: the deliberate bugs (mutants) that this scenario must detect. It also runs with each of
-    /// them switched on, and must then fail.
+    /// For gregor's own use: the deliberate bugs (mutants) that this scenario must detect. `gregor sim selftest pins`
+    /// runs it with each of them switched on, and it must then fail.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pins: Vec<String>,
     /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read. With a

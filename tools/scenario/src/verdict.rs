@@ -15,7 +15,7 @@ pub enum FailureKind {
     Scenario,
     /// The clients experienced something that the scenario does not allow.
     Expectation,
-    /// The program under test returned an error, or the user's service broke its promise.
+    /// The user's service broke its promise.
     Service,
 }
 
@@ -25,8 +25,8 @@ pub struct RunFailure {
     /// Whose failure it is.
     pub kind: FailureKind,
     /// What two runs that fail in the same way have in common: the name of the violated invariant; `panic`,
-    /// `deadlock`, `time-limit`, `stuck` or `accounting`; `setup` or `step`; the key of the first missed
-    /// expectation; or `service`. A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`,
+    /// `deadlock`, `time-limit`, `stuck` or `accounting`; `setup` or `step`; or the key of the first missed
+    /// expectation. A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`,
     /// `check`, `stalled`, `unfinished` or the key of a missed expectation.
     pub name: String,
     /// A description of the failure.
@@ -46,8 +46,6 @@ pub struct RunEvidence<'a> {
     pub setup_error: Option<&'a str>,
     /// The steps that did not happen, in order of time.
     pub omitted: &'a [OmittedStep],
-    /// The error that the program under test returned.
-    pub program_error: Option<&'a str>,
     /// The outcomes that differ from their expectations.
     pub missed: &'a [MissedExpectation],
     /// How long the cluster took to recover after the faults had ended.
@@ -74,8 +72,6 @@ impl RunEvidence<'_> {
             let more = if rest.is_empty() { String::new() } else { format!(" (and {} more)", rest.len()) };
             let what = format!("{}{more}; change it, or allow this with optional = true", first.description);
             (FailureKind::Scenario, "step", what, first.at_seconds)
-        } else if let Some(error) = self.program_error {
-            (FailureKind::Service, "service", error.into(), self.end_seconds)
         } else if let Some(first) = self.missed.first() {
             let what = self.missed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             (FailureKind::Expectation, first.name.key(), what, self.end_seconds)
@@ -102,12 +98,11 @@ mod tests {
                 violation: (fixed < 1).then(|| ("invariant", String::new(), 0.0)),
                 setup_error: (fixed < 2).then_some(""),
                 omitted: &omitted[..if fixed < 3 { 2 } else { 1 }],
-                program_error: (fixed < 4).then_some(""),
-                missed: &missed[..usize::from(fixed < 5)],
+                missed: &missed[..usize::from(fixed < 4)],
                 ..RunEvidence::default()
             };
             evidence.verdict(&Scenario::default()).map_or("ok".into(), |failure| failure.name)
         };
-        assert_eq!([0, 1, 2, 3, 4, 5].map(name), ["invariant", "setup", "step", "service", "lost", "ok"]);
+        assert_eq!([0, 1, 2, 3, 4].map(name), ["invariant", "setup", "step", "lost", "ok"]);
     }
 }

@@ -37,7 +37,7 @@ pub struct RunSetup {
     pub timestamp_spread: Duration,
     /// What an exact wall clock reads at the virtual time 0, in milliseconds since the Unix epoch.
     pub start_date_ms: i64,
-    /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
+    /// The topics that also receive untagged records, or `None` if a user's service may write to any topic.
     pub untagged_topics: Option<SortedSet<String>>,
 }
 
@@ -89,7 +89,7 @@ impl RunSetup {
         (values().min().unwrap_or_else(default), values().max().unwrap_or_else(default))
     }
 
-    /// Returns whether a program under test takes part. The ledger knows neither its requests nor its timestamps.
+    /// Returns whether a user's service takes part. The ledger knows neither its requests nor its timestamps.
     pub fn has_service(&self) -> bool {
         self.untagged_topics.is_none()
     }

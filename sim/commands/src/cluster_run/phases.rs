@@ -120,7 +120,10 @@ pub async fn play(
     running.begin();
     let heal = || {
         running.stop_operators();
-        running.stop()
+        async move {
+            running.stop().await;
+            Ok(())
+        }
     };
     Ok(play_to_end(scenario, &nodes, heal).await)
 }

@@ -1,9 +1,9 @@
-//! What `gregor sim run` and `gregor sim sweep` share: they execute many runs, each in its own process, write a
-//! directory for those that fail, and report the results.
+//! What the commands share that execute many runs, each in its own process: they write a directory for those that fail,
+//! and report the results.
 
 use super::{
     EXIT_COVERAGE_MISSED, EXIT_INTERNAL_ERROR, EXIT_NOT_DETERMINISTIC, advice,
-    batch_report::{BatchReport, FinishedRun},
+    batch_report::{BatchCommand, BatchReport, FinishedRun},
     cli_error, coverage, junit,
     output_file::OutputFile,
     parallel, results,
@@ -23,12 +23,10 @@ use sim::{
         token::{ReplayToken, SimJob},
     },
 };
-use std::{path::PathBuf, process::ExitCode};
+use std::path::PathBuf;
 
 /// The exit code when nothing failed, but a doubt remains or fewer runs finished than were requested.
 pub const EXIT_INCONCLUSIVE: u8 = 7;
-/// The exit code with which `git bisect run` skips a commit.
-const EXIT_BISECT_SKIP: u8 = 125;
 /// The maximum number of failed runs that get a directory. Further ones rarely add information.
 const FOLDERS_MAX: usize = 20;
 /// The maximum number of directories for the seeds with which one variant misses one expectation.
@@ -36,20 +34,9 @@ const FOLDERS_PER_EXPECTATION_MAX: usize = 3;
 /// The maximum number of distinct failures for which changes are tried.
 const ADVISED_MAX: usize = 5;
 
-/// The options that `gregor sim run` and `gregor sim sweep` share.
+/// The options that say where the results of a batch go.
 #[derive(clap::Args)]
 pub struct BatchArgs {
-    /// Check determinism: execute each run twice in different process environments, and compare the trace hashes. With a
-    /// service, the second execution is a replay
-    #[arg(long)]
-    pub twice: bool,
-    /// Number of parallel processes (default: the number of CPU cores). The search of a service starts as many runs as the
-    /// host has room for, and `run` one at a time
-    #[arg(long, short)]
-    pub jobs: Option<usize>,
-    /// Print the trace hash of every run
-    #[arg(long)]
-    pub hashes: bool,
     /// Directory in which a failed run gets a run directory, with its report, event log and scenario. A later run of
     /// the same scenario and seed removes it, unless it has a service
     #[arg(long, value_name = "DIR", default_value = folder::RUNS)]
@@ -60,12 +47,6 @@ pub struct BatchArgs {
     /// Also append the results to this file as Markdown, such as "$GITHUB_STEP_SUMMARY"
     #[arg(long, value_name = "FILE")]
     summary: Option<PathBuf>,
-    /// Exit with code 125 for any result other than pass (0) or fail (1), for use with `git bisect run`
-    #[arg(long)]
-    bisect: bool,
-    /// List the keys of properties files that have no effect on a run, and why
-    #[arg(long, short)]
-    pub verbose: bool,
     /// Output format; `json` prints one document with the outcomes of every run
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -73,10 +54,12 @@ pub struct BatchArgs {
 
 /// What a batch runs, and when it is complete.
 pub struct BatchSpec<'a> {
-    /// The subcommand: `run` or `sweep`.
-    pub command: &'static str,
+    /// The command that executes it.
+    pub command: BatchCommand,
     /// The scenarios. There are none if each is generated from its seed.
     pub scenarios: &'a [SelectedScenario],
+    /// The maximum number of concurrent processes.
+    pub parallel: usize,
     /// The number of runs that must finish, unless only the deadline ends the batch.
     pub total: Option<usize>,
     /// The time after which no run starts.
@@ -87,8 +70,29 @@ pub struct BatchSpec<'a> {
     pub checks_coverage: bool,
     /// Whether to try the changes that may cure a missed expectation.
     pub gives_advice: bool,
-    /// What has made the command fail before these runs, each in one sentence.
-    pub problems: Vec<String>,
+    /// Whether the results include the trace hash of every run.
+    pub prints_hashes: bool,
+}
+
+impl<'a> BatchSpec<'a> {
+    /// Describes a batch without a limit or a further check. `jobs` is the value of `--jobs`.
+    pub fn new(command: BatchCommand, scenarios: &'a [SelectedScenario], jobs: Option<usize>) -> Self {
+        Self {
+            command,
+            scenarios,
+            parallel: parallel(jobs),
+            total: None,
+            deadline: None,
+            twice_every: None,
+            checks_coverage: false,
+            gives_advice: false,
+            prints_hashes: false,
+        }
+    }
+
+    fn plan(&self, jobs: impl Iterator<Item = SimJob> + 'static) -> JobPlan {
+        JobPlan { twice_every: self.twice_every, deadline: self.deadline, ..JobPlan::new(jobs, self.parallel) }
+    }
 }
 
 /// The files that get the results of a batch.
@@ -121,30 +125,12 @@ impl BatchArgs {
         Ok(())
     }
 
-    /// With `--bisect`, maps every result other than pass or fail to the exit code that skips the commit.
-    pub fn map_for_bisect(&self, result: Result<u8, CliError>) -> Result<ExitCode, CliError> {
-        Ok(ExitCode::from(match result {
-            result if !self.bisect => result?,
-            Ok(code @ (0 | 1)) => code,
-            Ok(_) => EXIT_BISECT_SKIP,
-            Err(failure) => {
-                eprintln!("{failure}");
-                EXIT_BISECT_SKIP
-            }
-        }))
-    }
-
     /// Prints a status line. With JSON output it goes to standard error, so that standard output stays valid JSON.
     pub fn print_status(&self, line: &str) {
         match self.output {
             OutputFormat::Table => println!("{line}"),
             OutputFormat::Json => eprintln!("{line}"),
         }
-    }
-
-    /// Returns the plan that executes the jobs of a batch.
-    fn plan(&self, spec: &BatchSpec<'_>, jobs: impl Iterator<Item = SimJob> + 'static) -> JobPlan {
-        JobPlan { twice_every: spec.twice_every, deadline: spec.deadline, ..JobPlan::new(jobs, parallel(self.jobs)) }
     }
 
     /// Runs the jobs, and then those `with_services`. Reports the results, and returns the exit code.
@@ -156,9 +142,9 @@ impl BatchArgs {
     ) -> Result<u8, CliError> {
         let files = self.open_files()?;
         let started_at = time::now();
-        let counter = RunCounter::start(spec.command, spec.total, spec.deadline);
+        let counter = RunCounter::start(spec.command.name(), spec.total, spec.deadline);
         let mut progress = driver::JobProgress::default();
-        let mut growth = (spec.command == "sweep").then(StateGrowth::default);
+        let mut growth = spec.command.has_random_faults().then(StateGrowth::default);
         let mut on_result = |done: &JobResult| {
             progress.add(done);
             let states = growth.as_mut().map(|growth| {
@@ -174,18 +160,18 @@ impl BatchArgs {
             }
         };
 
-        let mut all = block_on_real(driver::execute(self.plan(spec, jobs), |_, done| on_result(done)))?;
-        let service_runs = jobs::run_in_turn(with_services, &self.out, self.twice, &mut on_result);
+        let mut all = block_on_real(driver::execute(spec.plan(jobs), |_, done| on_result(done)))?;
+        let service_runs = jobs::run_in_turn(with_services, &self.out, spec.twice_every.is_some(), &mut on_result);
         all.extend(block_on_real(service_runs).map_err(cli_error)?);
         drop(counter);
 
         let mut report = BatchReport::new(spec.command, spec.scenarios, all);
         // The results matter more than their directories.
-        if let Err(error) = self.record_failures(&mut report) {
+        if let Err(error) = self.record_failures(&mut report, spec.parallel) {
             eprintln!("warning: {error}");
         }
-        if spec.gives_advice && !self.bisect {
-            self.advise(&mut report)?;
+        if spec.gives_advice {
+            advise(&mut report, spec.parallel)?;
         }
         spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged).map_err(cli_error)?;
         report.seconds = started_at.elapsed().as_secs_f64();
@@ -196,7 +182,6 @@ impl BatchArgs {
             coverage.as_ref().is_some_and(|it| it.runs as usize >= MIN_RUNS && !it.missing().is_empty());
         report.repeated =
             spec.twice_every.map_or(0, |every| (0..count).filter(|job| driver::is_sampled(*job, every)).count());
-        report.problems = spec.problems.clone();
         report.problems.extend(
             (count < required && spec.deadline.is_some())
                 .then(|| format!("the time limit expired after {count} of {required} runs")),
@@ -209,37 +194,15 @@ impl BatchArgs {
         let inconclusive = report.runs.iter().find(is_inconclusive).map(FinishedRun::describe);
         report.problems.extend(inconclusive.as_ref().map(|run| format!("{run} is inconclusive: no fault has fired")));
         files.write(&report)?;
-        self.print(&report, coverage.as_ref(), growth.as_ref())?;
+        self.print(&report, coverage.as_ref(), growth.as_ref(), spec.prints_hashes)?;
         for problem in &report.problems {
             self.print_status(problem);
         }
         Ok(match exit_code(&report.runs) {
             0 if count < required || inconclusive.is_some() => EXIT_INCONCLUSIVE,
             0 if misses_coverage => EXIT_COVERAGE_MISSED,
-            0 | EXIT_INCONCLUSIVE if !spec.problems.is_empty() => 1,
             code => code,
         })
-    }
-
-    /// Tries changes on the first run of each distinct failure.
-    fn advise(&self, report: &mut BatchReport<'_>) -> Result<(), CliError> {
-        let case_of = |runs: Vec<&FinishedRun<'_>>| {
-            let JobResult { job, outcome, other_hash: None } = &runs[0].done else { return None };
-            let case = AdviceCase::of_failed_run(&runs[0].selected?.scenario, job.seed, outcome)?;
-            let other_seeds = runs[1..].iter().map(|run| run.done.job.seed).collect();
-            Some((job.clone(), AdviceCase { other_seeds, ..case }))
-        };
-        let all = report.failures().into_iter().filter_map(case_of).filter(|(_, case)| !case.changes.is_empty());
-        let (jobs, mut cases): (Vec<_>, Vec<_>) = all.unzip();
-        if cases.len() > ADVISED_MAX {
-            eprintln!("note: changes are tried only for the first {ADVISED_MAX} failures: run the others alone");
-            cases.truncate(ADVISED_MAX);
-        }
-        let mut runner = CachingRunner::new(parallel(self.jobs));
-        for (job, trials) in jobs.iter().zip(advice::try_changes(&cases, &mut runner)?) {
-            report.runs.iter_mut().find(|run| run.done.job == *job).expect("the job has run").trials = trials;
-        }
-        Ok(())
     }
 
     fn print(
@@ -247,6 +210,7 @@ impl BatchArgs {
         report: &BatchReport<'_>,
         coverage: Option<&Coverage>,
         growth: Option<&StateGrowth>,
+        prints_hashes: bool,
     ) -> Result<(), CliError> {
         let hashes = report.runs.iter().map(|run| (ReplayToken::of(&run.done.job).to_string(), &run.done.outcome.hash));
         if self.output == OutputFormat::Json {
@@ -257,12 +221,12 @@ impl BatchArgs {
             if let Some(coverage) = coverage {
                 document["coverage"] = serde_json::json!(coverage.names);
             }
-            if self.hashes {
+            if prints_hashes {
                 document["hashes"] = serde_json::json!(hashes.collect::<SortedMap<_, _>>());
             }
             return output::print_json(&document);
         }
-        if self.hashes {
+        if prints_hashes {
             for (token, hash) in hashes {
                 println!("{token}  {hash}");
             }
@@ -279,7 +243,7 @@ impl BatchArgs {
 
     /// Removes the directories that these runs supersede, and reruns failed jobs in processes that write theirs. For a
     /// nondeterministic job, also finds the first event that differs.
-    fn record_failures(&self, report: &mut BatchReport<'_>) -> Result<(), CliError> {
+    fn record_failures(&self, report: &mut BatchReport<'_>, parallel: usize) -> Result<(), CliError> {
         let rerun = report.runs.iter().filter(|run| !run.has_service()).map(|run| &run.done.job);
         report.earlier_folders = folder::remove_superseded(&self.out, rerun).map_err(cli_error)?;
         let mut folders = SortedMap::<SimJob, PathBuf>::new();
@@ -287,7 +251,7 @@ impl BatchArgs {
             let path = folder::free_path(&self.out, job, |path| folders.values().any(|taken| taken == path));
             folders.insert(job.clone(), path);
         }
-        let plan = JobPlan::new(folders.keys().cloned().collect::<Vec<_>>(), parallel(self.jobs));
+        let plan = JobPlan::new(folders.keys().cloned().collect::<Vec<_>>(), parallel);
         for rerun in runner::execute("writing reports", JobPlan { folders: folders.clone(), ..plan })? {
             let run = report.runs.iter_mut().find(|run| run.done.job == rerun.job).expect("the job has run before");
             if let Some(failure) = driver::process_failure(&rerun.outcome) {
@@ -324,6 +288,27 @@ impl BatchArgs {
         }
         Ok(())
     }
+}
+
+/// Tries changes on the first run of each distinct failure.
+fn advise(report: &mut BatchReport<'_>, parallel: usize) -> Result<(), CliError> {
+    let case_of = |runs: Vec<&FinishedRun<'_>>| {
+        let JobResult { job, outcome, other_hash: None } = &runs[0].done else { return None };
+        let case = AdviceCase::of_failed_run(&runs[0].selected?.scenario, job.seed, outcome)?;
+        let other_seeds = runs[1..].iter().map(|run| run.done.job.seed).collect();
+        Some((job.clone(), AdviceCase { other_seeds, ..case }))
+    };
+    let all = report.failures().into_iter().filter_map(case_of).filter(|(_, case)| !case.changes.is_empty());
+    let (jobs, mut cases): (Vec<_>, Vec<_>) = all.unzip();
+    if cases.len() > ADVISED_MAX {
+        eprintln!("note: changes are tried only for the first {ADVISED_MAX} failures: run the others alone");
+        cases.truncate(ADVISED_MAX);
+    }
+    let mut runner = CachingRunner::new(parallel);
+    for (job, trials) in jobs.iter().zip(advice::try_changes(&cases, &mut runner)?) {
+        report.runs.iter_mut().find(|run| run.done.job == *job).expect("the job has run").trials = trials;
+    }
+    Ok(())
 }
 
 /// Returns the jobs that get a run directory. Each distinct failure gets one before any gets a second.

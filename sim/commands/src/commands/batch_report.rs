@@ -1,16 +1,17 @@
-//! Pure. The results of `gregor sim run` and `gregor sim sweep` as text, Markdown and JSON.
+//! Pure. The results of a batch of runs as text, Markdown and JSON.
 
-use super::{
-    advice::{self, AdviceItem},
-    results::{self, OutcomeTable, counted, escape_markdown, wrap},
-};
+use super::results::{self, OutcomeTable, counted, escape_markdown, wrap};
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use serde_json::{Value, json};
 use sim::{
     batch::{self, folder, selection::SelectedScenario},
     external::ServiceSummary,
-    scenario::{advice::Trial, fault::FaultKind},
+    report::advice::{self, AdviceItem},
+    scenario::{
+        advice::{ConfigChange, Trial},
+        fault::FaultKind,
+    },
     search::{
         driver::JobResult,
         token::{ReplayToken, SWARM},
@@ -33,6 +34,39 @@ const OUTAGES_IN_SWEEP: &str = "Random faults can be longer than those of the fi
 
 /// Introduces the waivers of an inconclusive run.
 pub const HOW_TO_WAIVE: &str = "If the result holds all the same, say why at the top of the scenario:";
+
+/// A command that executes a batch.
+#[derive(Clone, Copy, Debug)]
+pub enum BatchCommand {
+    /// `gregor sim run`.
+    Run,
+    /// `gregor sim sweep`.
+    Sweep,
+    /// `gregor sim service`.
+    Service,
+    /// `gregor sim selftest scenarios`.
+    SelftestScenarios,
+    /// `gregor sim selftest sweep`.
+    SelftestSweep,
+}
+
+impl BatchCommand {
+    /// Returns the words that follow `gregor sim`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Run => "run",
+            Self::Sweep => "sweep",
+            Self::Service => "service",
+            Self::SelftestScenarios => "selftest scenarios",
+            Self::SelftestSweep => "selftest sweep",
+        }
+    }
+
+    /// Returns whether gregor chooses the faults, and not the author of a scenario.
+    pub fn has_random_faults(self) -> bool {
+        matches!(self, Self::Sweep | Self::Service | Self::SelftestSweep)
+    }
+}
 
 /// One run of a batch.
 pub struct FinishedRun<'a> {
@@ -99,7 +133,7 @@ impl FinishedRun<'_> {
 
     /// Returns the changes that have helped.
     pub fn advice(&self) -> Vec<AdviceItem> {
-        advice::items(&self.trials, true)
+        advice::items(&self.trials, true, ConfigChange::to_string)
     }
 
     /// Returns the argument of `gregor sim replay`.
@@ -134,7 +168,7 @@ impl FinishedRun<'_> {
             "findings": outcome.findings,
             "advice": advice::to_json(&self.trials),
             "doubts": outcome.doubts,
-            "caveats": outcome.caveats,
+            "caveats": outcome.caveat_sentences(),
             "omitted_steps": outcome.omitted_steps,
             "withheld_faults": outcome.withheld_faults,
             "unguaranteed_partitions": outcome.unguaranteed_partitions,
@@ -171,8 +205,8 @@ impl FinishedRun<'_> {
 
 /// The results of a batch.
 pub struct BatchReport<'a> {
-    /// The subcommand: `run` or `sweep`.
-    pub command: &'static str,
+    /// The command that has executed it.
+    pub command: BatchCommand,
     /// The runs, by scenario, variant and seed.
     pub runs: Vec<FinishedRun<'a>>,
     /// The run directories that earlier commands wrote for the same scenarios.
@@ -189,7 +223,7 @@ pub struct BatchReport<'a> {
 
 impl<'a> BatchReport<'a> {
     /// Orders the results as `scenarios` are.
-    pub fn new(command: &'static str, scenarios: &'a [SelectedScenario], mut all: Vec<JobResult>) -> Self {
+    pub fn new(command: BatchCommand, scenarios: &'a [SelectedScenario], mut all: Vec<JobResult>) -> Self {
         let index = |done: &JobResult| scenarios.iter().position(|selected| selected.source == done.job.source);
         all.sort_by_cached_key(|done| (index(done), done.job.seed, done.job.source.clone()));
         let run = |done: JobResult| {
@@ -240,7 +274,7 @@ impl<'a> BatchReport<'a> {
     }
 
     fn is_sweep(&self) -> bool {
-        self.command == "sweep"
+        self.command.has_random_faults()
     }
 
     /// Returns the scenario if all runs are of one file.
@@ -280,7 +314,7 @@ impl<'a> BatchReport<'a> {
     fn assumptions(&self) -> Vec<String> {
         let mut sentences = SortedMap::<String, Vec<&FinishedRun<'_>>>::new();
         for (run, selected) in self.runs.iter().filter_map(|run| Some((run, run.selected?))) {
-            for sentence in run.done.outcome.caveats.iter().cloned().chain([selected.scenario.assumptions()]) {
+            for sentence in run.done.outcome.caveat_sentences().into_iter().chain([selected.scenario.assumptions()]) {
                 sentences.entry(sentence).or_default().push(run);
             }
         }
@@ -447,7 +481,7 @@ impl<'a> BatchReport<'a> {
 
     /// Formats the results for the page of a CI job. Empty lines separate them from other contents of the file.
     pub fn markdown(&self) -> String {
-        let mut text = format!("\n### gregor sim {}: {}\n\n", self.command, self.totals());
+        let mut text = format!("\n### gregor sim {}: {}\n\n", self.command.name(), self.totals());
         text.extend(self.only_scenario().map(|only| escape_markdown(&only.scenario.title) + "\n\n"));
         text.extend(self.problems.iter().map(|problem| format!("**FAIL:** {}\n\n", escape_markdown(problem))));
         text += &(self.table().markdown() + "\n");
@@ -569,7 +603,7 @@ pub(super) mod tests {
             done
         };
         let selected = selected();
-        let report = BatchReport::new("run", &selected, vec![doubted(1, None), result(2, None)]);
+        let report = BatchReport::new(BatchCommand::Run, &selected, vec![doubted(1, None), result(2, None)]);
         for text in [report.text(), report.markdown()] {
             assert!(text.contains("0 failed, 1 inconclusive") && text.contains("Doubt: cause: remedy."), "{text}");
         }
@@ -577,8 +611,11 @@ pub(super) mod tests {
         assert!(crate::commands::junit::xml(&report).contains("errors=\"1\""));
         assert_eq!(crate::commands::batch::exit_code(&report.runs), 7);
 
-        let report =
-            BatchReport::new("run", &selected, vec![doubted(1, None), doubted(2, Some(FailureKind::Expectation))]);
+        let report = BatchReport::new(
+            BatchCommand::Run,
+            &selected,
+            vec![doubted(1, None), doubted(2, Some(FailureKind::Expectation))],
+        );
         assert_eq!(report.runs[1].status(), results::FAIL);
         assert!(!report.runs[1].explanation().concat().contains("Doubt"));
         assert_eq!(crate::commands::batch::exit_code(&report.runs), 1);
@@ -589,7 +626,7 @@ pub(super) mod tests {
         let mut all: Vec<_> = (1..=5).map(|seed| result(seed, Some(FailureKind::Expectation))).collect();
         all.extend([result(6, Some(FailureKind::Violation)), result(7, None)]);
         let selected = selected();
-        let text = BatchReport::new("run", &selected, all).text();
+        let text = BatchReport::new(BatchCommand::Run, &selected, all).text();
         assert!(text.contains("producer.acks=1     1/7     7  BUG\n"), "{text}");
         assert!(text.contains("BUG a<b, producer.acks=1, seed 6\n  Bug in gregor"), "{text}");
         assert!(text.contains("seed 1 (also seeds 2, 3, 4, 5)\n  This configuration misses"), "{text}");

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Returns a test suite with one test case for each run, and one for each other reason to fail.
 pub fn xml(report: &BatchReport<'_>) -> String {
-    let mut suite = TestSuite::new(format!("gregor sim {}", report.command));
+    let mut suite = TestSuite::new(format!("gregor sim {}", report.command.name()));
     suite.set_time(Duration::from_secs_f64(report.seconds)).add_test_cases(report.runs.iter().map(test_case));
     for problem in &report.problems {
         let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
@@ -39,7 +39,7 @@ fn test_case(run: &FinishedRun<'_>) -> TestCase {
     case.add_property(("faults_injected", outcome.faults_injected().to_string().as_str()));
     lines.extend(outcome.findings.iter().map(results::paragraph));
     lines.extend(outcome.omitted_steps.iter().map(|step| format!("omitted: {step}")));
-    lines.extend(outcome.caveats.iter().cloned());
+    lines.extend(outcome.caveat_sentences());
     case.set_system_out(lines.join("\n"));
     case
 }
@@ -83,7 +83,10 @@ fn status(run: &FinishedRun<'_>) -> TestCaseStatus {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::batch_report::tests::{result, selected},
+        super::batch_report::{
+            BatchCommand,
+            tests::{result, selected},
+        },
         *,
     };
     use sim::search::driver::JobResult;
@@ -93,7 +96,7 @@ mod tests {
         let leak = JobResult { other_hash: Some("ab".into()), ..result(3, None) };
         let selected = selected();
         let all = vec![result(1, None), result(2, Some(FailureKind::Violation)), leak];
-        let xml = xml(&BatchReport::new("run", &selected, all));
+        let xml = xml(&BatchReport::new(BatchCommand::Run, &selected, all));
         for part in [
             "tests=\"3\" skipped=\"0\" failures=\"2\"",
             "name=\"producer.acks=1, seed 1\" classname=\"a&lt;b\"",

@@ -198,7 +198,7 @@ fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
 /// Returns the run of a replay token, and the code version that ran it.
 fn from_token(text: &str) -> Result<(LocatedRun, String), CliError> {
     let mut token = ReplayToken::parse(text).map_err(|_| {
-        let example = format!("swarm:5bd1e9@{}", built_in::code_version());
+        let example = format!("orders.toml:1@{}", built_in::code_version());
         CliError::usage(format!("'{text}' is not a run: write a run directory, a scenario, or a token like {example}"))
     })?;
     token.job.source = folder::relative(Path::new(&token.job.source)).to_string_lossy().into_owned();
@@ -210,7 +210,7 @@ fn from_token(text: &str) -> Result<(LocatedRun, String), CliError> {
 #[command(
     after_help = "Examples:\n  gregor sim replay gregor-runs/orders-1\n  gregor sim replay orders.toml --seed 2 \
                         --variant producer.acks=all --out run\n  gregor sim replay \
-                        swarm:5bd1e9@3f2a9c1b --trace --at 12.3s"
+                        orders.toml:2@3f2a9c1b --trace --at 12.3s"
 )]
 pub struct ReplayArgs {
     #[command(flatten)]

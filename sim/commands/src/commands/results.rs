@@ -1,43 +1,21 @@
 //! Pure. Formats the results of runs for people: the table of outcomes, verdicts and findings.
 
 pub use protocol::wording::counted;
+pub use sim::report::text::{BUG, ERROR, FAIL, INCONCLUSIVE, OK, escape_markdown, paragraph, quoted, status, verdict, wrap};
 
 use history::outcomes::{OutcomeName, Outcomes};
 use sim::{
     external::ServiceSummary,
-    report::summary::RunSummary,
-    run::{FailureKind, Finding, RunFailure, RunOutcome},
+    report::{summary::RunSummary, text::{WIDTH, lines_within}},
+    run::{FailureKind, RunFailure},
     scenario::doubt::RunDoubts,
-    search::{driver, token::is_generated},
+    search::token::is_generated,
 };
 
-/// The width of tables and paragraphs, in characters.
-const WIDTH: usize = 120;
 /// The width to which a table may wrap its first column.
 const LABEL_WIDTH_MIN: usize = 24;
 /// The space between two columns.
 const GAP: &str = "  ";
-
-/// The status of a run that passed.
-pub const OK: &str = "ok";
-/// The status of a run that met its expectations, although Kafka might not.
-pub const INCONCLUSIVE: &str = "INCONCLUSIVE";
-/// The status of a run that missed an expectation, or did not do what its scenario says.
-pub const FAIL: &str = "FAIL";
-/// The status of a run whose process ended without a result.
-pub const ERROR: &str = "ERROR";
-/// The status of a run that found a bug in gregor.
-pub const BUG: &str = "BUG";
-
-/// Returns the word at the end of a run's row.
-pub fn status(failure: Option<&RunFailure>) -> &'static str {
-    match failure {
-        None => OK,
-        Some(failure) if failure.name == driver::PROCESS_FAILURE => ERROR,
-        Some(failure) if failure.kind == FailureKind::Violation => BUG,
-        Some(_) => FAIL,
-    }
-}
 
 /// Like [`status`], for a run that predicts what a cluster does.
 pub fn prediction_status(failure: Option<&RunFailure>, doubts: &RunDoubts) -> &'static str {
@@ -52,26 +30,13 @@ pub fn doubt_paragraphs(failure: Option<&RunFailure>, doubts: &RunDoubts) -> Vec
     doubts.open.iter().map(|doubt| format!("Doubt: {doubt}.")).collect()
 }
 
-/// Returns the result of a run in one sentence, also if its process died.
-pub fn verdict(outcome: &RunOutcome) -> String {
-    match driver::process_failure(outcome) {
-        Some(failure) => format!("The run did not finish: {}.", failure.what),
-        None => outcome.verdict(),
-    }
-}
-
-/// Returns what happened and why, as one paragraph.
-pub fn paragraph(finding: &Finding) -> String {
-    format!("{} {}", finding.summary, finding.cause).trim_end().to_owned()
-}
-
 /// Returns what a run with this failure does, as a predicate: `misses the expectation for 'lost'`.
 pub fn describe_failure(RunFailure { kind, name, .. }: &RunFailure) -> String {
     match kind {
         FailureKind::Violation => format!("finds the bug '{name}'"),
         FailureKind::Expectation => format!("misses the expectation for '{name}'"),
         FailureKind::Scenario => "does not run as written".into(),
-        FailureKind::Service => "makes the program under test fail".into(),
+        FailureKind::Service => "makes the service fail".into(),
     }
 }
 
@@ -125,36 +90,9 @@ pub fn service_explanation(summary: Option<&ServiceSummary>, indent: &str) -> St
     text
 }
 
-/// Returns text as one word for a shell.
-pub fn quoted(text: &str) -> String {
-    let is_plain = text.chars().all(|symbol| symbol.is_alphanumeric() || "-_./:+@=".contains(symbol));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
-}
-
 /// Formats notes on what a run does not use.
 pub fn notes(notes: &[String]) -> String {
     notes.iter().map(|note| format!("note: {}", wrap(note, "      ").trim_start())).collect()
-}
-
-/// Wraps a paragraph at spaces. Each line starts with `indent` and ends with a newline.
-pub fn wrap(text: &str, indent: &str) -> String {
-    lines_within(text, WIDTH - indent.len()).iter().map(|line| format!("{indent}{line}\n")).collect()
-}
-
-/// Splits text at spaces into at least one line. Only a line of one word is longer than `width`.
-fn lines_within(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split_whitespace() {
-        let line = lines.last_mut().expect("there is a first line");
-        if line.is_empty() {
-            line.push_str(word);
-        } else if length(line) + 1 + length(word) <= width {
-            line.extend([" ", word]);
-        } else {
-            lines.push(word.to_owned());
-        }
-    }
-    lines
 }
 
 fn length(text: &str) -> usize {
@@ -274,20 +212,6 @@ impl OutcomeTable {
         }
         text
     }
-}
-
-/// Returns text that Markdown shows as it is, on one line.
-pub fn escape_markdown(text: &str) -> String {
-    let mut escaped = String::new();
-    for symbol in text.replace("__", "\0").chars() {
-        match symbol {
-            '\0' => escaped.push_str("\\_\\_"),
-            '\n' => escaped.push(' '),
-            '\\' | '|' | '*' | '<' | '[' | '~' => escaped.extend(['\\', symbol]),
-            _ => escaped.push(symbol),
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]

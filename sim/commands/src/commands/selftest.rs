@@ -1,129 +1,64 @@
-//! `gregor sim selftest`: tests the simulator with its mutants and canaries. Missing any of them fails the command.
+//! `gregor sim selftest`: everything that tests gregor itself. It is hidden from the help, and the Makefile calls it.
 
-use super::{EXIT_COVERAGE_MISSED, auto_mutants::AutoArgs, cli_error, parallel, runner};
-use crate::progress::Progress;
-use cli::output::{self, CliError, OutputFormat};
-use runtime::{
-    simulation::canaries::{self, Canary},
-    task::block_on_real,
-};
-use sim::{
-    batch::selftest::{self, MutantTest, MutantVerdict},
-    mutants::{self, Mutant},
-    search::token::{ReplayToken, SWARM, SimJob},
-};
+mod list;
+mod mutants;
+mod pins;
+mod repin;
+mod scenarios;
+mod score;
+mod sweep;
+
+use super::cli_error;
+use cli::output::CliError;
+use sim::{batch::selection::ScenarioSelection, built_in};
 use std::process::ExitCode;
-
-/// The argument that selects all canaries.
-const CANARIES: &str = "canaries";
 
 /// The arguments of `gregor sim selftest`.
 #[derive(clap::Args)]
-#[command(
-    after_help = "Examples:\n  gregor sim selftest\n  gregor sim selftest ack-after-stepdown ack-before-replication\n  gregor sim selftest canaries\n  gregor sim selftest ack-after-stepdown --rate 200\n  gregor sim selftest --auto 300\n  gregor sim selftest --auto 1000 --seeds 0 broker/groups/src/classic"
-)]
+#[command(after_help = "Exit codes, besides those of gregor sim:\n  3    two executions of a run differed\n  6    a \
+                        coverage point, mutant or canary was missed\n  125  with --bisect, the runs neither passed \
+                        nor failed")]
 pub struct SelftestArgs {
-    /// Names of mutants or canaries, or `canaries` for all canaries (default: all mutants and canaries)
-    names: Vec<String>,
-    /// Run exactly this many seeds for each mutant, and report how many of them catch it
-    #[arg(long, value_name = "SEEDS")]
-    rate: Option<u64>,
-    #[command(flatten)]
-    automatic: AutoArgs,
-    /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
-    jobs: Option<usize>,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: OutputFormat,
+    #[command(subcommand)]
+    command: SelftestCommand,
+}
+
+#[derive(clap::Subcommand)]
+enum SelftestCommand {
+    /// Run the built-in scenarios
+    Scenarios(scenarios::ScenariosArgs),
+    /// Search for bugs in gregor, with a random cluster, random clients and random faults for each seed
+    Sweep(sweep::GeneratedSweepArgs),
+    /// Check that each scenario still catches the mutants that it pins
+    Pins(pins::PinsArgs),
+    /// Check that the simulator catches every mutant (injected bug) and canary (injected nondeterminism)
+    Mutants(mutants::MutantsArgs),
+    /// Measure how many mutants the random search catches within a fixed CPU time
+    Score(score::ScoreArgs),
+    /// Find new seeds for the scenarios that no longer catch their pinned mutants, and update their files
+    Repin(repin::RepinArgs),
+    /// List all faults, workloads, built-in scenarios, invariants, canaries and mutants
+    List(list::FullListArgs),
 }
 
 impl SelftestArgs {
-    /// Tests the selected mutants and canaries. Exits with code 6 if any result is not the expected one.
+    /// Runs the selected subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let parallel = parallel(self.jobs);
-        if let Some(count) = self.automatic.auto {
-            return self.automatic.run(count, &self.names, parallel, self.output);
+        match self.command {
+            SelftestCommand::Scenarios(scenarios) => scenarios.run(),
+            SelftestCommand::Sweep(sweep) => sweep.run(),
+            SelftestCommand::Pins(pins) => pins.run(),
+            SelftestCommand::Mutants(mutants) => mutants.run(),
+            SelftestCommand::Score(score) => score.run(),
+            SelftestCommand::Repin(repin) => repin.run(),
+            SelftestCommand::List(list) => list.run(),
         }
-        let Selection { mutants, canaries } = selection(&self.names)?;
-        let mut missed = 0;
-        let mut rows = Vec::new();
-        for mutant in &mutants {
-            let execute = |plan| runner::execute(mutant.name, plan);
-            let test = selftest::test_mutant(mutant, self.rate, parallel, &execute).map_err(cli_error)?;
-            let row = self.mutant_row(mutant, &test);
-            eprintln!("{}", row[..5].join("  "));
-            missed += usize::from(!matches!(test.verdict, MutantVerdict::Caught(..)));
-            rows.push(row);
-        }
-        if !mutants.is_empty() {
-            let headings = ["MUTANT", "RESULT", "CAUGHT BY", "SEEDS", "RATE", "DIVERGED", "REPLAY"];
-            output::print_rows(self.output, &headings, &rows)?;
-        }
-        rows.clear();
-        for canary in &canaries {
-            let progress = Progress::start(canary.name);
-            let leak = block_on_real(selftest::test_canary(canary)).map_err(cli_error)?;
-            drop(progress);
-            missed += usize::from(leak.is_some() == canary.contained);
-            let expected = if canary.contained { "contained" } else { "found" };
-            let result = leak.map_or("equal".into(), |leak| format!("found: {leak}"));
-            let row = vec![canary.name.into(), expected.into(), result, canary.about.into()];
-            eprintln!("{}", row.join("  "));
-            rows.push(row);
-        }
-        if !canaries.is_empty() {
-            output::print_rows(self.output, &["CANARY", "EXPECTED", "RESULT", "DESCRIPTION"], &rows)?;
-        }
-        Ok(ExitCode::from(if missed > 0 { EXIT_COVERAGE_MISSED } else { 0 }))
-    }
-
-    fn mutant_row(&self, mutant: &Mutant, test: &MutantTest) -> Vec<String> {
-        let (result, failure, job) = match &test.verdict {
-            MutantVerdict::Caught(job, failure) if mutant.expected.contains(&failure.as_str()) => {
-                ("caught", failure.as_str(), Some(job))
-            }
-            MutantVerdict::Caught(job, failure) => ("caught by another invariant", failure.as_str(), Some(job)),
-            MutantVerdict::FailsWithoutMutant(job, failure) => {
-                ("fails without the mutant", failure.as_str(), Some(job))
-            }
-            MutantVerdict::ProcessDied(job) => ("process died", "", Some(job)),
-            MutantVerdict::Survived if test.diverged > 0 => ("reached, not caught", "", None),
-            MutantVerdict::Survived => ("never reached", "", None),
-        };
-        let origin = |job: &SimJob| if job.source == SWARM { job.seed.to_string() } else { job.source.clone() };
-        let seeds = job.map_or_else(|| format!("> {}", test.seeds), origin);
-        let rate = self.rate.map_or(String::new(), |total| format!("{} of {total}", test.catching_seeds));
-        let replay = job.map_or(String::new(), |job| ReplayToken::of(job).to_string());
-        vec![mutant.name.into(), result.into(), failure.into(), seeds, rate, test.diverged.to_string(), replay]
     }
 }
 
-/// The mutants and canaries that the arguments select.
-#[derive(Default)]
-struct Selection {
-    mutants: Vec<&'static Mutant>,
-    canaries: Vec<&'static Canary>,
-}
-
-fn selection(names: &[String]) -> Result<Selection, CliError> {
-    if names.is_empty() {
-        let mutants = mutants::all().collect();
-        let canaries = canaries::ALL.iter().collect();
-        return Ok(Selection { mutants, canaries });
-    }
-    let mut selection = Selection::default();
-    for name in names {
-        if name == CANARIES {
-            selection.canaries.extend(canaries::ALL);
-        } else if let Some(mutant) = mutants::find(name) {
-            selection.mutants.push(mutant);
-        } else if let Some(canary) = canaries::find(name) {
-            selection.canaries.push(canary);
-        } else {
-            let message = format!("unknown mutant or canary '{name}': see `gregor sim list --all`");
-            return Err(CliError::usage(message));
-        }
-    }
-    Ok(selection)
+/// Loads the named scenarios, or all built-in ones if there is no name.
+fn load_scenarios(names: &[String]) -> Result<ScenarioSelection, CliError> {
+    let all: Vec<String> = built_in::scenarios().iter().map(|(name, _)| (*name).to_owned()).collect();
+    let names = if names.is_empty() { &all[..] } else { names };
+    ScenarioSelection::load(names, false).map_err(cli_error)
 }

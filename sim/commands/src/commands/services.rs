@@ -1,9 +1,9 @@
 //! The commands that run a user's service.
 
-pub mod arguments;
+mod arguments;
+pub mod search;
+mod search_report;
 pub mod shrink;
-pub mod sweep;
-mod sweep_report;
 
 use cli::output::CliError;
 use runtime::task::block_on_real;

@@ -40,7 +40,7 @@ impl Project {
     /// Runs `gregor sim`, checks its exit code, and returns its standard output and standard error.
     fn sim(&self, arguments: &str, code: i32) -> (String, String) {
         let mut command = Command::new(program());
-        command.arg("sim").args(arguments.split(' ')).current_dir(&self.0);
+        command.arg("sim").args(arguments.split(' ')).current_dir(&self.0).env("COLUMNS", "100");
         let out = command.output().expect("the binary runs");
         let [output, errors] = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         assert_eq!(out.status.code(), Some(code), "{arguments}\n{output}{errors}");
@@ -173,6 +173,20 @@ fn shrunk_and_pinned_failure_passes_after_either_fix_to_the_properties_file() {
 }
 
 #[test]
+fn fault_stays_required_when_a_harmless_step_precedes_it() {
+    let project = Project::new();
+    let harmless = "timeline = [{ at = '0s', fault = 'pause', node = 'leader of orders-0', duration = '100ms' }, ";
+    let scenario = ISOLATED_LEADER.replace("[1, \"all\"]", "[1]").replace("timeline = [", harmless);
+    project.write("ci/orders.toml", &scenario);
+    project.sim("shrink ci/orders.toml --for 0s", 0);
+    project.sim("pin shrunk.toml --name loss", 0);
+    for file in ["shrunk.toml", "scenarios/loss.toml"] {
+        let saved = project.read(file);
+        assert!(saved.contains("pause") && saved.contains("isolate") && !saved.contains("optional"), "{saved}");
+    }
+}
+
+#[test]
 fn advice_omits_acks_all_where_the_leader_is_the_only_in_sync_replica() {
     let project = Project::new();
     project.write("config/server.properties", "gregor.config.limits=relaxed\nreplica.lag.time.max.ms=2000\n");
@@ -212,6 +226,7 @@ fn mistakes_exit_with_code_2_and_one_line() {
     project.write("typo/orders.toml", &ISOLATED_LEADER.replace("duration = \"8s\"", "duraton = \"8s\""));
     project.write("empty/readme.txt", "");
     project.write("isr/orders.yaml", "");
+    project.write("pipeline.toml", PIPELINE);
     for (arguments, expected) in [
         ("run typo", "typo/orders.toml:3: unknown key 'duraton'"),
         ("run isr", "there is no scenario in isr"),
@@ -219,7 +234,13 @@ fn mistakes_exit_with_code_2_and_one_line() {
         ("shrink ci/orders.toml --out typo/orders.toml", "typo/orders.toml exists"),
         ("run empty", "there is no scenario in empty"),
         ("sweep nowhere.toml", "nowhere.toml does not exist"),
-        ("sweep --seeds 2 --shard 5/8", "this shard has none"),
+        ("sweep pipeline.toml", "write `gregor sim service pipeline.toml`"),
+        ("service ci/orders.toml", "write `gregor sim sweep ci/orders.toml`"),
+        ("service pipeline.toml --tls", "pipeline.toml describes the service"),
+        ("service pipeline.toml -- ./billing", "pipeline.toml describes the service"),
+        ("service --output-topic out python3 billing.py", "write -- python3 billing.py"),
+        ("service --output-topic out", "there is no service to test"),
+        ("selftest sweep --seeds 2 --shard 5/8", "this shard has none"),
         ("replay ci/orders.toml --variant acks=2", "write 'producer.acks=1' or 'producer.acks=all'"),
         ("replay swarm:1+no-such-mutant@0", "unknown mutant"),
         ("shrink ci", "ci is not a run directory"),
@@ -234,6 +255,30 @@ fn mistakes_exit_with_code_2_and_one_line() {
         );
     }
     project.sim("run ci --seeds 0", 2);
+}
+
+#[test]
+fn tests_of_gregor_itself_are_in_no_help_and_start_only_by_name() {
+    let project = Project::new();
+    for command in ["", "check", "init", "run", "sweep", "service", "replay", "show", "shrink", "pin", "list"] {
+        let (help, _) = project.sim(format!("{command} --help").trim_start(), 0);
+        assert!(!help.contains("mutant") && !help.contains("selftest"), "{help}");
+    }
+    for command in ["run", "sweep", "service", "selftest"] {
+        assert!(project.sim(command, 2).1.contains("Usage:"), "{command}");
+    }
+
+    let (scenarios, _) = project.sim("list --scenarios", 0);
+    assert!(scenarios.contains("incidents/isolated-leader") && !scenarios.contains("mutant"), "{scenarios}");
+    assert!(project.sim("selftest list", 0).0.contains("ack-after-stepdown"));
+}
+
+#[test]
+fn short_help_of_service_fits_a_screen() {
+    let project = Project::new();
+    let (short, _) = project.sim("service -h", 0);
+    assert!(short.lines().count() <= 40 && short.contains("--input-topic") && !short.contains("--junit"), "{short}");
+    assert!(project.sim("service --help", 0).0.contains("--junit"));
 }
 
 #[test]
@@ -291,7 +336,7 @@ fn service_that_cannot_be_tested_is_a_usage_error_with_its_output() {
         ("sh crash.sh", "exited with code 3 before it read its input; it never connected"),
         ("sh crash.sh", "--port for a fixed address\nService output\n  no such database\nWhole output\n"),
     ] {
-        let (_, errors) = project.sim(&format!("sweep --input-topic in --output-topic out -- {command}"), 2);
+        let (_, errors) = project.sim(&format!("service --input-topic in --output-topic out -- {command}"), 2);
         assert!(errors.contains(expected), "{errors}");
     }
 }

@@ -13,7 +13,7 @@ fn text(bytes: &[u8]) -> String {
 
 #[test]
 fn sweep_produces_same_hash_when_seed_runs_twice() {
-    let out = gregor(&["sim", "sweep", "--seeds", "2", "--twice", "--hashes"]);
+    let out = gregor(&["sim", "selftest", "sweep", "--seeds", "2", "--twice", "--hashes"]);
     let output = text(&out.stdout);
     assert!(out.status.success(), "{output}");
     assert!(output.contains("2 identical, 0 different"), "{output}");
@@ -24,7 +24,8 @@ fn sweep_finds_mutant_and_replay_reproduces_it_in_another_environment() {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path().join("runs");
     let folder = folder.to_str().unwrap();
-    let found = gregor(&["sim", "sweep", "--seeds", "3", "--mutant", "ack-before-replication", "--out", folder]);
+    let found =
+        gregor(&["sim", "selftest", "sweep", "--seeds", "3", "--mutant", "ack-before-replication", "--out", folder]);
     let output = text(&found.stdout);
     assert_eq!(found.status.code(), Some(1), "{output}");
     let token = output
@@ -52,13 +53,29 @@ fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
     let rest = "duration = '1s'\n[[topic]]\nname = 'orders'\n[[workload]]\nkind = 'produce'\ntopic = 'orders'\n";
     let scenario = format!("title = 'No leader steps down'\n{pins}\n{rest}");
     std::fs::write(path, &scenario).unwrap();
-    let out = gregor(&["sim", "repin", path, "--from", "2", "--seeds", "2"]);
+    let out = gregor(&["sim", "selftest", "repin", path, "--from", "2", "--seeds", "2"]);
     let output = text(&out.stdout);
     assert_eq!(out.status.code(), Some(1), "{output}");
     assert!(output.contains("1 ok, 0 repinned, 1 not repaired"), "{output}");
     assert!(output.contains("none of 3 seeds catches ack-after-stepdown"), "{output}");
     assert!(output.contains("pinned.toml --from 4"), "{output}");
     assert_eq!(std::fs::read_to_string(path).unwrap(), scenario);
+
+    let checked = gregor(&["sim", "selftest", "pins", path]);
+    let output = text(&checked.stdout);
+    assert_eq!(checked.status.code(), Some(1), "{output}");
+    assert_eq!(output.matches("STALE").count(), 1, "{output}");
+    assert!(output.contains("none of its seeds catches ack-after-stepdown"), "{output}");
+}
+
+#[test]
+fn scenarios_run_twice_and_bisection_skips_a_commit_that_cannot_run_them() {
+    let out = gregor(&["sim", "selftest", "scenarios", "outcomes/quota", "--seeds", "1", "--twice", "--hashes"]);
+    let output = text(&out.stdout);
+    assert!(output.starts_with("outcomes/quota") && output.contains(" identical, 0 different"), "{output}");
+
+    let out = gregor(&["sim", "selftest", "scenarios", "missing.toml", "--bisect"]);
+    assert_eq!(out.status.code(), Some(125), "{out:?}");
 }
 
 mod slow {
@@ -66,7 +83,7 @@ mod slow {
 
     #[test]
     fn sweep_shows_the_growth_of_its_coverage() {
-        let out = gregor(&["sim", "sweep", "--seeds", "16", "--twice-every", "8"]);
+        let out = gregor(&["sim", "selftest", "sweep", "--seeds", "16", "--twice-every", "8"]);
         let output = text(&out.stdout);
         assert!(out.status.success(), "{output}");
         assert!(output.contains("2 identical, 0 different") && output.contains("Coverage still grows"), "{output}");

@@ -14,9 +14,9 @@ fn run(command: &mut Command) -> (Option<i32>, String, String) {
 #[test]
 fn help_completion_and_man_pages_cover_commands_of_simulator() {
     for (arguments, expected) in [
-        ("sim --help", "For gregor's maintainers:\n  selftest "),
+        ("sim --help", "Test your own program:\n  service "),
         ("cluster run --help", "gregor cluster run [OPTIONS] <SCENARIO>"),
-        ("completion bash", "--pins-only"),
+        ("completion bash", "--input-topic"),
     ] {
         let (code, out, error) = run(Command::new(PROGRAM).args(arguments.split(' ')));
         assert!(code == Some(0) && out.contains(expected), "{arguments}: {out}{error}");

@@ -1,4 +1,4 @@
-//! The options of `gregor sim sweep` that describe a service, and the scenario that they stand for.
+//! The options of `gregor sim service` that describe a service, and the scenario that they stand for.
 
 use crate::commands::results;
 use cli::output::CliError;
@@ -14,153 +14,167 @@ use std::path::{Path, PathBuf};
 /// The number of records for each partition of an input, which gives six batches.
 const RECORDS_PER_PARTITION: u64 = 12;
 const PARTITIONS_MIN: i32 = 2;
-/// Longer than the default `message.timeout.ms` of librdkafka, and short enough for the time limit of one run.
-const OUTAGE_SECONDS_MAX: u64 = 330;
 const DURATION_MS: u64 = 64_000;
 
-/// A service on the command line.
+const INPUT: &str = "Input";
+const OUTPUT: &str = "Outputs and promises";
+const KAFKA: &str = "The service's use of Kafka";
+
+/// A service on the command line. An option without a heading is in `-h`, where its first paragraph must fit a line.
 #[derive(clap::Args)]
-#[command(next_help_heading = "Testing your own service")]
 pub struct ServiceArgs {
-    /// Topic that the service reads; gregor writes its records (repeatable). Without any other source, the input is in
-    /// the file $GREGOR_INPUT and on standard input, and exit code 0 means that the service has finished
-    #[arg(long, value_name = "TOPIC", requires = "command")]
+    /// Topic that the service reads; gregor writes its records (repeatable)
+    ///
+    /// Without any other source, the input is in the file $GREGOR_INPUT and on standard input, and exit code 0 means
+    /// that the service has finished
+    #[arg(long, value_name = "TOPIC")]
     input_topic: Vec<String>,
-    /// Send each input to this URL of the service, such as http://localhost:{port}/orders; a method other than POST may
-    /// precede it. An input that gets a 2xx must reach the output. {port} is a free port, which the service gets as $PORT
-    /// or {port} in an argument; with a fixed port, runs do not overlap
-    #[arg(long, value_name = "URL", requires = "command", conflicts_with = "input_topic")]
+    /// Send each input to this URL of the service instead
+    ///
+    /// An example is http://localhost:{port}/orders; a method other than POST may precede it. An input that gets a 2xx
+    /// must reach the output. {port} is a free port, which the service gets as $PORT or {port} in an argument; with a
+    /// fixed port, runs do not overlap
+    #[arg(long, value_name = "URL", conflicts_with = "input_topic")]
     input_url: Option<String>,
-    /// Topic that the service writes; gregor searches its committed records for the ids of the input (repeatable).
-    /// Write A,B if an output may go to either
-    #[arg(long, value_name = "TOPIC", requires = "command")]
-    output_topic: Vec<String>,
-    /// Serve a webhook at $WEBHOOK_URL, or {webhook} in an argument. Its calls are outputs, and get faults
-    #[arg(long, requires = "command")]
-    webhook: bool,
-    /// Also serve the webhook on this port of localhost; runs then do not overlap. Implies --webhook
-    #[arg(long, value_name = "N", requires = "command")]
-    webhook_port: Option<u16>,
-    /// Body of the webhook's successful responses (default: {}). Implies --webhook
-    #[arg(long, value_name = "BODY", requires = "command")]
-    webhook_response: Option<String>,
-    /// Topic for the records that the service cannot process. It may stay empty, and a record that a fault sends
-    /// there is not lost (repeatable)
-    #[arg(long, value_name = "TOPIC", requires = "command")]
-    dead_letter_topic: Vec<String>,
-    /// Further topic to create, which the service both writes and reads, such as one for retries (repeatable)
-    #[arg(long, value_name = "TOPIC", requires = "command")]
-    topic: Vec<String>,
-    /// What the service promises: at-least-once (the default), at-most-once or exactly-once
-    #[arg(long, value_name = "PROMISE", requires = "command", value_parser = promise)]
-    delivers: Option<DeliverySemantics>,
-    /// The service promises that the outputs of one key are in the order of its inputs
-    #[arg(long, requires = "command")]
-    ordered: bool,
-    /// The service promises no duplicate of an input that it has received only once
-    #[arg(long, requires = "command")]
-    no_retry_duplicates: bool,
-    /// Number of instances; from 2, the search includes rebalances and zombies. Each gets $GREGOR_INSTANCE
-    #[arg(long, value_name = "N", requires = "command", value_parser = clap::value_parser!(i32).range(1..=8))]
-    instances: Option<i32>,
-    /// Number of partitions of each topic (default: 2, or one for each instance)
-    #[arg(long, value_name = "N", requires = "command", value_parser = clap::value_parser!(i32).range(1..=100))]
-    partitions: Option<i32>,
-    /// Number of records of each input (default: 12 for each partition, or one for each sample if that is more)
-    #[arg(long, value_name = "N", requires = "command")]
-    records: Option<u64>,
-    /// Value of each input record; {id} becomes an id such as gr-000007, {number} a numeric one, and {uuid} a UUID
-    /// (default: the id)
-    #[arg(long, value_name = "TEMPLATE", requires = "command")]
+    /// Value of each input, in which {id} becomes its id (default: the id)
+    ///
+    /// {id} is an id such as gr-000007, {number} a numeric one, and {uuid} a UUID
+    #[arg(long, value_name = "TEMPLATE")]
     value: Option<String>,
+    /// Topic that the service writes, with the inputs' ids (repeatable)
+    ///
+    /// gregor searches its committed records for the ids. Write A,B if an output may go to either
+    #[arg(long, value_name = "TOPIC")]
+    output_topic: Vec<String>,
+    /// Serve a webhook at $WEBHOOK_URL, whose calls are outputs
+    ///
+    /// Its address is also {webhook} in an argument. Its calls get faults
+    #[arg(long)]
+    webhook: bool,
+    /// Shell command that prints a line for each side effect, with its id
+    ///
+    /// The id is that of the input. The lines are judged like outputs
+    #[arg(long, value_name = "COMMAND")]
+    effects: Option<String>,
+    /// Shell command that must exit with 0 once the service has finished
+    ///
+    /// It reads the input as JSON lines with id, topic, partition, offset, key and value (a string)
+    #[arg(long, value_name = "COMMAND")]
+    check: Option<String>,
+    /// The service's database, which then gets faults too (repeatable)
+    ///
+    /// It is a PostgreSQL, MySQL, Redis or other TCP server, as HOST:PORT or a URL. gregor injects faults through a
+    /// proxy, whose address is {database} in an argument. PORT=ADDRESS puts the proxy on a fixed port
+    #[arg(long, value_name = "ADDRESS")]
+    database: Vec<String>,
+    /// Shell command that resets the service's state before each run
+    ///
+    /// Runs then overlap only if it or --database has {run}, a number that no other run has at the same time
+    #[arg(long, value_name = "COMMAND")]
+    setup: Option<String>,
+    /// Its promise: at-least-once (default), at-most-once or exactly-once
+    #[arg(long, value_name = "PROMISE", value_parser = promise)]
+    delivers: Option<DeliverySemantics>,
+    /// Number of instances; from 2, the search includes rebalances
+    ///
+    /// It then includes zombies too. Each instance gets $GREGOR_INSTANCE
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=8))]
+    instances: Option<i32>,
+    /// Also listen on this port, for a service with a fixed Kafka address
+    ///
+    /// It is a port of localhost. Runs then do not overlap
+    #[arg(long, value_name = "N")]
+    port: Option<u16>,
+    /// The service connects with TLS, and trusts $GREGOR_CA_FILE
+    ///
+    /// That PEM file has the CA's certificate. Its path is also {ca} in an argument
+    #[arg(long)]
+    tls: bool,
+
+    /// Shell command that gives the service one input, such as a row in its outbox. It runs for each record, with the
+    /// id as {id} and the value on standard input
+    #[arg(long, help_heading = INPUT, value_name = "COMMAND", conflicts_with = "input_topic")]
+    input_command: Option<String>,
+    /// Number of records of each input (default: 12 for each partition, or one for each sample if that is more)
+    #[arg(long, help_heading = INPUT, value_name = "N")]
+    records: Option<u64>,
     /// File with your own input, one value in each line
-    #[arg(long, value_name = "FILE", requires = "command", conflicts_with = "value")]
+    #[arg(long, help_heading = INPUT, value_name = "FILE", conflicts_with = "value")]
     samples: Option<PathBuf>,
     /// Field of each JSON value that gets the record's id, such as order.id
-    #[arg(long, value_name = "FIELD", requires = "command")]
+    #[arg(long, help_heading = INPUT, value_name = "FIELD")]
     id_field: Option<String>,
     /// Field of each JSON value that is the record's key (default: one key for each partition)
-    #[arg(long, value_name = "FIELD", requires = "command")]
+    #[arg(long, help_heading = INPUT, value_name = "FIELD")]
     key_field: Option<String>,
     /// Key of each input record, written like --value
-    #[arg(long, value_name = "TEMPLATE", requires_all = ["command", "input_topic"], conflicts_with = "key_field")]
+    #[arg(long, help_heading = INPUT, value_name = "TEMPLATE", requires = "input_topic", conflicts_with = "key_field")]
     key: Option<String>,
     /// Header of each input record or request; its value is written like --value (repeatable)
-    #[arg(long, value_name = "NAME: VALUE", requires = "command")]
+    #[arg(long, help_heading = INPUT, value_name = "NAME: VALUE")]
     header: Vec<String>,
     /// How each value is serialized: text (the default), int, long, double, or hex for raw bytes
-    #[arg(long, value_name = "FORMAT", requires = "command", value_parser = record_format)]
+    #[arg(long, help_heading = INPUT, value_name = "FORMAT", value_parser = record_format)]
     value_format: Option<RecordFormat>,
     /// How each key is serialized
-    #[arg(long, value_name = "FORMAT", requires_all = ["command", "input_topic"], value_parser = record_format)]
+    #[arg(long, help_heading = INPUT, value_name = "FORMAT", requires = "input_topic", value_parser = record_format)]
     key_format: Option<RecordFormat>,
     /// Write the JSON values with this schema: an .avsc, .proto or .json file, or FILE.proto#MESSAGE. Without --value
     /// or --samples, each string gets the record's id. The service's registry is at $SCHEMA_REGISTRY_URL
-    #[arg(long, value_name = "FILE", requires_all = ["command", "input_topic"])]
+    #[arg(long, help_heading = INPUT, value_name = "FILE", requires = "input_topic")]
     value_schema: Option<String>,
     /// Write the keys with this schema
-    #[arg(long, value_name = "FILE", requires_all = ["command", "input_topic"])]
+    #[arg(long, help_heading = INPUT, value_name = "FILE", requires = "input_topic")]
     key_schema: Option<String>,
-    /// The service's PostgreSQL, MySQL, Redis or other TCP server, as HOST:PORT or a URL (repeatable). gregor injects
-    /// faults through a proxy, whose address is {database} in an argument. PORT=ADDRESS puts the proxy on a fixed port
-    #[arg(long, value_name = "ADDRESS", requires = "command")]
-    database: Vec<String>,
-    /// Shell command that gives the service one input, such as a row in its outbox. It runs for each record, with the
-    /// id as {id} and the value on standard input
-    #[arg(long, value_name = "COMMAND", requires = "command", conflicts_with = "input_topic")]
-    input_command: Option<String>,
-    /// Shell command that resets the service's external state before each run. Runs then overlap only if it or
-    /// --database has {run}, a number that no other run has at the same time
-    #[arg(long, value_name = "COMMAND", requires = "command")]
-    setup: Option<String>,
-    /// Shell command that prints one line for each side effect of the service, with its input's id; the lines are
-    /// judged like outputs
-    #[arg(long, value_name = "COMMAND", requires = "command")]
-    effects: Option<String>,
-    /// Shell command that must exit with 0 once the service has finished. It reads the input as JSON lines with
-    /// id, topic, partition, offset, key and value (a string)
-    #[arg(long, value_name = "COMMAND", requires = "command")]
-    check: Option<String>,
+
+    /// Topic for the records that the service cannot process. It may stay empty, and a record that a fault sends
+    /// there is not lost (repeatable)
+    #[arg(long, help_heading = OUTPUT, value_name = "TOPIC")]
+    dead_letter_topic: Vec<String>,
+    /// Also serve the webhook on this port of localhost; runs then do not overlap. Implies --webhook
+    #[arg(long, help_heading = OUTPUT, value_name = "N")]
+    webhook_port: Option<u16>,
+    /// Body of the webhook's successful responses (default: {}). Implies --webhook
+    #[arg(long, help_heading = OUTPUT, value_name = "BODY")]
+    webhook_response: Option<String>,
+    /// The service promises that the outputs of one key are in the order of its inputs
+    #[arg(long, help_heading = OUTPUT)]
+    ordered: bool,
+    /// The service promises no duplicate of an input that it has received only once
+    #[arg(long, help_heading = OUTPUT)]
+    no_retry_duplicates: bool,
     /// How long an output may follow the commit of its input (default: 12s, or twice the longest such time without
     /// faults). The service has stalled after this time without progress, or after 35s if that is longer
-    #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
+    #[arg(long, help_heading = OUTPUT, value_name = "TIME", value_parser = TimeSpan::parse)]
     settles_within: Option<TimeSpan>,
-    /// Also listen on this port of localhost, for a service whose bootstrap address is fixed; runs then do not overlap
-    #[arg(long, value_name = "N", requires = "command")]
-    port: Option<u16>,
-    /// The service connects with TLS. The CA's certificate is in the PEM file $GREGOR_CA_FILE, or {ca} in an argument
-    #[arg(long, requires = "command")]
-    tls: bool,
+
+    /// Further topic to create, which the service both writes and reads, such as one for retries (repeatable)
+    #[arg(long, help_heading = KAFKA, value_name = "TOPIC")]
+    topic: Vec<String>,
+    /// Number of partitions of each topic (default: 2, or one for each instance)
+    #[arg(long, help_heading = KAFKA, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=100))]
+    partitions: Option<i32>,
     /// The service logs in with SASL; PLAIN and OAUTHBEARER accept any credentials
-    #[arg(long, requires = "command")]
+    #[arg(long, help_heading = KAFKA)]
     sasl: bool,
     /// The service logs in as this SCRAM user (repeatable); implies --sasl
-    #[arg(long, value_name = "NAME:PASSWORD", requires = "command")]
+    #[arg(long, help_heading = KAFKA, value_name = "NAME:PASSWORD")]
     user: Vec<String>,
     /// How long the service may take to start and to fetch its input (default: 30s)
-    #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
+    #[arg(long, help_heading = KAFKA, value_name = "TIME", value_parser = TimeSpan::parse)]
     start_timeout: Option<TimeSpan>,
     /// The service's groups already have offsets, at the start of the input, as after an earlier deployment
-    #[arg(long, requires = "command")]
+    #[arg(long, help_heading = KAFKA)]
     committed_offsets: bool,
     /// A configuration of the service's share groups, such as share.delivery.count.limit=10 (repeatable)
-    #[arg(long, value_name = "KEY=VALUE", requires = "command", value_parser = property)]
+    #[arg(long, help_heading = KAFKA, value_name = "KEY=VALUE", value_parser = property)]
     group_config: Vec<(String, String)>,
-    /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
-    #[arg(long)]
-    pub aborted_input: bool,
-    /// How long each API fails in its outage; choose more than the service retries (default: 45s for Produce, else 15s)
-    #[arg(long, value_name = "TIME", value_parser = outage)]
-    pub outage: Option<TimeSpan>,
-    /// Go on after the first failure
-    #[arg(long)]
-    pub keep_going: bool,
-    /// Write a run directory for each run, not only for those that fail
-    #[arg(long)]
-    pub keep_runs: bool,
-    /// The service and its arguments. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to {bootstrap} in an argument.
-    /// {broker} is a single address. $GREGOR_RUN_DIR is a new directory in each run, for its state
-    #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["names", "mutant", "shard"])]
+
+    /// The service and its arguments. It must connect to $KAFKA_BOOTSTRAP_SERVERS
+    ///
+    /// In an argument, {bootstrap} is the same list, and {broker} a single address. $GREGOR_RUN_DIR is a new directory
+    /// in each run, for its state
+    #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
 
@@ -178,11 +192,6 @@ fn property(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn outage(text: &str) -> Result<TimeSpan, String> {
-    let is_valid = |time: &TimeSpan| (1..=OUTAGE_SECONDS_MAX).contains(&time.0.as_secs());
-    Some(TimeSpan::parse(text)?).filter(is_valid).ok_or(format!("write a time from 1s to {OUTAGE_SECONDS_MAX}s"))
-}
-
 fn schema_file(name: &Option<String>) -> Result<Option<SchemaFile>, CliError> {
     let read = |name| SchemaFile::Path(name).inline(|path| loading::read_text(Path::new(path)));
     name.clone().map(read).transpose().map_err(CliError::usage)
@@ -193,16 +202,6 @@ fn in_shell(command: &Option<String>) -> Vec<String> {
 }
 
 impl ServiceArgs {
-    /// Returns whether an option is given that only the search of a service has.
-    pub fn has_search_option(&self) -> bool {
-        self.aborted_input || self.outage.is_some() || self.keep_going || self.keep_runs
-    }
-
-    /// Returns whether a topic of a service is named.
-    pub fn has_topic(&self) -> bool {
-        !self.input_topic.is_empty() || !self.output_topic.is_empty()
-    }
-
     /// Returns a name for the service: that of its script or archive, or else of its program.
     pub fn name(&self) -> String {
         let is_file = |word: &&String| Path::new(word).extension().is_some() && Path::new(word).is_file();

@@ -1,15 +1,14 @@
-//! `gregor sim score`: measures how many mutants the random search catches within a fixed CPU time.
+//! `gregor sim selftest score`: measures how many mutants the random search catches within a fixed CPU time.
 
-use super::{cli_error, hexadecimal, parallel};
-use crate::progress::Progress;
+use crate::{
+    commands::{cli_error, hexadecimal, parallel, runner},
+    progress::Progress,
+};
 use cli::output::{self, CliError, OutputFormat};
 use runtime::task::block_on_real;
 use serde_json::json;
 use sim::{
-    batch::{
-        auto_mutants,
-        score::{LayerScore, MutantScore, Scoreboard},
-    },
+    batch::score::{LayerScore, MutantScore, Scoreboard, draw},
     mutants::{self, auto},
     scenario::TimeSpan,
     search::token::ReplayToken,
@@ -23,9 +22,11 @@ const GONE_ONE_IN: usize = 5;
 /// The percentages of the time for which the score is also given.
 const MARKS: [u32; 4] = [10, 25, 50, 100];
 
-/// The arguments of `gregor sim score`.
+/// The arguments of `gregor sim selftest score`.
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  make score\n  make score ARGS='tuning --cpu 5m'\n  gregor sim score named")]
+#[command(
+    after_help = "Examples:\n  make score\n  make score ARGS='tuning --cpu 5m'\n  gregor sim selftest score named"
+)]
 pub struct ScoreArgs {
     /// `tuning` or `held-out` for a half of the benchmark's automatic mutants, `named` for all hand-written ones, or
     /// mutants with commas between them
@@ -41,7 +42,7 @@ pub struct ScoreArgs {
     #[arg(long, default_value = "1", value_parser = hexadecimal)]
     from: u64,
     /// Instead, draw the benchmark's mutants again, and print them for sim/src/mutants/benchmark.toml
-    #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "from",  "output"])]
+    #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "from", "output"])]
     draw: bool,
     /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long, short)]
@@ -55,13 +56,11 @@ impl ScoreArgs {
     /// Runs the benchmark. Exits with code 1 if a run fails without a mutant, or the score is below `--min`.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let names = self.selection()?;
-        let progress = Progress::start("score");
         if self.draw {
-            let drawn = auto_mutants::draw_benchmark(parallel(self.jobs), &|message| progress.set(message));
-            drop(progress);
-            print!("{}", drawn.map_err(cli_error)?);
+            print!("{}", draw::benchmark(parallel(self.jobs), &runner::execute).map_err(cli_error)?);
             return Ok(ExitCode::SUCCESS);
         }
+        let progress = Progress::start("score");
         let show = |board: &Scoreboard| {
             let left = board.survivors().count();
             let seconds = board.cpu_seconds;

@@ -2,7 +2,7 @@
 
 use crate::commands::{
     batch::{self, BatchArgs, EXIT_INCONCLUSIVE, ResultFiles},
-    batch_report::BatchReport,
+    batch_report::{BatchCommand, BatchReport},
     results::{self, counted},
 };
 use cli::output::CliError;
@@ -175,9 +175,9 @@ pub fn finish(
         scenario: Scenario { title: search.title.clone(), ..run.scenario.clone() },
     };
     let selected: Vec<SelectedScenario> = search.runs.iter().map(selected).collect();
-    let mut report = BatchReport::new("sweep", &selected, search.runs.iter().map(|run| run.done.clone()).collect());
+    let finished = search.runs.iter().map(|run| run.done.clone()).collect();
+    let mut report = BatchReport::new(BatchCommand::Service, &selected, finished);
     report.seconds = took.as_secs_f64();
-    report.repeated = if batch.twice { report.runs.len() } else { 0 };
     report.problems = search.problems(ending, took);
     let grounds = (!search.apis.is_empty()).then(|| grounds(&search, ending));
     let verdict = verdict(&search, &report.problems, took);

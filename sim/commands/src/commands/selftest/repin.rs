@@ -1,7 +1,9 @@
-//! `gregor sim repin`: finds new seeds for the scenarios that no longer catch their pinned mutants.
+//! `gregor sim selftest repin`: finds new seeds for the scenarios that no longer catch their pinned mutants.
 
-use super::{hexadecimal, parallel};
-use crate::progress::Progress;
+use crate::{
+    commands::{hexadecimal, parallel},
+    progress::Progress,
+};
 use cli::output::CliError;
 use collections::SortedSet;
 use runtime::{task::block_on_real, time};
@@ -19,10 +21,11 @@ use std::{cell::RefCell, path::Path, process::ExitCode, rc::Rc};
 /// The directory of the built-in scenarios in the source tree.
 const SCENARIOS: &str = "scenarios";
 
-/// The arguments of `gregor sim repin`.
+/// The arguments of `gregor sim selftest repin`.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor sim repin\n  gregor sim repin regressions --for 5m\n  gregor sim repin my.toml --from 3e9 --seeds 10000"
+    after_help = "Examples:\n  gregor sim selftest repin\n  gregor sim selftest repin regressions --for 5m\n  gregor \
+                  sim selftest repin my.toml --from 3e9 --seeds 10000"
 )]
 pub struct RepinArgs {
     /// Scenarios or scenario groups in the directory `scenarios`, or scenario files (default: the whole directory)
@@ -140,8 +143,8 @@ fn print_summary(pins: &[PinSearch]) -> ExitCode {
     }
     for PinSearch { source, mutant, runs, diverged_runs, untried, .. } in with(None) {
         println!("\nSTALE {source}: none of {runs} seeds catches {mutant}, which changed a value in {diverged_runs}");
-        println!("     search on:   gregor sim repin {source} --from {:x}", untried.start);
-        println!("     or replace:  gregor sim sweep --mutant {mutant} --for 5m, then shrink and pin the failure");
+        println!("     search on:   gregor sim selftest repin {source} --from {:x}", untried.start);
+        println!("     or replace:  gregor sim selftest sweep --mutant {mutant} --for 5m, then shrink and pin it");
     }
     if left == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

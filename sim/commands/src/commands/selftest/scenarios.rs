@@ -1,0 +1,83 @@
+//! `gregor sim selftest scenarios`: runs the built-in scenarios, with the checks that concern gregor itself.
+
+use super::load_scenarios;
+use crate::commands::{
+    batch::{BatchArgs, BatchSpec},
+    batch_report::BatchCommand,
+    results,
+    run::ScenarioJobs,
+    seed_count,
+};
+use cli::output::CliError;
+use std::process::ExitCode;
+
+/// The exit code with which `git bisect run` skips a commit.
+const EXIT_BISECT_SKIP: u8 = 125;
+
+/// The arguments of `gregor sim selftest scenarios`.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  make scenarios\n  gregor sim selftest scenarios isr --seeds 20 --twice\n  gregor \
+                        sim selftest scenarios found.toml --bisect"
+)]
+pub struct ScenariosArgs {
+    /// Built-in scenarios, groups of them such as isr, files or directories (default: all built-in scenarios)
+    #[arg(value_name = "SCENARIO")]
+    names: Vec<String>,
+    /// Run each scenario with seeds 1 to SEEDS instead of its own seeds
+    #[arg(long, value_parser = seed_count)]
+    seeds: Option<u64>,
+    /// Check determinism: execute each run twice in different process environments, and compare the trace hashes. With a
+    /// service, the second execution is a replay
+    #[arg(long)]
+    twice: bool,
+    /// Print the trace hash of every run
+    #[arg(long)]
+    hashes: bool,
+    /// Exit with code 125 for any result other than pass (0) or fail (1), for use with `git bisect run`
+    #[arg(long)]
+    bisect: bool,
+    /// Number of parallel processes (default: the number of CPU cores)
+    #[arg(long, short)]
+    jobs: Option<usize>,
+    /// List the keys of properties files that have no effect on a run, and why
+    #[arg(long, short)]
+    verbose: bool,
+    #[command(flatten)]
+    batch: BatchArgs,
+}
+
+impl ScenariosArgs {
+    /// Runs the selected scenarios, and returns the exit code.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let result = self.run_scenarios();
+        let code = if self.bisect { bisect_code(result) } else { result? };
+        Ok(ExitCode::from(code))
+    }
+
+    fn run_scenarios(&self) -> Result<u8, CliError> {
+        let selection = load_scenarios(&self.names)?;
+        eprint!("{}", results::notes(&selection.notes(self.verbose)));
+
+        let jobs = ScenarioJobs::new(&selection.scenarios, self.seeds, 1);
+        let spec = BatchSpec {
+            total: Some(jobs.count()),
+            twice_every: self.twice.then_some(1),
+            prints_hashes: self.hashes,
+            ..BatchSpec::new(BatchCommand::SelftestScenarios, &selection.scenarios, self.jobs)
+        };
+        self.batch.run_jobs(&spec, jobs.simulated.into_iter(), jobs.with_services)
+    }
+}
+
+/// Maps every result other than pass or fail to the exit code that skips the commit.
+fn bisect_code(result: Result<u8, CliError>) -> u8 {
+    match result {
+        Ok(code @ (0 | 1)) => code,
+        Ok(_) => EXIT_BISECT_SKIP,
+        Err(failure) => {
+            eprintln!("{failure}");
+            EXIT_BISECT_SKIP
+        }
+    }
+}

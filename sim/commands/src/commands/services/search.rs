@@ -1,0 +1,185 @@
+//! `gregor sim service`: searches for the faults after which a user's service breaks its promise.
+//!
+//! `-h` must fit a screen, so it shows only the options that have no heading. `--help` shows all.
+
+use super::{arguments::ServiceArgs, search_report};
+use crate::{
+    commands::{batch::BatchArgs, cli_error, results, seed_count, seed_number},
+    progress::Progress,
+};
+use cli::output::CliError;
+use runtime::{task::block_on_real, time};
+use service_testing::{
+    Overlap,
+    jobs::is_unusable,
+    sweep::{self, SearchEvent, SearchLimits, SearchOptions},
+};
+use sim::{
+    batch::selection::ScenarioSelection,
+    scenario::{Scenario, TimeSpan},
+};
+use std::process::ExitCode;
+
+const SEARCH: &str = "The search";
+/// Longer than the default `message.timeout.ms` of librdkafka, and short enough for the time limit of one run.
+const OUTAGE_SECONDS_MAX: u64 = 330;
+const RUNS_INTERFERE: &str =
+    "Two runs at once did not give the same result, perhaps because of a port or a file: trying one at a time.";
+
+/// The arguments of `gregor sim service`.
+#[derive(clap::Args)]
+#[command(arg_required_else_help = true, mut_args(hide_in_summary_if_under_heading))]
+#[command(
+    override_usage = "gregor sim service [OPTIONS] -- <COMMAND>...\n       gregor sim service [OPTIONS] <SCENARIO>"
+)]
+#[command(after_help = "Examples:\n  gregor sim service --input-topic orders --output-topic invoices -- python3 \
+                        billing.py\n  gregor sim service --input-url 'http://localhost:{port}/orders' --output-topic \
+                        orders -- ./shop\n  gregor sim service billing.toml --for 20m")]
+pub struct ServiceSearchArgs {
+    /// Scenario with a service workload, in place of a command and its options
+    #[arg(value_name = "SCENARIO")]
+    file: Option<String>,
+    /// The rest of a command that lacks its `--`.
+    #[arg(hide = true)]
+    further_words: Vec<String>,
+    #[command(flatten)]
+    service: Option<ServiceArgs>,
+    /// Time limit of the search, such as 20m
+    ///
+    /// Exit with code 7 if it expires before the service has had each kind of fault, or before all --seeds have run
+    #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
+    time_limit: Option<TimeSpan>,
+    /// Number of random combinations of faults, which follow the single faults (default: 20, or unlimited with --for)
+    #[arg(long, help_heading = SEARCH, value_parser = seed_count)]
+    seeds: Option<u64>,
+    /// Seed of the first combination
+    #[arg(long, help_heading = SEARCH, value_name = "SEED", default_value = "1", value_parser = seed_number)]
+    from: u64,
+    /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
+    #[arg(long, help_heading = SEARCH)]
+    aborted_input: bool,
+    /// How long each API fails in its outage; choose more than the service retries (default: 45s for Produce, else 15s)
+    #[arg(long, help_heading = SEARCH, value_name = "TIME", value_parser = outage)]
+    outage: Option<TimeSpan>,
+    /// Go on after the first failure
+    #[arg(long, help_heading = SEARCH)]
+    keep_going: bool,
+    /// Write a run directory for each run, not only for those that fail
+    #[arg(long, help_heading = SEARCH)]
+    keep_runs: bool,
+    /// Number of parallel runs (default: as many as the host has room for)
+    #[arg(long, short, help_heading = SEARCH)]
+    jobs: Option<usize>,
+    /// With a scenario, list the keys of properties files that have no effect on a run, and why
+    #[arg(long, short, help_heading = SEARCH, conflicts_with = "command")]
+    verbose: bool,
+    #[command(flatten, next_help_heading = "Results")]
+    batch: BatchArgs,
+}
+
+fn hide_in_summary_if_under_heading(argument: clap::Arg) -> clap::Arg {
+    let has_heading = argument.get_help_heading().is_some();
+    argument.hide_short_help(has_heading)
+}
+
+fn outage(text: &str) -> Result<TimeSpan, String> {
+    let is_valid = |time: &TimeSpan| (1..=OUTAGE_SECONDS_MAX).contains(&time.0.as_secs());
+    Some(TimeSpan::parse(text)?).filter(is_valid).ok_or(format!("write a time from 1s to {OUTAGE_SECONDS_MAX}s"))
+}
+
+impl ServiceSearchArgs {
+    /// Runs the search, and returns its exit code.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let (name, scenario) = match (&self.file, &self.service) {
+            (None, Some(service)) if !service.command.is_empty() => (service.name(), service.scenario()?),
+            (Some(file), None) if self.further_words.is_empty() => self.load(file)?,
+            _ => return Err(CliError::usage(self.describe_mistake())),
+        };
+        self.search(&name, scenario).map(ExitCode::from)
+    }
+
+    /// Says what to write if the arguments are neither a command with its options, nor a scenario alone.
+    fn describe_mistake(&self) -> String {
+        let Some(first) = &self.file else {
+            return "there is no service to test: write -- COMMAND, or name a scenario".into();
+        };
+        if first.ends_with(".toml") {
+            return format!(
+                "{first} describes the service: remove any other file, command or option that describes one"
+            );
+        }
+        let words: Vec<String> =
+            [first].into_iter().chain(&self.further_words).map(|word| results::quoted(word)).collect();
+        format!("the service's command needs '--': write -- {}", words.join(" "))
+    }
+
+    /// Returns the short name and the scenario of a file with a service.
+    fn load(&self, file: &str) -> Result<(String, Scenario), CliError> {
+        let selection = ScenarioSelection::load(&[file.to_owned()], false).map_err(cli_error)?;
+        let file = results::quoted(file);
+        if selection.scenarios.iter().all(|selected| selected.scenario.service().is_none()) {
+            return Err(CliError::usage(format!("{file} has no service workload: write `gregor sim sweep {file}`")));
+        }
+        let [selected] = &selection.scenarios[..] else {
+            return Err(CliError::usage("a service is searched alone: name one file, without [matrix]"));
+        };
+
+        let mut notes = selection.notes(self.verbose);
+        if !selected.scenario.timeline.is_empty() {
+            notes.push("the search does not use the scenario's own timeline: `gregor sim run` plays it".into());
+        }
+        eprint!("{}", results::notes(&notes));
+        Ok((selected.name.clone(), selected.scenario.clone()))
+    }
+
+    fn options(&self, scenario: &Scenario) -> Result<SearchOptions<'_>, CliError> {
+        let overlap = Overlap::of(scenario);
+        let parallel = match overlap {
+            Overlap::Impossible(why) if self.jobs > Some(1) => {
+                let message = format!("runs cannot overlap, because {why}: change that, or remove --jobs");
+                return Err(CliError::usage(message));
+            }
+            Overlap::Impossible(_) => Some(1),
+            Overlap::Limited | Overlap::Unlimited => self.jobs.map(|jobs| jobs.max(1)),
+        };
+        Ok(SearchOptions {
+            parallel,
+            parallel_max: overlap.runs_max(),
+            out: &self.batch.out,
+            aborts_input: self.aborted_input,
+            outage: self.outage,
+            keeps_going: self.keep_going,
+            keeps_runs: self.keep_runs,
+        })
+    }
+
+    fn search(&self, name: &str, scenario: Scenario) -> Result<u8, CliError> {
+        let batch = &self.batch;
+        let options = self.options(&scenario)?;
+        let limits = SearchLimits { from: self.from, seeds: self.seeds, time: self.time_limit.map(|limit| limit.0) };
+        let files = batch.open_files()?;
+
+        let started_at = time::now();
+        batch.print_status(&scenario.title);
+        let progress = Progress::start("search");
+        let show = |event: SearchEvent<'_>| {
+            let lines = match event {
+                SearchEvent::Doing(what) => return progress.set(what),
+                SearchEvent::Measured(scenario, summary, took) => {
+                    results::wrap(&search_report::describe_baseline(scenario, summary, took), "")
+                }
+                SearchEvent::RunsInterfere => RUNS_INTERFERE.into(),
+                SearchEvent::Planned => search_report::heading(),
+                SearchEvent::Finished(run) => search_report::row(run),
+                SearchEvent::Found(run) if is_unusable(&run.done.outcome) => return,
+                SearchEvent::Found(run) => search_report::explanation(run),
+            };
+            progress.suspend(|| batch.print_status(lines.trim_end()));
+        };
+        let searching = sweep::run((name, scenario), &options, &limits, &show);
+        let (report, ending) = block_on_real(searching).map_err(cli_error)?;
+        drop(progress);
+
+        search_report::finish(report, ending, started_at.elapsed(), (batch, files))
+    }
+}
