@@ -34,11 +34,24 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
-	check-production check-docs check-alerts deny scenarios sweep score selftest auto-mutants interop calibrate upgrade-test deb \
-	book testkit bench bench-partitions bench-scale bench-cold-reads soak check-bench sim-bench fmt fix bless verify clean
+	check-production check-docs check-alerts deny scenarios sweep score mutants interop calibrate upgrade-test deb \
+	book testkit bench bench-partitions bench-cold-reads soak check-bench fmt fix bless verify clean
 
-help: ## List these targets
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
+# A line that starts with `##@` is a heading, and the text after `##` describes a target.
+help:
+	@awk '/^##@ / { printf "%s%s:\n", gap, substr($$0, 5); gap = "\n" } \
+		/^[a-z-]+:.*## / { printf "  make %-17s %s\n", substr($$1, 1, length($$1) - 1), substr($$0, index($$0, "## ") + 3) }' \
+		$(MAKEFILE_LIST)
+
+##@ Start here
+
+install: build ## Install gregor and gregor-sim of `make build` in PREFIX/bin; PREFIX=~/.local
+	install -d $(DESTDIR)$(PREFIX)/bin
+	install $(GREGOR) $(GREGOR)-sim $(DESTDIR)$(PREFIX)/bin
+	@$(if $(DESTDIR),,packaging/check-path $(PREFIX)/bin)
+
+cluster: server ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them; RELEASE=1
+	$(SERVER) cluster start -n 3 --foreground
 
 build: ## Build gregor and its simulator, gregor-sim, in target/debug
 	$(CARGO) build $(DEVELOPMENT)
@@ -46,51 +59,6 @@ build: ## Build gregor and its simulator, gregor-sim, in target/debug
 # A part of `build`, with the same features: everything but the simulator.
 server: $(if $(OPTIMISED),release)
 	$(if $(OPTIMISED),,$(CARGO) build $(DEVELOPMENT) --bin gregor)
-
-simulator: ## Build the optimised simulator, at target/gregor-sim
-	$(CARGO) build --profile simulator -p gregor-sim-program
-	packaging/strip target/simulator/gregor-sim target/gregor-sim
-
-release: ## Build the fully optimised server for production, without the simulator, at target/gregor
-	$(CARGO) build --release
-	packaging/strip target/release/gregor target/gregor
-
-install: build ## Install gregor and gregor-sim of `make build` in PREFIX/bin; PREFIX=~/.local
-	install -d $(DESTDIR)$(PREFIX)/bin
-	install $(GREGOR) $(GREGOR)-sim $(DESTDIR)$(PREFIX)/bin
-	@$(if $(DESTDIR),,packaging/check-path $(PREFIX)/bin)
-
-dist: release simulator ## Build a release archive with both programs, in target/dist
-	packaging/check target
-	packaging/archive target $(DIST)
-
-dist-image: image ## Check that the container image serves, and save it in target/dist
-	docker run --rm gregor gregor test -n 1 -- gregor topic create orders
-	docker tag gregor gregor:$(VERSION)
-	mkdir -p $(DIST)
-	docker save --output $(IMAGE_FILE) gregor:$(VERSION)
-	gzip --force $(IMAGE_FILE)
-
-packages: ## Build the wheels, the jar, the npm package and SHA256SUMS from the archives in target/dist
-	packaging/packages $(DIST)
-
-draft-release: ## Upload target/dist to a draft release on GitHub; TAG=v0.1.0; needs gh
-	@[ "$$TAG" = v$(VERSION) ] || { echo "the tag of this source must be v$(VERSION), not '$$TAG'"; exit 1; }
-	gh release create v$(VERSION) $(DIST)/* --draft --verify-tag --generate-notes
-
-# Without a dynamic linker getrandom cannot look up the C library's function, and would need /dev/urandom.
-static: ## Build a statically linked release, at target/gregor-static
-	RUSTFLAGS='-C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"' $(CARGO) build --release -p gregor --target $(STATIC)
-	packaging/strip target/$(STATIC)/release/gregor target/gregor-static
-	@if target/gregor-static --version | grep -q simulator; then echo "the simulator leaked into target/gregor-static"; exit 1; fi
-	@if readelf -d target/gregor-static | grep -q NEEDED; then echo "target/gregor-static needs shared libraries"; exit 1; fi
-
-image: ## Build the container image gregor
-	packaging/compose/check
-	docker build -f packaging/docker/Dockerfile -t gregor .
-
-cluster: server ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them; RELEASE=1
-	$(SERVER) cluster start -n 3 --foreground
 
 # Tests of real sockets and processes mostly wait, so two tests share a core.
 quick test: export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
@@ -114,13 +82,63 @@ test-crates:
 test-examples:
 	nice $(GREGOR) sim run examples/ci/scenarios
 
+fmt: ## Format the code
+	$(CARGO) fmt --all
+	$(CARGO) fmt $(BENCH_MANIFEST)
+	$(CARGO) fmt $(THREADS_MANIFEST) --all
+
+bless: build ## Accept changed snapshots; review them first
+	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test $(DEVELOPMENT) --quiet
+
+verify: check test test-slow test-threads scenarios ## Run everything that should pass before a push
+	$(GREGOR) sim selftest sweep --seeds 50 --twice
+
+##@ More tests
+
 # With `test`, this runs the first seed of every scenario. `make verify` runs all seeds, twice, and a sweep.
 test-slow: build ## Run what `make test` leaves out: regressions, incidents, pinned mutants and the longest tests
 	$(CARGO) test $(DEVELOPMENT) --tests --no-fail-fast --quiet -- slow::
-	$(GREGOR) sim run --pins-only
+	$(GREGOR) sim selftest pins
 
 test-threads: ## Run the locks and the hand-offs between threads in many orders of their threads; ARGS=disk_lock
 	$(CARGO) test $(THREADS_BUILD) --quiet -- $(ARGS)
+
+INTEROP_VENV = $(or $(GREGOR_INTEROP),tests/interop/target)/python
+$(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
+	python3 -m venv $(INTEROP_VENV)
+	$(INTEROP_VENV)/bin/pip install --quiet -r $<
+	touch $@
+
+interop: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java', WORKERS=3
+	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)' -n $(or $(WORKERS),auto) --dist worksteal
+
+calibrate: build ## Measure scenarios on Apache Kafka with real clients, and store the outcomes; ONLY=random/
+	tests/calibration/run $(ARGS) $(ONLY)
+
+upgrade-test: release ## Upgrade a cluster under load, and roll it back; FROM=commit starts from an earlier build
+	tests/interop/upgrade
+
+##@ Searching for bugs with the simulator
+
+simulator: ## Build the optimised simulator, at target/gregor-sim
+	$(CARGO) build --profile simulator -p gregor-sim-program
+	packaging/strip target/simulator/gregor-sim target/gregor-sim
+
+scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder
+	$(GREGOR) sim selftest scenarios $(if $(ONLY),scenarios/$(ONLY)) --twice
+
+sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 run in 20; SEEDS=2000, FIRST_SEED=hex
+	target/gregor-sim sim selftest sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice-every 20 $(ARGS)
+
+mutants: build ## Show which invariant catches each deliberate bug, and after how many seeds
+	$(GREGOR) sim selftest mutants $(ARGS)
+
+score: ## Count the held-out mutants that the search catches in 20 CPU minutes, and require 70%; ARGS='tuning --cpu 5m'
+	sim/with-mutants $(CARGO) test $(DEVELOPMENT) --features auto-mutants --test mutate --quiet
+	sim/with-mutants $(CARGO) build $(DEVELOPMENT) --features auto-mutants --bin gregor-sim
+	$(GREGOR)-sim sim selftest score $(or $(ARGS),--min 70)
+
+##@ Checks and upkeep
 
 check: check-format check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
 
@@ -154,50 +172,14 @@ check-workflows: ## Check the workflows and the scripts of a release; needs acti
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
 	$(CARGO) deny check
 
-scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder
-	$(GREGOR) sim run $(if $(ONLY),scenarios/$(ONLY)) --twice
+fix: ## Format the code and apply lint fixes
+	$(CARGO) clippy $(DEVELOPMENT) --all-targets --fix --allow-dirty --allow-staged --quiet
+	$(MAKE) --no-print-directory fmt
 
-sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 run in 20; SEEDS=2000, FIRST_SEED=hex
-	target/gregor-sim sim sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice-every 20 $(ARGS)
+clean: ## Remove all build output
+	$(CARGO) clean
 
-score: ## Count the held-out mutants that the search catches in 20 CPU minutes, and require 70%; ARGS='tuning --cpu 5m'
-	sim/with-mutants $(CARGO) build $(DEVELOPMENT) --features auto-mutants --bin gregor-sim
-	$(GREGOR)-sim sim score $(or $(ARGS),--min 70)
-
-selftest: build ## Run the mutation tests: which invariant catches each mutant, and after how many seeds
-	$(GREGOR) sim selftest
-
-auto-mutants: ## Test 300 generated mutants against the unit tests and 200 seeds; AUTO='1000 --seeds 0 FILE'
-	sim/with-mutants $(CARGO) test --workspace --features auto-mutants --quiet mutant
-	sim/with-mutants $(CARGO) test --workspace --features auto-mutants --quiet --test mutate
-	sim/with-mutants $(CURDIR)/$(GREGOR) sim selftest --auto $(or $(AUTO),300)
-
-INTEROP_VENV = $(or $(GREGOR_INTEROP),tests/interop/target)/python
-$(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
-	python3 -m venv $(INTEROP_VENV)
-	$(INTEROP_VENV)/bin/pip install --quiet -r $<
-	touch $@
-
-interop: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java', WORKERS=3
-	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)' -n $(or $(WORKERS),auto) --dist worksteal
-
-check-packages: $(INTEROP_VENV)/installed ## Install the files in target/dist as a user does, and run tests with them
-	GREGOR_DIST=$(DIST) $(INTEROP_VENV)/bin/pytest tests/interop/test_packages.py
-
-calibrate: build ## Measure scenarios on Apache Kafka with real clients, and store the outcomes; ONLY=random/
-	tests/calibration/run $(ARGS) $(ONLY)
-
-upgrade-test: release ## Upgrade a cluster under load, and roll it back; FROM=commit starts from an earlier build
-	tests/interop/upgrade
-
-deb: release simulator ## Build a Debian package with gregor and gregor-sim, in target/
-	packaging/deb/build
-
-book: ## Build the documentation as a web site, in target/book/html; needs mdbook
-	packaging/book
-
-testkit: release simulator ## Build the test libraries in target/testkit; ONLY='python java' selects languages
-	testkit/build target/gregor target/testkit $(ONLY)
+##@ Benchmarks
 
 bench: release ## Compare gregor with a warm Apache Kafka, in target/bench/results; ARGS='--cases single-16c'
 	$(BENCH) compare $(ARGS)
@@ -205,32 +187,55 @@ bench: release ## Compare gregor with a warm Apache Kafka, in target/bench/resul
 bench-partitions: release ## Measure idle CPU, memory, restart and failover by partitions; ARGS='--counts 100,1000'
 	$(BENCH) partitions $(ARGS)
 
-bench-scale: simulator ## Simulate 10 to 100 brokers, and draw the controllers' traffic and failover; ARGS='--brokers 5,10'
-	$(BENCH) scale $(ARGS)
-
 bench-cold-reads: release ## Compare reads from tiered storage with local ones; needs minio; ARGS='--partitions 100'
 	tests/bench/cold-reads $(ARGS)
 
 soak: release ## Look for lost records and leaks under transactions, churn and kills; ARGS='--minutes 45'
 	$(BENCH) soak $(ARGS)
 
-sim-bench: simulator ## Measure the simulator's speed and the cost of its checks
-	target/gregor-sim sim bench
+##@ Releases
 
-fmt: ## Format the code
-	$(CARGO) fmt --all
-	$(CARGO) fmt $(BENCH_MANIFEST)
-	$(CARGO) fmt $(THREADS_MANIFEST) --all
+release: ## Build the fully optimised server for production, without the simulator, at target/gregor
+	$(CARGO) build --release
+	packaging/strip target/release/gregor target/gregor
 
-fix: ## Format the code and apply lint fixes
-	$(CARGO) clippy $(DEVELOPMENT) --all-targets --fix --allow-dirty --allow-staged --quiet
-	$(MAKE) --no-print-directory fmt
+# Without a dynamic linker getrandom cannot look up the C library's function, and would need /dev/urandom.
+static: ## Build a statically linked release, at target/gregor-static
+	RUSTFLAGS='-C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"' $(CARGO) build --release -p gregor --target $(STATIC)
+	packaging/strip target/$(STATIC)/release/gregor target/gregor-static
+	@if target/gregor-static --version | grep -q simulator; then echo "the simulator leaked into target/gregor-static"; exit 1; fi
+	@if readelf -d target/gregor-static | grep -q NEEDED; then echo "target/gregor-static needs shared libraries"; exit 1; fi
 
-bless: build ## Accept changed snapshots; review them first
-	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test $(DEVELOPMENT) --quiet
+image: ## Build the container image gregor
+	packaging/compose/check
+	docker build -f packaging/docker/Dockerfile -t gregor .
 
-verify: check test test-slow test-threads scenarios ## Run everything that should pass before a push
-	$(GREGOR) sim sweep --seeds 50 --twice
+deb: release simulator ## Build a Debian package with gregor and gregor-sim, in target/
+	packaging/deb/build
 
-clean: ## Remove all build output
-	$(CARGO) clean
+testkit: release simulator ## Build the test libraries in target/testkit; ONLY='python java' selects languages
+	testkit/build target/gregor target/testkit $(ONLY)
+
+book: ## Build the documentation as a web site, in target/book/html; needs mdbook
+	packaging/book
+
+dist: release simulator ## Build a release archive with both programs, in target/dist
+	packaging/check target
+	packaging/archive target $(DIST)
+
+dist-image: image ## Check that the container image serves, and save it in target/dist
+	docker run --rm gregor gregor test -n 1 -- gregor topic create orders
+	docker tag gregor gregor:$(VERSION)
+	mkdir -p $(DIST)
+	docker save --output $(IMAGE_FILE) gregor:$(VERSION)
+	gzip --force $(IMAGE_FILE)
+
+packages: ## Build the wheels, the jar, the npm package and SHA256SUMS from the archives in target/dist
+	packaging/packages $(DIST)
+
+check-packages: $(INTEROP_VENV)/installed ## Install the files in target/dist as a user does, and run tests with them
+	GREGOR_DIST=$(DIST) $(INTEROP_VENV)/bin/pytest tests/interop/test_packages.py
+
+draft-release: ## Upload target/dist to a draft release on GitHub; TAG=v0.1.0; needs gh
+	@[ "$$TAG" = v$(VERSION) ] || { echo "the tag of this source must be v$(VERSION), not '$$TAG'"; exit 1; }
+	gh release create v$(VERSION) $(DIST)/* --draft --verify-tag --generate-notes

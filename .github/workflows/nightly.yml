@@ -31,7 +31,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [scenarios, selftest, score]
+        target: [scenarios, mutants, score]
     steps:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2

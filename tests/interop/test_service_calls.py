@@ -1,4 +1,4 @@
-"""`gregor sim sweep` finds the mistakes of services that use HTTP, PostgreSQL or Redis, and passes their fixes."""
+"""`gregor sim service` finds the mistakes of services that use HTTP, PostgreSQL or Redis, and passes their fixes."""
 
 import json
 import os
@@ -182,5 +182,5 @@ def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
 
 
 def test_service_that_bypasses_the_proxy_is_refused(sim):
-    _, stderr = sim.run("sweep", *TOPICS, "--database", "localhost:1", "--", *python("relay"), exits=(UNUSABLE,))
+    _, stderr = sim.run("service", *TOPICS, "--database", "localhost:1", "--", *python("relay"), exits=(UNUSABLE,))
     assert "give it {database}" in stderr

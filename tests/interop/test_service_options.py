@@ -72,7 +72,7 @@ def run(sim, command, keys, timeline="", exits=(0,)):
 
 def refusal(sim, options, command):
     """Returns the line with which a search refuses a service, and the lines below it."""
-    _, stderr = sim.run("sweep", *TOPICS, *options, "--", *command, exits=(UNUSABLE,))
+    _, stderr = sim.run("service", *TOPICS, *options, "--", *command, exits=(UNUSABLE,))
     return re.search(r"^gregor: (.*)\n((?s:.*))", stderr, re.MULTILINE).groups()
 
 
@@ -138,7 +138,7 @@ def test_slow_start_needs_its_timeout_and_whole_output_is_kept(sim):
 
 
 def test_missing_topic_is_named(sim):
-    arguments = ["sweep", "--input-topic", "other", "--output-topic", "out", "--start-timeout", "5s", "--", *RELAY]
+    arguments = ["service", "--input-topic", "other", "--output-topic", "out", "--start-timeout", "5s", "--", *RELAY]
     assert "the topic 'in', which does not exist: write --output-topic in" in sim.run(*arguments, exits=(UNUSABLE,))[1]
 
 

@@ -1,4 +1,4 @@
-"""`gregor sim sweep` finds the mistakes that are planted in services/, and does not accuse their correct twins.
+"""`gregor sim service` finds the mistakes that are planted in services/, and does not accuse their correct twins.
 
 `-m 'services and not full_search'` leaves out the searches that take several minutes each.
 """
@@ -125,7 +125,7 @@ class Simulator:
 
     def search(self, options, command, exits=(0,)):
         """Returns the JSON document of a search."""
-        stdout, _ = self.run("sweep", "-o", "json", *options, "--", *command, exits=exits)
+        stdout, _ = self.run("service", "-o", "json", *options, "--", *command, exits=exits)
         return json.loads(stdout)
 
     def repeat(self, file, exits):
@@ -303,7 +303,7 @@ def test_junit_file_and_report_explain_the_failure(sim):
     ],
 )
 def test_unusable_service_gets_one_line_and_its_output(sim, options, command, reason, output):
-    _, stderr = sim.run("sweep", *TOPICS, *options, "--", *command, exits=(UNUSABLE,))
+    _, stderr = sim.run("service", *TOPICS, *options, "--", *command, exits=(UNUSABLE,))
     [message] = re.findall(r"^gregor: .*", stderr, re.MULTILINE)
     assert reason in message
     details = stderr.partition(message)[2].strip()
@@ -311,7 +311,7 @@ def test_unusable_service_gets_one_line_and_its_output(sim, options, command, re
 
 
 def test_search_does_not_pass_when_no_fault_has_fired(sim):
-    stdout, _ = sim.run("sweep", *TOPICS, "--for", "100ms", "--", *RELAY, exits=(INCONCLUSIVE,))
+    stdout, _ = sim.run("service", *TOPICS, "--for", "100ms", "--", *RELAY, exits=(INCONCLUSIVE,))
     assert "raise --for" in stdout and stdout.splitlines()[-1].startswith("Inconclusive")
 
 
@@ -323,7 +323,7 @@ def test_search_does_not_pass_when_no_fault_has_fired(sim):
     ],
 )
 def test_search_refuses_what_could_show_no_loss(sim, options, reason):
-    _, stderr = sim.run("sweep", *TOPICS, *options, "--", *RELAY, exits=(UNUSABLE,))
+    _, stderr = sim.run("service", *TOPICS, *options, "--", *RELAY, exits=(UNUSABLE,))
     assert reason in stderr
 
 
@@ -350,7 +350,7 @@ def test_no_process_outlives_a_search(sim):
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL], ids=lambda number: number.name)
 @pytest.mark.parametrize("target", ["process", "group"])
 def test_no_process_outlives_a_signal(sim, number, target):
-    search = sim.start("sweep", *TOPICS, "--", *python("daemonize", "daemons", "sleep", "601"))
+    search = sim.start("service", *TOPICS, "--", *python("daemonize", "daemons", "sleep", "601"))
     wait_until(lambda: ["sleep", "601"] in survivors(sim), search.poll)
     assert ["sleep", "600"] in survivors(sim)
     (os.killpg if target == "group" else os.kill)(search.pid, number)
@@ -361,7 +361,7 @@ def test_no_process_outlives_a_signal(sim, number, target):
 
 def test_example_fails_until_its_fix_is_applied(sim):
     shutil.copytree(EXAMPLE, sim.directory, dirs_exist_ok=True)
-    stdout, _ = sim.run("sweep", "billing.toml", exits=(FAILED,))
+    stdout, _ = sim.run("service", "billing.toml", exits=(FAILED,))
     assert "billed" in stdout
     sim.run("shrink", re.search(r"shrink: gregor sim shrink (\S+)", stdout)[1])
     assert sim.repeat("shrunk.toml", exits=(FAILED,)) >= 9
