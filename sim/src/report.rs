@@ -4,8 +4,10 @@
 //! the lag, a lane for each node and client, and the event log. This module converts the run to JSON, and the scripts in `report/` draw it. All
 //! times in the JSON are microseconds since the start of the timeline, so those of the setup are negative.
 
+pub mod advice;
 pub mod event_log;
 pub mod summary;
+pub mod text;
 
 use crate::{
     event::FIRST_CLIENT,
@@ -68,7 +70,7 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "failure": outcome.failure.as_ref().map(failure),
         "outcomes": outcomes(scenario, outcome),
         "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),
-        "omitted_steps": outcome.omitted_steps, "caveats": outcome.caveats,
+        "omitted_steps": outcome.omission_sentences(), "caveats": outcome.caveat_sentences(),
         "doubts": outcome.doubts.open.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "explanation": outcome.service.as_ref().map(|service| &service.explanation),
         "records": {

@@ -79,7 +79,7 @@ fn event_printer(format: OutputFormat) -> EventPrinter {
 impl ClusterRunArgs {
     /// Runs each variant of the scenario on a new cluster, and prints the results.
     pub async fn run(self) -> Result<ExitCode, CliError> {
-        let ScenarioFile { variants, ignored } = load(&self.scenario)?;
+        let ScenarioFile { variants, ignored, .. } = load(&self.scenario)?;
         let mut notes = ignored.notes(self.verbose);
         for Variant { scenario, .. } in &variants {
             let checked = limits::check(scenario, self.kafka.is_some(), self.client_program.is_some());
@@ -213,10 +213,9 @@ impl ClusterRunArgs {
             let prefix = variant.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
             print!("{}", results::wrap(&format!("{prefix}{}", self.verdict(outcome)), ""));
             print!("{}", results::service_explanation(outcome.service.as_ref(), ""));
-            for paragraph in
-                results::doubt_paragraphs(outcome.failure.as_ref(), &outcome.doubts).iter().chain(&outcome.caveats)
-            {
-                print!("{}", results::wrap(paragraph, "  "));
+            let doubts = results::doubt_paragraphs(outcome.failure.as_ref(), &outcome.doubts);
+            for paragraph in doubts.into_iter().chain(outcome.caveat_sentences()) {
+                print!("{}", results::wrap(&paragraph, "  "));
             }
             if outcome.is_inconclusive() {
                 println!("  {HOW_TO_WAIVE}\n      {}", outcome.doubts.waivers());
@@ -236,7 +235,7 @@ impl ClusterRunArgs {
                 "faults_injected": outcome.faults_injected(),
                 "outcomes": outcome.outcomes,
                 "fates": outcome.fates,
-                "omitted_steps": outcome.omitted_steps,
+                "omitted_steps": outcome.omission_sentences(),
                 "verdict": self.verdict(outcome),
                 "explanation": outcome.service.as_ref().map(|summary| &summary.explanation),
             })

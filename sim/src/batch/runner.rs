@@ -94,7 +94,10 @@ impl CachingRunner {
 
     /// Runs each scenario with its first seed. Passes the outcomes of each group to `on_ready`, once it and all earlier
     /// ones have run. After each run, `on_progress` gets the number of scenarios that need no further one.
-    pub(super) async fn run_groups(
+    ///
+    /// # Errors
+    /// A process cannot be started, or a temporary file cannot be written.
+    pub async fn run_groups(
         &mut self,
         groups: &[Vec<Scenario>],
         on_progress: &dyn Fn(usize),
@@ -154,7 +157,7 @@ impl OutcomeCache {
 }
 
 /// Returns a copy of a scenario for each of its seeds.
-pub(super) fn for_each_seed(scenario: &Scenario) -> impl Iterator<Item = Scenario> {
+pub fn for_each_seed(scenario: &Scenario) -> impl Iterator<Item = Scenario> {
     scenario.seeds.iter().map(|seed| Scenario { seeds: vec![*seed], ..scenario.clone() })
 }
 

@@ -94,7 +94,7 @@ impl RunSummary {
             outcomes: outcome.outcomes,
             findings: outcome.findings.clone(),
             doubts: outcome.doubts.clone(),
-            caveats: outcome.caveats.clone(),
+            caveats: outcome.caveat_sentences(),
             events: outcome.events,
             virtual_seconds: outcome.virtual_seconds,
             history: outcome.history.clone(),

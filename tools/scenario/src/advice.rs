@@ -8,8 +8,7 @@ mod change;
 #[cfg(test)]
 mod tests;
 
-pub use change::ConfigChange;
-pub(crate) use change::magnitude;
+pub use change::{ClientSetting, ConfigChange};
 
 use crate::{Bounds, Scenario, library::profile::Behaviour};
 use history::outcomes::{OutcomeName, Outcomes};
@@ -293,11 +292,6 @@ impl Trial {
         self.passed = self.passed && other.passed;
         self.error = self.error.take().or(other.error);
     }
-
-    /// Returns whether the change causes a harm that did not occur without it.
-    pub fn adds_harm(&self) -> bool {
-        self.prices.iter().any(|price| price.outcome.is_harm() && price.before == 0)
-    }
 }
 
 /// Returns the trials that are advice, the best first: those that help, unless a part of the change helps as much.
@@ -317,25 +311,9 @@ pub fn confirmed(trials: &[Trial]) -> Vec<&Trial> {
 }
 
 /// Orders changes by their trials: by the harms that they cure, then by the other gains, and then the simplest first.
-fn rank(change: &ConfigChange, trials: &[&Trial]) -> impl Ord + use<> {
+pub fn rank(change: &ConfigChange, trials: &[&Trial]) -> impl Ord + use<> {
     let gains = || trials.iter().flat_map(|trial| &trial.gains);
     let cured = gains().filter(|gain| gain.outcome.is_harm()).count();
     let saved: u64 = gains().filter(|gain| gain.outcome.is_time()).map(OutcomeShift::size).sum();
     (Reverse((cured, saved)), change.0.len())
-}
-
-/// Returns the changes that help most, the best first, given the trials of several scenarios. No two set the same key.
-pub fn most_helpful(scenarios: &[Vec<Trial>]) -> Vec<ConfigChange> {
-    let mut advised: Vec<&ConfigChange> =
-        scenarios.iter().flat_map(|all| confirmed(all)).map(|it| &it.change).collect();
-    advised.sort_by_cached_key(|change| {
-        rank(change, &Vec::from_iter(scenarios.iter().flatten().filter(|trial| trial.change == **change)))
-    });
-    let mut chosen: Vec<ConfigChange> = Vec::new();
-    for change in advised {
-        if chosen.iter().flat_map(|other| &other.0).all(|(key, _)| change.0.iter().all(|(own, _)| own != key)) {
-            chosen.push(change.clone());
-        }
-    }
-    chosen
 }

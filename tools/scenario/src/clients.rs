@@ -125,7 +125,8 @@ impl ClientOptions {
         self.library.profile().behaviours.contains(&behaviour)
     }
 
-    pub(crate) fn is_stated(&self, name: &str) -> bool {
+    /// Returns whether the properties give a setting, named as in Java, a valid value.
+    pub fn is_stated(&self, name: &str) -> bool {
         self.stated.contains_key(name)
     }
 

@@ -5,6 +5,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use metadata::config::{BrokerKey, ConfigValue, Properties, PropertyOrigin, broker_keys};
+use protocol::wording::counted;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -230,6 +231,23 @@ impl ClusterSpec {
         let mut seen = SortedSet::new();
         let all = self.nodes().into_iter().filter_map(|id| self.rack_of(id));
         all.map(String::as_str).filter(|rack| seen.insert(*rack)).collect()
+    }
+
+    /// Describes the nodes: `6 brokers in 3 zones, 3 dedicated controllers`.
+    pub fn describe(&self) -> String {
+        let voters = self.initial_voters().len();
+        let zones = match self.rack_names().len() {
+            0 => String::new(),
+            count => format!(" in {}", counted(count, "zone")),
+        };
+        let controllers = match (self.combined, voters) {
+            (false, _) => counted(voters, "dedicated controller"),
+            (true, _) if self.brokers == 1 => "which is also the controller".into(),
+            (true, 1) => "one of which is also the only controller".into(),
+            (true, _) if voters == self.brokers as usize => "which are also the controllers".into(),
+            (true, _) => format!("{voters} of which are also the controllers"),
+        };
+        format!("{}{zones}, {controllers}", counted(self.brokers, "broker"))
     }
 
     /// Returns a node's server properties, without its id, roles, listeners and directories.

@@ -5,7 +5,7 @@ mod table;
 
 use crate::{
     Defaults, KafkaVersion, Scenario,
-    doubt::{AVAILABILITY, Doubt, RunDoubts, RunFacts, Situation, server_keys},
+    doubt::{AVAILABILITY, Caveat, Doubt, RunDoubts, RunFacts, Situation, server_keys},
     fault::FaultKind,
 };
 use Treatment::{Harsher, Keeps, Kinder, Sets, Varies};
@@ -116,6 +116,11 @@ pub(crate) fn kafka_properties() -> impl Iterator<Item = (&'static str, &'static
     ALL.iter().flat_map(of_row).copied()
 }
 
+/// Returns whether a doubt is that of a row of the table.
+pub(crate) fn has_raised(doubt: &Doubt) -> bool {
+    ALL.iter().any(|row| matches!(row.treatment, Kinder { id, .. } if id == doubt.id))
+}
+
 impl Scenario {
     fn meets(&self, conditions: &[Condition], run: &RunFacts) -> bool {
         let imitates_kafka = self.cluster.defaults == Defaults::Kafka && !run.is_on_kafka;
@@ -134,14 +139,15 @@ impl Scenario {
         }
     }
 
-    /// Returns a sentence for each difference that concerns a run, but is no doubt.
-    pub(crate) fn difference_notes(&self, run: &RunFacts) -> Vec<String> {
+    /// Returns a caveat for each difference that concerns a run, but is no doubt.
+    pub(crate) fn difference_notes(&self, run: &RunFacts) -> Vec<Caveat> {
         let concerns = |row: &&Difference| match row.treatment {
             Harsher(when) => self.meets(when, run),
             Varies { when, outcomes } => self.meets(when, run) && self.could_miss(outcomes, None, &run.outcomes),
             Sets(_) | Keeps(_) | Kinder { .. } => false,
         };
-        ALL.iter().filter(concerns).map(|row| format!("Note: {}.", row.explain())).collect()
+        let caveat = |row: &Difference| Caveat { sentence: format!("Note: {}.", row.explain()), is_about_model: true };
+        ALL.iter().filter(concerns).map(caveat).collect()
     }
 }
 

@@ -26,7 +26,7 @@ mod situation;
 
 pub use situation::{RunFacts, Situation};
 
-use crate::{Defaults, InvalidValue, Scenario, is_default};
+use crate::{Defaults, InvalidValue, Scenario, differences, is_default};
 use history::outcomes::{
     OutcomeName::{self, Acknowledged, EndToEndLatency, Failed, Lag, ReadOutage, WriteLatency, WriteOutage},
     Outcomes,
@@ -153,6 +153,15 @@ impl Waiver {
     }
 }
 
+/// Something that a reader of a result should know, and that does not make the run inconclusive.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Caveat {
+    /// The words for the reader.
+    pub sentence: String,
+    /// Whether it names one of the [`differences`] from Kafka, and nothing that the user has written.
+    pub is_about_model: bool,
+}
+
 /// The doubts that concern one run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunDoubts {
@@ -165,12 +174,17 @@ pub struct RunDoubts {
 }
 
 impl RunDoubts {
-    /// Returns a sentence for each minor doubt and each waiver.
-    pub fn notes(&self) -> Vec<String> {
-        let mut notes: Vec<String> = self.minor.iter().map(|doubt| format!("Note: {}.", doubt.cause)).collect();
+    /// Returns a caveat for each minor doubt and each waiver.
+    pub fn notes(&self) -> Vec<Caveat> {
+        let mut notes = Vec::new();
+        for doubt in &self.minor {
+            let sentence = format!("Note: {}.", doubt.cause);
+            notes.push(Caveat { sentence, is_about_model: differences::has_raised(doubt) });
+        }
         for Waiver { id, value, reason } in &self.accepted {
             let subject = if value.is_empty() { id.clone() } else { format!("{id}={value}") };
-            notes.push(format!("Accepted {subject}: {}.", reason.trim_end_matches('.')));
+            let sentence = format!("Accepted {subject}: {}.", reason.trim_end_matches('.'));
+            notes.push(Caveat { sentence, is_about_model: false });
         }
         notes
     }
@@ -217,17 +231,16 @@ impl Scenario {
         doubts
     }
 
-    /// Returns what a reader of the result should know besides the open doubts, each in one sentence.
-    pub fn caveats(&self, run: &RunFacts, doubts: &RunDoubts) -> Vec<String> {
+    /// Returns what a reader of the result should know besides the open doubts.
+    pub fn caveats(&self, run: &RunFacts, doubts: &RunDoubts) -> Vec<Caveat> {
         let mut caveats = self.difference_notes(run);
         caveats.extend(doubts.notes());
         for name in [WriteOutage, ReadOutage] {
             if self.is_close_to_limit(name, &run.outcomes) {
                 let tolerance = format!("{TOLERANCE_PERCENT} % or {} s", TOLERANCE_MS / 1_000);
-                caveats.push(format!(
-                    "Note: {} is close to its limit, and can differ on Kafka by {tolerance}.",
-                    name.key()
-                ));
+                let key = name.key();
+                let sentence = format!("Note: {key} is close to its limit, and can differ on Kafka by {tolerance}.");
+                caveats.push(Caveat { sentence, is_about_model: false });
             }
         }
         caveats

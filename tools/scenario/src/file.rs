@@ -7,7 +7,7 @@
 //! The resulting scenarios need no other file and hold no address or credential, so a copy of one replays anywhere.
 
 use crate::{
-    Defaults, InvalidValue, Library, PropertyMap, Scenario, ScenarioError,
+    Defaults, InvalidValue, Library, Matrix, PropertyMap, Scenario, ScenarioError,
     error::unknown,
     ignored::{IgnoredProperties, NoEffect, SettingPath, settings_in},
     properties::PropertyOwner,
@@ -108,6 +108,8 @@ pub struct Variant {
 pub struct ScenarioFile {
     /// The scenarios to run. There is at least one.
     pub variants: Vec<Variant>,
+    /// The `[matrix]` as it is written. The variants are its combinations, in order.
+    pub matrix: Matrix,
     /// The keys of its properties files that have no effect.
     pub ignored: IgnoredProperties,
 }
@@ -164,7 +166,7 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
     }
     let variant = |values: Vec<(&str, &str)>| loader.variant(scenario.clone(), origins.clone(), &values);
     let variants = matrix.combinations().into_iter().map(variant).collect::<Result<_, _>>()?;
-    Ok(ScenarioFile { variants, ignored: loader.finish()? })
+    Ok(ScenarioFile { variants, matrix, ignored: loader.finish()? })
 }
 
 /// Writes each value of a combination as `key=value`.

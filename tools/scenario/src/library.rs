@@ -11,7 +11,7 @@ pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::{PropertyMap, TimeSpan, error::unknown, properties::is_security_key};
+use crate::{PropertyMap, TimeSpan, WorkloadKind, error::unknown, properties::is_security_key};
 use history::outcomes::OutcomeName;
 use profile::Profile;
 use schemars::JsonSchema;
@@ -192,8 +192,15 @@ impl Library {
         Some(key.default.as_deref().unwrap_or_else(|| profile.default_of(&key.sets, key.role())))
     }
 
-    /// Translates properties of the Java clients. It leaves out those for which the library has no key.
-    pub(crate) fn translate(self, properties: &PropertyMap, role: ClientRole) -> PropertyMap {
+    /// Returns Java's name for the setting that a key of the library sets, if a run models the key.
+    pub fn setting_of(self, key: &str) -> Option<&'static str> {
+        self.profile().key(key).map(|key| key.sets.as_str())
+    }
+
+    /// Translates properties of the Java clients for a kind of workload. It leaves out those for which the library has
+    /// no key.
+    pub fn translate(self, properties: &PropertyMap, kind: WorkloadKind) -> PropertyMap {
+        let role = ClientRole::of(kind.produces(), kind.consumes());
         let mut translated = PropertyMap::new();
         for (setting, value) in properties.iter() {
             if let Some(key) = self.profile().key_for(setting, role).filter(|key| key.sets == *setting) {

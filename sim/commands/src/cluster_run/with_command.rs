@@ -11,7 +11,7 @@ use supervisor::{Player, Supervisor};
 /// # Errors
 /// It is invalid, has several variants, or needs the simulator.
 pub fn load_for_test(source: &str) -> Result<Scenario, CliError> {
-    let ScenarioFile { variants, ignored } = load(source)?;
+    let ScenarioFile { variants, ignored, .. } = load(source)?;
     let mut notes = Vec::from_iter(ignored.summary("`gregor sim run --verbose`"));
     let Ok([Variant { scenario, .. }]) = <[Variant; 1]>::try_from(variants) else {
         return Err(CliError::usage(format!("{source}: a command runs once: remove the table [matrix]")));

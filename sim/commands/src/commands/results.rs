@@ -1,12 +1,17 @@
 //! Pure. Formats the results of runs for people: the table of outcomes, verdicts and findings.
 
 pub use protocol::wording::counted;
-pub use sim::report::text::{BUG, ERROR, FAIL, INCONCLUSIVE, OK, escape_markdown, paragraph, quoted, status, verdict, wrap};
+pub use sim::report::text::{
+    BUG, ERROR, FAIL, INCONCLUSIVE, OK, escape_markdown, paragraph, quoted, status, verdict, wrap,
+};
 
 use history::outcomes::{OutcomeName, Outcomes};
 use sim::{
     external::ServiceSummary,
-    report::{summary::RunSummary, text::{WIDTH, lines_within}},
+    report::{
+        summary::RunSummary,
+        text::{WIDTH, lines_within},
+    },
     run::{FailureKind, RunFailure},
     scenario::doubt::RunDoubts,
     search::token::is_generated,

@@ -25,9 +25,24 @@ impl ConfigChange {
     /// property, it sets the topics' config instead.
     ///
     /// A requirement for clients names a setting as Java does, and the change has the keys of their libraries.
-    pub fn meeting(scenario: &Scenario, requirements: &[&str]) -> Self {
+    pub(crate) fn meeting(scenario: &Scenario, requirements: &[&str]) -> Self {
+        Self::meeting_all(scenario, &Vec::from_iter(requirements.iter().map(|text| Requirement::parse(text))))
+    }
+
+    /// Returns the change that gives a `[matrix]` key the value `cure`. It is empty if the scenario has that value, or a
+    /// number that lies beyond it as seen from the `harmful` value.
+    pub fn curing(scenario: &Scenario, key: &str, harmful: &str, cure: &str) -> Self {
+        let accepted = match magnitude(harmful).zip(magnitude(cure)) {
+            Some((harmful, cure)) if harmful < cure => Accepted::AtLeast,
+            Some(_) => Accepted::AtMost,
+            None => Accepted::Exactly,
+        };
+        Self::meeting_all(scenario, &[Requirement { key, accepted, wanted: cure }])
+    }
+
+    fn meeting_all(scenario: &Scenario, requirements: &[Requirement<'_>]) -> Self {
         let mut change = Self::default();
-        for requirement in requirements.iter().map(|text| Requirement::parse(text)) {
+        for &requirement in requirements {
             let Requirement { key, wanted, .. } = requirement;
             let clients = scenario.client_settings(key);
             if clients.is_empty() && !scenario.values_of(key).iter().all(|value| requirement.is_met_by(value)) {
@@ -77,7 +92,7 @@ impl Serialize for ConfigChange {
 }
 
 /// Parses a number. A negative one means that there is no limit.
-pub(crate) fn magnitude(text: &str) -> Option<u64> {
+fn magnitude(text: &str) -> Option<u64> {
     text.parse::<i64>().ok().map(|number| u64::try_from(number).unwrap_or(u64::MAX))
 }
 
@@ -143,7 +158,7 @@ impl Scenario {
     }
 
     /// Returns a setting such as `producer.acks` for each workload that uses it, and whose library has a key for it.
-    pub(crate) fn client_settings(&self, setting: &str) -> Vec<ClientSetting> {
+    pub fn client_settings(&self, setting: &str) -> Vec<ClientSetting> {
         let Some((prefix @ ("producer" | "consumer"), setting)) = setting.split_once('.') else { return Vec::new() };
         let produces = prefix == "producer";
         let role = ClientRole::of(produces, !produces);
@@ -170,39 +185,50 @@ impl Scenario {
 }
 
 /// A setting of one workload's clients.
-pub(crate) struct ClientSetting {
+pub struct ClientSetting {
     /// The `[matrix]` key that changes it.
-    name: String,
+    pub name: String,
     key: &'static LibraryKey,
     /// The value, as Java writes it.
     value: String,
 }
 
-impl fmt::Display for ClientSetting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.name, self.key.write(&self.value))
+impl ClientSetting {
+    /// Returns the value as the library of the clients writes it.
+    pub fn written_value(&self) -> String {
+        self.key.write(&self.value)
     }
 }
 
 #[derive(Clone, Copy)]
 struct Requirement<'a> {
     key: &'a str,
-    /// `<` or `>` if values on that side of `wanted` will do.
-    side: &'a str,
+    accepted: Accepted,
     wanted: &'a str,
+}
+
+/// Which values meet a requirement, compared with the wanted one.
+#[derive(Clone, Copy)]
+enum Accepted {
+    Exactly,
+    AtLeast,
+    AtMost,
 }
 
 impl<'a> Requirement<'a> {
     fn parse(text: &'a str) -> Self {
-        let (left, wanted) = text.split_once('=').expect("a requirement has a value");
-        let key = left.trim_end_matches(['<', '>']);
-        Self { key, side: &left[key.len()..], wanted }
+        for (operator, accepted) in [(">=", Accepted::AtLeast), ("<=", Accepted::AtMost), ("=", Accepted::Exactly)] {
+            if let Some((key, wanted)) = text.split_once(operator) {
+                return Self { key, accepted, wanted };
+            }
+        }
+        panic!("the requirement {text} has no value")
     }
 
     fn is_met_by(self, value: &str) -> bool {
-        match (self.side, magnitude(value).zip(magnitude(self.wanted))) {
-            (">", Some((value, wanted))) => value >= wanted,
-            ("<", Some((value, wanted))) => value <= wanted,
+        match (self.accepted, magnitude(value).zip(magnitude(self.wanted))) {
+            (Accepted::AtLeast, Some((value, wanted))) => value >= wanted,
+            (Accepted::AtMost, Some((value, wanted))) => value <= wanted,
             _ => value.eq_ignore_ascii_case(self.wanted) || (value == "-1" && self.wanted == "all"),
         }
     }

@@ -83,11 +83,9 @@ fn change_that_moves_hides_or_only_thins_a_harm_does_not_help() {
 #[test]
 fn combination_is_advice_only_where_its_part_is_not_enough() {
     let lost = |keys, count| trial(keys, &[(Lost, 9)], outcomes(&[(Lost, count)]));
-    let faster = trial(&["c"], &[(WriteOutage, 30_000)], outcomes(&[]));
-    let all = [vec![faster], vec![lost(&["a", "b"], 0), lost(&["a"], 0)], vec![lost(&["a"], 9), lost(&["a", "b"], 0)]];
+    let all = [vec![lost(&["a", "b"], 0), lost(&["a"], 0)], vec![lost(&["a"], 9), lost(&["a", "b"], 0)]];
     let advice = |trials| Vec::from_iter(confirmed(trials).iter().map(|trial| trial.change.to_string()));
-    assert_eq!([advice(&all[1]), advice(&all[2])], [["a=1"], ["a=1 b=1"]]);
-    assert_eq!(Vec::from_iter(most_helpful(&all).iter().map(ToString::to_string)), ["a=1 b=1", "c=1"]);
+    assert_eq!([advice(&all[0]), advice(&all[1])], [["a=1"], ["a=1 b=1"]]);
 }
 
 #[test]

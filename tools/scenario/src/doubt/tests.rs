@@ -130,6 +130,13 @@ fn outage_close_to_its_limit_gets_note() {
 }
 
 #[test]
+fn note_is_about_the_model_only_for_a_difference_from_kafka() {
+    let minor = ["unclean-election", "library"].map(|id| Doubt::new(id, "a cause", "a remedy")).into();
+    let notes = RunDoubts { minor, ..RunDoubts::default() }.notes();
+    assert_eq!(Vec::from_iter(notes.iter().map(|note| note.is_about_model)), [true, false]);
+}
+
+#[test]
 fn replication_factors_are_those_of_kafka() {
     let scenario = load_with("", "").unwrap();
     assert!(scenario.assumptions().ends_with("A topic without 'replicas' has 1."));

@@ -1,0 +1,89 @@
+//! Pure. Puts the changes of configuration that were tried into words and JSON.
+
+use super::text::{escape_markdown, wrap};
+use history::outcomes::OutcomeName;
+use protocol::wording::{comma_list, plural};
+use scenario::advice::{ConfigChange, OutcomeShift, Trial, confirmed};
+use serde_json::{Value, json};
+
+/// A line of advice, and the lines that belong below it.
+pub struct AdviceItem {
+    /// The change, or a sentence.
+    pub heading: String,
+    /// What the change did.
+    pub details: Vec<String>,
+}
+
+impl AdviceItem {
+    /// Formats the item for a terminal.
+    pub fn text(&self) -> String {
+        let details: String = self.details.iter().map(|line| wrap(line, "      ")).collect();
+        wrap(&self.heading, "  ") + &details
+    }
+
+    /// Formats the item as an element of a list in Markdown.
+    pub fn markdown(&self) -> String {
+        let line = |indent: &str, text: &String| format!("{indent}- {}\n", escape_markdown(text));
+        line("", &self.heading) + &self.details.iter().map(|text| line("  ", text)).collect::<String>()
+    }
+}
+
+fn listed(shifts: &[OutcomeShift]) -> String {
+    if shifts.is_empty() {
+        "none in these runs".into()
+    } else {
+        Vec::from_iter(shifts.iter().map(ToString::to_string)).join(", ")
+    }
+}
+
+/// Returns an item for each change that has helped, or one that says that none has. With `has_expectations`, it also
+/// says whether the scenario then passes. `describe` puts a change into words.
+pub fn items(trials: &[Trial], has_expectations: bool, describe: fn(&ConfigChange) -> String) -> Vec<AdviceItem> {
+    let item = |trial: &Trial| {
+        // A harm that remains matters also where nothing is expected.
+        let remains = |name: &OutcomeName| match has_expectations {
+            true => trial.missed.contains(name),
+            false => name.is_harm() && trial.outcomes.and_then(|outcomes| outcomes.get(*name)) > Some(0),
+        };
+        let left = OutcomeName::ALL.into_iter().filter(remains).map(|name| name.key().replace('_', " "));
+        let left = Vec::from_iter(left).join(", ");
+        let verdict = match (has_expectations, left.is_empty()) {
+            (true, true) if trial.passed => " These seeds then pass.".into(),
+            (true, true) => " The outcomes are then as expected, but the result is not ok: run it to see why.".into(),
+            (true, false) => format!(" Still not as expected: {left}."),
+            (false, true) => String::new(),
+            (false, false) => format!(" Not cured: {left}."),
+        };
+        let mut details =
+            vec![format!("Helps: {}.{verdict}", listed(&trial.gains)), format!("Price: {}.", listed(&trial.prices))];
+        if !trial.is_repeated {
+            details.push("This may be chance: no further seed showed the harm.".into());
+        }
+        let seeds =
+            format!("{} {}", plural(trial.seeds.len(), "seed", "seeds"), comma_list(&trial.seeds).replace(',', ", "));
+        AdviceItem { heading: format!("With {} ({seeds}):", describe(&trial.change)), details }
+    };
+    let mut items = Vec::from_iter(confirmed(trials).into_iter().map(item));
+    let useless = Vec::from_iter(trials.iter().filter(|it| it.outcomes.is_some()).map(|it| describe(&it.change)));
+    if items.is_empty() && !useless.is_empty() {
+        items.push(AdviceItem {
+            heading: format!("Tried without success: {}.", useless.join("; ")),
+            details: Vec::new(),
+        });
+    }
+    let broken = |trial: &Trial| {
+        Some(AdviceItem {
+            heading: format!("Could not test {}:", describe(&trial.change)),
+            details: vec![trial.error.clone()?],
+        })
+    };
+    items.into_iter().chain(trials.iter().filter_map(broken)).collect()
+}
+
+/// Returns the changes that have helped, the best first, and all the others.
+pub fn to_json(trials: &[Trial]) -> Value {
+    let helped = confirmed(trials);
+    let other = |trial: &Trial| json!({ "change": trial.change, "outcomes": trial.outcomes, "error": trial.error });
+    let others = Vec::from_iter(trials.iter().filter(|trial| !helped.contains(trial)).map(other));
+    json!({ "helped": helped, "also_tried": others })
+}
