@@ -165,7 +165,7 @@ check-alerts: ## Check the Prometheus alerting rules and run their tests; needs 
 	promtool test rules packaging/prometheus/alerts.test.yml
 
 check-workflows: ## Check the workflows and the scripts of a release; needs actionlint and shellcheck
-	actionlint .github/workflows/*.yml sim/commands/src/commands/init/workflow.yml
+	actionlint .github/workflows/*.yml sim/deployment-check/src/init/workflow.yml
 	shellcheck $(addprefix packaging/,archive cache-key check check-path gate install packages sha256 strip version) \
 		.cargo/rustc testkit/build testkit/node/bin/gregor sim/with-mutants packaging/helm/gregor/files/*.sh
 

@@ -1,130 +1,140 @@
-//! Decides whether a change makes a deployment worse: runs both sides with the same seeds and fault lengths, confirms the
-//! differences with further seeds, and tests what would undo them.
+//! Decides whether a change makes a deployment worse: runs both sides with the same seeds and fault lengths, confirms
+//! the [`differences`] with further seeds, and tests what would undo them. The [`regressions`] need no run.
 
-use super::{
-    BEST_CHANGES_MAX, CheckArgs,
-    comparison::{self, Difference, Side},
-    gate_report::GateReport,
-    page::Page,
+mod baseline;
+mod changes;
+mod differences;
+mod edits;
+mod gate_report;
+mod pairing;
+pub(crate) mod regressions;
+
+pub(crate) use baseline::Baseline;
+pub use baseline::BaselineSource;
+
+use crate::{
+    inputs::CheckInput,
+    observer::CheckObserver,
+    plan::{CheckPlan, Subject},
     rehearsal::Rehearsal,
-    report::{BestChange, CheckReport},
-    sections,
-    verdict::CheckStatus,
+    report::{self, BestChange, CheckReport, CheckResult, sections},
+    runs::{CheckedFailure, Executor, PricedChanges, RunSettings},
+    standard::{StandardFailure, catalog},
 };
-use crate::commands::{advice, cli_error, parallel, runner::RunCounter};
-use cli::output::{self, CliError, OutputFormat};
+use changes::SettingChange;
 use collections::{SortedMap, SortedSet};
-use deployment::check::{CheckPlan, SettingChange, Subject};
-use runtime::task::block_on_real;
-use sim::{
-    batch::{
-        advice::AdviceCase,
-        check::{self, CheckedFailure},
-        runner::CachingRunner,
-    },
-    scenario::{advice::most_helpful, standard::StandardFailure},
-    search::driver::JobProgress,
-};
-use std::ops::RangeInclusive;
+use differences::{CheckedSide, Difference};
+use gate_report::GateReport;
+use sim::batch::{BatchError, advice::AdviceCase};
 
 /// The number of further seeds with which both sides repeat a failure that looks worse.
 const FURTHER_SEEDS: u64 = 3;
 
 /// A change of settings, or an operation.
-pub struct ProposedChange<'a> {
+pub(crate) struct ProposedChange<'a> {
     /// The deployment before it.
-    pub old: &'a CheckPlan,
+    old: &'a CheckPlan,
     /// The deployment after it.
-    pub new: &'a CheckPlan,
+    new: &'a CheckPlan,
     /// The settings that differ.
-    pub settings: Vec<SettingChange>,
+    settings: Vec<SettingChange>,
     /// A sentence on the edits of the input that are not among them.
-    pub unseen: Option<String>,
+    unseen: Option<String>,
     /// The operation, which is empty for a change of settings.
-    pub rehearsal: Rehearsal,
+    rehearsal: Rehearsal,
 }
 
-impl CheckArgs {
-    /// Judges a change, and prints the result.
-    pub(super) fn gate(&self, change: &ProposedChange<'_>) -> Result<(CheckStatus, Page), CliError> {
-        let mut runner = CachingRunner::new(parallel(self.jobs));
-        let (mut old, mut new) = self.run_both(change, &mut runner)?;
-        let suspects = comparison::differences(&old, &new);
-        self.repeat(&mut new, suspects.iter().map(|suspect| suspect.row).collect(), &mut runner)?;
-        self.repeat(&mut old, suspects.iter().filter_map(|suspect| suspect.old_row).collect(), &mut runner)?;
-        let mut report = GateReport::new(change, &old, &new);
-        if !self.only.is_empty() {
-            report.verdict.headline += " (with only the selected failures)";
+impl<'a> ProposedChange<'a> {
+    /// Returns the change from a baseline to an input, which has the plan `new`.
+    pub fn of_settings(old: &'a Baseline, input: &CheckInput, new: &'a CheckPlan) -> Self {
+        let settings = SettingChange::between(&old.deployment, &input.reading.deployment);
+        let unseen = edits::unseen_edits(&old.files, &input.reading.files, &settings);
+        // A running cluster has no lines to compare.
+        let unseen = unseen.filter(|_| !input.has_running_cluster);
+        Self { old: &old.plan, new, settings, unseen, rehearsal: Rehearsal::default() }
+    }
+
+    /// Returns an operation that leads from one plan to another, or to the same.
+    pub fn of_operation(old: &'a CheckPlan, new: &'a CheckPlan, rehearsal: Rehearsal) -> Self {
+        Self { old, new, settings: Vec::new(), unseen: None, rehearsal }
+    }
+
+    /// Judges the change of an input, and shows the result.
+    ///
+    /// # Errors
+    /// The settings name an unknown failure, a process cannot be started, or a file cannot be written.
+    pub fn judge(
+        &self,
+        input: &CheckInput,
+        settings: &RunSettings,
+        observer: &dyn CheckObserver,
+    ) -> Result<CheckResult, BatchError> {
+        let mut executor = Executor::new(settings, observer);
+        let (mut old, mut new) = self.run_both(settings, &mut executor)?;
+        let suspects = differences::between(&old, &new);
+        repeat(&mut new, suspects.iter().map(|suspect| suspect.row).collect(), settings, &mut executor)?;
+        repeat(&mut old, suspects.iter().filter_map(|suspect| suspect.old_row).collect(), settings, &mut executor)?;
+
+        let mut gate = GateReport::new(self, &old, &new);
+        if !settings.only.is_empty() {
+            gate.verdict.headline.reason += " (with only the selected failures)";
         }
 
-        let advised = if self.no_advice { &[] } else { &report.worse[..] };
-        let trials = advice::try_changes(&advice_cases(&new.rows, advised, self.thorough), &mut runner)?;
-        let cures = Vec::from_iter(most_helpful(&trials).into_iter().take(BEST_CHANGES_MAX));
-        let further = advice::try_changes(&check::cross_checks(&new.rows, &trials, &cures), &mut runner)?;
-        let best = cures.iter().map(|cure| BestChange::of(cure, &new.rows, [&trials, &further])).collect();
+        let advised = if settings.tries_changes { &gate.worse[..] } else { &[] };
+        let trials = executor.try_changes(&advice_cases(&new.rows, advised, settings.is_thorough))?;
+        let priced = PricedChanges::find(&mut executor, &new.rows, &trials)?;
+        let best = BestChange::all(&priced, &new.rows, &trials);
 
-        let summary = self.summary(change.new);
-        let results = CheckReport { plan: change.new, summary: &summary, rows: &new.rows, trials: &trials, best };
-        let page = sections::page(self.subject(change.new), &report.verdict, report.sections(&results));
-        self.print(&page.text());
-        if self.output == OutputFormat::Json {
-            let mut document = results.document(&report.verdict);
-            document["comparison"] = report.document();
-            output::print_json(&document)?;
-        }
-        Ok((report.verdict.status, page))
+        let summary = report::summary(self.new, settings.seeds);
+        let results = CheckReport { plan: self.new, summary: &summary, rows: &new.rows, trials: &trials, best };
+        let page = sections::page(input.title(&self.new.layout.deployment), &gate.verdict, gate.sections(&results));
+        observer.print(&page.text());
+
+        let mut document = results.document(&gate.verdict);
+        document["comparison"] = gate.document();
+        Ok(CheckResult { status: gate.verdict.status, document, page })
     }
 
     /// Returns the old side and the new one.
-    fn run_both<'a>(
+    fn run_both(
         &self,
-        change: &ProposedChange<'a>,
-        runner: &mut CachingRunner,
-    ) -> Result<(Side<'a>, Side<'a>), CliError> {
-        let mut old_failures = self.failures(change.old, change.new.fault_lengths())?;
-        let mut new_failures = change.rehearsal.runs.clone();
-        new_failures.extend(self.failures(change.new, change.old.fault_lengths())?);
+        settings: &RunSettings,
+        executor: &mut Executor<'_>,
+    ) -> Result<(CheckedSide<'a>, CheckedSide<'a>), BatchError> {
+        let mut old_failures = settings.failures(self.old, self.new.fault_lengths())?;
+        let mut new_failures = self.rehearsal.runs.clone();
+        new_failures.extend(settings.failures(self.new, self.old.fault_lengths())?);
 
         // A typical incident counts only where the baseline does not have its setting.
-        let known = universal_incidents(change.old, &old_failures);
-        check::skip_typical_incidents(&mut old_failures);
-        if !self.thorough {
+        let known = universal_incidents(self.old, &old_failures);
+        catalog::skip_typical_incidents(&mut old_failures);
+        if !settings.is_thorough {
             for failure in new_failures.iter_mut().filter(|failure| known.contains(&failure.name)) {
-                check::skip_typical_incidents(std::slice::from_mut(failure));
+                catalog::skip_typical_incidents(std::slice::from_mut(failure));
             }
         }
 
-        let new_rows = run_quietly("check", new_failures, 1..=self.seeds, runner)?;
-        let old_rows = run_quietly("baseline", old_failures, 1..=self.seeds, runner)?;
+        let new_rows = executor.run("check", new_failures, 1..=settings.seeds, &|_| ())?;
+        let old_rows = executor.run("baseline", old_failures, 1..=settings.seeds, &|_| ())?;
 
-        let old = Side { plan: change.old, rows: old_rows, repeats: SortedMap::new() };
-        let new = Side { plan: change.new, rows: new_rows, repeats: SortedMap::new() };
+        let old = CheckedSide { plan: self.old, rows: old_rows, repeats: SortedMap::new() };
+        let new = CheckedSide { plan: self.new, rows: new_rows, repeats: SortedMap::new() };
         Ok((old, new))
-    }
-
-    fn repeat(&self, side: &mut Side<'_>, rows: SortedSet<usize>, runner: &mut CachingRunner) -> Result<(), CliError> {
-        let failures = rows.iter().map(|row| side.rows[*row].failure.clone()).collect();
-        let repeats = run_quietly("further seeds", failures, self.seeds + 1..=self.seeds + FURTHER_SEEDS, runner)?;
-        side.repeats = rows.into_iter().zip(repeats).collect();
-        Ok(())
     }
 }
 
-fn run_quietly(
-    label: &'static str,
-    failures: Vec<StandardFailure>,
-    seeds: RangeInclusive<u64>,
-    runner: &mut CachingRunner,
-) -> Result<Vec<CheckedFailure>, CliError> {
-    let seeds: Vec<u64> = seeds.collect();
-    let total = failures.iter().filter(|failure| failure.scenario.is_ok()).count() * seeds.len();
-    let counter = RunCounter::start(label, Some(total), None);
-    let show = |done: usize| counter.update(&JobProgress { done, failed: 0 }, None);
-    let rows = block_on_real(check::run(failures, &seeds, runner, &show, &|_| ())).map_err(cli_error)?;
-    for row in &rows {
-        row.keep_failed_scenario().map_err(cli_error)?;
-    }
-    Ok(rows)
+/// Runs some rows of a side with further seeds.
+fn repeat(
+    side: &mut CheckedSide<'_>,
+    rows: SortedSet<usize>,
+    settings: &RunSettings,
+    executor: &mut Executor<'_>,
+) -> Result<(), BatchError> {
+    let failures = rows.iter().map(|row| side.rows[*row].failure.clone()).collect();
+    let seeds = settings.seeds + 1..=settings.seeds + FURTHER_SEEDS;
+    let repeats = executor.run("further seeds", failures, seeds, &|_| ())?;
+    side.repeats = rows.into_iter().zip(repeats).collect();
+    Ok(())
 }
 
 /// Returns the incidents that can happen to every topic and application of a plan.

@@ -1,55 +1,89 @@
-//! Reads the files and directories that describe a deployment.
+//! Fetches what a check is about: files, directories, standard input, a running cluster or a revision of Git.
 
-use cli::output::CliError;
+mod cluster;
+mod revision;
+
+pub use cluster::RunningCluster;
+pub(crate) use revision::Revision;
+
+use crate::{
+    init::SCHEMA_FILE,
+    model::Deployment,
+    readers::{self, FileRole, InputFile, ReadOptions, Reading},
+};
 use collections::SortedSet;
-use deployment::{FileRole, InputFile, ReadOptions, Reading};
 use runtime::disk::Disk;
-use sim::{batch::folder, loading, scenario::init::SCHEMA_FILE};
-use std::path::{Path, PathBuf};
+use sim::{
+    batch::{BatchError, folder},
+    loading,
+};
+use std::{
+    mem::take,
+    path::{Path, PathBuf},
+};
 use supervisor::{DATA_DIRECTORY, LocalCluster};
 
 /// The directories that hold copies, other projects' files, or the settings of tests.
 const SKIPPED_DIRECTORIES: [&str; 8] =
     ["bin/main", "build/resources", "node_modules", "src/test", "target", "vendor", folder::RUNS, DATA_DIRECTORY];
 
-/// The options that complete the files of a deployment.
-#[derive(clap::Args, Clone, Default)]
-pub struct InputOptions {
-    /// The cluster to check, by its name or its file, if the files have several
-    #[arg(long, value_name = "NAME")]
-    pub cluster: Option<String>,
-    /// The active profiles of Spring and Compose (default: each of Spring's profiles in turn)
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    pub profile: Vec<String>,
-    /// The client library that reads the clients' properties files, such as java or librdkafka
-    #[arg(long, value_name = "NAME")]
-    pub library: Option<String>,
-    /// The value of a variable that the files use (repeatable)
-    #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
-    pub var: Vec<(String, String)>,
+/// The deployment to check, and where it comes from.
+pub struct CheckInput {
+    pub(crate) paths: Vec<(String, FileRole)>,
+    pub(crate) options: ReadOptions,
+    pub(crate) reading: Reading,
+    /// Whether the nodes are those of a running cluster.
+    pub(crate) has_running_cluster: bool,
 }
 
-fn assignment(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
-    Ok((name.into(), value.into()))
-}
-
-impl InputOptions {
+impl CheckInput {
     /// Reads files, directories and, for the path `-`, standard input.
-    pub fn read(&self, paths: &[(String, FileRole)]) -> Result<Reading, CliError> {
-        let mut files = Vec::new();
-        for (path, role) in paths {
-            files.extend(files_at(path, *role).map_err(CliError::usage)?);
-        }
-        let options = ReadOptions {
-            cluster: self.cluster.clone(),
-            profiles: self.profile.clone(),
-            library: self.library.clone(),
-            variables: self.var.iter().cloned().collect(),
-        };
-        let open = |path: &str| loading::read_text(Path::new(path)).ok();
-        deployment::read(&files, &options, &open).map_err(|error| CliError::usage(error.to_string()))
+    ///
+    /// # Errors
+    /// A path cannot be read, or the files are no deployment. The message has the file and the line.
+    pub fn read(paths: Vec<(String, FileRole)>, options: ReadOptions) -> Result<Self, BatchError> {
+        let reading = read_paths(&paths, &options)?;
+        Ok(Self { paths, options, reading, has_running_cluster: false })
     }
+
+    /// Returns a line for each file, resource or variable that has been left out.
+    pub fn skipped(&self) -> &[String] {
+        &self.reading.skipped
+    }
+
+    /// Returns whether the input has nodes or server properties, and not only topics and clients.
+    pub fn describes_cluster(&self) -> bool {
+        let deployment = &self.reading.deployment;
+        !deployment.nodes.is_empty() || !deployment.config.is_empty()
+    }
+
+    /// Puts the topics and clients of the files on a running cluster.
+    pub fn add_cluster(&mut self, cluster: RunningCluster) {
+        self.reading.deployment = cluster.with_files(take(&mut self.reading.deployment));
+        self.has_running_cluster = true;
+    }
+
+    /// Returns the deployment as a JSON file without secrets, which is an input like any other.
+    pub fn to_json(&self) -> String {
+        self.reading.deployment.to_json()
+    }
+
+    /// Names the cluster of a deployment and these files, for the title of a report.
+    pub(crate) fn title(&self, deployment: &Deployment) -> String {
+        let mut names = Vec::from_iter(deployment.name.clone());
+        names.extend(self.paths.iter().map(|(path, _)| path.clone()));
+        if names.is_empty() { "a cluster".into() } else { names.join(", ") }
+    }
+}
+
+/// Does the work of [`CheckInput::read`].
+pub(crate) fn read_paths(paths: &[(String, FileRole)], options: &ReadOptions) -> Result<Reading, BatchError> {
+    let mut files = Vec::new();
+    for (path, role) in paths {
+        files.extend(files_at(path, *role).map_err(BatchError::Usage)?);
+    }
+    let open = |path: &str| loading::read_text(Path::new(path)).ok();
+    readers::read(&files, options, &open).map_err(|error| BatchError::Usage(error.to_string()))
 }
 
 fn files_at(path: &str, role: FileRole) -> Result<Vec<InputFile>, String> {
@@ -101,7 +135,7 @@ fn candidates_below(root: &Path) -> Result<SortedSet<PathBuf>, String> {
             }
             if entry.is_directory && !path.is_symlink() {
                 pending.push(path);
-            } else if deployment::may_describe_deployment(&entry.name) && path.is_file() {
+            } else if readers::may_describe_deployment(&entry.name) && path.is_file() {
                 found.insert(path);
             }
         }

@@ -11,7 +11,7 @@ use std::fmt;
 /// A cluster, its topics and its clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Deployment {
+pub(crate) struct Deployment {
     /// The name of the cluster, if the input has one.
     pub name: Option<String>,
     /// What runs the nodes.
@@ -76,7 +76,7 @@ impl Deployment {
 /// What runs the nodes of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Platform {
+pub(crate) enum Platform {
     /// The input does not say.
     #[default]
     Unknown,
@@ -93,7 +93,7 @@ pub enum Platform {
 /// A broker, a controller or both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Node {
+pub(crate) struct Node {
     /// The real `node.id`. Ids may start at 0, and need not be consecutive.
     pub id: i32,
     /// Whether it stores partitions.
@@ -123,7 +123,7 @@ pub struct Node {
 /// The places of a node's data, each a directory or words such as `volume 1`. Equal places hold the same data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Storage {
+pub(crate) struct Storage {
     /// The places of its replicas.
     pub logs: Vec<String>,
     /// The place of its metadata log, unless the platform moves that as needed.
@@ -137,7 +137,7 @@ pub struct Storage {
 /// A topic and, if known, where its replicas are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Topic {
+pub(crate) struct Topic {
     /// The name in Kafka.
     pub name: String,
     /// The number of partitions. The default is `num.partitions`.
@@ -157,7 +157,7 @@ pub struct Topic {
 /// The placement and the state of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Partition {
+pub(crate) struct Partition {
     /// The ids of its brokers, the preferred leader first.
     pub replicas: Vec<i32>,
     /// The current leader, unless the partition is offline.
@@ -173,10 +173,9 @@ pub struct Partition {
 /// A producer or a consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Client {
-    /// The application and its profile, such as `checkout (prod)`, or the name of a properties file. A producer and a
-    /// consumer of one name belong together.
-    pub name: String,
+pub(crate) struct Client {
+    /// A producer and a consumer of one name belong together.
+    pub name: ClientName,
     /// Whether it writes or reads.
     pub role: ClientRole,
     /// The value for a workload's `library`, if the format of the input or the user names one.
@@ -187,10 +186,62 @@ pub struct Client {
     pub origin: Origin,
 }
 
+impl Client {
+    /// Returns whether it has a transactional id, in the spelling of any library.
+    pub fn is_transactional(&self) -> bool {
+        self.config.iter().any(|(key, setting)| {
+            let letters = key.to_ascii_lowercase().replace(['.', '_'], "");
+            matches!(letters.as_str(), "transactionalid" | "producertransactionid") && !setting.value.trim().is_empty()
+        })
+    }
+
+    /// Returns its group, in the spelling of any library.
+    pub fn group_id(&self) -> Option<&str> {
+        let is_group_id = |key: &str| key.replace(['.', '_'], "").eq_ignore_ascii_case("groupid");
+        let (_, setting) = self.config.iter().find(|(key, _)| is_group_id(key))?;
+        Some(&setting.value)
+    }
+}
+
+/// What a client is called. It is displayed as `producer.properties`, `checkout` or `checkout (prod)`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum ClientName {
+    /// The name of its properties file, or the path if several files have that name.
+    File(String),
+    /// An application of Spring Boot, with the profiles that are active.
+    Application { name: String, profiles: Vec<String> },
+}
+
+impl ClientName {
+    /// Returns what the clients of all profiles of an application have in common.
+    pub fn without_profiles(&self) -> &str {
+        let (Self::File(name) | Self::Application { name, .. }) = self;
+        name
+    }
+
+    /// Returns the active profiles. A properties file has none.
+    pub fn profiles(&self) -> &[String] {
+        match self {
+            Self::File(_) => &[],
+            Self::Application { profiles, .. } => profiles,
+        }
+    }
+}
+
+impl fmt::Display for ClientName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.profiles() {
+            [] => f.write_str(self.without_profiles()),
+            profiles => write!(f, "{} ({})", self.without_profiles(), profiles.join(", ")),
+        }
+    }
+}
+
 /// Whether a client writes or reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ClientRole {
+pub(crate) enum ClientRole {
     /// It writes records.
     Producer,
     /// It reads records, as a member of a group.
@@ -198,12 +249,12 @@ pub enum ClientRole {
 }
 
 /// Properties by their key.
-pub type Settings = SortedMap<String, Setting>;
+pub(crate) type Settings = SortedMap<String, Setting>;
 
 /// A value, and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Setting<T = String> {
+pub(crate) struct Setting<T = String> {
     /// The value, with all variables replaced.
     pub value: T,
     /// The place that states it, or else the place where it could be stated.
@@ -218,11 +269,11 @@ impl<T> Setting<T> {
         Self { value, origin, basis: Basis::Stated }
     }
 
-    pub(crate) fn by_default(value: T, origin: &Origin) -> Self {
+    pub fn by_default(value: T, origin: &Origin) -> Self {
         Self { value, origin: origin.clone(), basis: Basis::Default }
     }
 
-    pub(crate) fn assumed(value: T, origin: &Origin) -> Self {
+    pub fn assumed(value: T, origin: &Origin) -> Self {
         Self { value, origin: origin.clone(), basis: Basis::Assumed }
     }
 }
@@ -230,7 +281,7 @@ impl<T> Setting<T> {
 /// Who chose a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Basis {
+pub(crate) enum Basis {
     /// The user.
     Stated,
     /// The platform or the container image.
@@ -242,7 +293,7 @@ pub enum Basis {
 /// A place in the input. It is displayed as `kafka.yaml:12`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Origin {
+pub(crate) struct Origin {
     /// The path as the user gave it, or words for a source that is no file.
     pub file: String,
     /// The line, counted from 1.
@@ -250,15 +301,15 @@ pub struct Origin {
 }
 
 impl Origin {
-    pub(crate) fn of_file(path: &str) -> Self {
+    pub fn of_file(path: &str) -> Self {
         Self { file: path.into(), line: None }
     }
 
-    pub(crate) fn at(path: &str, line: usize) -> Self {
+    pub fn at(path: &str, line: usize) -> Self {
         Self { file: path.into(), line: Some(line) }
     }
 
-    pub(crate) fn error(&self, message: impl Into<String>) -> ScenarioError {
+    pub fn error(&self, message: impl Into<String>) -> ScenarioError {
         ScenarioError { file: self.file.clone(), line: self.line, message: message.into() }
     }
 }
@@ -275,7 +326,7 @@ impl fmt::Display for Origin {
 /// Something that can change any outcome, and that the input does not reveal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Gap {
+pub(crate) struct Gap {
     /// The name by which a user accepts it: the key of a property, or a word such as `command`.
     pub id: String,
     /// What stands in the place of the value, such as the name of a variable. It is never a secret.

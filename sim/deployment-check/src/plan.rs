@@ -1,4 +1,4 @@
-//! Pure. Plans `gregor sim check`: what follows from a [`Deployment`] without a run, and which runs answer the rest.
+//! Pure. Plans a check: what follows from a [`Deployment`] without a run, and which runs answer the rest.
 //!
 //! A cluster can have thousands of partitions, and a run can afford a few. So a plan is made in these steps:
 //!
@@ -9,38 +9,34 @@
 //!    partition for each way in which the failure hits them, and their brokers.
 
 mod applications;
-mod changes;
-mod edits;
+mod assumption;
 mod failures;
 mod layout;
-mod pairing;
 mod placement;
 mod reduction;
-mod regressions;
-mod rehearsal;
 mod shape;
 mod sifting;
-mod starter;
 mod subjects;
 mod summary;
 mod survey;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
+pub(crate) mod weakness_id;
 mod weaknesses;
 
-pub use changes::SettingChange;
-pub use edits::unseen_edits;
-pub use layout::{Layout, PlacedPartition};
-pub use pairing::ClientPair;
-pub use reduction::Reduction;
-pub use rehearsal::{CRASH_DURING_MOVE, GroupRollout, PlannedMove, ReplicaTargets};
+pub(crate) use assumption::Assumption;
+pub(crate) use layout::{Layout, PlacedPartition};
+pub(crate) use reduction::Reduction;
 pub use shape::{RACKS_MAX, StatedShape};
-pub use subjects::Subject;
-pub use summary::some_names;
-pub use survey::{DomainFailure, FailureDomain, Survey};
-pub use weaknesses::Weakness;
+pub(crate) use subjects::Subject;
+pub(crate) use summary::some_names;
+pub(crate) use survey::{DomainFailure, FailureDomain, Survey};
+pub(crate) use weaknesses::Weakness;
 
-use crate::{Deployment, Origin, Setting};
+use crate::{
+    model::{Deployment, Origin, Setting},
+    standard::{FailureScope, FaultLengths},
+};
 use applications::Application;
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
@@ -49,9 +45,9 @@ use scenario::{
     ClusterSpec, Defaults, IgnoredProperties, InvalidValue, KafkaVersion, Library, PropertyMap, Scenario,
     ScenarioError, TimeSpan, TopicSpec,
     doubt::{Doubt, Waiver},
-    standard::{FailureScope, FaultLengths},
 };
 use sifting::Sieve;
+use sim::{batch::BatchError, loading};
 use std::time::Duration;
 use subjects::TopicClass;
 
@@ -81,7 +77,7 @@ pub struct CheckOptions {
 }
 
 /// The static results for a deployment, and the source of its scenarios.
-pub struct CheckPlan {
+pub(crate) struct CheckPlan {
     /// The nodes and all partitions.
     pub layout: Layout,
     /// What the loss of each node and zone does.
@@ -90,19 +86,19 @@ pub struct CheckPlan {
     pub weaknesses: Vec<Weakness>,
     /// What to simulate, the largest class first. It is empty if no topic can be written.
     pub subjects: Vec<Subject>,
-    /// Sentences on what stands in for the things that the input leaves open.
-    pub assumptions: Vec<String>,
+    /// What stands in for the things that the input leaves open.
+    pub assumptions: Vec<Assumption>,
     /// The open doubts about the input, if there is no subject whose runs would carry them.
     pub doubts_without_runs: Vec<Doubt>,
     /// The keys that no run uses.
     pub ignored: IgnoredProperties,
     /// The longest outage that a single failure may cause.
     pub outage_max: Duration,
+    /// The own properties of each node that a run uses, by real id.
+    pub node_properties: SortedMap<i32, PropertyMap>,
     reduces: bool,
     classes: Vec<TopicClass>,
     applications: Vec<Application>,
-    /// The own properties of each node that a run uses, by real id.
-    node_properties: SortedMap<i32, PropertyMap>,
 }
 
 impl CheckPlan {
@@ -121,10 +117,12 @@ impl CheckPlan {
         let applications = applications::of(&layout, options.library, &mut sieve)?;
         let common = common_scenario(&layout, options, &mut sieve)?;
 
+        let mut assumptions = layout.assumptions.clone();
+        assumptions.extend(sieve.notes.into_iter().map(Assumption::new));
         let survey = Survey::of(&layout);
         let mut plan = Self {
             weaknesses: weaknesses::of(&layout, &survey),
-            assumptions: [layout.deployment.assumptions.clone(), sieve.notes.into_iter().collect()].concat(),
+            assumptions,
             ignored: sieve.ignored,
             outage_max: options.outage_max.unwrap_or(OUTAGE_MAX),
             reduces: !options.simulates_everything,
@@ -144,6 +142,18 @@ impl CheckPlan {
         Ok(plan)
     }
 
+    /// Like [`Self::new`], and also asks the simulator whether it can run the scenarios.
+    ///
+    /// # Errors
+    /// Those of [`Self::new`], or the simulator's objection.
+    pub fn runnable(deployment: &Deployment, options: &CheckOptions) -> Result<Self, BatchError> {
+        let plan = Self::new(deployment, options).map_err(|error| BatchError::Usage(error.to_string()))?;
+        for subject in &plan.subjects {
+            loading::check(&subject.base).map_err(|invalid| BatchError::Usage(invalid.message))?;
+        }
+        Ok(plan)
+    }
+
     /// Returns a subject for each class and application, since no input says which topics an application uses.
     fn pair_up(&self, common: &Scenario) -> Result<Vec<Subject>, ScenarioError> {
         let mut subjects = Vec::new();
@@ -156,6 +166,11 @@ impl CheckPlan {
             }
         }
         Ok(subjects)
+    }
+
+    /// Returns the subjects of the largest class, which are one for each application.
+    pub fn subjects_of_largest_class(&self) -> impl Iterator<Item = &Subject> {
+        self.subjects.iter().take(self.applications.len())
     }
 
     /// Returns the lengths of faults that outlast all timeouts of the deployment.
@@ -195,7 +210,7 @@ impl CheckPlan {
 }
 
 /// Returns an error that concerns the options, and no place in the input.
-fn misuse(message: impl Into<String>) -> ScenarioError {
+pub(crate) fn misuse(message: impl Into<String>) -> ScenarioError {
     Origin::default().error(message.into())
 }
 

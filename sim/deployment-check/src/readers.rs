@@ -1,24 +1,45 @@
 //! Pure. Hands each file to its reader, and merges what they find into one deployment.
+//!
+//! [`read`] recognizes each file by its contents. It reads properties files, Strimzi's resources, Compose files, Spring
+//! Boot's configuration and Terraform's JSON.
+//!
+//! A reader works out which properties Kafka would get. It does not judge them: a scenario does that. What a reader
+//! fills in becomes one of [`Deployment::assumptions`], and what it cannot know becomes a [`Gap`].
 
-use crate::{
-    Client, Deployment, Gap, Origin, Platform, Settings, Topic, compose,
-    detection::{self, Sources},
-    keys, properties,
-    refusal::{self, Refusal},
-    spring, strimzi,
-    terraform::{self, Side},
-};
+mod compose;
+mod detection;
+mod keys;
+mod nodes;
+mod properties;
+mod refusal;
+mod saved;
+mod spring;
+mod storage;
+mod strimzi;
+mod terraform;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod variables;
+
+pub use detection::may_describe_deployment;
+pub(crate) use nodes::{ID_KEYS, ZOOKEEPER};
+
+use crate::model::{Client, Deployment, Gap, Origin, Platform, Settings, Topic};
 use collections::{SortedMap, SortedSet};
+use detection::Sources;
 use protocol::wording::counted;
+use refusal::Refusal;
 use scenario::ScenarioError;
 use std::{
     cell::RefCell,
     path::{Path, PathBuf},
 };
+use terraform::Side;
 
 /// A file and its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InputFile {
+pub(crate) struct InputFile {
     /// The path, for origins and for the files that it refers to.
     pub path: String,
     /// The contents.
@@ -57,7 +78,7 @@ pub struct ReadOptions {
 
 /// What a set of files describes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reading {
+pub(crate) struct Reading {
     /// The deployment. With a Terraform plan, it is the one after the plan is applied.
     pub deployment: Deployment,
     /// The deployment before a Terraform plan, unless the plan creates it.
@@ -70,7 +91,7 @@ pub struct Reading {
 }
 
 /// What every reader may consult.
-pub(crate) struct Context<'a> {
+struct Context<'a> {
     pub options: &'a ReadOptions,
     open: &'a dyn Fn(&str) -> Option<String>,
     /// The user's variables that no reader has asked for so far.
@@ -91,17 +112,17 @@ impl Context<'_> {
     }
 }
 
-pub(crate) fn directory(path: &str) -> &Path {
+fn directory(path: &str) -> &Path {
     Path::new(path).parent().unwrap_or(Path::new(""))
 }
 
-pub(crate) fn file_name(path: &str) -> &str {
+fn file_name(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
 /// What the readers have found so far.
 #[derive(Clone, Default)]
-pub(crate) struct Findings {
+struct Findings {
     pub clusters: Vec<FoundCluster>,
     pub topics: Vec<FoundTopic>,
     pub clients: Vec<Client>,
@@ -114,7 +135,7 @@ pub(crate) struct Findings {
 }
 
 #[derive(Clone)]
-pub(crate) struct FoundCluster {
+struct FoundCluster {
     pub name: String,
     pub origin: Origin,
     /// An error counts only if this is the cluster to check.
@@ -122,7 +143,7 @@ pub(crate) struct FoundCluster {
 }
 
 #[derive(Clone)]
-pub(crate) struct FoundTopic {
+struct FoundTopic {
     /// The Strimzi cluster that its label names.
     pub cluster: Option<String>,
     pub topic: Topic,
@@ -154,7 +175,7 @@ impl Findings {
 /// # Errors
 /// A named file has another format or is invalid, no file describes anything, the files contradict each other, or an
 /// option matches nothing.
-pub fn read(
+pub(crate) fn read(
     files: &[InputFile],
     options: &ReadOptions,
     open: &dyn Fn(&str) -> Option<String>,
@@ -306,7 +327,7 @@ fn add_topic(deployment: &mut Deployment, topic: Topic) -> Result<(), ScenarioEr
 }
 
 /// Returns the keys and values without their origins.
-pub(crate) fn values(settings: &Settings) -> Vec<(&str, &str)> {
+fn values(settings: &Settings) -> Vec<(&str, &str)> {
     settings.iter().map(|(key, setting)| (key.as_str(), setting.value.as_str())).collect()
 }
 

@@ -1,30 +1,56 @@
-//! Pure. The results of `gregor sim check` as text and JSON.
+//! Pure. The results of `gregor sim check` as text and JSON, and as a [`Page`] for a pull request.
 
-use super::{shortfalls, verdict::CheckVerdict};
-use crate::commands::{
-    advice::{self, AdviceItem},
-    results::{self, counted, wrap},
+pub(crate) mod page;
+pub(crate) mod sections;
+
+use crate::{
+    key_value::change_in_kafka_terms,
+    plan::{CheckPlan, DomainFailure, FailureDomain, some_names},
+    runs::{CheckedFailure, PricedChanges},
+    standard::{self, StandardFailure},
+    verdict::{CheckStatus, CheckVerdict, shortfalls},
 };
 use collections::{SortedMap, SortedSet};
-use deployment::check::{CheckPlan, DomainFailure, FailureDomain, some_names};
 use history::outcomes::OutcomeName;
+use page::Page;
+use protocol::wording::counted;
+use scenario::{
+    advice::{ConfigChange, OutcomeShift, Trial},
+    doubt::Caveat,
+    impact::PartitionEffect,
+};
 use serde_json::{Value, json};
-use sim::{
-    batch::check::CheckedFailure,
-    scenario::{
-        advice::{ConfigChange, OutcomeShift, Trial},
-        impact::PartitionEffect,
-        standard::{self, StandardFailure},
-    },
+use sim::report::{
+    advice::{self, AdviceItem},
+    text::{self, wrap},
 };
 use std::cmp::Reverse;
 
 /// The outcomes that have a column. The rows are printed before all are known, so any other is named at their end.
-pub const COLUMNS: [OutcomeName; 4] =
+const COLUMNS: [OutcomeName; 4] =
     [OutcomeName::Lost, OutcomeName::Failed, OutcomeName::WriteOutage, OutcomeName::ReadOutage];
 
+/// What a check has found.
+pub struct CheckResult {
+    /// The verdict in one word.
+    pub status: CheckStatus,
+    /// The verdict and all results, as JSON.
+    pub document: Value,
+    /// The report, for Markdown or HTML.
+    pub page: Page,
+}
+
+/// Returns the lines that say what is checked with so many seeds, each with its label.
+pub(crate) fn summary(plan: &CheckPlan, seeds: u64) -> Vec<(&'static str, String)> {
+    let mut summary = plan.summary();
+    if seeds > 1 {
+        summary.push(("seeds", format!("each value is the worst of {seeds} runs")));
+    }
+    summary
+}
+
 /// Formats the lines that say what is checked. A label is not repeated.
-pub fn summary_text(summary: &[(&str, String)]) -> String {
+pub(crate) fn summary_text(summary: &[(&str, String)]) -> String {
     const INDENT: &str = "         ";
     let mut text = String::new();
     let mut previous = "";
@@ -37,7 +63,7 @@ pub fn summary_text(summary: &[(&str, String)]) -> String {
 }
 
 /// Formats the static results as a table, with the zones and with the worst node or `every_node`.
-pub fn survey_text(plan: &CheckPlan, every_node: bool) -> String {
+pub(crate) fn survey_text(plan: &CheckPlan, every_node: bool) -> String {
     let counts = |failure: &DomainFailure| {
         [PartitionEffect::Offline, PartitionEffect::BelowMinIsr, PartitionEffect::NewLeader]
             .map(|effect| failure.count(effect))
@@ -66,20 +92,27 @@ pub fn survey_text(plan: &CheckPlan, every_node: bool) -> String {
 }
 
 /// Returns what the runs note about their results, each sentence once and with the failures that it concerns.
-pub fn caveats(rows: &[CheckedFailure]) -> Vec<String> {
-    let mut caveats: SortedMap<&String, SortedSet<String>> = SortedMap::new();
+fn caveats(rows: &[CheckedFailure]) -> Vec<Caveat> {
+    let mut caveats: SortedMap<&Caveat, SortedSet<String>> = SortedMap::new();
     for row in rows.iter().filter(|row| has_row(row)) {
         for caveat in row.runs.iter().flat_map(|(_, run)| &run.caveats) {
             caveats.entry(caveat).or_default().insert(row.failure.name.into());
         }
     }
-    caveats.iter().map(|(caveat, names)| format!("{caveat} ({})", some_names(names))).collect()
+
+    let mut scoped = Vec::new();
+    for (caveat, names) in caveats {
+        let sentence = format!("{} ({})", caveat.sentence, some_names(&names));
+        scoped.push(Caveat { sentence, is_about_model: caveat.is_about_model });
+    }
+    scoped
 }
 
 /// Formats the [`caveats`] for a terminal. Unless it `is_verbose`, those on the limits of the model are only counted.
-pub fn caveats_text(rows: &[CheckedFailure], is_verbose: bool) -> String {
-    let (mut shown, hidden): (Vec<String>, Vec<String>) =
-        caveats(rows).into_iter().partition(|caveat| is_verbose || !caveat.starts_with("Note: Kafka's handling of"));
+pub(crate) fn caveats_text(rows: &[CheckedFailure], is_verbose: bool) -> String {
+    let (shown, hidden): (Vec<Caveat>, Vec<Caveat>) =
+        caveats(rows).into_iter().partition(|caveat| is_verbose || !caveat.is_about_model);
+    let mut shown = Vec::from_iter(shown.into_iter().map(|caveat| caveat.sentence));
     if !hidden.is_empty() {
         shown.push(format!("--verbose shows {} on what is not modelled.", counted(hidden.len(), "note")));
     }
@@ -87,13 +120,8 @@ pub fn caveats_text(rows: &[CheckedFailure], is_verbose: bool) -> String {
     if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
-/// Rewords the key by which a scenario sets the replication factor, since Kafka has no such key.
-pub fn in_kafka_terms(settings: &str) -> String {
-    settings.replace("topic.replicas=", "replication factor ")
-}
-
 /// The table in a terminal, which is printed row by row.
-pub struct LiveTable<'a> {
+pub(crate) struct LiveTable<'a> {
     plan: &'a CheckPlan,
     name_width: usize,
 }
@@ -124,7 +152,7 @@ impl<'a> LiveTable<'a> {
 }
 
 /// Names the scope of a failure, and what its columns do not show.
-pub fn remarks(plan: &CheckPlan, row: &CheckedFailure) -> String {
+fn remarks(plan: &CheckPlan, row: &CheckedFailure) -> String {
     let worst = row.worst();
     let goals = row.goals();
     let cell = |column: OutcomeName| worst.get(column).map_or("-".into(), |value| column.format(value));
@@ -140,7 +168,7 @@ pub fn remarks(plan: &CheckPlan, row: &CheckedFailure) -> String {
 }
 
 /// Returns whether a failure has run, and is no incident that did no harm.
-pub fn has_row(row: &CheckedFailure) -> bool {
+fn has_row(row: &CheckedFailure) -> bool {
     !row.runs.is_empty() && (row.failure.incident.is_none() || !row.goals().is_empty() || !row.is_complete())
 }
 
@@ -151,7 +179,7 @@ fn lasts(row: &CheckedFailure) -> String {
 /// Returns the words at the end of the row.
 fn remark(row: &CheckedFailure) -> String {
     if let Some((_, outcome)) = row.failed_run() {
-        return results::status(outcome.failure.as_ref()).into();
+        return text::status(outcome.failure.as_ref()).into();
     }
     match [OutcomeName::WriteOutage, OutcomeName::ReadOutage].map(|outage| row.lasts_until_fault_ends(outage)) {
         _ if row.failure.incident.is_some() => "a known incident".into(),
@@ -162,7 +190,7 @@ fn remark(row: &CheckedFailure) -> String {
 }
 
 /// Returns a line for each reason for which failures have no row.
-pub fn footnotes(rows: &[CheckedFailure]) -> Vec<String> {
+pub(crate) fn footnotes(rows: &[CheckedFailure]) -> Vec<String> {
     let mut names: SortedMap<String, Vec<&str>> = SortedMap::new();
     for row in rows.iter().filter(|row| !has_row(row)) {
         let reason = row.failure.scenario.as_ref().err().map(|reason| format!("Not run with {reason}"));
@@ -178,7 +206,7 @@ pub fn footnotes(rows: &[CheckedFailure]) -> Vec<String> {
 }
 
 /// What is said about one failure below the table.
-pub struct FailureSection {
+pub(crate) struct FailureSection {
     heading: String,
     paragraphs: Vec<String>,
     advice: Vec<AdviceItem>,
@@ -198,22 +226,22 @@ impl FailureSection {
 
         let mut paragraphs = Vec::new();
         if let Some(incident) = incident {
-            let assumed = Vec::from_iter(incident.assumed.iter().cloned()).join(", ");
+            let assumed = Vec::from_iter(incident.assumed.iter().map(ToString::to_string)).join(", ");
             let assumed = if assumed.is_empty() { assumed } else { format!(", and assumes {assumed}") };
             let brokers = counted(scenario.cluster.brokers, "broker");
             paragraphs.push(format!(
                 "You have {}. The run has your properties on {brokers}{assumed}.",
-                in_kafka_terms(&incident.setting)
+                incident.setting.in_kafka_terms()
             ));
         }
         match row.failed_run() {
             Some((_, outcome)) => paragraphs.extend([
-                results::verdict(outcome),
+                text::verdict(outcome),
                 format!("To repeat it: gregor sim run {}", row.failed_path().display()),
             ]),
             None => {
                 let explained = row.goals().into_iter().map(|(outcome, _)| outcome).filter(is_explained);
-                paragraphs.extend(explained.flat_map(|outcome| row.findings(outcome)).map(results::paragraph));
+                paragraphs.extend(explained.flat_map(|outcome| row.findings(outcome)).map(text::paragraph));
             }
         }
         if !paragraphs.is_empty() && !scope.legend.is_empty() {
@@ -223,10 +251,7 @@ impl FailureSection {
             "" => format!("{name}: {}.", scenario.title),
             label => format!("{name}, for {label}: {}.", scenario.title),
         };
-        let mut advice = advice::items(trials, false);
-        for item in &mut advice {
-            item.heading = in_kafka_terms(&item.heading);
-        }
+        let advice = advice::items(trials, false, change_in_kafka_terms);
         let has_helped = trials.iter().any(|trial| !trial.gains.is_empty() || trial.error.is_some());
         (has_helped || !paragraphs.is_empty()).then_some(Self { heading, paragraphs, advice })
     }
@@ -247,7 +272,7 @@ impl FailureSection {
 }
 
 /// A change that helps, with its trial in each failure.
-pub struct BestChange<'a> {
+pub(crate) struct BestChange<'a> {
     change: &'a ConfigChange,
     trials: Vec<(&'static str, &'a Trial)>,
 }
@@ -255,18 +280,23 @@ pub struct BestChange<'a> {
 /// Introduces the [`BestChange`]s.
 const BEST_HEADING: &str = "The changes that help most";
 /// Follows them.
-pub const PRICE_LIMITS: &str = "A price is what these runs show. They have little load and no false alarms, so they show \
+const PRICE_LIMITS: &str = "A price is what these runs show. They have little load and no false alarms, so they show \
                             neither a loss of throughput nor the needless failovers of a short timeout.";
 
 /// Formats the changes that help most for a terminal.
-pub fn best_text(best: &[BestChange<'_>]) -> String {
+pub(crate) fn best_text(best: &[BestChange<'_>]) -> String {
     let items: String = best.iter().map(|best| best.item().text()).collect();
     if best.is_empty() { items } else { format!("\n{BEST_HEADING}:\n{items}{}", wrap(PRICE_LIMITS, "")) }
 }
 
 impl<'a> BestChange<'a> {
+    /// Returns each of the priced changes. `trials` are those of each row from which they were chosen.
+    pub fn all(priced: &'a PricedChanges, rows: &[CheckedFailure], trials: &'a [Vec<Trial>]) -> Vec<Self> {
+        priced.changes.iter().map(|change| Self::of(change, rows, [trials, &priced.further_trials[..]])).collect()
+    }
+
     /// Collects the trials of a change from each round.
-    pub fn of(change: &'a ConfigChange, rows: &[CheckedFailure], rounds: [&'a [Vec<Trial>]; 2]) -> Self {
+    fn of(change: &'a ConfigChange, rows: &[CheckedFailure], rounds: [&'a [Vec<Trial>]; 2]) -> Self {
         let of_row = |(index, row): (usize, &CheckedFailure)| {
             let trial = rounds.iter().flat_map(|round| &round[index]).find(|trial| trial.change == *change)?;
             Some((row.failure.name, trial))
@@ -276,7 +306,8 @@ impl<'a> BestChange<'a> {
 
     /// Returns whether the change causes a new harm in some failure, and so is no cure.
     fn adds_harm(&self) -> bool {
-        self.trials.iter().any(|(_, trial)| trial.adds_harm())
+        let mut prices = self.trials.iter().flat_map(|(_, trial)| &trial.prices);
+        prices.any(|price| price.outcome.is_harm() && price.before == 0)
     }
 
     /// Returns a line for each outcome, with its largest shift.
@@ -301,7 +332,7 @@ impl<'a> BestChange<'a> {
             let why = trial.error.as_deref().unwrap_or("The failure does not happen in the same way with this change.");
             prices.push(format!("Price unknown in {name}. {why}"));
         }
-        let change = in_kafka_terms(&self.change.to_string());
+        let change = change_in_kafka_terms(self.change);
         if self.adds_harm() {
             let heading = format!("Warning: {change} is no cure, because it causes harm in another failure");
             return AdviceItem { heading, details: prices };
@@ -318,7 +349,7 @@ impl<'a> BestChange<'a> {
 }
 
 /// All results of a check.
-pub struct CheckReport<'a> {
+pub(crate) struct CheckReport<'a> {
     /// The deployment and its static results.
     pub plan: &'a CheckPlan,
     /// What is checked, each line with its label.
@@ -355,7 +386,8 @@ impl CheckReport<'_> {
                         "outcomes": outcome.outcomes, "findings": outcome.findings, "failure": outcome.failure,
                         "write_outage_until_fault_ends": until_fault_ends(OutcomeName::WriteOutage),
                         "read_outage_until_fault_ends": until_fault_ends(OutcomeName::ReadOutage),
-                        "caveats": outcome.caveats, "advice": advice::to_json(trials), "cpu_seconds": outcome.cpu_seconds,
+                        "caveats": outcome.caveat_sentences(), "advice": advice::to_json(trials),
+                        "cpu_seconds": outcome.cpu_seconds,
                     })
                 })),
             }

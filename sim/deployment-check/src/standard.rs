@@ -3,18 +3,19 @@
 //! A *base* is a scenario without faults: a cluster, one topic, a producer and usually a group. [`Failure::scenario`]
 //! adds a failure to it. A fault lasts longer than the timeouts that end its outage, so an outage that lasts until the
 //! fault ends is one that no timeout ends.
+//!
+//! The [`catalog`] adds the known incidents whose harmful setting a base has.
 
+pub(crate) mod catalog;
 mod incidents;
 mod timelines;
 
-pub use incidents::{AppliedIncident, apply_incident};
-pub(crate) use timelines::failover_seconds;
-pub use timelines::{FaultLengths, Victims};
+pub(crate) use timelines::{FaultLengths, Victims, failover_seconds};
 
-use crate::{Bounds, ClusterSpec, Expect, Scenario, fault::FaultKind};
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
-use protocol::wording::counted;
+use incidents::AppliedIncident;
+use scenario::{Bounds, Expect, Scenario, doubt::SPEED, fault::FaultKind};
 use std::time::Duration;
 
 /// An outage that covers so much of a fault's end has waited for it. That of a consumer can start late, because it
@@ -23,7 +24,7 @@ const LATE_OUTAGE_SECONDS: f64 = 20.0;
 
 /// A kind of standard failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// A leader's process is killed.
     BrokerCrash,
     /// A leader loses power, and the data that it has not synced.
@@ -106,7 +107,7 @@ impl Failure {
 
 /// What a deployment must achieve in a failure. Anything less is a weakness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Promise {
+pub(crate) enum Promise {
     /// No record comes to harm, no send fails, and writes and reads resume in time.
     Service,
     /// The same, except that reads may wait.
@@ -126,7 +127,7 @@ impl Promise {
             Self::Service => name == OutcomeName::ReadOutage || Self::Writes.covers(name),
             Self::Writes => name.is_harm() || matches!(name, OutcomeName::Failed | OutcomeName::WriteOutage),
             Self::Durability => matches!(name, OutcomeName::Lost | OutcomeName::Torn),
-            Self::Cure => !crate::doubt::SPEED.contains(&name),
+            Self::Cure => !SPEED.contains(&name),
             Self::Nothing => false,
         }
     }
@@ -145,7 +146,7 @@ impl Promise {
 
 /// The part of a deployment for which a run answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FailureScope {
+pub(crate) struct FailureScope {
     /// The topics that have a partition like those of the run.
     pub topics: SortedSet<String>,
     /// The applications whose clients have the same settings.
@@ -164,7 +165,7 @@ impl FailureScope {
 
 /// One of the standard failures, or a known incident, for a part of a deployment.
 #[derive(Clone, Debug, PartialEq)]
-pub struct StandardFailure {
+pub(crate) struct StandardFailure {
     /// The name, such as `broker-crash`. Failures with different scopes can share it.
     pub name: &'static str,
     /// The scenario, or in a few words why the failure does not apply.
@@ -177,32 +178,17 @@ pub struct StandardFailure {
     pub scope: FailureScope,
 }
 
-/// Returns a TOML string.
-pub(crate) fn quoted(text: &str) -> String {
-    toml::Value::from(text).to_string()
-}
-
-impl ClusterSpec {
-    /// Describes the nodes: `6 brokers in 3 zones, 3 dedicated controllers`.
-    pub fn describe(&self) -> String {
-        let voters = self.initial_voters().len();
-        let zones = match self.rack_names().len() {
-            0 => String::new(),
-            count => format!(" in {}", counted(count, "zone")),
-        };
-        let controllers = match (self.combined, voters) {
-            (false, _) => counted(voters, "dedicated controller"),
-            (true, _) if self.brokers == 1 => "which is also the controller".into(),
-            (true, 1) => "one of which is also the only controller".into(),
-            (true, _) if voters == self.brokers as usize => "which are also the controllers".into(),
-            (true, _) => format!("{voters} of which are also the controllers"),
-        };
-        format!("{}{zones}, {controllers}", counted(self.brokers, "broker"))
+impl StandardFailure {
+    /// Returns whether this is an incident that stops writes, and assumes nothing about the deployment. It is then a
+    /// failure like any other, even if the defaults also suffer from it.
+    pub fn limits_write_outage(&self) -> bool {
+        let (Ok(scenario), Some(incident)) = (&self.scenario, &self.incident) else { return false };
+        incident.assumed.is_empty() && scenario.expectation(OutcomeName::WriteOutage).max.is_some()
     }
 }
 
 /// Returns whether an outage from `from` to `to` seconds ended only with one of the scenario's faults.
-pub fn lasts_until_fault_ends(scenario: &Scenario, from: f64, to: f64) -> bool {
+pub(crate) fn lasts_until_fault_ends(scenario: &Scenario, from: f64, to: f64) -> bool {
     // A client is down for as long as the user says, which need not outlast any timeout.
     let of_cluster = scenario
         .timeline
@@ -221,8 +207,8 @@ pub fn lasts_until_fault_ends(scenario: &Scenario, from: f64, to: f64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{TimeSpan, TopicSpec, Workload, WorkloadKind};
     use metadata::config::file;
+    use scenario::{ClusterSpec, TimeSpan, TopicSpec, Workload, WorkloadKind};
 
     /// Returns a base of three nodes with this `server.properties`.
     pub(super) fn base(server: &str) -> Scenario {

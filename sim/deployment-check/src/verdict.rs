@@ -1,25 +1,25 @@
 //! Pure. Whether a deployment passes its check, and if not, its weaknesses and the doubts about it.
 
-use super::shortfalls;
-use crate::commands::{
-    EXIT_INTERNAL_ERROR,
-    batch::EXIT_INCONCLUSIVE,
-    results::{self, wrap},
+pub(crate) mod shortfalls;
+
+use crate::{
+    plan::{CheckPlan, Weakness},
+    runs::CheckedFailure,
+    standard::Failure,
 };
 use collections::SortedSet;
-use deployment::check::{CheckPlan, Weakness};
 use protocol::wording::{counted, counted_as};
-use serde::Serialize;
+use scenario::{
+    TimeSpan,
+    advice::Trial,
+    doubt::{Doubt, Waiver},
+};
+use serde::{Serialize, Serializer};
 use sim::{
-    batch::check::CheckedFailure,
-    scenario::{
-        TimeSpan,
-        advice::Trial,
-        doubt::{Doubt, Waiver},
-        standard::Failure,
-    },
+    report::text::{quoted, wrap},
     search::driver,
 };
+use std::fmt;
 
 /// The result of a check in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -37,25 +37,47 @@ pub enum CheckStatus {
     Error,
 }
 
-impl CheckStatus {
-    /// Returns the exit code, as `gregor sim run` has it.
-    pub fn exit_code(self) -> u8 {
-        match self {
-            Self::Ok => 0,
-            Self::Fail | Self::Bug => 1,
-            Self::Inconclusive => EXIT_INCONCLUSIVE,
-            Self::Error => EXIT_INTERNAL_ERROR,
-        }
+/// A verdict in one line. It is displayed and serialized as `FAIL: 2 weaknesses`.
+pub(crate) struct Headline {
+    /// The result in short, such as `FAIL` or `ok, with 1 waiver`.
+    pub label: String,
+    /// The reason for it.
+    pub reason: String,
+}
+
+impl Headline {
+    /// Returns the line that gives this reason for a status.
+    pub fn new(status: CheckStatus, reason: String) -> Self {
+        let label = match status {
+            CheckStatus::Ok => "ok",
+            CheckStatus::Inconclusive => "INCONCLUSIVE",
+            CheckStatus::Fail => "FAIL",
+            CheckStatus::Bug => "BUG in gregor",
+            CheckStatus::Error => "ERROR",
+        };
+        Self { label: label.into(), reason }
+    }
+}
+
+impl fmt::Display for Headline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.label, self.reason)
+    }
+}
+
+impl Serialize for Headline {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 
 /// The conclusion from the static results and all runs.
 #[derive(Serialize)]
-pub struct CheckVerdict {
+pub(crate) struct CheckVerdict {
     /// The result.
     pub status: CheckStatus,
-    /// The same as a line that starts with the word, such as `FAIL: 2 weaknesses`.
-    pub headline: String,
+    /// The result and its reason.
+    pub headline: Headline,
     /// The static weaknesses, and then those that runs have shown.
     pub weaknesses: Vec<Weakness>,
     /// The open doubts, one for each id and value.
@@ -91,28 +113,30 @@ impl CheckVerdict {
         let accepted: SortedSet<Waiver> = runs().flat_map(|run| run.doubts.accepted.clone()).collect();
         let unfinished = rows.iter().filter(|row| row.failed_run().is_some()).map(|row| row.failure.name);
         let unfinished = unfinished.collect::<Vec<_>>().join(", ");
-        let (status, headline) = if runs().any(|run| driver::process_failure(run).is_some()) {
-            (CheckStatus::Error, format!("ERROR: no result for {unfinished}"))
+        let (status, reason) = if runs().any(|run| driver::process_failure(run).is_some()) {
+            (CheckStatus::Error, format!("no result for {unfinished}"))
         } else if runs().any(|run| run.violations() > 0) {
-            (CheckStatus::Bug, format!("BUG in gregor: no result for {unfinished}"))
+            (CheckStatus::Bug, format!("no result for {unfinished}"))
         } else if !weaknesses.is_empty() {
-            (CheckStatus::Fail, format!("FAIL: {}", counted_as(weaknesses.len(), "weakness", "weaknesses")))
+            (CheckStatus::Fail, counted_as(weaknesses.len(), "weakness", "weaknesses"))
         } else if !unfinished.is_empty() {
-            (
-                CheckStatus::Inconclusive,
-                format!("INCONCLUSIVE: with these settings, {unfinished} did not run as planned"),
-            )
+            (CheckStatus::Inconclusive, format!("with these settings, {unfinished} did not run as planned"))
         } else if !doubts.is_empty() {
-            (CheckStatus::Inconclusive, format!("INCONCLUSIVE: no weakness, but {}", counted(doubts.len(), "doubt")))
+            (CheckStatus::Inconclusive, format!("no weakness, but {}", counted(doubts.len(), "doubt")))
         } else {
-            (CheckStatus::Ok, passing_headline(plan, rows, accepted.len()))
+            (CheckStatus::Ok, passing_reason(plan, rows))
         };
+
+        let mut headline = Headline::new(status, reason);
+        if status == CheckStatus::Ok && !accepted.is_empty() {
+            headline.label += &format!(", with {}", counted(accepted.len(), "waiver"));
+        }
         Self { status, headline, weaknesses, doubts, accepted }
     }
 
     /// Formats the verdict for a terminal.
     pub fn text(&self) -> String {
-        let mut text = format!("\n{}", wrap(&self.headline, ""));
+        let mut text = format!("\n{}", wrap(&self.headline.to_string(), ""));
         for Weakness { what, cure, .. } in &self.weaknesses {
             text += &item(what, cure);
         }
@@ -124,9 +148,9 @@ impl CheckVerdict {
 }
 
 /// Says which option waives a doubt.
-pub fn waiving(doubt: &Doubt) -> String {
+pub(crate) fn waiving(doubt: &Doubt) -> String {
     let name = if doubt.value.is_empty() { doubt.id.clone() } else { format!("{}={}", doubt.id, doubt.value) };
-    format!("To waive it: --accept {} REASON", results::quoted(&name))
+    format!("To waive it: --accept {} REASON", quoted(&name))
 }
 
 fn item(first: &str, second: &str) -> String {
@@ -134,14 +158,13 @@ fn item(first: &str, second: &str) -> String {
     format!("  - {}{second}", wrap(first, "    ").trim_start())
 }
 
-fn passing_headline(plan: &CheckPlan, rows: &[CheckedFailure], waivers: usize) -> String {
-    let waived = if waivers == 0 { String::new() } else { format!(", with {}", counted(waivers, "waiver")) };
+fn passing_reason(plan: &CheckPlan, rows: &[CheckedFailure]) -> String {
     let assumed = if plan.layout.is_cluster_assumed { ", on an assumed sound cluster" } else { "" };
     if !Failure::ALL.iter().all(|failure| rows.iter().any(|row| row.failure.name == failure.name())) {
         let selected = counted(rows.iter().filter(|row| row.is_complete()).count(), "selected failure");
-        return format!("ok{waived}: no weakness in the static results and in {selected}{assumed}");
+        return format!("no weakness in the static results and in {selected}{assumed}");
     }
     let domain = if plan.layout.zones().is_empty() { "node" } else { "node or zone" };
     let limit = TimeSpan(plan.outage_max);
-    format!("ok{waived}: when any one {domain} fails, no record is lost, and writes resume within {limit}{assumed}")
+    format!("when any one {domain} fails, no record is lost, and writes resume within {limit}{assumed}")
 }

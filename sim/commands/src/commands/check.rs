@@ -1,57 +1,26 @@
-//! `gregor sim check`: reads a deployment, runs the standard failures and the known incidents with it, and shows what
-//! each costs, which weaknesses it has, and which changes help.
+//! `gregor sim check`: its arguments and its output. The crate `deployment-check` does the work.
 
-mod baseline;
-mod comparison;
-mod gate;
-mod gate_report;
-mod page;
+mod change;
 mod page_files;
-mod rehearsal;
-mod report;
-mod revision;
-pub(super) mod running;
-mod sections;
-mod shortfalls;
-mod verdict;
 
-use super::{advice, cli_error, inputs::InputOptions, results, runner::RunCounter};
-use baseline::BaselineArgs;
+use super::{EXIT_INTERNAL_ERROR, advice, batch::EXIT_INCONCLUSIVE, cli_error, parallel, results, runner::RunCounter};
+use change::{BaselineArgs, RehearsalArgs};
 use cli::{
     BootstrapArgs, Dependency,
     output::{self, CliError, OutputFormat},
 };
-use deployment::{
-    Deployment, FileRole, Reading,
-    check::{CheckOptions, CheckPlan, RACKS_MAX, SettingChange, StatedShape, unseen_edits},
+use deployment_check::{
+    ChangeRequest, Check, CheckInput, CheckObserver, CheckOptions, CheckRequest, CheckStatus, FileRole, RACKS_MAX,
+    ReadOptions, RunProgress, RunSettings, RunningCluster, StatedShape,
 };
-use gate::ProposedChange;
-use page::Page;
 use page_files::PageArgs;
-use protocol::wording;
-use rehearsal::{Rehearsal, RehearsalArgs};
-use report::{BestChange, CheckReport, FailureSection, LiveTable};
 use runtime::task::block_on_real;
 use sim::{
-    batch::{
-        check::{self, CheckedFailure},
-        folder,
-        runner::CachingRunner,
-    },
-    loading,
-    scenario::{
-        Defaults, KafkaVersion, Library, TimeSpan,
-        advice::{Trial, most_helpful},
-        doubt::Waiver,
-        standard::{FaultLengths, StandardFailure},
-    },
+    batch::folder,
+    scenario::{Defaults, KafkaVersion, Library, TimeSpan, doubt::Waiver},
     search::driver::JobProgress,
 };
 use std::{path::PathBuf, process::ExitCode};
-use verdict::{CheckStatus, CheckVerdict};
-
-/// How many of the changes that help are then run with every standard failure, to find their whole price.
-const BEST_CHANGES_MAX: usize = 3;
 
 const HELP: &str = "\
 Failures (each lasts longer than the timeouts that could end its outage):
@@ -187,108 +156,76 @@ enum Product {
     Kafka,
 }
 
+/// The options that complete the files of a deployment.
+#[derive(clap::Args)]
+struct InputOptions {
+    /// The cluster to check, by its name or its file, if the files have several
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// The active profiles of Spring and Compose (default: each of Spring's profiles in turn)
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    profile: Vec<String>,
+    /// The client library that reads the clients' properties files, such as java or librdkafka
+    #[arg(long, value_name = "NAME")]
+    library: Option<String>,
+    /// The value of a variable that the files use (repeatable)
+    #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
+    var: Vec<(String, String)>,
+}
+
+fn assignment(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    Ok((name.into(), value.into()))
+}
+
 impl CheckArgs {
     /// Checks the deployment or a change to it, and writes the report.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let reading = self.read()?;
-        let deployment = &reading.deployment;
+        let terminal = Terminal { format: self.output };
+        let input = self.read(&terminal)?;
         if let Some(path) = &self.export {
-            block_on_real(folder::write(path, deployment.to_json().as_bytes())).map_err(cli_error)?;
-            self.print(&format!("wrote {}\n", path.display()));
+            block_on_real(folder::write(path, input.to_json().as_bytes())).map_err(cli_error)?;
+            terminal.print(&format!("wrote {}\n", path.display()));
             return Ok(ExitCode::SUCCESS);
         }
 
-        let options = self.options()?;
-        let plan = plan_of(deployment, &options)?;
-        eprint!("{}", results::notes(&plan.ignored.notes(self.verbose)));
-        let mut notes = Vec::new();
-        let baseline = self.read_baseline(&reading, &mut notes)?;
-        let rehearsal = self.rehearsal.plan(&plan)?;
-        let files = self.page.open()?;
-        eprint!("{}", results::notes(&notes));
-
-        let (status, page) = if let Some(old) = baseline {
-            let settings = SettingChange::between(&old.deployment, deployment);
-            let unseen = unseen_edits(&old.files, &reading.files, &settings);
-            // A running cluster has no lines to compare.
-            let unseen = unseen.filter(|_| !self.connection.names_cluster());
-            self.gate(&ProposedChange {
-                old: &old.plan,
-                new: &plan,
-                settings,
-                unseen,
-                rehearsal: Rehearsal::default(),
-            })?
-        } else if let Some(rehearsal) = rehearsal {
-            // The deployment afterwards states all its nodes and zones.
-            let options = CheckOptions { shape: StatedShape::default(), controller_zones: Vec::new(), ..options };
-            let mut after = rehearsal.after.as_ref().map(|after| plan_of(after, &options)).transpose()?;
-            if let Some(after) = &mut after {
-                after.assumptions.clone_from(&plan.assumptions);
-            }
-            let new = after.as_ref().unwrap_or(&plan);
-            self.gate(&ProposedChange { old: &plan, new, settings: Vec::new(), unseen: None, rehearsal })?
-        } else {
-            self.check(&plan)?
+        let request = CheckRequest {
+            input,
+            options: self.options()?,
+            change: self.change()?,
+            runs: self.run_settings(),
+            is_verbose: self.verbose,
         };
-        files.write(page, [notes, reading.skipped].concat())?;
-        Ok(ExitCode::from(status.exit_code()))
-    }
+        let check = Check::prepare(request, &terminal).map_err(cli_error)?;
+        let files = self.page.open()?;
+        let result = check.run(&terminal).map_err(cli_error)?;
 
-    /// Runs the failures that apply to the cluster and then the changes that may help, and prints each result when it
-    /// is ready.
-    fn check(&self, plan: &CheckPlan) -> Result<(CheckStatus, Page), CliError> {
-        let summary = self.summary(plan);
-        self.print(&report::summary_text(&summary));
-        self.print(&report::survey_text(plan, self.verbose));
-
-        let mut failures = self.failures(plan, FaultLengths::default())?;
-        if !self.thorough && self.only.is_empty() {
-            check::skip_typical_incidents(&mut failures);
-        }
-        for name in self.only.iter().filter(|name| failures.iter().all(|failure| failure.name != name.as_str())) {
-            eprint!("{}", results::notes(&[format!("{name} does not apply to these settings, and does not run")]));
-        }
-        let mut runner = CachingRunner::new(super::parallel(self.jobs));
-        let rows = self.execute(plan, failures, &mut runner)?;
-        for line in report::footnotes(&rows) {
-            self.print(&results::wrap(&line, ""));
-        }
-        for row in &rows {
-            row.keep_failed_scenario().map_err(cli_error)?;
-        }
-
-        let trials = self.try_changes(plan, &rows, &mut runner)?;
-        let changes = Vec::from_iter(most_helpful(&trials).into_iter().take(BEST_CHANGES_MAX));
-        let cross_checks = check::cross_checks(&rows, &trials, &changes);
-        let further = advice::try_changes(&cross_checks, &mut runner)?;
-        let best = Vec::from_iter(changes.iter().map(|change| BestChange::of(change, &rows, [&trials, &further])));
-        self.print(&report::best_text(&best));
-        self.print(&report::caveats_text(&rows, self.verbose));
-
-        let verdict = CheckVerdict::of(plan, &rows, &trials);
-        self.print(&verdict.text());
-        let report = CheckReport { plan, summary: &summary, rows: &rows, trials: &trials, best };
         if self.output == OutputFormat::Json {
-            output::print_json(&report.document(&verdict))?;
+            output::print_json(&result.document)?;
         }
-        Ok((verdict.status, sections::page(self.subject(plan), &verdict, sections::of_check(&report, &verdict))))
+        files.write(result.page)?;
+        Ok(ExitCode::from(exit_code(result.status)))
     }
 
-    /// Returns the lines that say what is checked, each with its label.
-    fn summary(&self, plan: &CheckPlan) -> Vec<(&'static str, String)> {
-        let mut summary = plan.summary();
-        if self.seeds > 1 {
-            summary.push(("seeds", format!("each value is the worst of {} runs", self.seeds)));
-        }
-        summary
-    }
+    /// Reads the files and the running cluster.
+    fn read(&self, terminal: &Terminal) -> Result<CheckInput, CliError> {
+        let InputOptions { cluster, profile, library, var } = &self.input_options;
+        let options = ReadOptions {
+            cluster: cluster.clone(),
+            profiles: profile.clone(),
+            library: library.clone(),
+            variables: var.iter().cloned().collect(),
+        };
+        let mut input = CheckInput::read(self.paths(), options).map_err(cli_error)?;
+        terminal.note(input.skipped());
 
-    /// Names the cluster and its files, for the title of a report.
-    fn subject(&self, plan: &CheckPlan) -> String {
-        let mut names = Vec::from_iter(plan.layout.deployment.name.clone());
-        names.extend(self.paths().into_iter().map(|(path, _)| path));
-        if names.is_empty() { "a cluster".into() } else { names.join(", ") }
+        if self.connection.names_cluster() {
+            if input.describes_cluster() {
+                return Err(CliError::usage("the files describe a cluster too: with -b, give only clients and topics"));
+            }
+            input.add_cluster(read_cluster(&self.connection)?);
+        }
+        Ok(input)
     }
 
     /// Returns the files that the arguments name.
@@ -304,25 +241,6 @@ impl CheckArgs {
             }
         }
         paths
-    }
-
-    /// Reads the files and the running cluster.
-    fn read(&self) -> Result<Reading, CliError> {
-        let mut reading = self.input_options.read(&self.paths())?;
-        eprint!("{}", results::notes(&reading.skipped));
-        if !self.connection.names_cluster() {
-            return Ok(reading);
-        }
-        if !reading.deployment.nodes.is_empty() || !reading.deployment.config.is_empty() {
-            return Err(CliError::usage("the files describe a cluster too: with -b, give only clients and topics"));
-        }
-
-        let cluster = block_on_real(async {
-            let session = self.connection.connect().await?;
-            session.watch(Dependency::Brokers, Box::pin(running::read(&session))).await
-        })?;
-        reading.deployment = running::with_files(cluster, reading.deployment);
-        Ok(reading)
     }
 
     fn options(&self) -> Result<CheckOptions, CliError> {
@@ -343,82 +261,82 @@ impl CheckArgs {
         })
     }
 
-    /// Returns the standard failures, whose faults last `at_least` so long, and then the incidents that apply.
-    fn failures(&self, plan: &CheckPlan, at_least: FaultLengths) -> Result<Vec<StandardFailure>, CliError> {
-        let names = check::names();
-        if let Some(name) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
-            return Err(CliError::usage(wording::unknown("failure", name, names, "see --help")));
-        }
-
-        let bases: Vec<_> = plan.subjects.iter().map(|subject| (&subject.base, &subject.scope)).collect();
-        let mut failures = plan.failures(at_least);
-        failures.extend(check::incidents(&bases));
-        if !self.only.is_empty() {
-            failures.retain(|failure| self.only.iter().any(|name| name == failure.name));
-        }
-        Ok(failures)
-    }
-
-    /// Prints text, unless the output is JSON.
-    fn print(&self, text: &str) {
-        if self.output == OutputFormat::Table {
-            print!("{text}");
+    fn change(&self) -> Result<Option<ChangeRequest>, CliError> {
+        match self.baseline.source()? {
+            Some(source) => Ok(Some(ChangeRequest::FromBaseline(source))),
+            None => Ok(self.rehearsal.operation()?.map(ChangeRequest::Operation)),
         }
     }
 
-    fn execute(
-        &self,
-        plan: &CheckPlan,
-        failures: Vec<StandardFailure>,
-        runner: &mut CachingRunner,
-    ) -> Result<Vec<CheckedFailure>, CliError> {
-        if failures.is_empty() {
-            return Ok(Vec::new());
+    fn run_settings(&self) -> RunSettings {
+        RunSettings {
+            seeds: self.seeds,
+            only: self.only.clone(),
+            is_thorough: self.thorough,
+            tries_changes: !self.no_advice,
+            parallel: parallel(self.jobs),
         }
-        let seeds: Vec<u64> = (1..=self.seeds).collect();
-        let total = failures.iter().filter(|failure| failure.scenario.is_ok()).count() * seeds.len();
-        let table = LiveTable::new(plan, &failures);
-        let counter = RunCounter::start("check", Some(total), None);
-        self.print(&format!("\n{}", table.heading()));
-        // A missed expectation is the very result that the user is after.
-        let show = |done: usize| counter.update(&JobProgress { done, failed: 0 }, None);
-        let print = |row: &CheckedFailure| counter.line.suspend(|| self.print(&table.row(row).unwrap_or_default()));
-        block_on_real(check::run(failures, &seeds, runner, &show, &print)).map_err(cli_error)
     }
-
-    /// Tries the changes that may help, and prints the explanation of each failure with those that did.
-    fn try_changes(
-        &self,
-        plan: &CheckPlan,
-        rows: &[CheckedFailure],
-        runner: &mut CachingRunner,
-    ) -> Result<Vec<Vec<Trial>>, CliError> {
-        let cases: Vec<_> = if self.no_advice {
-            rows.iter().map(|row| row.advice_case_for(Vec::new())).collect()
-        } else if self.thorough {
-            rows.iter().map(CheckedFailure::advice_case).collect()
-        } else {
-            shortfalls::advice_cases(plan, rows)
-        };
-        let trials = advice::try_changes(&cases, runner)?;
-        let sections =
-            trials.iter().enumerate().filter_map(|(index, trials)| FailureSection::of(plan, rows, index, trials));
-        for section in sections {
-            self.print(&section.text());
-        }
-        Ok(trials)
-    }
-}
-
-fn plan_of(deployment: &Deployment, options: &CheckOptions) -> Result<CheckPlan, CliError> {
-    let plan = CheckPlan::new(deployment, options).map_err(|error| CliError::usage(error.to_string()))?;
-    for subject in &plan.subjects {
-        loading::check(&subject.base).map_err(|invalid| CliError::usage(invalid.message))?;
-    }
-    Ok(plan)
 }
 
 fn waiver(doubt: &str, reason: &str) -> Waiver {
     let (id, value) = doubt.split_once('=').unwrap_or((doubt, ""));
     Waiver { id: id.into(), value: value.into(), reason: reason.into() }
+}
+
+/// Asks a running cluster to describe itself.
+pub(super) fn read_cluster(connection: &BootstrapArgs) -> Result<RunningCluster, CliError> {
+    block_on_real(async {
+        let session = connection.connect().await?;
+        let reading = Box::pin(RunningCluster::read(&session.admin));
+        session.watch(Dependency::Brokers, async { reading.await.map_err(CliError::from) }).await
+    })
+}
+
+/// Returns the exit code that `gregor sim run` has for the same result.
+fn exit_code(status: CheckStatus) -> u8 {
+    match status {
+        CheckStatus::Ok => 0,
+        CheckStatus::Fail | CheckStatus::Bug => 1,
+        CheckStatus::Inconclusive => EXIT_INCONCLUSIVE,
+        CheckStatus::Error => EXIT_INTERNAL_ERROR,
+    }
+}
+
+/// Prints the report to standard output, unless that is for JSON, and all else to standard error.
+struct Terminal {
+    format: OutputFormat,
+}
+
+impl CheckObserver for Terminal {
+    fn print(&self, text: &str) {
+        if self.format == OutputFormat::Table {
+            print!("{text}");
+        }
+    }
+
+    fn note(&self, notes: &[String]) {
+        eprint!("{}", results::notes(notes));
+    }
+
+    fn start_runs(&self, label: &str, total: usize) -> Box<dyn RunProgress> {
+        Box::new(CheckProgress(RunCounter::start(label, Some(total), None)))
+    }
+
+    fn start_trials(&self) -> Box<dyn Fn(usize, usize)> {
+        Box::new(advice::progress_line())
+    }
+}
+
+/// A progress line that counts no failures: a missed expectation is the very result that the user is after.
+struct CheckProgress(RunCounter);
+
+impl RunProgress for CheckProgress {
+    fn update(&self, done: usize) {
+        self.0.update(&JobProgress { done, failed: 0 }, None);
+    }
+
+    fn suspend(&self, print: &dyn Fn()) {
+        self.0.line.suspend(print);
+    }
 }

@@ -1,27 +1,24 @@
 //! Reads the deployment with which a change is compared.
 
-use super::{CheckArgs, plan_of, revision::Revision};
-use cli::output::CliError;
-use deployment::{Deployment, FileRole, InputFile, Reading, check::CheckPlan};
+use crate::{
+    inputs::{CheckInput, Revision, read_paths},
+    model::Deployment,
+    plan::{CheckOptions, CheckPlan},
+    readers::{FileRole, InputFile},
+};
+use sim::batch::BatchError;
 
-// Not a doc comment, which clap would show as the description of the command.
-#[derive(clap::Args)]
-#[command(next_help_heading = "Comparing with a baseline")]
-pub struct BaselineArgs {
-    /// Fail only if something is worse than with this file or directory in place of the INPUTs, --config and -b
-    /// (repeatable); a Terraform plan can be its own baseline
-    #[arg(long, value_name = "OLD", group = "change")]
-    baseline: Vec<String>,
-    /// Fail only if something is worse than with the same files in this Git branch or commit
-    #[arg(long, value_name = "REF", group = "change", conflicts_with = "bootstrap")]
-    baseline_ref: Option<String>,
-    /// Only there to be refused with the name of the right option
-    #[arg(long, hide = true, value_name = "DIR")]
-    save: Option<String>,
+/// Where the deployment before a change is.
+pub enum BaselineSource {
+    /// In these files and directories. They take the place of the whole input, except for the files that the user has
+    /// named as those of the producer and the consumer.
+    Paths(Vec<String>),
+    /// In the files of the input, as this branch or commit of Git has them.
+    Revision(String),
 }
 
 /// The deployment before a change.
-pub struct Baseline {
+pub(crate) struct Baseline {
     /// The deployment as its files state it.
     pub deployment: Deployment,
     /// Its static results.
@@ -30,32 +27,41 @@ pub struct Baseline {
     pub files: Vec<InputFile>,
 }
 
-impl CheckArgs {
-    /// Returns the baseline, if one is asked for. The change that creates a deployment has none, nor has the one that
-    /// repairs its files. `notes` then gets a sentence that says so.
-    pub(super) fn read_baseline(&self, new: &Reading, notes: &mut Vec<String>) -> Result<Option<Baseline>, CliError> {
-        let BaselineArgs { baseline, baseline_ref, save } = &self.baseline;
-        if save.is_some() {
-            return Err(CliError::usage(
-                "a check saves no scenarios: to fail when a change makes anything worse, use --baseline OLD or \
-                 --baseline-ref main",
-            ));
+impl Baseline {
+    /// Returns the baseline of an input. The change that creates a deployment has none, nor has the one that repairs
+    /// its files. `notes` then gets a sentence that says so.
+    ///
+    /// # Errors
+    /// Git does not have the revision, or the paths are no valid deployment.
+    pub fn read(
+        source: &BaselineSource,
+        input: &CheckInput,
+        options: &CheckOptions,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Self>, BatchError> {
+        match source {
+            BaselineSource::Paths(paths) => Self::at_paths(paths, input, options, notes),
+            BaselineSource::Revision(name) => Self::at_revision(name, input, options, notes),
         }
-        if let Some(name) = baseline_ref {
-            return self.read_revision(name, notes);
-        }
-        if baseline.is_empty() {
-            return Ok(None);
-        }
+    }
 
-        let mut paths = self.paths();
-        paths.retain(|(_, role)| matches!(role, FileRole::Producer | FileRole::Consumer));
-        let role = if self.inputs.is_empty() && self.config.is_some() { FileRole::Server } else { FileRole::Named };
-        paths.splice(..0, baseline.iter().map(|path| (path.clone(), role)));
-        let (deployment, files) = if paths == self.paths() && !self.connection.names_cluster() {
+    fn at_paths(
+        old_paths: &[String],
+        input: &CheckInput,
+        options: &CheckOptions,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Self>, BatchError> {
+        let has = |wanted: FileRole| input.paths.iter().any(|(_, role)| *role == wanted);
+        let role = if has(FileRole::Server) && !has(FileRole::Named) { FileRole::Server } else { FileRole::Named };
+        let of_clients = input.paths.iter().filter(|(_, role)| matches!(role, FileRole::Producer | FileRole::Consumer));
+        let mut paths = Vec::from_iter(old_paths.iter().map(|path| (path.clone(), role)));
+        paths.extend(of_clients.cloned());
+
+        let new = &input.reading;
+        let (deployment, files) = if paths == input.paths && !input.has_running_cluster {
             (new.before.clone(), new.files.clone())
         } else {
-            let old = self.input_options.read(&paths)?;
+            let old = read_paths(&paths, &input.options)?;
             // The same plan may come with other files, such as those of the clients.
             let is_same_plan = old
                 .before
@@ -69,17 +75,22 @@ impl CheckArgs {
             notes.push("There is no baseline, because it is the input itself, which has no earlier state.".into());
             return Ok(None);
         };
-        let plan = plan_of(&deployment, &self.options()?)
-            .map_err(|error| CliError::usage(format!("in the baseline: {error}")))?;
-        Ok(Some(Baseline { deployment, plan, files }))
+        let plan = CheckPlan::runnable(&deployment, options)
+            .map_err(|error| BatchError::Usage(format!("in the baseline: {error}")))?;
+        Ok(Some(Self { deployment, plan, files }))
     }
 
-    fn read_revision(&self, name: &str, notes: &mut Vec<String>) -> Result<Option<Baseline>, CliError> {
+    fn at_revision(
+        name: &str,
+        input: &CheckInput,
+        options: &CheckOptions,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Self>, BatchError> {
         let revision = Revision::check_out(name)?;
         let mut copies = Vec::new();
-        for (path, role) in self.paths() {
-            match revision.find(&path)? {
-                Some(copy) => copies.push((copy, role)),
+        for (path, role) in &input.paths {
+            match revision.find(path)? {
+                Some(copy) => copies.push((copy, *role)),
                 None => notes.push(format!("{name} has no {path}.")),
             }
         }
@@ -88,12 +99,13 @@ impl CheckArgs {
             return Ok(None);
         }
 
-        let baseline = self.input_options.read(&copies).and_then(|reading| {
+        let baseline = read_paths(&copies, &input.options).and_then(|reading| {
             let deployment = revision.rename_origins(&reading.deployment)?;
-            Ok(Baseline { plan: plan_of(&deployment, &self.options()?)?, deployment, files: reading.files })
+            let plan = CheckPlan::runnable(&deployment, options)?;
+            Ok(Self { deployment, plan, files: reading.files })
         });
         if let Err(error) = &baseline {
-            let cause = revision.rename_copies(&error.message);
+            let cause = revision.rename_copies(&error.to_string());
             notes.push(format!("There is no baseline, so every weakness counts: {cause}."));
         }
         Ok(baseline.ok())

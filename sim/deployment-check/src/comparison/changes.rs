@@ -1,13 +1,13 @@
 //! Pure. The settings in which two deployments differ, whatever the format and the order of their files.
 
-use super::ClientPair;
-use crate::{Basis, Client, ClientRole, Deployment, Node, Origin, Setting, Settings, Storage};
+use super::pairing::ClientPair;
+use crate::model::{Basis, Client, ClientName, ClientRole, Deployment, Node, Origin, Setting, Settings, Storage};
 use collections::{SortedMap, SortedSet};
 use serde::Serialize;
 
 /// A setting that was added, removed or given another value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct SettingChange {
+pub(super) struct SettingChange {
     /// What has the setting: `cluster`, `node 3`, `topic orders` or `producer checkout`. One line can have several.
     pub owners: SortedSet<String>,
     /// A key of Kafka's or of a client library, or a word such as `replicas` or `zone`.
@@ -49,7 +49,7 @@ impl SettingChange {
 }
 
 /// Returns all settings by their owner and key. The `paired` clients go by the name that both sides use for them.
-fn flatten(deployment: &Deployment, paired: Vec<(&str, &Client)>) -> SortedMap<(String, String), Setting> {
+fn flatten(deployment: &Deployment, paired: Vec<(&ClientName, &Client)>) -> SortedMap<(String, String), Setting> {
     let mut tables = vec![("cluster".to_owned(), cluster_settings(deployment))];
     for node in &deployment.nodes {
         tables.push((format!("node {}", node.id), node_settings(node)));
@@ -65,10 +65,13 @@ fn flatten(deployment: &Deployment, paired: Vec<(&str, &Client)>) -> SortedMap<(
         tables.push((format!("topic {}", topic.name), settings));
     }
     let unpaired = deployment.clients.iter().filter(|client| paired.iter().all(|(_, other)| other != client));
-    for (name, client) in unpaired.map(|client| (client.name.as_str(), client)).chain(paired.iter().copied()) {
+    for (name, client) in unpaired.map(|client| (&client.name, client)).chain(paired.iter().copied()) {
         let role = if client.role == ClientRole::Producer { "producer" } else { "consumer" };
-        // A properties file has one table, even if both kinds of client read it.
-        let owner = if name.ends_with(".properties") { name.to_owned() } else { format!("{role} {name}") };
+        let owner = match name {
+            // A properties file has one table, even if both kinds of client read it.
+            ClientName::File(file) => file.clone(),
+            ClientName::Application { .. } => format!("{role} {name}"),
+        };
         tables.push((owner, client.config.clone()));
     }
 

@@ -3,23 +3,22 @@
 //! A change can move a topic into another class, so rows are matched by the topics and applications that they stand for.
 //! Any change also shifts the timing of a run. A difference therefore counts only once further seeds have confirmed it.
 
+use super::pairing::ClientPair;
+use crate::{
+    plan::CheckPlan,
+    rehearsal::CRASH_DURING_MOVE,
+    runs::CheckedFailure,
+    standard::{Failure, FailureScope, StandardFailure},
+};
 use collections::{SortedMap, SortedSet};
-use deployment::{
-    Client,
-    check::{CRASH_DURING_MOVE, CheckPlan, ClientPair},
-};
 use history::outcomes::{OutcomeName, Outcomes};
-use sim::{
-    batch::check::CheckedFailure,
-    scenario::standard::{Failure, FailureScope, StandardFailure},
-};
 
 /// A time is worse if it grows by more than this part of it, and by more than [`TIME_NOISE_MS`].
 const TIME_NOISE_DIVISOR: u64 = 5;
 const TIME_NOISE_MS: u64 = 1_000;
 
 /// A deployment and its runs.
-pub struct Side<'a> {
+pub(super) struct CheckedSide<'a> {
     /// The deployment.
     pub plan: &'a CheckPlan,
     /// The failures, with the seeds that the user has asked for.
@@ -28,7 +27,7 @@ pub struct Side<'a> {
     pub repeats: SortedMap<usize, CheckedFailure>,
 }
 
-impl Side<'_> {
+impl CheckedSide<'_> {
     /// Returns the outcomes of a row with each seed.
     fn outcomes(&self, row: usize) -> Vec<Outcomes> {
         let repeated = self.repeats.get(&row).into_iter().flat_map(|repeat| &repeat.runs);
@@ -74,7 +73,7 @@ impl Side<'_> {
 }
 
 /// An outcome of a failure that is worse than in the baseline with some seed.
-pub struct Difference {
+pub(super) struct Difference {
     /// The index of the failure in the new side.
     pub row: usize,
     /// Its index in the baseline, unless it does not happen there.
@@ -105,12 +104,12 @@ struct Counterpart {
 }
 
 /// Returns whether an outcome is compared in the standard failures. The latencies and the lag only repeat the outages.
-pub fn is_compared(name: OutcomeName) -> bool {
+pub(super) fn is_compared(name: OutcomeName) -> bool {
     name.is_harm() || matches!(name, OutcomeName::Failed | OutcomeName::WriteOutage | OutcomeName::ReadOutage)
 }
 
 /// Returns the outcomes in which `new` is worse than `old`, in the order of its rows.
-pub fn differences(old: &Side<'_>, new: &Side<'_>) -> Vec<Difference> {
+pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Difference> {
     let old_scope = old.whole_scope();
     let new_scope = new.whole_scope();
     let pairs = ClientPair::between(&old.plan.layout.deployment, &new.plan.layout.deployment);
@@ -125,7 +124,7 @@ pub fn differences(old: &Side<'_>, new: &Side<'_>) -> Vec<Difference> {
             for topic in &checked.failure.scope.topics {
                 let old_topic = old_scope.topics.get(topic);
                 let is_added = (shares_topics && old_topic.is_none()) || (shares_clients && old_client.is_none());
-                let candidates = old.rows_for(baseline_name(&checked.failure), old_topic, old_client);
+                let candidates = old.rows_for(baseline_name(&checked.failure), old_topic, old_client.as_ref());
                 let counterpart = if is_added || is_rehearsal(&checked.failure) {
                     Counterpart { row: old.best_of(candidates), is_stand_in: true }
                 } else {
@@ -152,16 +151,16 @@ pub fn differences(old: &Side<'_>, new: &Side<'_>) -> Vec<Difference> {
 /// Returns each client with each name that it has in the baseline, or with none if it is new.
 fn with_old_names<'a>(
     clients: &'a SortedSet<String>,
-    pairs: &[ClientPair<'a>],
-) -> SortedSet<(&'a String, Option<&'a String>)> {
+    pairs: &[ClientPair<'_>],
+) -> SortedSet<(&'a String, Option<String>)> {
     let mut named = SortedSet::new();
     for client in clients {
-        let earlier: Vec<&Client> = pairs.iter().filter(|pair| pair.new.name == *client).map(|pair| pair.old).collect();
-        if earlier.is_empty() {
+        let own = Vec::from_iter(pairs.iter().filter(|pair| pair.new.name.to_string() == *client));
+        if own.is_empty() {
             named.insert((client, None));
         }
-        for old in earlier {
-            named.insert((client, Some(&old.name)));
+        for pair in own {
+            named.insert((client, Some(pair.old.name.to_string())));
         }
     }
     named
@@ -173,11 +172,16 @@ fn baseline_name(failure: &StandardFailure) -> &'static str {
 }
 
 /// Returns whether a run is neither a standard failure nor a known incident.
-pub fn is_rehearsal(failure: &StandardFailure) -> bool {
+pub(super) fn is_rehearsal(failure: &StandardFailure) -> bool {
     failure.incident.is_none() && Failure::ALL.iter().all(|standard| standard.name() != failure.name)
 }
 
-fn compared_outcomes(old: &Side<'_>, new: &Side<'_>, row: usize, counterpart: Counterpart) -> SortedSet<OutcomeName> {
+fn compared_outcomes(
+    old: &CheckedSide<'_>,
+    new: &CheckedSide<'_>,
+    row: usize,
+    counterpart: Counterpart,
+) -> SortedSet<OutcomeName> {
     let checked = &new.rows[row];
     let earlier = counterpart.row.map(|row| &old.rows[row]);
     if counterpart.is_stand_in {
@@ -215,8 +219,8 @@ fn compared_outcomes(old: &Side<'_>, new: &Side<'_>, row: usize, counterpart: Co
 }
 
 fn difference(
-    old: &Side<'_>,
-    new: &Side<'_>,
+    old: &CheckedSide<'_>,
+    new: &CheckedSide<'_>,
     (old_row, row): (Option<usize>, usize),
     outcome: OutcomeName,
     scope: &FailureScope,

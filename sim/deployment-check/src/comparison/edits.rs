@@ -1,7 +1,10 @@
 //! Pure. Finds the edits of the input that a comparison of its settings does not see.
 
-use super::SettingChange;
-use crate::{InputFile, Origin, reading::shortened};
+use super::changes::SettingChange;
+use crate::{
+    model::Origin,
+    readers::{InputFile, shortened},
+};
 use collections::SortedMap;
 
 /// A line that is neither empty nor a comment.
@@ -46,7 +49,7 @@ fn surplus<'a>(files: &'a [InputFile], others: &[InputFile]) -> Vec<Line<'a>> {
 }
 
 /// Returns a sentence on the edits that none of the `changes` accounts for. It quotes no line, which may hold a secret.
-pub fn unseen_edits(old: &[InputFile], new: &[InputFile], changes: &[SettingChange]) -> Option<String> {
+pub(super) fn unseen_edits(old: &[InputFile], new: &[InputFile], changes: &[SettingChange]) -> Option<String> {
     let mut added = surplus(new, old);
     let removed = surplus(old, new);
     if changes.is_empty() && added.is_empty() && !removed.is_empty() {
@@ -66,7 +69,7 @@ pub fn unseen_edits(old: &[InputFile], new: &[InputFile], changes: &[SettingChan
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FileRole, check::tests::deployment_in};
+    use crate::{plan::tests::deployment_in, readers::FileRole};
 
     #[test]
     fn edit_is_named_unless_it_is_comment_or_listed_change() {

@@ -1,22 +1,29 @@
 //! Pure. The verdict on a change, and its evidence. Only what gets worse fails, and no improvement offsets it.
 
 use super::{
-    comparison::{self, Difference, Side},
-    gate::ProposedChange,
-    page::{Block, Cell, Section},
-    report::CheckReport,
-    sections,
-    verdict::{CheckStatus, CheckVerdict},
+    ProposedChange,
+    changes::SettingChange,
+    differences::{self, CheckedSide, Difference},
+    regressions,
 };
-use crate::commands::results;
+use crate::{
+    plan::{Weakness, some_names},
+    report::{
+        CheckReport,
+        page::{Block, Cell, Section},
+        sections,
+    },
+    runs::CheckedFailure,
+    verdict::{CheckStatus, CheckVerdict, Headline},
+};
 use collections::SortedSet;
-use deployment::check::{SettingChange, Weakness, some_names};
 use protocol::wording::{counted, counted_as};
+use scenario::doubt::Doubt;
 use serde_json::{Value, json};
-use sim::{batch::check::CheckedFailure, scenario::doubt::Doubt, search::driver};
+use sim::{report::text, search::driver};
 
 /// The result of a comparison.
-pub struct GateReport<'a> {
+pub(super) struct GateReport<'a> {
     /// The verdict. Its weaknesses are the static results that get worse.
     pub verdict: CheckVerdict,
     /// The outcomes that get worse.
@@ -26,19 +33,19 @@ pub struct GateReport<'a> {
     /// All weaknesses of the new side, as a check without a baseline finds them.
     weaknesses: Vec<Weakness>,
     change: &'a ProposedChange<'a>,
-    old: &'a Side<'a>,
-    new: &'a Side<'a>,
+    old: &'a CheckedSide<'a>,
+    new: &'a CheckedSide<'a>,
 }
 
 impl<'a> GateReport<'a> {
     /// Judges a change by the runs of its sides, which have repeated all failures that looked worse.
-    pub fn new(change: &'a ProposedChange<'a>, old: &'a Side<'a>, new: &'a Side<'a>) -> Self {
-        let (worse, unconfirmed) = comparison::differences(old, new).into_iter().partition(|found| found.is_confirmed);
-        let mut regressions = Vec::from_iter(change.rehearsal.weakness.clone());
-        regressions.extend(new.plan.regressions_from(old.plan));
+    pub fn new(change: &'a ProposedChange<'a>, old: &'a CheckedSide<'a>, new: &'a CheckedSide<'a>) -> Self {
+        let (worse, unconfirmed) = differences::between(old, new).into_iter().partition(|found| found.is_confirmed);
+        let mut regressed = Vec::from_iter(change.rehearsal.weakness.clone());
+        regressed.extend(regressions::between(old.plan, new.plan));
 
         let mut verdict = CheckVerdict::of(new.plan, &new.rows, &[]);
-        let weaknesses = std::mem::replace(&mut verdict.weaknesses, regressions);
+        let weaknesses = std::mem::replace(&mut verdict.weaknesses, regressed);
         for doubt in one_sided_doubts(new, old).into_iter().chain(one_sided_doubts(old, new)).chain(lost_runs(old, new))
         {
             let waiver =
@@ -51,7 +58,9 @@ impl<'a> GateReport<'a> {
         }
 
         let mut report = Self { verdict, worse, unconfirmed, weaknesses, change, old, new };
-        (report.verdict.status, report.verdict.headline) = report.conclude();
+        let (status, reason) = report.conclude();
+        report.verdict.status = status;
+        report.verdict.headline = Headline::new(status, reason);
         report
     }
 
@@ -59,6 +68,7 @@ impl<'a> GateReport<'a> {
         [self.new, self.old].into_iter().flat_map(|side| side.rows.iter().chain(side.repeats.values()))
     }
 
+    /// Returns the status and the reason for it.
     fn conclude(&self) -> (CheckStatus, String) {
         let unfinished: Vec<_> = self.all_rows().filter_map(CheckedFailure::failed_run).map(|(_, run)| run).collect();
         let no_result = format!("no result for {}", counted(unfinished.len(), "run"));
@@ -66,33 +76,33 @@ impl<'a> GateReport<'a> {
         let doubts = self.verdict.doubts.len();
 
         if unfinished.iter().any(|run| driver::process_failure(run).is_some()) {
-            (CheckStatus::Error, format!("ERROR: {no_result}"))
+            (CheckStatus::Error, no_result)
         } else if unfinished.iter().any(|run| run.violations() > 0) {
-            (CheckStatus::Bug, format!("BUG in gregor: {no_result}"))
+            (CheckStatus::Bug, no_result)
         } else if regressions > 0 {
             let gain = match self.cured().len() {
                 0 => String::new(),
                 count => format!(", and removes {}", counted_as(count, "weakness", "weaknesses")),
             };
-            (CheckStatus::Fail, format!("FAIL: this change makes {} worse{gain}", counted(regressions, "result")))
+            (CheckStatus::Fail, format!("this change makes {} worse{gain}", counted(regressions, "result")))
         } else if !unfinished.is_empty() {
-            (CheckStatus::Inconclusive, format!("INCONCLUSIVE: {no_result}"))
+            (CheckStatus::Inconclusive, no_result)
         } else if doubts > 0 {
             (
                 CheckStatus::Inconclusive,
-                format!("INCONCLUSIVE: no run got worse, but {}", counted_as(doubts, "doubt remains", "doubts remain")),
+                format!("no run got worse, but {}", counted_as(doubts, "doubt remains", "doubts remain")),
             )
         } else if self.weaknesses.is_empty() {
-            (CheckStatus::Ok, "ok: nothing gets worse".into())
+            (CheckStatus::Ok, "nothing gets worse".into())
         } else {
             let remain = counted_as(self.weaknesses.len(), "weakness remains", "weaknesses remain");
-            (CheckStatus::Ok, format!("ok: nothing gets worse, but {remain}"))
+            (CheckStatus::Ok, format!("nothing gets worse, but {remain}"))
         }
     }
 
     /// Returns the sections of the page. `results` are those of the new side.
     pub fn sections(&self, results: &CheckReport<'_>) -> Vec<Section> {
-        let rehearsed = self.new.rows.iter().filter(|row| comparison::is_rehearsal(&row.failure)).collect();
+        let rehearsed = self.new.rows.iter().filter(|row| differences::is_rehearsal(&row.failure)).collect();
         let rehearsal =
             vec![Block::sentences(self.change.rehearsal.notes.clone()), sections::cost_table(self.new.plan, rehearsed)];
         let worse = vec![sections::weakness_list(&self.verdict.weaknesses), self.table(&self.worse)];
@@ -124,7 +134,7 @@ impl<'a> GateReport<'a> {
         let mut cautions = Vec::from_iter(self.change.unseen.clone());
         // A rehearsal changes no setting, and has notes of its own.
         if !self.change.settings.is_empty() {
-            cautions.extend(self.new.plan.cautions_from(self.old.plan, &self.change.settings));
+            cautions.extend(regressions::cautions(self.old.plan, self.new.plan, &self.change.settings));
         }
         cautions
     }
@@ -133,13 +143,12 @@ impl<'a> GateReport<'a> {
         let mut rows = Vec::new();
         for Difference { row, scope, outcome, before, after, worse_seeds, seeds, is_confirmed, .. } in differences {
             let label = self.new.plan.label(scope);
-            let after = outcome.format(*after);
             rows.push(vec![
                 Cell::Code(self.new.rows[*row].failure.name.into()),
                 Cell::Text(if label.is_empty() { some_names(&scope.topics) } else { label }),
                 Cell::Text(outcome.key().replace('_', " ")),
-                Cell::Number(before.map_or("-".into(), |value| outcome.format(value))),
-                if *is_confirmed { Cell::Alarm(after) } else { Cell::Number(after) },
+                Cell::measured(*outcome, *before, false),
+                Cell::measured(*outcome, Some(*after), *is_confirmed),
                 Cell::Number(format!("{worse_seeds} of {seeds}")),
             ]);
         }
@@ -152,7 +161,7 @@ impl<'a> GateReport<'a> {
         for of_row in self.worse.chunk_by(|one, other| one.row == other.row) {
             let row = &self.new.rows[of_row[0].row];
             let mut sentences = vec![format!("{}: {}.", row.failure.name, sections::title(row))];
-            sentences.extend(row.findings(of_row[0].outcome).take(1).map(results::paragraph));
+            sentences.extend(row.findings(of_row[0].outcome).take(1).map(text::paragraph));
             sentences.push(row.failure.scope.legend.clone());
             causes.push(sentences.join(" ").trim_end().into());
         }
@@ -201,21 +210,22 @@ fn is_same(one: &Doubt, other: &Doubt) -> bool {
 
 /// Returns the doubts about inputs that only one side has. The runs cannot show what it does to add such a setting, or
 /// to remove it.
-fn one_sided_doubts(side: &Side<'_>, other: &Side<'_>) -> SortedSet<Doubt> {
+fn one_sided_doubts(side: &CheckedSide<'_>, other: &CheckedSide<'_>) -> SortedSet<Doubt> {
     let is_shared = |doubt: &Doubt| {
         other.plan.subjects.iter().flat_map(|subject| &subject.base.doubts).any(|known| is_same(known, doubt))
     };
     let matters =
-        |doubt: &Doubt| doubt.file.is_some() && doubt.outcomes.iter().any(|name| comparison::is_compared(*name));
+        |doubt: &Doubt| doubt.file.is_some() && doubt.outcomes.iter().any(|name| differences::is_compared(*name));
     let runs = side.rows.iter().flat_map(|row| &row.runs);
     let doubts = runs.flat_map(|(_, run)| run.doubts.open.iter().chain(&run.doubts.minor));
     doubts.filter(|doubt| matters(doubt) && !is_shared(doubt)).cloned().collect()
 }
 
 /// Returns a doubt for each standard failure that only the baseline can run.
-fn lost_runs(old: &Side<'_>, new: &Side<'_>) -> Vec<Doubt> {
-    let has_run =
-        |side: &Side<'_>, name: &str| side.rows.iter().any(|row| row.failure.name == name && !row.runs.is_empty());
+fn lost_runs(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Doubt> {
+    let has_run = |side: &CheckedSide<'_>, name: &str| {
+        side.rows.iter().any(|row| row.failure.name == name && !row.runs.is_empty())
+    };
     let mut doubts = Vec::new();
     for CheckedFailure { failure, .. } in &new.rows {
         let (Err(reason), None) = (&failure.scenario, &failure.incident) else { continue };

@@ -3,13 +3,13 @@
 //! Names do not say so: a client may be named after its file, the baseline's files have other paths, and a profile of
 //! Spring is a client of its own only while it overrides something.
 
-use crate::{Client, ClientRole, Deployment};
+use crate::model::{Client, ClientName, ClientRole, Deployment};
 use collections::{SortedMap, SortedSet};
 use std::cmp::Reverse;
 
 /// A producer or a consumer before and after a change.
 #[derive(Clone, Copy)]
-pub struct ClientPair<'a> {
+pub(super) struct ClientPair<'a> {
     /// The client in the baseline.
     pub old: &'a Client,
     /// The client that takes its place.
@@ -26,9 +26,9 @@ impl<'a> ClientPair<'a> {
             while let Some((old_index, new_index)) = most_alike(&before, &after) {
                 let old = before.remove(old_index);
                 let new = after.remove(new_index);
-                let profiles: SortedSet<&str> = old.iter().chain(&new).map(|client| split_name(client).1).collect();
-                for profile in profiles {
-                    pairs.push(Self { old: with_profile(&old, profile), new: with_profile(&new, profile) });
+                let all: SortedSet<&[String]> = old.iter().chain(&new).map(|client| client.name.profiles()).collect();
+                for profiles in all {
+                    pairs.push(Self { old: with_profiles(&old, profiles), new: with_profiles(&new, profiles) });
                 }
             }
         }
@@ -36,31 +36,27 @@ impl<'a> ClientPair<'a> {
     }
 
     /// Returns the new name, unless only the old one has the profile.
-    pub(super) fn name(self) -> &'a str {
-        if self.has_same_profile() || !split_name(self.new).1.is_empty() { &self.new.name } else { &self.old.name }
+    pub fn name(self) -> &'a ClientName {
+        if self.has_same_profile() || !self.new.name.profiles().is_empty() { &self.new.name } else { &self.old.name }
     }
 
-    pub(super) fn has_same_profile(self) -> bool {
-        split_name(self.old).1 == split_name(self.new).1
+    /// Returns whether both clients have the same active profiles.
+    pub fn has_same_profile(self) -> bool {
+        self.old.name.profiles() == self.new.name.profiles()
     }
-}
-
-/// Returns the application and the profile of a name such as `checkout (prod)`.
-fn split_name(client: &Client) -> (&str, &str) {
-    client.name.trim_end_matches(')').split_once(" (").unwrap_or((client.name.as_str(), ""))
 }
 
 /// Returns the clients of each application, one for each profile.
 fn applications(deployment: &Deployment, role: ClientRole) -> Vec<Vec<&Client>> {
     let mut by_name: SortedMap<&str, Vec<&Client>> = SortedMap::new();
     for client in deployment.clients.iter().filter(|client| client.role == role) {
-        by_name.entry(split_name(client).0).or_default().push(client);
+        by_name.entry(client.name.without_profiles()).or_default().push(client);
     }
     by_name.into_values().collect()
 }
 
-fn with_profile<'a>(application: &[&'a Client], profile: &str) -> &'a Client {
-    application.iter().copied().find(|client| split_name(client).1 == profile).unwrap_or(application[0])
+fn with_profiles<'a>(application: &[&'a Client], profiles: &[String]) -> &'a Client {
+    application.iter().copied().find(|client| client.name.profiles() == profiles).unwrap_or(application[0])
 }
 
 /// Returns the indexes of the two applications whose paths end most alike. Among those, equal names decide.
@@ -78,11 +74,13 @@ fn likeness(old: &Client, new: &Client) -> (usize, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FileRole, InputFile, ReadOptions};
+    use crate::readers::{FileRole, InputFile, ReadOptions};
 
     fn read(paths: &[&str], text: &str) -> Deployment {
         let file = |path: &&str| InputFile { path: path.to_string(), text: text.into(), role: FileRole::Named };
-        crate::read(&Vec::from_iter(paths.iter().map(file)), &ReadOptions::default(), &|_| None).unwrap().deployment
+        crate::readers::read(&Vec::from_iter(paths.iter().map(file)), &ReadOptions::default(), &|_| None)
+            .unwrap()
+            .deployment
     }
 
     #[test]
@@ -101,7 +99,14 @@ mod tests {
         let new = read(&["application.properties"], base);
 
         let pairs = ClientPair::between(&old, &new);
-        let pair = pairs.iter().find(|pair| pair.name() == "application (prod)").unwrap();
+        let pair = pairs.iter().find(|pair| pair.name().to_string() == "application (prod)").unwrap();
         assert_eq!([&pair.old.config["acks"].value, &pair.new.config["acks"].value], ["all", "1"]);
+    }
+
+    #[test]
+    fn file_with_parentheses_in_its_name_is_no_profile() {
+        let old = read(&["producer (old)", "producer (new)"], "acks=all");
+        let new = read(&["producer (old)"], "acks=all");
+        assert_eq!(ClientPair::between(&old, &new).len(), 1);
     }
 }

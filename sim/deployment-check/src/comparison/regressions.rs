@@ -4,24 +4,28 @@ mod cautions;
 mod clients;
 mod identity;
 
-use super::{CheckPlan, Layout, PlacedPartition, Weakness, some_names};
-use crate::{Basis, Platform, Topic};
+pub(super) use cautions::cautions;
+
+use crate::{
+    model::{Basis, Platform, Topic},
+    plan::{CheckPlan, Layout, PlacedPartition, Weakness, some_names, weakness_id},
+};
 use collections::{SortedMap, SortedSet};
 use protocol::{topic_name::is_internal, wording::counted};
 use scenario::{PropertyMap, impact::PartitionEffect};
 
 /// The weaknesses of a topic's replicas, the gravest first. To exchange one for a later one is progress.
 const BY_GRAVITY: [&str; 7] = [
-    "too-few-brokers",
-    "unwritable-topic",
-    "unavailable",
-    "one-replica",
-    "no-spare-replica",
-    "replicas-in-one-zone",
-    "out-of-sync",
+    weakness_id::TOO_FEW_BROKERS,
+    weakness_id::UNWRITABLE_TOPIC,
+    weakness_id::UNAVAILABLE,
+    weakness_id::ONE_REPLICA,
+    weakness_id::NO_SPARE_REPLICA,
+    weakness_id::REPLICAS_IN_ONE_ZONE,
+    weakness_id::OUT_OF_SYNC,
 ];
 /// The weaknesses that a topic with one replica is not said to have, although it loses records more easily.
-const WITHIN_ONE_REPLICA: [&str; 2] = ["one-copy", "unclean-election"];
+const WITHIN_ONE_REPLICA: [&str; 2] = [weakness_id::ONE_COPY, weakness_id::UNCLEAN_ELECTION];
 
 /// A topic config that does harm when it is lowered.
 struct TopicLimit {
@@ -53,50 +57,48 @@ const SERVER_LIMITS: [(&str, &str); 3] = [
 const LAG_TIME: &str = "replica.lag.time.max.ms";
 const POLICY: &str = "cleanup.policy";
 
-impl CheckPlan {
-    /// Returns the static results that are worse than those of a baseline.
-    pub fn regressions_from(&self, old: &Self) -> Vec<Weakness> {
-        let mut found: Vec<Weakness> = self.weaknesses.iter().filter_map(|weakness| if_new(weakness, old)).collect();
-        let reported: SortedSet<String> = found.iter().flat_map(|weakness| weakness.topics.clone()).collect();
-        found.extend(of_nodes(&old.layout, &self.layout));
-        found.extend(identity::regressions(&old.layout, &self.layout));
+/// Returns the static results that are worse than those of the baseline `old`.
+pub(crate) fn between(old: &CheckPlan, new: &CheckPlan) -> Vec<Weakness> {
+    let mut found: Vec<Weakness> = new.weaknesses.iter().filter_map(|weakness| if_new(weakness, old)).collect();
+    let reported: SortedSet<String> = found.iter().flat_map(|weakness| weakness.topics.clone()).collect();
+    found.extend(of_nodes(&old.layout, &new.layout));
+    found.extend(identity::regressions(&old.layout, &new.layout));
 
-        // Otherwise the topics that have the defaults show the same.
-        if reported.iter().all(|topic| is_internal(topic)) {
-            found.extend(of_future_topics(&old.layout, &self.layout));
-        }
-
-        let mut setbacks = Setbacks::default();
-        setbacks.compare_partitions(&old.layout, &self.layout, &reported);
-        // Without a subject, no topic can be written, and so none has a limit.
-        if !old.subjects.is_empty() && !self.subjects.is_empty() {
-            setbacks.compare_topics(old, self);
-            found.extend(of_server_limits(old, self));
-            found.extend(clients::regressions(old, self));
-        }
-        for ((id, what), topics) in setbacks.0 {
-            found.push(Weakness::new(id, format!("{}: {what}.", some_names(&topics)), "", &topics));
-        }
-        found
+    // Otherwise the topics that have the defaults show the same.
+    if reported.iter().all(|topic| is_internal(topic)) {
+        found.extend(of_future_topics(&old.layout, &new.layout));
     }
 
-    /// Returns the values that the brokers have for a key such as `topic.retention.ms`, where no topic overrides it.
-    fn broker_values(&self, key: &str) -> SortedSet<String> {
-        let mut values = SortedSet::new();
-        for broker in self.layout.deployment.brokers() {
-            let mut scenario = self.subjects[0].template.clone();
-            scenario.topics[0].properties = PropertyMap::new();
-            for (name, value) in self.node_properties[&broker.id].iter() {
-                scenario.cluster.properties.set(name, value);
-            }
-            values.extend(scenario.values_of(key));
-        }
-        values
+    let mut setbacks = Setbacks::default();
+    setbacks.compare_partitions(&old.layout, &new.layout, &reported);
+    // Without a subject, no topic can be written, and so none has a limit.
+    if !old.subjects.is_empty() && !new.subjects.is_empty() {
+        setbacks.compare_topics(old, new);
+        found.extend(of_server_limits(old, new));
+        found.extend(clients::regressions(old, new));
     }
+    for ((id, what), topics) in setbacks.0 {
+        found.push(Weakness::new(id, format!("{}: {what}.", some_names(&topics)), "", &topics));
+    }
+    found
+}
 
-    fn lowest(&self, key: &str) -> u64 {
-        self.broker_values(key).iter().map(|value| limit(value)).min().unwrap_or(u64::MAX)
+/// Returns the values that the brokers have for a key such as `topic.retention.ms`, where no topic overrides it.
+fn broker_values(plan: &CheckPlan, key: &str) -> SortedSet<String> {
+    let mut values = SortedSet::new();
+    for broker in plan.layout.deployment.brokers() {
+        let mut scenario = plan.subjects[0].template.clone();
+        scenario.topics[0].properties = PropertyMap::new();
+        for (name, value) in plan.node_properties[&broker.id].iter() {
+            scenario.cluster.properties.set(name, value);
+        }
+        values.extend(scenario.values_of(key));
     }
+    values
+}
+
+fn lowest(plan: &CheckPlan, key: &str) -> u64 {
+    broker_values(plan, key).iter().map(|value| limit(value)).min().unwrap_or(u64::MAX)
 }
 
 /// Returns a weakness with those of its topics that had neither it nor a graver one, unless there are none.
@@ -106,7 +108,7 @@ fn if_new(weakness: &Weakness, old: &CheckPlan) -> Option<Weakness> {
         (Some(before), Some(after)) => before <= after,
         _ => {
             earlier.id == weakness.id
-                || (matches!(earlier.id, "one-replica" | "too-few-brokers")
+                || (matches!(earlier.id, weakness_id::ONE_REPLICA | weakness_id::TOO_FEW_BROKERS)
                     && WITHIN_ONE_REPLICA.contains(&weakness.id))
         }
     };
@@ -168,14 +170,14 @@ fn partition_counts(before: &Topic, after: &Topic) -> Option<(i32, i32)> {
 fn of_server_limits(old: &CheckPlan, new: &CheckPlan) -> Vec<Weakness> {
     let mut found = Vec::new();
     for (key, consequence) in SERVER_LIMITS {
-        let [before, after] = [old, new].map(|plan| plan.lowest(&format!("server.{key}")));
+        let [before, after] = [old, new].map(|plan| lowest(plan, &format!("server.{key}")));
         if after < before {
             found.push(Weakness::new(key, format!("{}. {consequence}.", shift(key, before, after)), "", []));
         }
     }
 
     let longest =
-        |plan: &CheckPlan| plan.broker_values(&format!("server.{LAG_TIME}")).iter().map(|value| limit(value)).max();
+        |plan: &CheckPlan| broker_values(plan, &format!("server.{LAG_TIME}")).iter().map(|value| limit(value)).max();
     if let (Some(before), Some(after)) = (longest(old), longest(new))
         && after.saturating_sub(before) > before / 5
     {
@@ -206,7 +208,11 @@ impl Setbacks {
             if has < had {
                 self.add("fewer-replicas", format!("the replication factor falls from {had} to {has}"), &after.topic);
             } else if is_placed && needs_one_zone(after, &new_zones) && !needs_one_zone(before, &old_zones) {
-                self.add("replicas-in-one-zone", "further partitions would stop with one zone", &after.topic);
+                self.add(
+                    weakness_id::REPLICAS_IN_ONE_ZONE,
+                    "further partitions would stop with one zone",
+                    &after.topic,
+                );
             }
         }
     }
@@ -278,8 +284,8 @@ struct TopicValues {
 impl TopicValues {
     fn inherited(plan: &CheckPlan) -> Self {
         Self {
-            policy: Vec::from_iter(plan.broker_values(&format!("topic.{POLICY}"))).join(","),
-            limits: TOPIC_LIMITS.map(|limit| plan.lowest(&format!("topic.{}", limit.key))),
+            policy: Vec::from_iter(broker_values(plan, &format!("topic.{POLICY}"))).join(","),
+            limits: TOPIC_LIMITS.map(|limit| lowest(plan, &format!("topic.{}", limit.key))),
         }
     }
 
@@ -329,31 +335,17 @@ fn quantity(key: &str, value: u64) -> String {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
     use crate::{
-        Deployment, FileRole, InputFile, ReadOptions,
-        check::{CheckOptions, SettingChange},
+        comparison::changes::SettingChange,
+        model::Deployment,
+        plan::{CheckOptions, tests::sound_deployment},
     };
-
-    /// Returns a sound cluster with further server properties, and a topic for each name and Strimzi `spec`.
-    pub fn deployment(server: &str, topics: &[(&str, &str)]) -> Deployment {
-        let text = format!(
-            "process.roles=broker\nbroker.rack=a\ndefault.replication.factor=3\nmin.insync.replicas=2\n{server}"
-        );
-        let mut files = vec![InputFile { path: "server.properties".into(), text, role: FileRole::Server }];
-        for (name, spec) in topics {
-            let text = format!(
-                "apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata:\n  name: {name}\nspec: {{ {spec} }}"
-            );
-            files.push(InputFile { path: format!("{name}.yaml"), text, role: FileRole::Named });
-        }
-        crate::read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment
-    }
 
     fn regressions(old: &Deployment, new: &Deployment) -> Vec<Weakness> {
         let [old, new] = [old, new].map(|side| CheckPlan::new(side, &CheckOptions::default()).unwrap());
-        new.regressions_from(&old)
+        between(&old, &new)
     }
 
     fn ids(old: &Deployment, new: &Deployment) -> Vec<&'static str> {
@@ -362,7 +354,7 @@ pub(super) mod tests {
 
     #[test]
     fn server_property_regresses_by_its_effective_value_and_not_when_undone() {
-        let sound = deployment("", &[]);
+        let sound = sound_deployment("", &[]);
         for (line, id) in [
             ("log.retention.minutes=1", "retention.ms"),
             ("log.retention.bytes=1000000000", "retention.bytes"),
@@ -373,18 +365,21 @@ pub(super) mod tests {
             ("replica.lag.time.max.ms=600000", LAG_TIME),
             ("broker.rack=", "no-zones"),
         ] {
-            assert_eq!(ids(&sound, &deployment(line, &[])), [id]);
-            assert_eq!(regressions(&deployment(line, &[]), &sound), []);
+            assert_eq!(ids(&sound, &sound_deployment(line, &[])), [id]);
+            assert_eq!(regressions(&sound_deployment(line, &[]), &sound), []);
         }
-        assert_eq!(regressions(&sound, &deployment("log.retention.ms=604800000\nlog.retention.hours=1", &[])), []);
+        assert_eq!(
+            regressions(&sound, &sound_deployment("log.retention.ms=604800000\nlog.retention.hours=1", &[])),
+            []
+        );
     }
 
     #[test]
     fn topic_regresses_when_it_keeps_less() {
-        let topic = |spec| deployment("", &[("orders", spec)]);
+        let topic = |spec| sound_deployment("", &[("orders", spec)]);
         let compacted = topic("config: { cleanup.policy: compact }");
         assert_eq!(ids(&compacted, &topic("")), [POLICY]);
-        assert_eq!(ids(&compacted, &deployment("", &[])), ["topic-removed"]);
+        assert_eq!(ids(&compacted, &sound_deployment("", &[])), ["topic-removed"]);
         assert_eq!(ids(&topic("partitions: 6"), &topic("partitions: 3")), ["fewer-partitions"]);
         assert_eq!(regressions(&compacted, &topic("config: { cleanup.policy: compact, retention.ms: 5 }")), []);
 
@@ -394,36 +389,37 @@ pub(super) mod tests {
 
     #[test]
     fn more_partitions_regress_only_in_compacted_topic() {
-        let topic =
-            |count: i32, config: &str| deployment("", &[("orders", format!("partitions: {count}{config}").as_str())]);
+        let topic = |count: i32, config: &str| {
+            sound_deployment("", &[("orders", format!("partitions: {count}{config}").as_str())])
+        };
         let compact = ", config: { cleanup.policy: compact }";
         assert_eq!(ids(&topic(3, compact), &topic(6, compact)), ["compacted-keys-move"]);
 
         let [old, new] = [3, 6].map(|count| CheckPlan::new(&topic(count, ""), &CheckOptions::default()).unwrap());
-        assert_eq!(new.regressions_from(&old), []);
-        assert!(new.cautions_from(&old, &[])[0].contains("keys move"));
+        assert_eq!(between(&old, &new), []);
+        assert!(cautions(&old, &new, &[])[0].contains("keys move"));
     }
 
     #[test]
     fn default_regresses_when_every_named_topic_overrides_it() {
         let [old, new] =
-            ["", "default.replication.factor=1"].map(|line| deployment(line, &[("orders", "replicas: 3")]));
+            ["", "default.replication.factor=1"].map(|line| sound_deployment(line, &[("orders", "replicas: 3")]));
         assert_eq!(ids(&old, &new), ["default.replication.factor"]);
     }
 
     #[test]
     fn weakness_of_baseline_excuses_only_its_own_topic() {
-        let old = deployment("", &[("logs", "replicas: 1")]);
-        assert_eq!(regressions(&old, &deployment("", &[("logs", "replicas: 2")])), []);
+        let old = sound_deployment("", &[("logs", "replicas: 1")]);
+        assert_eq!(regressions(&old, &sound_deployment("", &[("logs", "replicas: 2")])), []);
 
-        let found = regressions(&old, &deployment("", &[("logs", "replicas: 1"), ("payments", "replicas: 1")]));
+        let found = regressions(&old, &sound_deployment("", &[("logs", "replicas: 1"), ("payments", "replicas: 1")]));
         assert_eq!(Vec::from_iter(&found[0].topics), ["payments"]);
     }
 
     #[test]
     fn changes_have_their_lines_and_ignore_order() {
-        let old = deployment("num.partitions=3\nlog.retention.hours=9", &[]);
-        let new = deployment("log.retention.hours=9\nnum.partitions=4", &[]);
+        let old = sound_deployment("num.partitions=3\nlog.retention.hours=9", &[]);
+        let new = sound_deployment("log.retention.hours=9\nnum.partitions=4", &[]);
         let [change] = &SettingChange::between(&old, &new)[..] else { panic!("one setting has changed") };
         assert_eq!((change.before.as_deref(), change.origin.line), (Some("3"), Some(6)));
     }

@@ -1,21 +1,15 @@
 //! Pure. The first scenario of `gregor sim init`, from an example or from a running cluster.
 
-use crate::{
-    ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind,
-    standard::{failover_seconds, quoted},
-};
+use super::SCHEMA_FILE;
+use crate::standard::failover_seconds;
 use collections::SortedMap;
 use metadata::config::{broker_keys, topic_keys};
 use protocol::wording::counted;
-
-/// The directory of the scenarios, in the user's project.
-pub const DIRECTORY: &str = "scenarios";
-/// The name of the JSON Schema, which is beside the scenarios.
-pub const SCHEMA_FILE: &str = "scenario.schema.json";
+use scenario::{ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind};
 
 /// A first scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StarterScenario {
+pub(super) struct StarterScenario {
     /// The commented file, which passes as it is.
     pub text: String,
     /// What the file models, in one line.
@@ -25,7 +19,7 @@ pub struct StarterScenario {
 }
 
 /// Returns a scenario for a typical cluster.
-pub fn example() -> StarterScenario {
+pub(super) fn example() -> StarterScenario {
     let properties = PropertyMap::from_iter([("min.insync.replicas", 2)]);
     let racks = ["a", "b", "c"].map(String::from).into();
     let cluster = ClusterSpec { racks, properties, defaults: Defaults::Kafka, ..ClusterSpec::default() };
@@ -39,7 +33,7 @@ pub fn example() -> StarterScenario {
 ///
 /// # Panics
 /// The scenario has no topic.
-pub fn from_scenario(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
+pub(super) fn from_scenario(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
     let mut starter = render(scenario, notes);
     if !scenario.doubts.is_empty() {
         let tables =
@@ -47,6 +41,11 @@ pub fn from_scenario(scenario: &Scenario, notes: Vec<String>) -> StarterScenario
         starter.text += &format!("\n# Settings of your cluster that can make a run inconclusive.\n{tables}");
     }
     starter
+}
+
+/// Returns a TOML string.
+fn quoted(text: &str) -> String {
+    toml::Value::from(text).to_string()
 }
 
 /// Returns the lines of a table of properties. Numbers and booleans have no quotes.
@@ -188,7 +187,7 @@ fn render(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FileContext, load};
+    use scenario::{FileContext, load};
 
     #[test]
     fn example_loads_also_with_its_commented_step_and_matrix() {

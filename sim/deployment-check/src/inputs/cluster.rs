@@ -2,15 +2,15 @@
 //!
 //! What the user may not describe becomes a [`Gap`], so that a check with few permissions is inconclusive, and not wrong.
 
-use cli::{Session, output::CliError};
+use crate::{
+    model::{Basis, Deployment, Gap, Node, Origin, Partition, Platform, Setting, Settings, Topic},
+    plan::some_names,
+};
 use client::{
     BrokerId, ClientError, ErrorCode, PartitionName,
     admin::{Admin, ConfigEntry, ConfigResource, PartitionDescription, Reassignment},
 };
 use collections::{SortedMap, SortedSet};
-use deployment::{
-    Basis, Deployment, Gap, Node, Origin, Partition, Platform, Setting, Settings, Topic, check::some_names,
-};
 use metadata::{config::broker_keys, image::METADATA_VERSION};
 use protocol::topic_name::OFFSETS_TOPIC;
 
@@ -52,52 +52,63 @@ fn origin() -> Origin {
     Origin { file: "the cluster".into(), line: None }
 }
 
-/// Describes the nodes, their configs, and all topics with their replicas.
-pub async fn read(session: &Session) -> Result<Deployment, CliError> {
-    let mut reader = ClusterReader { admin: &session.admin, deployment: Deployment::default(), server: None };
-    reader.brokers().await?;
-    reader.version().await?;
-    reader.topics().await?;
-    reader.sizes().await;
-    if reader.deployment.zookeeper.is_none() {
-        reader.controllers().await;
-    }
-
-    let mut deployment = reader.deployment;
-    // Only a running broker describes its configs.
-    let described = deployment.nodes.iter().find(|node| !node.config.is_empty());
-    let config = described.map(|node| node.config.clone()).unwrap_or_default();
-    for node in deployment.nodes.iter_mut().filter(|node| node.config.is_empty()) {
-        node.config.clone_from(&config);
-    }
-    deployment.nodes.sort_by_key(|node| node.id);
-    deployment.share_common_settings();
-    Ok(deployment)
+/// A running Kafka or gregor, as it has described itself.
+pub struct RunningCluster {
+    pub(crate) deployment: Deployment,
 }
 
-/// Adds the clients and topics of files to a running cluster. A topic that exists gets the configs of its file, and keeps
-/// its replicas unless the file has other numbers.
-pub fn with_files(mut cluster: Deployment, files: Deployment) -> Deployment {
-    for topic in files.topics {
-        let Some(existing) = cluster.topics.iter_mut().find(|existing| existing.name == topic.name) else {
-            cluster.topics.push(topic);
-            continue;
-        };
-        existing.config = topic.config;
-        for (current, wanted) in
-            [(&mut existing.partitions, topic.partitions), (&mut existing.replicas, topic.replicas)]
-        {
-            let Some(wanted) = wanted else { continue };
-            if current.as_ref().is_none_or(|current| current.value != wanted.value) {
-                existing.placement.clear();
-            }
-            *current = Some(wanted);
+impl RunningCluster {
+    /// Describes the nodes, their configs, and all topics with their replicas.
+    ///
+    /// # Errors
+    /// The cluster does not list its brokers or its topics.
+    pub async fn read(admin: &Admin) -> Result<Self, ClientError> {
+        let mut reader = ClusterReader { admin, deployment: Deployment::default(), server: None };
+        reader.brokers().await?;
+        reader.version().await?;
+        reader.topics().await?;
+        reader.sizes().await;
+        if reader.deployment.zookeeper.is_none() {
+            reader.controllers().await;
         }
+
+        let mut deployment = reader.deployment;
+        // Only a running broker describes its configs.
+        let described = deployment.nodes.iter().find(|node| !node.config.is_empty());
+        let config = described.map(|node| node.config.clone()).unwrap_or_default();
+        for node in deployment.nodes.iter_mut().filter(|node| node.config.is_empty()) {
+            node.config.clone_from(&config);
+        }
+        deployment.nodes.sort_by_key(|node| node.id);
+        deployment.share_common_settings();
+        Ok(Self { deployment })
     }
-    cluster.clients = files.clients;
-    cluster.assumptions.extend(files.assumptions);
-    cluster.gaps.extend(files.gaps);
-    cluster
+
+    /// Adds the clients and topics of files. A topic that exists gets the configs of its file, and keeps its replicas
+    /// unless the file has other numbers.
+    pub(super) fn with_files(self, files: Deployment) -> Deployment {
+        let mut cluster = self.deployment;
+        for topic in files.topics {
+            let Some(existing) = cluster.topics.iter_mut().find(|existing| existing.name == topic.name) else {
+                cluster.topics.push(topic);
+                continue;
+            };
+            existing.config = topic.config;
+            for (current, wanted) in
+                [(&mut existing.partitions, topic.partitions), (&mut existing.replicas, topic.replicas)]
+            {
+                let Some(wanted) = wanted else { continue };
+                if current.as_ref().is_none_or(|current| current.value != wanted.value) {
+                    existing.placement.clear();
+                }
+                *current = Some(wanted);
+            }
+        }
+        cluster.clients = files.clients;
+        cluster.assumptions.extend(files.assumptions);
+        cluster.gaps.extend(files.gaps);
+        cluster
+    }
 }
 
 struct ClusterReader<'a> {

@@ -3,8 +3,8 @@
 //! The whole tree is written to a temporary directory, because an input can refer to other files, as a compose file does
 //! to its `.env`. The user's index and working tree do not change.
 
-use cli::output::CliError;
-use deployment::Deployment;
+use crate::model::Deployment;
+use sim::batch::BatchError;
 use std::{
     path::{Component, Path, PathBuf},
     process::Command,
@@ -12,7 +12,7 @@ use std::{
 use tempfile::TempDir;
 
 /// A temporary copy of a revision of the repository that contains the working directory.
-pub struct Revision {
+pub(crate) struct Revision {
     name: String,
     repository: PathBuf,
     scratch: TempDir,
@@ -23,17 +23,17 @@ impl Revision {
     ///
     /// # Errors
     /// Git is not installed, or there is no such repository or revision.
-    pub fn check_out(name: &str) -> Result<Self, CliError> {
+    pub fn check_out(name: &str) -> Result<Self, BatchError> {
         let repository = output_of(Command::new("git").args(["rev-parse", "--show-toplevel"]))?.into();
-        let scratch =
-            TempDir::new().map_err(|error| CliError::new(format!("cannot create a temporary directory: {error}")))?;
+        let scratch = TempDir::new()
+            .map_err(|error| BatchError::Failed(format!("cannot create a temporary directory: {error}")))?;
         let is_hash = name.chars().all(|digit| digit.is_ascii_hexdigit());
         let shown = if is_hash { format!("{name:.10}") } else { name.into() };
         let revision = Self { name: shown, repository, scratch };
 
         let tree = revision.git(&["rev-parse", "--verify", "--end-of-options", &format!("{name}^{{tree}}")]);
         let tree =
-            tree.map_err(|_| CliError::usage(format!("Git has no revision '{name}': fetch it, or name another")))?;
+            tree.map_err(|_| BatchError::Usage(format!("Git has no revision '{name}': fetch it, or name another")))?;
         revision.git(&["read-tree", &tree])?;
         revision.git(&["checkout-index", "--all", &format!("--prefix={}", revision.prefix())])?;
         Ok(revision)
@@ -43,8 +43,8 @@ impl Revision {
     ///
     /// # Errors
     /// The path is outside the repository.
-    pub fn find(&self, path: &str) -> Result<Option<String>, CliError> {
-        let outside = || CliError::usage(format!("'{path}' is not in this Git repository: use --baseline"));
+    pub fn find(&self, path: &str) -> Result<Option<String>, BatchError> {
+        let outside = || BatchError::Usage(format!("'{path}' is not in this Git repository: use --baseline"));
         if path == "-" {
             return Err(outside());
         }
@@ -69,7 +69,7 @@ impl Revision {
     }
 
     /// Does the same for a deployment that was read from copies.
-    pub fn rename_origins(&self, deployment: &Deployment) -> Result<Deployment, CliError> {
+    pub fn rename_origins(&self, deployment: &Deployment) -> Result<Deployment, BatchError> {
         Ok(serde_json::from_str(&self.rename_copies(&serde_json::to_string(deployment)?))?)
     }
 
@@ -77,19 +77,22 @@ impl Revision {
         format!("{}/tree/", self.scratch.path().display())
     }
 
-    fn git(&self, arguments: &[&str]) -> Result<String, CliError> {
+    fn git(&self, arguments: &[&str]) -> Result<String, BatchError> {
         let index = self.scratch.path().join("index");
         output_of(Command::new("git").current_dir(&self.repository).env("GIT_INDEX_FILE", index).args(arguments))
     }
 }
 
-fn output_of(git: &mut Command) -> Result<String, CliError> {
+fn output_of(git: &mut Command) -> Result<String, BatchError> {
     let output = git
         .output()
-        .map_err(|error| CliError::usage(format!("cannot run git: {error}: install it, or use --baseline")))?;
+        .map_err(|error| BatchError::Usage(format!("cannot run git: {error}: install it, or use --baseline")))?;
     if !output.status.success() {
         let errors = String::from_utf8_lossy(&output.stderr);
-        return Err(CliError::usage(format!("--baseline-ref: {}", errors.lines().next().unwrap_or("git has failed"))));
+        return Err(BatchError::Usage(format!(
+            "--baseline-ref: {}",
+            errors.lines().next().unwrap_or("git has failed")
+        )));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
 }

@@ -1,7 +1,7 @@
 //! Pure. Pairs the clients of a deployment, so that each run has a producer and a consumer.
 
 use super::{Layout, sifting::Sieve};
-use crate::{Client, ClientRole, Settings};
+use crate::model::{Client, ClientRole, Settings};
 use collections::SortedSet;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
 use scenario::{Library, ScenarioError, Workload, WorkloadKind, doubt::Doubt};
@@ -27,14 +27,6 @@ pub(super) struct Application {
     pub consumer: SimulatedClient,
 }
 
-/// Returns whether a producer has a transactional id, in the spelling of any library.
-pub(super) fn is_transactional(settings: &Settings) -> bool {
-    settings.iter().any(|(key, setting)| {
-        let letters = key.to_ascii_lowercase().replace(['.', '_'], "");
-        matches!(letters.as_str(), "transactionalid" | "producertransactionid") && !setting.value.trim().is_empty()
-    })
-}
-
 /// Returns at least one application. `library` is that of the default clients.
 pub(super) fn of(
     layout: &Layout,
@@ -49,11 +41,11 @@ pub(super) fn of(
     let mut applications: Vec<Application> = Vec::new();
     for (producer, consumer) in pairs(clients) {
         let mut names: SortedSet<String> =
-            producer.into_iter().chain(consumer).map(|client| client.name.clone()).collect();
+            producer.into_iter().chain(consumer).map(|client| client.name.to_string()).collect();
         if names.is_empty() {
             names.insert(DEFAULT_CLIENTS.into());
         }
-        let transacts = has_transactions && producer.is_some_and(|client| is_transactional(&client.config));
+        let transacts = has_transactions && producer.is_some_and(Client::is_transactional);
         let kind = if transacts { WorkloadKind::Transact } else { WorkloadKind::Produce };
         let producer = simulate(kind, producer, library, sieve)?;
         let consumer = simulate(WorkloadKind::Group, consumer, library, sieve)?;

@@ -1,12 +1,10 @@
 //! Pure. Aims each standard failure at a subject, and chooses the partitions that stand for the others.
 
 use super::{CheckPlan, PlacedPartition, Subject, reduction::further_brokers, subjects::Replication};
+use crate::standard::{Failure, FailureScope, FaultLengths, StandardFailure, Victims};
 use collections::{SortedMap, SortedSet};
 use protocol::wording::counted;
-use scenario::{
-    impact::PartitionEffect,
-    standard::{Failure, FailureScope, FaultLengths, StandardFailure, Victims},
-};
+use scenario::impact::PartitionEffect;
 use std::cmp::Reverse;
 
 /// Where a failure strikes.

@@ -1,7 +1,7 @@
 //! Pure. A deployment in which nothing is left open: it has nodes, internal topics, and replicas for every partition.
 
-use super::{CheckOptions, StatedShape, Weakness, placement, shape};
-use crate::{Basis, ClientRole, Deployment, Node, Origin, Partition, Platform, Setting, Storage, Topic};
+use super::{Assumption, CheckOptions, StatedShape, Weakness, placement, shape, weakness_id};
+use crate::model::{Basis, Client, ClientRole, Deployment, Node, Origin, Partition, Platform, Setting, Storage, Topic};
 use collections::{SortedMap, SortedSet};
 use metadata::config::{BrokerKey, broker_keys};
 use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC, wording::counted};
@@ -45,7 +45,7 @@ pub(super) const INTERNAL_TOPICS: [InternalTopic; 2] = [
 
 /// A partition with its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlacedPartition {
+pub(crate) struct PlacedPartition {
     /// The name of its topic.
     pub topic: String,
     /// Its number in the topic.
@@ -80,7 +80,7 @@ impl PlacedPartition {
 }
 
 /// The nodes and the partitions of a deployment, real or assumed.
-pub struct Layout {
+pub(crate) struct Layout {
     /// The deployment with its nodes, its zones and its internal topics. The topics are sorted by name, and only those
     /// of a running cluster have a placement.
     pub deployment: Deployment,
@@ -88,6 +88,8 @@ pub struct Layout {
     pub partitions: Vec<PlacedPartition>,
     /// Whether no input configures the brokers, so that a sound cluster stands in.
     pub is_cluster_assumed: bool,
+    /// Those of the readers, and then those that complete the deployment.
+    pub(super) assumptions: Vec<Assumption>,
     /// Whose brokers these are, and of which version. Its nodes and properties mean nothing.
     pub(super) product: ClusterSpec,
     /// Why the other topics cannot be created or written.
@@ -97,17 +99,19 @@ pub struct Layout {
 impl Layout {
     pub(super) fn new(deployment: &Deployment, options: &CheckOptions) -> Result<Self, ScenarioError> {
         let mut deployment = deployment.clone();
-        let product = product(&mut deployment, options)?;
+        let mut assumptions = Vec::from_iter(deployment.assumptions.drain(..).map(Assumption::new));
+        let product = product(&deployment, options, &mut assumptions)?;
         let is_cluster_assumed = deployment.nodes.is_empty() && deployment.config.is_empty();
         if is_cluster_assumed {
-            assume_sound_cluster(&mut deployment, options.shape);
+            assume_sound_cluster(&mut deployment, options.shape, &mut assumptions);
         }
-        shape::complete(&mut deployment, options)?;
-        share_deciding_settings(&mut deployment, &product);
-        add_topics(&mut deployment, options.shape);
-        mention_temporary_directory(&mut deployment);
+        shape::complete(&mut deployment, options, &mut assumptions)?;
+        share_deciding_settings(&mut deployment, &product, &mut assumptions);
+        add_topics(&mut deployment, options.shape, &mut assumptions);
+        mention_temporary_directory(&deployment, &mut assumptions);
 
-        let mut layout = Self { deployment, partitions: Vec::new(), is_cluster_assumed, product, unusable: Vec::new() };
+        let mut layout =
+            Self { deployment, partitions: Vec::new(), is_cluster_assumed, assumptions, product, unusable: Vec::new() };
         for topic in layout.deployment.topics.clone() {
             layout.place(&topic)?;
         }
@@ -155,7 +159,7 @@ impl Layout {
     }
 
     /// Returns the minimum that the settings ask of a partition, before it is capped at its replicas.
-    pub(super) fn stated_min_isr(&self, partition: &PlacedPartition) -> usize {
+    pub fn stated_min_isr(&self, partition: &PlacedPartition) -> usize {
         let setting = self.min_isr_setting(self.topic_of(partition), partition.leader());
         setting.and_then(|setting| setting.value.trim().parse().ok()).unwrap_or(1)
     }
@@ -220,7 +224,7 @@ impl Layout {
                     source(MIN_ISR, setting, 1)
                 );
                 self.unusable.push(Weakness::new(
-                    "unwritable-topic",
+                    weakness_id::UNWRITABLE_TOPIC,
                     what,
                     "Use 3 replicas, and require 2.",
                     [&topic.name],
@@ -267,7 +271,7 @@ impl Layout {
             self.replicas_source(topic)
         );
         let cure = if replicas <= 3 { "Run three brokers." } else { "Add brokers, or lower the replication factor." };
-        self.unusable.push(Weakness::new("too-few-brokers", what, cure, [&topic.name]));
+        self.unusable.push(Weakness::new(weakness_id::TOO_FEW_BROKERS, what, cure, [&topic.name]));
         Ok(Vec::new())
     }
 }
@@ -315,7 +319,11 @@ pub(super) fn source(key: &str, setting: Option<&Setting>, default: impl ToStrin
     }
 }
 
-fn product(deployment: &mut Deployment, options: &CheckOptions) -> Result<ClusterSpec, ScenarioError> {
+fn product(
+    deployment: &Deployment,
+    options: &CheckOptions,
+    assumptions: &mut Vec<Assumption>,
+) -> Result<ClusterSpec, ScenarioError> {
     let usual = if deployment.platform == Platform::Gregor { Defaults::Gregor } else { Defaults::Kafka };
     let defaults = options.defaults.unwrap_or(if options.kafka.is_some() { Defaults::Kafka } else { usual });
     let mut product = ClusterSpec { defaults, ..ClusterSpec::default() };
@@ -332,17 +340,18 @@ fn product(deployment: &mut Deployment, options: &CheckOptions) -> Result<Cluste
     }
     let version = product.kafka_version();
     if product.kafka.is_none() {
-        deployment.assumptions.push(format!("The version is Kafka {version}: see --kafka."));
+        let sentence = format!("The version is Kafka {version}.");
+        assumptions.push(Assumption::unless(&["--kafka"], sentence));
     }
     if version >= FIRST_WITH_ELR && deployment.features.get("eligible.leader.replicas.version") == Some(&0) {
-        deployment.assumptions.push(format!("Without eligible leader replicas, Kafka {version} behaves as 4.0."));
+        assumptions.push(Assumption::new(format!("Without eligible leader replicas, Kafka {version} behaves as 4.0.")));
         product.kafka = Some(KafkaVersion::new(4, 0));
     }
     Ok(product)
 }
 
 /// Many systems empty `/tmp` when they start. A run does not.
-fn mention_temporary_directory(deployment: &mut Deployment) {
+fn mention_temporary_directory(deployment: &Deployment, assumptions: &mut Vec<Assumption>) {
     let mut places = Vec::new();
     for node in deployment.nodes.iter().filter(|node| node.is_broker || !node.origin.file.is_empty()) {
         let storage = Storage::of(deployment, node);
@@ -352,25 +361,25 @@ fn mention_temporary_directory(deployment: &mut Deployment) {
         }
     }
     if let Some(place) = places.iter().find(|place| place.starts_with("/tmp/") || *place == "/tmp") {
-        deployment.assumptions.push(format!("The data in {place} survives, although /tmp is often emptied."));
+        assumptions.push(Assumption::new(format!("The data in {place} survives, although /tmp is often emptied.")));
     }
 }
 
 /// Gives clients and topics a cluster that has no weakness of its own.
-fn assume_sound_cluster(deployment: &mut Deployment, stated: StatedShape) {
+fn assume_sound_cluster(deployment: &mut Deployment, stated: StatedShape, assumptions: &mut Vec<Assumption>) {
     let replicas = stated.brokers.unwrap_or(3).min(3);
     let min_isr = (replicas - 1).max(1);
     let offsets_replicas = broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name();
     for (key, value) in [(DEFAULT_REPLICAS, replicas), (offsets_replicas, replicas), (MIN_ISR, min_isr)] {
         deployment.config.insert(key.into(), Setting::assumed(value.to_string(), &Origin::default()));
     }
-    deployment.assumptions.push(format!(
+    assumptions.push(Assumption::new(format!(
         "No input configures the brokers, so they have {DEFAULT_REPLICAS}={replicas} and {MIN_ISR}={min_isr}."
-    ));
+    )));
 }
 
 /// Makes a property one of all nodes if the nodes whose value decides agree on it. Incidents and advice see only those.
-fn share_deciding_settings(deployment: &mut Deployment, product: &ClusterSpec) {
+fn share_deciding_settings(deployment: &mut Deployment, product: &ClusterSpec, assumptions: &mut Vec<Assumption>) {
     // With eligible leader replicas, the first active controller makes its value a dynamic default of all brokers.
     let controllers_set_min_isr = product.defaults == Defaults::Kafka && product.kafka_version() >= FIRST_WITH_ELR;
     let keys: SortedSet<String> = deployment.nodes.iter().flat_map(|node| node.config.keys().cloned()).collect();
@@ -394,7 +403,8 @@ fn share_deciding_settings(deployment: &mut Deployment, product: &ClusterSpec) {
         if controllers_decide
             && deployment.brokers().any(|node| node.config.contains_key(&key) && value_on(node) != value)
         {
-            deployment.assumptions.push(format!("Kafka takes {key} from the controllers, and not from the brokers."));
+            assumptions
+                .push(Assumption::new(format!("Kafka takes {key} from the controllers, and not from the brokers.")));
         }
         for node in &mut deployment.nodes {
             node.config.remove(&key);
@@ -406,16 +416,15 @@ fn share_deciding_settings(deployment: &mut Deployment, product: &ClusterSpec) {
 }
 
 /// Adds the internal topics that do not exist yet, and an example if there is no other.
-fn add_topics(deployment: &mut Deployment, stated: StatedShape) {
+fn add_topics(deployment: &mut Deployment, stated: StatedShape, assumptions: &mut Vec<Assumption>) {
     let named = |name: &str| Topic { name: name.into(), ..Topic::default() };
     let assumed = |count: i32| Setting::assumed(count, &Origin::default());
     if deployment.topics.iter().all(|topic| topic.is_of_connect || protocol::topic_name::is_internal(&topic.name)) {
         // With a partition for each broker, every broker is a leader.
         let partitions = stated.partitions.unwrap_or(deployment.brokers().count().max(3) as i32);
         deployment.topics.push(Topic { partitions: Some(assumed(partitions)), ..named(EXAMPLE_TOPIC) });
-        deployment
-            .assumptions
-            .push(format!("{EXAMPLE_TOPIC} stands for a topic with the cluster's defaults: see --replicas."));
+        let sentence = format!("{EXAMPLE_TOPIC} stands for a topic with the cluster's defaults.");
+        assumptions.push(Assumption::unless(&["--replicas"], sentence));
     }
     for topic in &mut deployment.topics {
         topic.partitions = topic.partitions.take().or(stated.partitions.map(assumed));
@@ -426,7 +435,7 @@ fn add_topics(deployment: &mut Deployment, stated: StatedShape) {
     let mut producers = deployment.clients.iter().filter(|client| client.role == ClientRole::Producer);
     let min_isr = broker_setting(deployment, broker_keys::TRANSACTION_STATE_LOG_MIN_ISR.name());
     let replicas = broker_setting(deployment, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name());
-    if min_isr.or(replicas).is_some() || producers.any(|client| super::applications::is_transactional(&client.config)) {
+    if min_isr.or(replicas).is_some() || producers.any(Client::is_transactional) {
         let default = Setting { value: "2".into(), origin: Origin::default(), basis: Basis::Default };
         let mut topic = named(TRANSACTION_STATE_TOPIC);
         topic.config.insert(MIN_ISR.into(), min_isr.cloned().unwrap_or(default));

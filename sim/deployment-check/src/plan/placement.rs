@@ -3,7 +3,7 @@
 //! Like `StripedReplicaPlacer`, it takes one broker from each rack in turn. Kafka orders the brokers within a rack at
 //! random. Here those of one zone are neighbours, which is the worst order if the brokers have zones and no racks.
 
-use crate::{Node, Partition};
+use crate::model::{Node, Partition};
 use collections::SortedMap;
 use std::cmp::Reverse;
 

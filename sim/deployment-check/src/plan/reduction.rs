@@ -15,7 +15,7 @@ const BROKERS_MIN: usize = 3;
 
 /// A part of a deployment as a scenario.
 #[derive(Clone, Debug)]
-pub struct Reduction {
+pub(crate) struct Reduction {
     /// The scenario, without faults. Its only topic has the chosen partitions, in their order, with all replicas in sync.
     pub scenario: Scenario,
     /// A sentence that gives the real ids of the nodes and partitions, or nothing if they are the same.
@@ -38,7 +38,8 @@ impl Reduction {
         self.ids.iter().filter(|(_, id)| real.contains(id)).map(|(simulated, _)| *simulated).collect()
     }
 
-    pub(super) fn assignment(&self, partition: &PlacedPartition) -> Vec<i32> {
+    /// Returns the ids in the scenario of the replicas of a partition, the leader first.
+    pub fn assignment(&self, partition: &PlacedPartition) -> Vec<i32> {
         partition.replicas_from_leader().into_iter().map(|id| self.broker(id)).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Pure. The nodes and zones that stand in where the input has none.
 
-use super::{CheckOptions, misuse};
-use crate::{Deployment, Node, Origin, Setting, Settings};
+use super::{Assumption, CheckOptions, misuse};
+use crate::model::{Deployment, Node, Origin, Setting, Settings};
 use collections::SortedSet;
 use metadata::config::{broker_keys, file::split_list};
 use scenario::{FIRST_CONTROLLER, ScenarioError};
@@ -30,10 +30,14 @@ pub struct StatedShape {
 ///
 /// # Errors
 /// The options contradict each other or the deployment.
-pub(super) fn complete(deployment: &mut Deployment, options: &CheckOptions) -> Result<(), ScenarioError> {
+pub(super) fn complete(
+    deployment: &mut Deployment,
+    options: &CheckOptions,
+    assumptions: &mut Vec<Assumption>,
+) -> Result<(), ScenarioError> {
     let stated = options.shape;
     if deployment.nodes.is_empty() {
-        infer_nodes(deployment, stated)?;
+        infer_nodes(deployment, stated, assumptions)?;
     } else if stated.brokers.is_some() {
         return Err(misuse("the input says how many brokers there are: remove --brokers"));
     } else if stated.controllers.is_some() && deployment.controllers().next().is_some() {
@@ -51,7 +55,7 @@ pub(super) fn complete(deployment: &mut Deployment, options: &CheckOptions) -> R
     if deployment.controllers().next().is_none() {
         add_controllers(deployment, stated.controllers.unwrap_or(USUAL));
     }
-    place_controllers(deployment, &options.controller_zones)
+    place_controllers(deployment, &options.controller_zones, assumptions)
 }
 
 fn list<'a>(config: &'a Settings, key: &str) -> Vec<&'a str> {
@@ -63,7 +67,11 @@ fn list<'a>(config: &'a Settings, key: &str) -> Vec<&'a str> {
 /// The roles say whether the controllers are dedicated, and the voters how many there are. There are as many brokers as
 /// combined controllers, or else three, unless a replication factor or the racks need more. A `broker.rack` stands for
 /// three racks.
-fn infer_nodes(deployment: &mut Deployment, stated: StatedShape) -> Result<(), ScenarioError> {
+fn infer_nodes(
+    deployment: &mut Deployment,
+    stated: StatedShape,
+    assumptions: &mut Vec<Assumption>,
+) -> Result<(), ScenarioError> {
     let config = &deployment.config;
     let roles = list(config, broker_keys::PROCESS_ROLES.name());
     if roles == ["controller"] {
@@ -96,7 +104,8 @@ fn infer_nodes(deployment: &mut Deployment, stated: StatedShape) -> Result<(), S
         node.rack = node.zone.as_ref().map(|zone| zone.value.clone());
     }
     if stated.brokers.is_none() {
-        deployment.assumptions.push("The input does not count its nodes: see --brokers and --racks.".into());
+        let sentence = "The input does not count its nodes.";
+        assumptions.push(Assumption::unless(&["--brokers", "--racks"], sentence));
     }
     Ok(())
 }
@@ -134,7 +143,11 @@ fn spread_brokers(deployment: &mut Deployment, zones: i32) -> Result<(), Scenari
 }
 
 /// Puts the dedicated controllers into the stated zones, or those without a zone into that of the brokers in turn.
-fn place_controllers(deployment: &mut Deployment, stated: &[String]) -> Result<(), ScenarioError> {
+fn place_controllers(
+    deployment: &mut Deployment,
+    stated: &[String],
+    assumptions: &mut Vec<Assumption>,
+) -> Result<(), ScenarioError> {
     let zones: SortedSet<String> = deployment.brokers().filter_map(|node| Some(node.zone.clone()?.value)).collect();
     let mut dedicated: Vec<&mut Node> = deployment.nodes.iter_mut().filter(|node| !node.is_broker).collect();
     if !stated.is_empty() {
@@ -153,12 +166,14 @@ fn place_controllers(deployment: &mut Deployment, stated: &[String]) -> Result<(
         return Ok(());
     }
     if deployment.zookeeper.is_some() {
-        deployment.assumptions.push("ZooKeeper survives the loss of any zone: see --controller-zones.".into());
+        let sentence = "ZooKeeper survives the loss of any zone.";
+        assumptions.push(Assumption::unless(&["--controller-zones"], sentence));
         return Ok(());
     }
     for (node, zone) in dedicated.into_iter().zip(zones.iter().cycle()) {
         node.zone = Some(Setting::assumed(zone.clone(), &Origin::default()));
     }
-    deployment.assumptions.push("The controllers are spread evenly over the zones: see --controller-zones.".into());
+    let sentence = "The controllers are spread evenly over the zones.";
+    assumptions.push(Assumption::unless(&["--controller-zones"], sentence));
     Ok(())
 }

@@ -4,7 +4,7 @@
 //! file and the line.
 
 use super::Layout;
-use crate::{Platform, Settings};
+use crate::model::{Platform, Settings};
 use collections::SortedSet;
 use scenario::{
     ClusterSpec, IgnoredProperties, InvalidProperty, PropertyMap, Scenario, ScenarioError, TopicSpec, Workload,

@@ -5,9 +5,9 @@ use super::{
     applications::Application,
     sifting::{Sieve, Sifted, values},
 };
-use crate::Settings;
+use crate::{model::Settings, standard::FailureScope};
 use collections::{SortedMap, SortedSet};
-use scenario::{PropertyMap, Scenario, ScenarioError, TopicSpec, Workload, doubt::Doubt, standard::FailureScope};
+use scenario::{PropertyMap, Scenario, ScenarioError, TopicSpec, Workload, doubt::Doubt};
 use std::cmp::Reverse;
 
 /// Topic configs, each with a value that no run reaches. From there on, all values behave alike.
@@ -123,7 +123,7 @@ pub(super) fn classes(
 
 /// A class of partitions, and an application that uses them.
 #[derive(Clone, Debug)]
-pub struct Subject {
+pub(crate) struct Subject {
     /// The names of the topics and of the applications.
     pub scope: FailureScope,
     /// The partitions, of which there is at least one. All have the same number of replicas.
@@ -131,7 +131,7 @@ pub struct Subject {
     /// A scenario without faults for the first of them.
     pub base: Scenario,
     /// The same before it has nodes and replicas, and so with all properties that some node may use.
-    pub(super) template: Scenario,
+    pub template: Scenario,
     pub(super) key: ClassKey,
 }
 

@@ -5,15 +5,15 @@ use super::{
     applications::{DEFAULT_CLIENTS, SimulatedClient},
     subjects::Replication,
 };
+use crate::standard::FailureScope;
 use collections::{SortedMap, SortedSet};
 use protocol::wording::counted;
-use scenario::standard::FailureScope;
 
 /// The most names that a sentence lists.
 const NAMES_MAX: usize = 3;
 
 /// Lists a few names and counts the rest: `audit, orders and 12 more`. Those that start with `_` come last.
-pub fn some_names(names: &SortedSet<String>) -> String {
+pub(crate) fn some_names(names: &SortedSet<String>) -> String {
     let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
     names.sort_by_key(|name| name.starts_with('_'));
     if names.len() <= NAMES_MAX {
@@ -38,7 +38,7 @@ impl CheckPlan {
             };
             lines.push(("clients", line));
         }
-        lines.extend(self.assumptions.iter().map(|sentence| ("assumed", sentence.clone())));
+        lines.extend(self.assumptions.iter().map(|assumption| ("assumed", assumption.to_string())));
         lines
     }
 

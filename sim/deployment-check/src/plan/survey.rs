@@ -9,7 +9,7 @@ use std::fmt;
 /// Something that fails as a whole. It displays as `node 3` or `zone a`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FailureDomain {
+pub(crate) enum FailureDomain {
     /// A broker or a controller, by its real id.
     Node(i32),
     /// All nodes of a zone.
@@ -27,7 +27,7 @@ impl fmt::Display for FailureDomain {
 
 /// The consequences of losing one node or zone, besides the nodes that are down already.
 #[derive(Clone, Debug, Serialize)]
-pub struct DomainFailure {
+pub(crate) struct DomainFailure {
     /// What fails.
     pub domain: FailureDomain,
     /// The controllers that still run.
@@ -84,7 +84,7 @@ pub(super) fn effect_now(
 
 /// The static results of a check.
 #[derive(Clone, Debug)]
-pub struct Survey {
+pub(crate) struct Survey {
     /// The failure of each node, and then of each zone.
     pub failures: Vec<DomainFailure>,
 }

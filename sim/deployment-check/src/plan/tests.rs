@@ -1,24 +1,41 @@
 //! Tests of plans, from the text of a file or a described cluster to the weaknesses and the scenarios.
 
 use super::*;
-use crate::{FileRole, InputFile, Node, Partition, ReadOptions, Topic, read};
-use scenario::{impact::PartitionEffect, standard::StandardFailure};
+use crate::{
+    model::{Node, Partition, Topic},
+    readers::{FileRole, InputFile, ReadOptions, read},
+    standard::StandardFailure,
+};
+use scenario::impact::PartitionEffect;
 
-pub(super) const COMPOSE: &str = include_str!("../tests/compose-offsets-on-one-broker.yaml");
-const LIBRDKAFKA: &str = include_str!("../tests/librdkafka-wrong-timeout.properties");
-const SPRING: &str = include_str!("../tests/spring-profile-lowers-acks.yml");
-pub(super) const STRIMZI: &str = include_str!("../tests/strimzi-controllers-in-one-zone.yaml");
-const TERRAFORM: &str = include_str!("../tests/terraform-msk-default-unclean.json");
-const ZOOKEEPER: &str = include_str!("../tests/zookeeper-long-session.properties");
+pub(crate) const COMPOSE: &str = include_str!("../readers/tests/compose-offsets-on-one-broker.yaml");
+const LIBRDKAFKA: &str = include_str!("../readers/tests/librdkafka-wrong-timeout.properties");
+const SPRING: &str = include_str!("../readers/tests/spring-profile-lowers-acks.yml");
+pub(crate) const STRIMZI: &str = include_str!("../readers/tests/strimzi-controllers-in-one-zone.yaml");
+const TERRAFORM: &str = include_str!("../readers/tests/terraform-msk-default-unclean.json");
+const ZOOKEEPER: &str = include_str!("../readers/tests/zookeeper-long-session.properties");
 const SINGLE_NODE: &str = "process.roles=broker,controller\ncontroller.quorum.bootstrap.servers=localhost:9093";
 const BROKER: &str = "process.roles=broker\nbroker.rack=east\ndefault.replication.factor=3\nmin.insync.replicas=2";
 
-pub(super) fn deployment_in(text: &str) -> Deployment {
+pub(crate) fn deployment_in(text: &str) -> Deployment {
     let file = InputFile { path: "input".into(), text: text.into(), role: FileRole::Named };
     read(&[file], &ReadOptions::default(), &|_| None).unwrap().deployment
 }
 
-pub(super) fn plan(deployment: &Deployment) -> CheckPlan {
+/// Returns a sound cluster with further server properties, and a topic for each name and Strimzi `spec`.
+pub(crate) fn sound_deployment(server: &str, topics: &[(&str, &str)]) -> Deployment {
+    let text =
+        format!("process.roles=broker\nbroker.rack=a\ndefault.replication.factor=3\nmin.insync.replicas=2\n{server}");
+    let mut files = vec![InputFile { path: "server.properties".into(), text, role: FileRole::Server }];
+    for (name, spec) in topics {
+        let text =
+            format!("apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata:\n  name: {name}\nspec: {{ {spec} }}");
+        files.push(InputFile { path: format!("{name}.yaml"), text, role: FileRole::Named });
+    }
+    read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment
+}
+
+pub(crate) fn plan(deployment: &Deployment) -> CheckPlan {
     CheckPlan::new(deployment, &CheckOptions::default()).unwrap()
 }
 

@@ -5,8 +5,9 @@ use super::{
     layout::{MIN_ISR, UNCLEAN, replicas_key, source},
     some_names,
     survey::effect_now,
+    weakness_id,
 };
-use crate::Node;
+use crate::model::Node;
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use protocol::{
@@ -19,7 +20,7 @@ use serde::Serialize;
 
 /// A way in which a deployment does worse than Kafka can.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Weakness {
+pub(crate) struct Weakness {
     /// The kind, such as `one-replica`, or the name of the failure that shows it.
     pub id: &'static str,
     /// What happens and why, in whole sentences.
@@ -31,12 +32,8 @@ pub struct Weakness {
 }
 
 impl Weakness {
-    pub(super) fn new<'a>(
-        id: &'static str,
-        what: String,
-        cure: &str,
-        topics: impl IntoIterator<Item = &'a String>,
-    ) -> Self {
+    /// Returns a weakness of these topics.
+    pub fn new<'a>(id: &'static str, what: String, cure: &str, topics: impl IntoIterator<Item = &'a String>) -> Self {
         Self { id, what, cure: cure.into(), topics: topics.into_iter().cloned().collect() }
     }
 }
@@ -106,7 +103,7 @@ fn of_quorum(layout: &Layout, survey: &Survey) -> Vec<Weakness> {
         if controllers.iter().any(|node| node.is_down) {
             cure = "Start the controllers that are down.";
         }
-        weaknesses.push(Weakness::new("quorum", what, cure, []));
+        weaknesses.push(Weakness::new(weakness_id::QUORUM, what, cure, []));
     }
 
     // No run has ZooKeeper, so none would show this.
@@ -183,11 +180,13 @@ fn describe(layout: &Layout, zones: &Zones<'_>, flaw: Flaw, partitions: &[&Place
     let replicate = cure_for_replication(layout, example, min_isr_key);
 
     let (id, what, cure) = match flaw {
-        Flaw::Unavailable => {
-            ("unavailable", format!("{subject} cannot be written now: {in_sync}"), "Bring back the other replicas.")
-        }
+        Flaw::Unavailable => (
+            weakness_id::UNAVAILABLE,
+            format!("{subject} cannot be written now: {in_sync}"),
+            "Bring back the other replicas.",
+        ),
         Flaw::OneReplica => (
-            "one-replica",
+            weakness_id::ONE_REPLICA,
             format!(
                 "{subject} would stop with one broker, and be lost with its disk: {has}{}",
                 layout.replicas_source(topic)
@@ -195,7 +194,7 @@ fn describe(layout: &Layout, zones: &Zones<'_>, flaw: Flaw, partitions: &[&Place
             replicate.as_str(),
         ),
         Flaw::NoSpareReplica => (
-            "no-spare-replica",
+            weakness_id::NO_SPARE_REPLICA,
             format!(
                 "{subject} would stop with any one replica, even for a restart: {has}{replicas} replicas, and {min_isr}"
             ),
@@ -206,15 +205,19 @@ fn describe(layout: &Layout, zones: &Zones<'_>, flaw: Flaw, partitions: &[&Place
             let inside = example.state.replicas.iter().filter(|id| zones[zone].contains(*id)).count();
             let verb = if topic.placement.is_empty() { "can have" } else { "has" };
             let cause = format!("{name} {verb} {inside} of its {replicas} replicas in zone {zone}");
-            ("replicas-in-one-zone", format!("{subject} would stop with one zone: {cause}"), cure_for_zones(layout))
+            (
+                weakness_id::REPLICAS_IN_ONE_ZONE,
+                format!("{subject} would stop with one zone: {cause}"),
+                cure_for_zones(layout),
+            )
         }
         Flaw::OutOfSync => (
-            "out-of-sync",
+            weakness_id::OUT_OF_SYNC,
             format!("{subject} would stop with one more failure: {in_sync}"),
             "Let the other replicas catch up.",
         ),
         Flaw::UncleanElection => (
-            "unclean-election",
+            weakness_id::UNCLEAN_ELECTION,
             format!(
                 "{subject} would lose acknowledged records if a follower lags and the others then fail: {has}{}",
                 source(UNCLEAN, layout.unclean_setting(topic), false)
@@ -222,7 +225,7 @@ fn describe(layout: &Layout, zones: &Zones<'_>, flaw: Flaw, partitions: &[&Place
             "Set unclean.leader.election.enable=false.",
         ),
         Flaw::OneCopy => (
-            "one-copy",
+            weakness_id::ONE_COPY,
             format!("{subject} can acknowledge records that only the leader has, even with acks=all: {has}{min_isr}"),
             replicate.as_str(),
         ),

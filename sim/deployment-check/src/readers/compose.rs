@@ -8,23 +8,23 @@ mod image;
 mod project;
 mod topics;
 
-pub(crate) use image::is_broker_image;
-pub(crate) use project::services;
+pub(super) use image::is_broker_image;
+pub(super) use project::services;
 
-use crate::{
-    Deployment, FileRole, InputFile, Platform, Setting,
+use super::{
+    Context, FileRole, Findings, FoundCluster, InputFile, file_name,
     nodes::{self, NodeSource},
-    reading::{Context, Findings, FoundCluster, file_name},
     refusal::{CHECK_RUNNING, Refusal},
     tree::Tree,
     variables,
 };
+use crate::model::{Deployment, Platform, Setting};
 use broker::KafkaService;
 use collections::SortedMap;
 use project::Project;
 use scenario::ScenarioError;
 
-pub(crate) fn read(
+pub(super) fn read(
     files: &[(&InputFile, Tree)],
     context: &Context<'_>,
     findings: &mut Findings,

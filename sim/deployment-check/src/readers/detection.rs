@@ -1,32 +1,32 @@
 //! Pure. Recognizes the format of a file by its contents. Its name only settles what the contents leave open.
 
-use crate::{
-    FileRole, InputFile, Origin, Settings, compose, properties,
-    reading::{FoundCluster, file_name},
+use super::{
+    FileRole, FoundCluster, InputFile, compose, file_name, properties,
     refusal::{self, Refusal},
     saved, spring, strimzi, terraform,
     tree::{self, Tree},
 };
+use crate::model::{Origin, Settings};
 
 const TREE_EXTENSIONS: [&str; 4] = ["yaml", "yml", "json", "tfstate"];
 
-/// Returns whether a file of this name in a directory should be passed to [`read`](crate::read).
+/// Returns whether a file of this name in a directory may describe a part of a deployment.
 pub fn may_describe_deployment(path: &str) -> bool {
     let extension = extension(path);
     TREE_EXTENSIONS.contains(&extension) || ["properties", "tf", "j2"].contains(&extension)
 }
 
-pub(crate) fn extension(path: &str) -> &str {
+pub(super) fn extension(path: &str) -> &str {
     file_name(path).rsplit_once('.').map_or("", |(_, extension)| extension)
 }
 
-pub(crate) fn mentions_kafka(file: &InputFile) -> bool {
+pub(super) fn mentions_kafka(file: &InputFile) -> bool {
     ["kafka", "Kafka", "KAFKA"].iter().any(|word| file.text.contains(word))
 }
 
 /// The parsed files, by their reader.
 #[derive(Default)]
-pub(crate) struct Sources<'a> {
+pub(super) struct Sources<'a> {
     pub saved: Vec<FoundCluster>,
     pub properties: Vec<(&'a InputFile, Settings)>,
     pub spring: Vec<(&'a InputFile, Vec<Settings>)>,

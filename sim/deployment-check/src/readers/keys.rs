@@ -1,6 +1,7 @@
 //! Pure. What a reader must know about a key: whose it is, whether its value matters, and whether it may be a secret.
 
-use crate::{ClientRole, Deployment, Gap, Setting, Settings, variables};
+use super::variables;
+use crate::model::{ClientRole, Deployment, Gap, Setting, Settings};
 use metadata::config::keys::{self, ConfigScope};
 use scenario::{
     Library,
@@ -49,7 +50,7 @@ const NAME_WORDS: [&str; 14] = [
 /// A number is an amount, and no password, if its key has one of these words.
 const AMOUNT_WORDS: [&str; 4] = [".bytes", ".ms", ".size", "quota."];
 /// The keys whose presence makes a static member or a transactional producer, whatever their value is.
-pub(crate) const INSTANCE_KEYS: [&str; 2] = ["group.instance.id", "transactional.id"];
+pub(super) const INSTANCE_KEYS: [&str; 2] = ["group.instance.id", "transactional.id"];
 /// What stands for a value that may be a secret.
 const HIDDEN: &str = "(hidden)";
 
@@ -59,7 +60,7 @@ fn is_of_servers(key: &str) -> bool {
         || key == "inter.broker.protocol.version"
 }
 
-pub(crate) fn is_of_clients(key: &str) -> bool {
+pub(super) fn is_of_clients(key: &str) -> bool {
     // Any application could have a key such as `debug` or `timeout`.
     let is_plain_word = key.chars().all(|letter| letter.is_ascii_lowercase());
     if is_plain_word { Library::Java.key_class(key).is_some() } else { is_of_any_library(key) }
@@ -70,16 +71,16 @@ fn is_of_any_library(key: &str) -> bool {
 }
 
 /// Schema registries have listeners too, and old consumers name ZooKeeper.
-pub(crate) fn is_only_of_servers(key: &str) -> bool {
+pub(super) fn is_only_of_servers(key: &str) -> bool {
     keys::find(ConfigScope::Broker, key).is_some() && key != "listeners" && !is_of_clients(key)
 }
 
-pub(crate) fn is_only_of_clients(key: &str) -> bool {
+pub(super) fn is_only_of_clients(key: &str) -> bool {
     is_of_clients(key) && !is_of_servers(key)
 }
 
 /// Returns the only kind of client that has a key.
-pub(crate) fn client_role(key: &str) -> Option<ClientRole> {
+pub(super) fn client_role(key: &str) -> Option<ClientRole> {
     if !is_of_clients(key) {
         return None;
     }
@@ -100,7 +101,7 @@ fn has_word(key: &str, words: &[&str]) -> bool {
 }
 
 /// Returns whether the value of a key can change what a failure costs.
-pub(crate) fn matters(key: &str) -> bool {
+pub(super) fn matters(key: &str) -> bool {
     let is_name = has_word(key, &NAME_WORDS) || [".id", ".dir", ".connect"].iter().any(|end| key.ends_with(end));
     is_known(key) && !is_name && !has_word(key, &SECRET_WORDS)
 }
@@ -114,7 +115,7 @@ fn all_settings(deployment: &mut Deployment) -> Vec<&mut Settings> {
 }
 
 /// Hides the values of credentials. An unknown key may be one, so it keeps only a boolean or an amount.
-pub(crate) fn remove_secrets(deployment: &mut Deployment) {
+pub(super) fn remove_secrets(deployment: &mut Deployment) {
     for settings in all_settings(deployment) {
         settings.retain(|key, setting| is_known(key) || is_assignment(key, &setting.value));
         for (key, setting) in settings {
@@ -150,7 +151,7 @@ fn has_login(value: &str) -> bool {
 }
 
 /// Removes the values that depend on an unknown variable. Each that matters leaves a gap.
-pub(crate) fn remove_unresolved(deployment: &mut Deployment) {
+pub(super) fn remove_unresolved(deployment: &mut Deployment) {
     let mut gaps = Vec::new();
     if let Some(gap) = deployment.version.as_ref().and_then(|version| variable_gap("version", version)) {
         gaps.push(gap);

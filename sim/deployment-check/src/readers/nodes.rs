@@ -1,15 +1,16 @@
 //! Pure. Builds clusters from the properties of single nodes, as properties files and Compose services have them.
 
-use crate::{Deployment, Node, Origin, Setting, Settings, Storage, variables};
+use super::variables;
+use crate::model::{Deployment, Node, Origin, Setting, Settings, Storage};
 use metadata::config::{broker_keys, file::split_list};
 use protocol::wording::comma_list;
 use scenario::ScenarioError;
 
 /// The most nodes that one number in a file may stand for.
-pub(crate) const NODES_MAX: i32 = 1000;
-pub(crate) const ROLES: &str = broker_keys::PROCESS_ROLES.name();
+pub(super) const NODES_MAX: i32 = 1000;
+pub(super) const ROLES: &str = broker_keys::PROCESS_ROLES.name();
 pub(crate) const ZOOKEEPER: &str = "zookeeper.connect";
-pub(crate) const RACK: &str = broker_keys::BROKER_RACK.name();
+pub(super) const RACK: &str = broker_keys::BROKER_RACK.name();
 const VOTERS: &str = broker_keys::CONTROLLER_QUORUM_VOTERS.name();
 const BOOTSTRAP_SERVERS: &str = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name();
 pub(crate) const ID_KEYS: [&str; 2] = ["node.id", "broker.id"];
@@ -20,7 +21,7 @@ const USUAL_BROKERS: usize = 3;
 
 /// All properties of one node.
 #[derive(Clone)]
-pub(crate) struct NodeSource {
+pub(super) struct NodeSource {
     /// The name of its file or service.
     pub name: String,
     pub origin: Origin,
@@ -102,7 +103,7 @@ impl NodeSource {
 }
 
 /// Sorts nodes into clusters. The nodes of a cluster name the same quorum, and have different ids.
-pub(crate) fn group(sources: Vec<NodeSource>) -> Vec<Vec<NodeSource>> {
+pub(super) fn group(sources: Vec<NodeSource>) -> Vec<Vec<NodeSource>> {
     let mut clusters: Vec<Vec<NodeSource>> = Vec::new();
     for source in sources {
         match clusters.iter_mut().find(|members| can_join(&source, members)) {
@@ -120,7 +121,7 @@ fn can_join(source: &NodeSource, members: &[NodeSource]) -> bool {
 }
 
 /// Returns a cluster of unknown size, whose nodes are all like this one.
-pub(crate) fn uncounted(source: &NodeSource) -> Deployment {
+pub(super) fn uncounted(source: &NodeSource) -> Deployment {
     let zookeeper = source.zookeeper().map(|connect| connect.origin.clone());
     let mut config = source.config.clone();
     // That the keys are set says enough about such a cluster, whatever their variables hold.
@@ -136,7 +137,7 @@ pub(crate) fn uncounted(source: &NodeSource) -> Deployment {
 ///
 /// # Errors
 /// A role is invalid, or the cluster has no broker or no controller.
-pub(crate) fn counted(sources: &[NodeSource]) -> Result<Deployment, ScenarioError> {
+pub(super) fn counted(sources: &[NodeSource]) -> Result<Deployment, ScenarioError> {
     let zookeeper = sources.iter().find_map(NodeSource::zookeeper).map(|connect| connect.origin.clone());
     let mut deployment = Deployment { zookeeper, ..Deployment::default() };
     let mut taken: Vec<i32> = sources.iter().filter_map(NodeSource::id).collect();
@@ -219,7 +220,7 @@ fn next_zone(deployment: &Deployment, node: &Node) -> String {
 }
 
 /// Returns the different zones among `named`, and letters for further ones if these are fewer than three.
-pub(crate) fn at_least_three_zones(mut named: Vec<&str>) -> Vec<String> {
+pub(super) fn at_least_three_zones(mut named: Vec<&str>) -> Vec<String> {
     named.sort_unstable();
     named.dedup();
     for letter in ["a", "b", "c"] {
@@ -231,11 +232,11 @@ pub(crate) fn at_least_three_zones(mut named: Vec<&str>) -> Vec<String> {
 }
 
 /// Returns the numbers at the start of a version: 3 and 9 for `3.9.x.kraft` and for `3.9-IV0`.
-pub(crate) fn version_numbers(text: &str) -> Vec<u16> {
+pub(super) fn version_numbers(text: &str) -> Vec<u16> {
     let release = text.split_once('-').map_or(text, |(release, _)| release);
     release.split('.').map_while(|part| part.parse().ok()).take(3).collect()
 }
 
-pub(crate) fn version_text(numbers: &[u16]) -> String {
+pub(super) fn version_text(numbers: &[u16]) -> String {
     numbers.iter().map(u16::to_string).collect::<Vec<_>>().join(".")
 }

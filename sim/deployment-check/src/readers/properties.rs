@@ -1,17 +1,17 @@
 //! Pure. Reads the properties files of servers and clients, which it distinguishes by their keys.
 
-use crate::{
-    Client, ClientRole, FileRole, InputFile, Origin, Setting, Settings, keys,
+use super::{
+    Context, FileRole, Findings, FoundCluster, InputFile, file_name, keys,
     nodes::{self, NodeSource},
-    reading::{Context, Findings, FoundCluster, file_name},
     refusal::{self, Refusal},
     variables::{self, Syntax},
 };
+use crate::model::{Client, ClientName, ClientRole, Origin, Setting, Settings};
 use metadata::config::file;
 use scenario::{ScenarioError, properties_file};
 
 /// Returns the last value of each key.
-pub(crate) fn parse(path: &str, text: &str) -> Result<Settings, ScenarioError> {
+pub(super) fn parse(path: &str, text: &str) -> Result<Settings, ScenarioError> {
     let without_byte_order_mark = text.trim_start_matches('\u{feff}');
     let lines = file::parse_lines(without_byte_order_mark).map_err(|message| Origin::of_file(path).error(message))?;
     let mut settings = Settings::new();
@@ -21,7 +21,7 @@ pub(crate) fn parse(path: &str, text: &str) -> Result<Settings, ScenarioError> {
     Ok(settings)
 }
 
-pub(crate) fn read(
+pub(super) fn read(
     files: Vec<(&InputFile, Settings)>,
     context: &Context<'_>,
     findings: &mut Findings,
@@ -42,8 +42,9 @@ pub(crate) fn read(
         match client_roles(file, &config) {
             Ok(roles) => {
                 properties_file::check_syntax(&file.path, &file.text)?;
+                let name = ClientName::File(name);
                 let is_taken = findings.clients.iter().any(|other| other.name == name && other.origin != origin);
-                let name = if is_taken { file.path.clone() } else { name };
+                let name = if is_taken { ClientName::File(file.path.clone()) } else { name };
                 let library = context.options.library.clone();
                 let client = Client { name, role: ClientRole::Producer, library, config, origin };
                 findings.clients.extend(roles.into_iter().map(|role| Client { role, ..client.clone() }));

@@ -1,14 +1,15 @@
 //! Pure. Names a file that no reader takes, and says how to check what it describes.
 
-use crate::{Gap, InputFile, Origin, Settings, compose, detection::extension, reading::file_name, tree::Tree};
+use super::{InputFile, compose, detection::extension, file_name, tree::Tree};
+use crate::model::{Gap, Origin, Settings};
 use scenario::ScenarioError;
 
-pub(crate) const GIVE_SUPPORTED: &str = "give a properties file, Strimzi's resources, a Compose file, Spring's \
+pub(super) const GIVE_SUPPORTED: &str = "give a properties file, Strimzi's resources, a Compose file, Spring's \
                                          configuration or Terraform's JSON, or check the running cluster with -b";
-pub(crate) const GIVE_ONE_ENVIRONMENT: &str =
+pub(super) const GIVE_ONE_ENVIRONMENT: &str =
     "name the files of one environment, or give the output of `kustomize build`";
-pub(crate) const CHECK_RUNNING: &str = "check the running cluster with -b HOST:PORT";
-pub(crate) const GIVE_CLIENT: &str = "write the client's settings in a properties file, and give it with --producer-config or --consumer-config, and --library";
+pub(super) const CHECK_RUNNING: &str = "check the running cluster with -b HOST:PORT";
+pub(super) const GIVE_CLIENT: &str = "write the client's settings in a properties file, and give it with --producer-config or --consumer-config, and --library";
 const GIVE_PLAN: &str = "give the output of `terraform show -json`, for a plan or for the state";
 const RENDER_CHART: &str =
     "give the output of `helm template` if it has Strimzi's resources, or else check the running cluster with -b";
@@ -41,7 +42,7 @@ const PROGRAMS: [(&str, &str); 9] = [
 
 /// Why a file is not read.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(super) struct Refusal {
     pub origin: Origin,
     reason: String,
     remedy: String,
@@ -80,7 +81,7 @@ fn configures_cluster(file: &InputFile) -> bool {
 }
 
 /// Recognizes the files that need no parsing.
-pub(crate) fn of_text(file: &InputFile) -> Option<Refusal> {
+pub(super) fn of_text(file: &InputFile) -> Option<Refusal> {
     let has_block = file.text.lines().any(|line| line.starts_with("resource \"") || line.starts_with("module \""));
     let (reason, remedy) = match extension(&file.path) {
         _ if file.text.starts_with("PK\u{3}") => ("this is an archive, such as Terraform's binary plan", GIVE_PLAN),
@@ -121,7 +122,7 @@ fn of_template(file: &InputFile) -> Option<Refusal> {
     Some(refusal)
 }
 
-pub(crate) fn of_syntax(file: &InputFile, error: ScenarioError) -> Refusal {
+pub(super) fn of_syntax(file: &InputFile, error: ScenarioError) -> Refusal {
     let mut refusal = Refusal::new(file, error.message, "correct the file");
     refusal.origin.line = error.line;
     refusal.matters |= file.text.contains("spring") && file.text.contains("kafka");
@@ -129,7 +130,7 @@ pub(crate) fn of_syntax(file: &InputFile, error: ScenarioError) -> Refusal {
 }
 
 /// Names Kubernetes resources among which is none that Strimzi's reader takes.
-pub(crate) fn of_kubernetes(file: &InputFile, resources: &[&Tree]) -> Refusal {
+pub(super) fn of_kubernetes(file: &InputFile, resources: &[&Tree]) -> Refusal {
     let mut brokers_first = resources.to_vec();
     brokers_first.sort_by_key(|resource| (!has_broker_image(resource), resource.text_at("kind") == Some("Deployment")));
     for resource in brokers_first {
@@ -166,7 +167,7 @@ fn has_broker_image(resource: &Tree) -> bool {
 }
 
 /// Names YAML or JSON that is no Kubernetes resource.
-pub(crate) fn of_other_tree(file: &InputFile) -> Refusal {
+pub(super) fn of_other_tree(file: &InputFile) -> Refusal {
     let has = |word: &str| file.text.contains(word);
     if has("AWS::MSK::") {
         Refusal::new(file, "this is a CloudFormation template", CHECK_RUNNING)
@@ -182,7 +183,7 @@ pub(crate) fn of_other_tree(file: &InputFile) -> Refusal {
 }
 
 /// Recognizes a program that configures its Kafka clients by rules of its own.
-pub(crate) fn of_program(file: &InputFile, settings: &Settings) -> Option<Refusal> {
+pub(super) fn of_program(file: &InputFile, settings: &Settings) -> Option<Refusal> {
     let (_, program) = PROGRAMS.iter().find(|(prefix, _)| settings.keys().any(|key| key.starts_with(prefix)))?;
     Some(Refusal::new(file, format!("this configures {program}, whose clients have their own defaults"), GIVE_CLIENT))
 }

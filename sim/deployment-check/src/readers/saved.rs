@@ -1,11 +1,12 @@
 //! Pure. A deployment as a JSON file, which is an input like any other.
 
-use crate::{Deployment, Origin, keys};
+use super::keys;
+use crate::model::{Deployment, Origin};
 use scenario::ScenarioError;
 use serde::{Deserialize, Serialize};
 
 /// The only key of the file, by which it is recognized.
-pub(crate) const MARKER: &str = "\"gregor_deployment\"";
+pub(super) const MARKER: &str = "\"gregor_deployment\"";
 
 #[derive(Serialize, Deserialize)]
 struct SavedDeployment {
@@ -13,7 +14,7 @@ struct SavedDeployment {
 }
 
 impl Deployment {
-    /// Returns a file that [`read`](crate::read) turns into this deployment again, except for its secrets.
+    /// Returns a file that [`read`](super::read) turns into this deployment again, except for its secrets.
     pub fn to_json(&self) -> String {
         let mut saved = SavedDeployment { gregor_deployment: self.clone() };
         keys::remove_secrets(&mut saved.gregor_deployment);
@@ -21,7 +22,7 @@ impl Deployment {
     }
 }
 
-pub(crate) fn parse(path: &str, text: &str) -> Result<Deployment, ScenarioError> {
+pub(super) fn parse(path: &str, text: &str) -> Result<Deployment, ScenarioError> {
     match serde_json::from_str::<SavedDeployment>(text) {
         Ok(saved) => Ok(saved.gregor_deployment),
         Err(error) => Err(Origin::at(path, error.line()).error(format!("{error}: save the deployment again"))),

@@ -6,27 +6,27 @@
 mod binding;
 mod profiles;
 
-use crate::{
-    Client, ClientRole, FileRole, InputFile, Settings,
+use super::{
+    Context, FileRole, Findings, InputFile,
     detection::extension,
-    keys, properties,
-    reading::{Context, Findings, directory, file_name, values},
+    directory, file_name, keys, properties,
     refusal::{self, Refusal},
     tree::{self, Tree},
-    variables,
+    values, variables,
 };
+use crate::model::{Client, ClientName, ClientRole, Settings};
 use collections::SortedMap;
 use profiles::SpringApplication;
 use scenario::ScenarioError;
 use std::path::Path;
 
-pub(crate) fn has_standard_name(path: &str) -> bool {
+pub(super) fn has_standard_name(path: &str) -> bool {
     let name = file_name(path);
     name.starts_with("application.") || name.starts_with("application-")
 }
 
 /// Returns whether these are the properties of a Spring application, whether or not it uses Kafka.
-pub(crate) fn is_configuration(path: &str, settings: &Settings) -> bool {
+pub(super) fn is_configuration(path: &str, settings: &Settings) -> bool {
     let has_spring_key = settings.keys().any(|key| key.starts_with("spring.") && !key.starts_with("spring.json."));
     let is_plain_client = settings.contains_key("bootstrap.servers");
     let has_kafka_key = settings.keys().any(|key| key.starts_with("spring.kafka."));
@@ -34,7 +34,7 @@ pub(crate) fn is_configuration(path: &str, settings: &Settings) -> bool {
 }
 
 /// Turns a value such as `@project.version@`, which Maven replaces and which is not valid YAML, into a variable.
-pub(crate) fn without_build_tokens(text: &str) -> String {
+pub(super) fn without_build_tokens(text: &str) -> String {
     let mut result = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         match line.splitn(3, '@').collect::<Vec<_>>()[..] {
@@ -48,7 +48,7 @@ pub(crate) fn without_build_tokens(text: &str) -> String {
 }
 
 /// Returns the documents of a file. In a properties file, a line `#---` separates them.
-pub(crate) fn parse(file: &InputFile) -> Result<Vec<Settings>, ScenarioError> {
+pub(super) fn parse(file: &InputFile) -> Result<Vec<Settings>, ScenarioError> {
     if matches!(extension(&file.path), "yml" | "yaml") {
         return Ok(tree::parse(&file.path, &without_build_tokens(&file.text))?.iter().map(Tree::flatten).collect());
     }
@@ -66,7 +66,7 @@ pub(crate) fn parse(file: &InputFile) -> Result<Vec<Settings>, ScenarioError> {
     Ok(documents)
 }
 
-pub(crate) fn read(
+pub(super) fn read(
     files: Vec<(&InputFile, Vec<Settings>)>,
     context: &Context<'_>,
     findings: &mut Findings,
@@ -124,10 +124,10 @@ fn clients(
     for profiles in application.selections(&context.options.profiles) {
         let environment = application.environment(&profiles, context);
         let stated = environment.value("spring.application.name").filter(|name| variables::unresolved(name).is_none());
-        let suffix = if profiles.is_empty() { String::new() } else { format!(" ({})", profiles.join(", ")) };
-        let mut name = format!("{}{suffix}", stated.as_deref().unwrap_or("application"));
+        let with_profiles = |name: String| ClientName::Application { name, profiles: profiles.clone() };
+        let mut name = with_profiles(stated.as_deref().unwrap_or("application").to_owned());
         if findings.clients.iter().any(|client| client.name == name) {
-            name = format!("{}{suffix}", module_name(home));
+            name = with_profiles(module_name(home));
         }
 
         let clients = binding::clients(&name, &environment, findings)?;

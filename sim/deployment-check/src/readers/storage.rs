@@ -1,10 +1,10 @@
 //! Pure. Works out where a node keeps its data.
 
-use crate::{Deployment, Node, Origin, Settings, Storage};
+use crate::model::{Deployment, Node, Origin, Settings, Storage};
 use metadata::config::file::split_list;
 
 /// Kafka's default for `log.dir`.
-pub(crate) const DEFAULT_DIRECTORY: &str = "/tmp/kafka-logs";
+pub(super) const DEFAULT_DIRECTORY: &str = "/tmp/kafka-logs";
 
 impl Storage {
     /// Returns what the platform says of a node, or else its properties.
@@ -18,7 +18,7 @@ impl Storage {
     }
 
     /// Returns the directories that a node's properties name. `origin` is the node's.
-    pub(crate) fn from_properties(config: &Settings, default_directory: &str, origin: &Origin) -> Self {
+    pub(super) fn from_properties(config: &Settings, default_directory: &str, origin: &Origin) -> Self {
         let normalized = |path: &str| path.trim_end_matches('/').to_owned();
         let stated = config.get("log.dirs").or(config.get("log.dir"));
         let list = stated.map_or(default_directory, |setting| &setting.value);

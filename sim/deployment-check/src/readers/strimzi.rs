@@ -3,14 +3,14 @@
 mod labels;
 mod zones;
 
-use crate::{
-    Deployment, Gap, Node, Origin, Platform, Setting, Storage, Topic,
+use super::{
+    Context, Findings, FoundCluster, FoundTopic,
     nodes::{NODES_MAX, version_numbers},
-    reading::{Context, Findings, FoundCluster, FoundTopic},
     refusal::GIVE_ONE_ENVIRONMENT,
     tree::Tree,
     variables::{self, Syntax},
 };
+use crate::model::{Deployment, Gap, Node, Origin, Platform, Setting, Storage, Topic};
 use labels::PodLabels;
 use scenario::ScenarioError;
 
@@ -38,12 +38,12 @@ struct Pool<'a> {
     nodes: Vec<Node>,
 }
 
-pub(crate) fn is_resource(resource: &Tree) -> bool {
+pub(super) fn is_resource(resource: &Tree) -> bool {
     resource.text_at("apiVersion").is_some_and(|api| api.starts_with("kafka.strimzi.io/"))
         && matches!(resource.text_at("kind"), Some("Kafka" | "KafkaNodePool" | "KafkaTopic"))
 }
 
-pub(crate) fn read(
+pub(super) fn read(
     mut resources: Vec<Tree>,
     context: &Context<'_>,
     findings: &mut Findings,

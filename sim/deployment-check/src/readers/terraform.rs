@@ -2,13 +2,13 @@
 
 mod msk;
 
-use crate::{
-    Gap, InputFile, Topic,
+use super::{
+    Findings, FoundCluster, FoundTopic, InputFile,
     nodes::NODES_MAX,
-    reading::{Findings, FoundCluster, FoundTopic},
     refusal::{CHECK_RUNNING, Refusal},
     tree::Tree,
 };
+use crate::model::{Gap, Topic};
 use collections::SortedMap;
 use scenario::ScenarioError;
 
@@ -26,7 +26,7 @@ const OTHER_TYPES: [&str; 8] = [
 
 /// A side of a plan. A state is the same on both.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Side {
+pub(super) enum Side {
     Before,
     After,
 }
@@ -66,7 +66,7 @@ impl<'a> Resource<'a> {
     }
 }
 
-pub(crate) fn is_plan_or_state(document: &Tree) -> bool {
+pub(super) fn is_plan_or_state(document: &Tree) -> bool {
     is_plan(document) || document.get("terraform_version").is_some() || document.at("values.root_module").is_some()
 }
 
@@ -75,7 +75,7 @@ fn is_plan(document: &Tree) -> bool {
 }
 
 /// Returns whether a plan has a cluster or a topic on this side.
-pub(crate) fn read(files: &[(&InputFile, Tree)], side: Side, findings: &mut Findings) -> Result<bool, ScenarioError> {
+pub(super) fn read(files: &[(&InputFile, Tree)], side: Side, findings: &mut Findings) -> Result<bool, ScenarioError> {
     let mut is_in_plan = false;
     for (file, document) in files {
         let resources = resources(document, side);

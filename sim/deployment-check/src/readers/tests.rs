@@ -1,9 +1,9 @@
 //! Tests of the readers, from the text of files to a deployment.
 
 use crate::{
-    Basis, ClientRole, Deployment, FileRole, InputFile, ReadOptions, Reading, Settings,
-    check::{CheckOptions, CheckPlan},
-    read,
+    model::{Basis, ClientRole, Deployment, Settings},
+    plan::{CheckOptions, CheckPlan},
+    readers::{FileRole, InputFile, ReadOptions, Reading, read},
 };
 
 const COMPOSE: &str = include_str!("tests/compose-offsets-on-one-broker.yaml");
@@ -182,7 +182,7 @@ fn state_with_empty_configuration_has_defaults_of_its_zones() {
 fn spring_has_clients_for_each_profile() {
     let deployment = one("s.yml", SPRING);
     let [producer, consumer, in_production, _] = &deployment.clients[..] else { panic!("{:?}", deployment.clients) };
-    assert_eq!((producer.name.as_str(), in_production.name.as_str()), ("checkout", "checkout (prod)"));
+    assert_eq!([producer.name.to_string(), in_production.name.to_string()], ["checkout", "checkout (prod)"]);
     assert_eq!(shown(&in_production.config, "acks"), "1 at s.yml:37");
     for (client, key, value) in [
         (producer, "acks", "all"),
@@ -288,7 +288,7 @@ fn readers_never_panic_when_line_is_missing() {
 fn misspelled_key_is_named_and_ignored_as_in_kafka() {
     for text in ["node.id=1\nmin.insync.replica=2", "a=b\nspring.kafka.producer.properties.enable.idempotance=false"] {
         let assumptions = plan_of("p", text).assumptions;
-        assert!(assumptions.iter().any(|line| line.starts_with("Kafka ignores p:2")), "{assumptions:?}");
+        assert!(assumptions.iter().any(|assumed| assumed.sentence.starts_with("Kafka ignores p:2")), "{assumptions:?}");
     }
 }
 
@@ -378,7 +378,7 @@ fn spring_leaves_gap_for_missing_import_and_for_unread_weaker_setting() {
 fn spring_keeps_profile_that_only_adds_transactions() {
     let text =
         "spring.kafka.producer.acks=all\n#---\nspring.profiles=prod\nspring.kafka.producer.transaction-id-prefix=a";
-    assert_eq!(one("a.properties", text).clients[1].name, "application (prod)");
+    assert_eq!(one("a.properties", text).clients[1].name.to_string(), "application (prod)");
 }
 
 #[test]

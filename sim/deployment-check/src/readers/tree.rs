@@ -3,7 +3,8 @@
 //! Aliases and merge keys (`<<`) are expanded, so a value from an anchor has the anchor's line. Scalars stay text, so
 //! the version `3.10` does not become the number 3.1.
 
-use crate::{Origin, Setting, Settings, variables};
+use super::variables;
+use crate::model::{Origin, Setting, Settings};
 use collections::SortedMap;
 use granit_parser::{Event, Parser, ScalarStyle};
 use scenario::ScenarioError;
@@ -18,7 +19,7 @@ const KEY_BYTES_MAX: usize = 256;
 
 /// A value of a document.
 #[derive(Clone, Debug)]
-pub(crate) struct Tree {
+pub(super) struct Tree {
     file: Rc<str>,
     line: usize,
     content: Content,
@@ -159,7 +160,7 @@ impl Tree {
 ///
 /// # Errors
 /// The syntax is invalid, or the file is nested too deeply or expands too much.
-pub(crate) fn parse(path: &str, text: &str) -> Result<Vec<Tree>, ScenarioError> {
+pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Tree>, ScenarioError> {
     let mut builder = Builder { file: path.into(), ..Builder::default() };
     for next in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
         let (event, span) = next.map_err(|error| {

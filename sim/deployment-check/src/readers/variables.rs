@@ -3,7 +3,7 @@
 //! A variable without a value stays in the text as `${NAME}`. Whether that matters depends on the key, and is decided
 //! once all files are read. The environment of the process is never used, so every machine gets the same result.
 
-use crate::{Origin, Setting, Settings};
+use crate::model::{Origin, Setting, Settings};
 
 /// The most variables that one value may expand. Spring's placeholders can refer to each other in a circle.
 const EXPANSIONS_MAX: usize = 200;
@@ -11,11 +11,11 @@ const EXPANSIONS_MAX: usize = 200;
 const INSERTED_BYTES_MAX: usize = 8 << 10;
 
 /// Returns the value of a variable.
-pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(super) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// How a file writes its variables.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Syntax {
+pub(super) enum Syntax {
     /// `${NAME}` and `${NAME:-default}`. A config provider's `${env:NAME}` is the variable `env:NAME`.
     Braces,
     /// Also `$NAME`, and `$$` for a dollar sign.
@@ -24,12 +24,12 @@ pub(crate) enum Syntax {
     Spring,
 }
 
-pub(crate) fn expand(text: &str, syntax: Syntax, lookup: Lookup<'_>) -> String {
+pub(super) fn expand(text: &str, syntax: Syntax, lookup: Lookup<'_>) -> String {
     Expander { syntax, lookup, expansions: 0, inserted_bytes: 0 }.expand(text)
 }
 
 /// Returns the name of the first variable that is left in an expanded text.
-pub(crate) fn unresolved(text: &str) -> Option<&str> {
+pub(super) fn unresolved(text: &str) -> Option<&str> {
     let (_, rest) = text.split_once("${")?;
     Some(rest.split_once('}')?.0)
 }
@@ -95,7 +95,7 @@ impl Expander<'_> {
     }
 }
 
-pub(crate) fn placeholder(name: &str) -> String {
+pub(super) fn placeholder(name: &str) -> String {
     format!("${{{name}}}")
 }
 
@@ -120,7 +120,7 @@ fn split_braces(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the assignments of a `.env` file or a script. A value may use `outer` and the earlier lines.
-pub(crate) fn assignments(path: &str, text: &str, outer: Lookup<'_>) -> Settings {
+pub(super) fn assignments(path: &str, text: &str, outer: Lookup<'_>) -> Settings {
     let mut variables = Settings::new();
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let (name, rest) = split_name(line.trim().trim_start_matches("export ").trim_start_matches("local "));

@@ -3,19 +3,18 @@
 //! A run has few records, so a throttle holds its copies back until the crash is over. How long the real copy takes
 //! follows from the sizes of the partitions.
 
-use super::{CheckPlan, PlacedPartition, Reduction, Subject, Weakness, misuse, some_names};
-use crate::{Client, ClientRole, Deployment, Origin, Partition, Setting};
-use collections::{SortedMap, SortedSet};
-use protocol::wording::{comma_list, counted};
-use scenario::{
-    Scenario, ScenarioError, TimeSpan, TimelineStep,
-    fault::FaultKind,
+use crate::{
+    model::{Client, ClientRole, Deployment, Origin, Partition, Setting},
+    plan::{CheckPlan, PlacedPartition, Reduction, Subject, Weakness, misuse, some_names},
     standard::{FailureScope, Promise, StandardFailure},
 };
+use collections::{SortedMap, SortedSet};
+use protocol::wording::{comma_list, counted};
+use scenario::{Scenario, ScenarioError, TimeSpan, TimelineStep, fault::FaultKind};
 use std::time::Duration;
 
 /// The name of the run in which a leader is killed while its partition is copied.
-pub const CRASH_DURING_MOVE: &str = "crash-during-move";
+pub(crate) const CRASH_DURING_MOVE: &str = "crash-during-move";
 
 /// The seconds of normal operation before the first step, between two steps, and after the last.
 const STEADY: u64 = 5;
@@ -23,10 +22,10 @@ const STEADY: u64 = 5;
 const PROCESSING_TIME: Duration = Duration::from_millis(50);
 
 /// The new replicas of partitions, by topic and index, with the preferred leader first.
-pub type ReplicaTargets = SortedMap<(String, usize), Vec<i32>>;
+pub(super) type ReplicaTargets = SortedMap<(String, usize), Vec<i32>>;
 
 /// A partition, and the different replicas that it is to have.
-pub struct PlannedMove<'a> {
+pub(super) struct PlannedMove<'a> {
     /// The partition before the move.
     pub partition: &'a PlacedPartition,
     target: &'a [i32],
@@ -50,206 +49,193 @@ impl PlannedMove<'_> {
 }
 
 /// A rolling restart of the members of a group.
-pub struct GroupRollout<'a> {
+pub struct GroupRollout {
     /// The id of the group, or the name of its application.
-    pub group: &'a str,
+    pub group: String,
     /// The number of its members, which is at least 1.
     pub members: u16,
     /// The time from a member's shutdown to the start of its next process.
     pub downtime: TimeSpan,
 }
 
-impl CheckPlan {
-    /// Returns a move for each partition that does not have its target yet. No target may be empty.
-    ///
-    /// # Errors
-    /// A partition or a broker does not exist, or a move could never complete.
-    pub fn moves<'a>(&'a self, targets: &'a ReplicaTargets) -> Result<Vec<PlannedMove<'a>>, ScenarioError> {
-        let partitions: SortedMap<_, _> =
-            self.layout.partitions.iter().map(|one| ((&one.topic, one.index), one)).collect();
-        let live: Vec<i32> =
-            self.layout.deployment.brokers().filter(|node| !node.is_down).map(|node| node.id).collect();
-        let mut moves = Vec::new();
-        for ((topic, index), target) in targets {
-            let Some(&partition) = partitions.get(&(topic, *index)) else {
-                return Err(misuse(format!("the input has no partition {topic}-{index}: read the cluster with -b")));
-            };
-            let planned = PlannedMove { partition, target };
-            if let Some(id) = planned.adding().find(|id| !live.contains(id)) {
-                return Err(misuse(format!(
-                    "{topic}-{index} cannot move to {id}: the live brokers are {}",
-                    comma_list(&live)
-                )));
-            }
-            if partition.state.replicas == *target {
-                continue;
-            }
-            if partition.state.leader.is_none() {
-                return Err(misuse(format!(
-                    "{topic}-{index} has no leader to copy from: bring back its replicas first"
-                )));
-            }
-            moves.push(planned);
-        }
-        Ok(moves)
-    }
-
-    /// Returns the deployment once the moves are complete, and the `drained` nodes are no brokers any more.
-    pub fn after_moves(&self, moves: &[PlannedMove<'_>], drained: &[i32]) -> Deployment {
-        let mut placements: SortedMap<&String, Vec<Partition>> = SortedMap::new();
-        for partition in &self.layout.partitions {
-            placements.entry(&partition.topic).or_default().push(partition.state.clone());
-        }
-        for planned @ PlannedMove { partition, target } in moves {
-            let state = &mut placements.entry(&partition.topic).or_default()[partition.index];
-            state.replicas = target.to_vec();
-            state.isr.retain(|id| target.contains(id));
-            state.isr.extend(planned.adding());
-            state.eligible.retain(|id| target.contains(id));
-            state.leader = target.iter().copied().find(|id| state.isr.contains(id));
-        }
-
-        let mut after = self.layout.deployment.clone();
-        for topic in &mut after.topics {
-            topic.placement = placements.get(&topic.name).cloned().unwrap_or_default();
-            let fewest = topic.placement.iter().map(|partition| partition.replicas.len()).min();
-            if let Some(fewest) = fewest {
-                topic.replicas = Some(Setting::stated(fewest as i32, Origin::default()));
-            }
-        }
-        for node in &mut after.nodes {
-            node.is_broker &= !drained.contains(&node.id);
-        }
-        after.nodes.retain(|node| node.is_broker || node.is_controller);
-        after
-    }
-
-    /// Returns a weakness if a move stops writes for as long as its copy takes. A leader caps `min.insync.replicas` at
-    /// the number of replicas, which includes those that still copy (`Partition.effectiveMinIsr`).
-    pub fn interrupted_writes(&self, moves: &[PlannedMove<'_>]) -> Option<Weakness> {
-        let mut topics = SortedSet::new();
-        for planned @ PlannedMove { partition, .. } in moves {
-            let min_isr = self.layout.stated_min_isr(partition);
-            if partition.state.replicas.len() < min_isr && planned.adding().next().is_some() {
-                topics.insert(partition.topic.clone());
-            }
-        }
-        let what = format!(
-            "{}: writes with acks=all fail until the copy ends, because min.insync.replicas exceeds the replicas.",
-            some_names(&topics)
-        );
-        let cure = "Lower the topic's min.insync.replicas until then.";
-        (!topics.is_empty()).then(|| Weakness::new("move-stops-writes", what, cure, &topics))
-    }
-
-    /// Returns two runs for each subject that has a move, with one partition for each kind of move.
-    pub fn move_runs(&self, moves: &[PlannedMove<'_>]) -> Vec<StandardFailure> {
-        let down = self.fault_lengths().short;
-        let mut runs = Vec::new();
-        for subject in &self.subjects {
-            let mut sample: Vec<&PlannedMove<'_>> =
-                moves.iter().filter(|planned| subject.partitions.iter().any(|one| planned.is_of(one))).collect();
-            if sample.is_empty() {
-                continue;
-            }
-            let topics = sample.iter().map(|planned| planned.partition.topic.clone()).collect();
-            sample.sort_by_key(|planned| planned.kind());
-            sample.dedup_by_key(|planned| planned.kind());
-
-            let partitions: Vec<&PlacedPartition> = sample.iter().map(|planned| planned.partition).collect();
-            let receivers = sample.iter().flat_map(|planned| planned.adding()).collect();
-            let reduction = self.reduce(subject, &partitions, &receivers);
-            let scope = FailureScope { topics, legend: reduction.legend.clone(), ..subject.scope.clone() };
-            runs.push(self.rehearsal("move", moving(&reduction, &sample, 2 * STEADY), Promise::Service, &scope));
-
-            let mut crash = moving(&reduction, &sample, STEADY + down);
-            let leader = format!("leader of {}-0", crash.topics[0].name);
-            crash.title = format!("A leader is killed while its partition is copied, and is down for {down} s");
-            crash.timeline.push(fault(2 * STEADY, FaultKind::Kill, leader, seconds(down)));
-            runs.push(self.rehearsal(CRASH_DURING_MOVE, crash, Promise::Service, &scope));
-        }
-        runs
-    }
-
-    /// Returns two runs for each application that may be the group. They use the largest class of topics.
-    ///
-    /// # Errors
-    /// The input has only the consumers of other groups, or no group can work on this cluster.
-    pub fn rollout_runs(&self, rollout: &GroupRollout<'_>) -> Result<Vec<StandardFailure>, ScenarioError> {
-        let names = self.consumers_of(rollout.group)?;
-        let is_member = |subject: &&Subject| names.is_empty() || !subject.scope.clients.is_disjoint(&names);
-        let mut runs = Vec::new();
-        for subject in self.subjects.iter().take(self.applications.len()).filter(is_member) {
-            let partitions = Vec::from_iter(subject.partitions.iter().take(rollout.members.into()));
-            let Reduction { mut scenario, legend, .. } = self.reduce(subject, &partitions, &SortedSet::new());
-            let Some(group) = scenario.workloads.get_mut(1) else { continue };
-            group.clients = rollout.members.into();
-            group.processing_time = TimeSpan(PROCESSING_TIME);
-
-            let mut at = STEADY;
-            for member in 0..rollout.members {
-                // The producer is client 1.
-                scenario.timeline.push(fault(
-                    at,
-                    FaultKind::ClientRestart,
-                    format!("client {}", member + 2),
-                    rollout.downtime,
-                ));
-                at += rollout.downtime.0.as_secs() + 2 * STEADY;
-            }
-            scenario.duration = seconds(at);
-            scenario.title =
-                format!("Each of {} in turn is down for {}", counted(rollout.members, "member"), rollout.downtime);
-            let scope = FailureScope { legend, ..subject.scope.clone() };
-            runs.push(self.rehearsal("deploy", scenario.clone(), Promise::Service, &scope));
-
-            // Its partitions wait for its session to expire, however sound the deployment is.
-            scenario.timeline[0].fault = Some(FaultKind::ClientKill);
-            scenario.title += ", and the first does not shut down cleanly";
-            runs.push(self.rehearsal("crash-during-deploy", scenario, Promise::Writes, &scope));
-        }
-        if runs.is_empty() {
-            return Err(misuse("no group can read from this cluster: check it without --deploy to see why"));
-        }
-        Ok(runs)
-    }
-
-    /// Returns the consumers with this group id or name, or else those that leave their group to the code.
-    fn consumers_of(&self, group: &str) -> Result<SortedSet<String>, ScenarioError> {
-        let consumers = || self.layout.deployment.clients.iter().filter(|client| client.role == ClientRole::Consumer);
-        let mut members: Vec<&Client> =
-            consumers().filter(|one| one.name == group || group_id(one) == Some(group)).collect();
-        if members.is_empty() {
-            members.extend(consumers().filter(|consumer| group_id(consumer).is_none()));
-        }
-
-        let groups: SortedSet<String> = consumers().filter_map(group_id).map(String::from).collect();
-        if members.is_empty() && !groups.is_empty() {
+/// Returns a move for each partition that does not have its target yet. No target may be empty.
+///
+/// # Errors
+/// A partition or a broker does not exist, or a move could never complete.
+pub(super) fn plan_moves<'a>(
+    plan: &'a CheckPlan,
+    targets: &'a ReplicaTargets,
+) -> Result<Vec<PlannedMove<'a>>, ScenarioError> {
+    let partitions: SortedMap<_, _> = plan.layout.partitions.iter().map(|one| ((&one.topic, one.index), one)).collect();
+    let live: Vec<i32> = plan.layout.deployment.brokers().filter(|node| !node.is_down).map(|node| node.id).collect();
+    let mut moves = Vec::new();
+    for ((topic, index), target) in targets {
+        let Some(&partition) = partitions.get(&(topic, *index)) else {
+            return Err(misuse(format!("the input has no partition {topic}-{index}: read the cluster with -b")));
+        };
+        let planned = PlannedMove { partition, target };
+        if let Some(id) = planned.adding().find(|id| !live.contains(id)) {
             return Err(misuse(format!(
-                "no consumer is in the group '{group}': the input has {}",
-                some_names(&groups)
+                "{topic}-{index} cannot move to {id}: the live brokers are {}",
+                comma_list(&live)
             )));
         }
-        Ok(members.iter().map(|member| member.name.clone()).collect())
+        if partition.state.replicas == *target {
+            continue;
+        }
+        if partition.state.leader.is_none() {
+            return Err(misuse(format!("{topic}-{index} has no leader to copy from: bring back its replicas first")));
+        }
+        moves.push(planned);
     }
-
-    fn rehearsal(
-        &self,
-        name: &'static str,
-        mut scenario: Scenario,
-        promise: Promise,
-        scope: &FailureScope,
-    ) -> StandardFailure {
-        scenario.expect = promise.expectations(&scenario, self.outage_max);
-        StandardFailure { name, scenario: Ok(scenario), incident: None, promise, scope: scope.clone() }
-    }
+    Ok(moves)
 }
 
-/// Returns the group of a consumer, in the spelling of any library.
-pub(super) fn group_id(consumer: &Client) -> Option<&str> {
-    let (_, setting) =
-        consumer.config.iter().find(|(key, _)| key.replace(['.', '_'], "").eq_ignore_ascii_case("groupid"))?;
-    Some(&setting.value)
+/// Returns the deployment once the moves are complete, and the `drained` nodes are no brokers any more.
+pub(super) fn after_moves(plan: &CheckPlan, moves: &[PlannedMove<'_>], drained: &[i32]) -> Deployment {
+    let mut placements: SortedMap<&String, Vec<Partition>> = SortedMap::new();
+    for partition in &plan.layout.partitions {
+        placements.entry(&partition.topic).or_default().push(partition.state.clone());
+    }
+    for planned @ PlannedMove { partition, target } in moves {
+        let state = &mut placements.entry(&partition.topic).or_default()[partition.index];
+        state.replicas = target.to_vec();
+        state.isr.retain(|id| target.contains(id));
+        state.isr.extend(planned.adding());
+        state.eligible.retain(|id| target.contains(id));
+        state.leader = target.iter().copied().find(|id| state.isr.contains(id));
+    }
+
+    let mut after = plan.layout.deployment.clone();
+    for topic in &mut after.topics {
+        topic.placement = placements.get(&topic.name).cloned().unwrap_or_default();
+        let fewest = topic.placement.iter().map(|partition| partition.replicas.len()).min();
+        if let Some(fewest) = fewest {
+            topic.replicas = Some(Setting::stated(fewest as i32, Origin::default()));
+        }
+    }
+    for node in &mut after.nodes {
+        node.is_broker &= !drained.contains(&node.id);
+    }
+    after.nodes.retain(|node| node.is_broker || node.is_controller);
+    after
+}
+
+/// Returns a weakness if a move stops writes for as long as its copy takes. A leader caps `min.insync.replicas` at
+/// the number of replicas, which includes those that still copy (`Partition.effectiveMinIsr`).
+pub(super) fn interrupted_writes(plan: &CheckPlan, moves: &[PlannedMove<'_>]) -> Option<Weakness> {
+    let mut topics = SortedSet::new();
+    for planned @ PlannedMove { partition, .. } in moves {
+        let min_isr = plan.layout.stated_min_isr(partition);
+        if partition.state.replicas.len() < min_isr && planned.adding().next().is_some() {
+            topics.insert(partition.topic.clone());
+        }
+    }
+    let what = format!(
+        "{}: writes with acks=all fail until the copy ends, because min.insync.replicas exceeds the replicas.",
+        some_names(&topics)
+    );
+    let cure = "Lower the topic's min.insync.replicas until then.";
+    (!topics.is_empty()).then(|| Weakness::new("move-stops-writes", what, cure, &topics))
+}
+
+/// Returns two runs for each subject that has a move, with one partition for each kind of move.
+pub(super) fn move_runs(plan: &CheckPlan, moves: &[PlannedMove<'_>]) -> Vec<StandardFailure> {
+    let down = plan.fault_lengths().short;
+    let mut runs = Vec::new();
+    for subject in &plan.subjects {
+        let mut sample: Vec<&PlannedMove<'_>> =
+            moves.iter().filter(|planned| subject.partitions.iter().any(|one| planned.is_of(one))).collect();
+        if sample.is_empty() {
+            continue;
+        }
+        let topics = sample.iter().map(|planned| planned.partition.topic.clone()).collect();
+        sample.sort_by_key(|planned| planned.kind());
+        sample.dedup_by_key(|planned| planned.kind());
+
+        let partitions: Vec<&PlacedPartition> = sample.iter().map(|planned| planned.partition).collect();
+        let receivers = sample.iter().flat_map(|planned| planned.adding()).collect();
+        let reduction = plan.reduce(subject, &partitions, &receivers);
+        let scope = FailureScope { topics, legend: reduction.legend.clone(), ..subject.scope.clone() };
+        runs.push(rehearsal(plan, "move", moving(&reduction, &sample, 2 * STEADY), Promise::Service, &scope));
+
+        let mut crash = moving(&reduction, &sample, STEADY + down);
+        let leader = format!("leader of {}-0", crash.topics[0].name);
+        crash.title = format!("A leader is killed while its partition is copied, and is down for {down} s");
+        crash.timeline.push(fault(2 * STEADY, FaultKind::Kill, leader, seconds(down)));
+        runs.push(rehearsal(plan, CRASH_DURING_MOVE, crash, Promise::Service, &scope));
+    }
+    runs
+}
+
+/// Returns two runs for each application that may be the group. They use the largest class of topics.
+///
+/// # Errors
+/// The input has only the consumers of other groups, or no group can work on this cluster.
+pub(super) fn rollout_runs(plan: &CheckPlan, rollout: &GroupRollout) -> Result<Vec<StandardFailure>, ScenarioError> {
+    let names = consumers_of(plan, &rollout.group)?;
+    let is_member = |subject: &&Subject| names.is_empty() || !subject.scope.clients.is_disjoint(&names);
+    let mut runs = Vec::new();
+    for subject in plan.subjects_of_largest_class().filter(is_member) {
+        let partitions = Vec::from_iter(subject.partitions.iter().take(rollout.members.into()));
+        let Reduction { mut scenario, legend, .. } = plan.reduce(subject, &partitions, &SortedSet::new());
+        let Some(group) = scenario.workloads.get_mut(1) else { continue };
+        group.clients = rollout.members.into();
+        group.processing_time = TimeSpan(PROCESSING_TIME);
+
+        let mut at = STEADY;
+        for member in 0..rollout.members {
+            // The producer is client 1.
+            scenario.timeline.push(fault(
+                at,
+                FaultKind::ClientRestart,
+                format!("client {}", member + 2),
+                rollout.downtime,
+            ));
+            at += rollout.downtime.0.as_secs() + 2 * STEADY;
+        }
+        scenario.duration = seconds(at);
+        scenario.title =
+            format!("Each of {} in turn is down for {}", counted(rollout.members, "member"), rollout.downtime);
+        let scope = FailureScope { legend, ..subject.scope.clone() };
+        runs.push(rehearsal(plan, "deploy", scenario.clone(), Promise::Service, &scope));
+
+        // Its partitions wait for its session to expire, however sound the deployment is.
+        scenario.timeline[0].fault = Some(FaultKind::ClientKill);
+        scenario.title += ", and the first does not shut down cleanly";
+        runs.push(rehearsal(plan, "crash-during-deploy", scenario, Promise::Writes, &scope));
+    }
+    if runs.is_empty() {
+        return Err(misuse("no group can read from this cluster: check it without --deploy to see why"));
+    }
+    Ok(runs)
+}
+
+/// Returns the consumers with this group id or name, or else those that leave their group to the code.
+fn consumers_of(plan: &CheckPlan, group: &str) -> Result<SortedSet<String>, ScenarioError> {
+    let consumers = || plan.layout.deployment.clients.iter().filter(|client| client.role == ClientRole::Consumer);
+    let mut members: Vec<&Client> =
+        consumers().filter(|one| one.name.to_string() == group || one.group_id() == Some(group)).collect();
+    if members.is_empty() {
+        members.extend(consumers().filter(|consumer| consumer.group_id().is_none()));
+    }
+
+    let groups: SortedSet<String> = consumers().filter_map(Client::group_id).map(String::from).collect();
+    if members.is_empty() && !groups.is_empty() {
+        return Err(misuse(format!("no consumer is in the group '{group}': the input has {}", some_names(&groups))));
+    }
+    Ok(members.iter().map(|member| member.name.to_string()).collect())
+}
+
+fn rehearsal(
+    plan: &CheckPlan,
+    name: &'static str,
+    mut scenario: Scenario,
+    promise: Promise,
+    scope: &FailureScope,
+) -> StandardFailure {
+    scenario.expect = promise.expectations(&scenario, plan.outage_max);
+    StandardFailure { name, scenario: Ok(scenario), incident: None, promise, scope: scope.clone() }
 }
 
 /// Returns a scenario in which the copies of these moves take `copy_seconds`.
@@ -287,12 +273,16 @@ fn fault(at: u64, kind: FaultKind, node: String, length: TimeSpan) -> TimelineSt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::{CheckOptions, StatedShape, regressions::tests::deployment};
+    use crate::{
+        comparison::regressions,
+        plan::{CheckOptions, StatedShape, tests::sound_deployment},
+        standard::lasts_until_fault_ends,
+    };
 
     /// Returns six brokers, of which 1 and 4 share a zone, with one topic.
     fn plan(spec: &str) -> CheckPlan {
         let shape = StatedShape { brokers: Some(6), ..StatedShape::default() };
-        CheckPlan::new(&deployment("", &[("orders", spec)]), &CheckOptions { shape, ..CheckOptions::default() })
+        CheckPlan::new(&sound_deployment("", &[("orders", spec)]), &CheckOptions { shape, ..CheckOptions::default() })
             .unwrap()
     }
 
@@ -304,8 +294,8 @@ mod tests {
     fn move_into_one_zone_is_regression() {
         let before = plan("partitions: 6");
         let targets = target(0, &[1, 4, 2]);
-        let after = before.after_moves(&before.moves(&targets).unwrap(), &[]);
-        let found = CheckPlan::new(&after, &CheckOptions::default()).unwrap().regressions_from(&before);
+        let after = after_moves(&before, &plan_moves(&before, &targets).unwrap(), &[]);
+        let found = regressions::between(&before, &CheckPlan::new(&after, &CheckOptions::default()).unwrap());
         assert_eq!(Vec::from_iter(found.iter().map(|weakness| weakness.id)), ["replicas-in-one-zone"]);
     }
 
@@ -314,13 +304,13 @@ mod tests {
         let targets = target(0, &[4, 5, 6]);
         for (spec, stops) in [("replicas: 1", true), ("replicas: 2", false)] {
             let plan = plan(spec);
-            assert_eq!(plan.interrupted_writes(&plan.moves(&targets).unwrap()).is_some(), stops);
+            assert_eq!(interrupted_writes(&plan, &plan_moves(&plan, &targets).unwrap()).is_some(), stops);
         }
     }
 
     #[test]
     fn move_is_rejected_for_unknown_partition_or_broker() {
-        let error = |targets| plan("").moves(&targets).err().unwrap().message;
+        let error = |targets: ReplicaTargets| plan_moves(&plan(""), &targets).err().unwrap().message;
         assert!(error(target(1, &[1])).contains("no partition orders-1"));
         assert!(error(target(0, &[9])).contains("cannot move to 9"));
     }
@@ -328,12 +318,13 @@ mod tests {
     #[test]
     fn rehearsals_are_valid_scenarios() {
         let plan = plan("partitions: 6");
-        let mut runs = plan.move_runs(&plan.moves(&target(0, &[4, 5, 6])).unwrap());
-        runs.extend(plan.rollout_runs(&GroupRollout { group: "billing", members: 3, downtime: seconds(10) }).unwrap());
+        let mut runs = move_runs(&plan, &plan_moves(&plan, &target(0, &[4, 5, 6])).unwrap());
+        let rollout = GroupRollout { group: "billing".into(), members: 3, downtime: seconds(10) };
+        runs.extend(rollout_runs(&plan, &rollout).unwrap());
 
         assert_eq!(runs.len(), 4);
         // The partitions of a static member wait for its return, which is no weakness.
-        assert!(!scenario::standard::lasts_until_fault_ends(runs[2].scenario.as_ref().unwrap(), 5.0, 16.0));
+        assert!(!lasts_until_fault_ends(runs[2].scenario.as_ref().unwrap(), 5.0, 16.0));
         for run in runs {
             assert_eq!(run.scenario.unwrap().check(), Ok(()), "{}", run.name);
         }

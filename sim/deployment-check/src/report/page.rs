@@ -3,12 +3,13 @@
 //!
 //! Names and values come from the files of a pull request, so each format escapes all text.
 
-use super::verdict::CheckStatus;
-use crate::commands::{
-    advice::AdviceItem,
-    results::{escape_markdown, wrap},
-};
+use crate::verdict::CheckStatus;
+use history::outcomes::OutcomeName;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use sim::report::{
+    advice::AdviceItem,
+    text::{escape_markdown, wrap},
+};
 
 /// The first line of the Markdown, by which a CI job finds its earlier comment.
 const MARKER: &str = "<!-- gregor sim check -->";
@@ -20,26 +21,26 @@ const MARKDOWN_BYTES_MAX: usize = 60_000;
 /// A verdict and its evidence.
 pub struct Page {
     /// What was checked: the name of the cluster, or its files.
-    pub subject: String,
+    pub(super) subject: String,
     /// The verdict in short, such as `FAIL` or `ok, with 1 waiver`.
-    pub status: String,
+    pub(super) status: String,
     /// What decides its colour.
-    pub tone: CheckStatus,
+    pub(super) tone: CheckStatus,
     /// The verdict in a sentence.
-    pub headline: String,
+    pub(super) headline: String,
     /// The evidence, the most important first. A section without content is not shown.
-    pub sections: Vec<Section>,
+    pub(super) sections: Vec<Section>,
 }
 
 /// A heading and what follows it.
-pub struct Section {
+pub(crate) struct Section {
     heading: String,
     blocks: Vec<Block>,
     is_folded: bool,
 }
 
 /// A part of a section.
-pub enum Block {
+pub(crate) enum Block {
     /// Running text.
     Paragraph(String),
     /// Statements, each with its details.
@@ -53,7 +54,7 @@ pub enum Block {
 }
 
 /// The text of a table's cell, and how it is shown.
-pub enum Cell {
+pub(crate) enum Cell {
     /// Words.
     Text(String),
     /// A key, a value or a place in a file.
@@ -62,17 +63,29 @@ pub enum Cell {
     Term { name: String, meaning: String },
     /// A measurement.
     Number(String),
+    /// A measurement that shows as zero, or the dash of one that is missing.
+    Zero(String),
     /// A measurement that fails the check.
     Alarm(String),
 }
 
 impl Page {
+    /// Adds a section with a sentence for each note, unless there are none.
+    pub(crate) fn add_notes(&mut self, heading: &str, notes: Vec<String>) {
+        self.sections.push(Section::new(heading, vec![Block::sentences(notes)]));
+    }
+
+    /// Adds a section with a line for a shell.
+    pub fn add_command(&mut self, heading: &str, command: String) {
+        self.sections.push(Section::new(heading, vec![Block::Command(command)]));
+    }
+
     fn shown_sections(&self) -> impl Iterator<Item = &Section> {
         self.sections.iter().filter(|section| !section.blocks.is_empty())
     }
 
     /// Formats the sections that are not folded, and then the verdict, which a terminal thus keeps in view.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         for section in self.shown_sections().filter(|section| !section.is_folded) {
             text += &format!("{}:\n", section.heading);
@@ -223,20 +236,32 @@ impl Block {
 }
 
 impl Cell {
+    /// Returns the cell for the value of an outcome, which is `None` if the runs do not measure it.
+    pub fn measured(name: OutcomeName, value: Option<u64>, is_alarm: bool) -> Self {
+        let text = value.map_or("-".into(), |value| name.format(value));
+        if is_alarm {
+            Self::Alarm(text)
+        } else if value.is_none() || text == name.format(0) {
+            Self::Zero(text)
+        } else {
+            Self::Number(text)
+        }
+    }
+
     fn content(&self) -> &str {
         match self {
-            Self::Text(text) | Self::Code(text) | Self::Number(text) | Self::Alarm(text) => text,
+            Self::Text(text) | Self::Code(text) | Self::Number(text) | Self::Zero(text) | Self::Alarm(text) => text,
             Self::Term { name, .. } => name,
         }
     }
 
     fn is_number(&self) -> bool {
-        matches!(self, Self::Number(_) | Self::Alarm(_))
+        matches!(self, Self::Number(_) | Self::Zero(_) | Self::Alarm(_))
     }
 
     fn markdown(&self) -> String {
         match self {
-            Self::Text(text) | Self::Number(text) => escape_markdown(text),
+            Self::Text(text) | Self::Number(text) | Self::Zero(text) => escape_markdown(text),
             Self::Code(text) => code_span(text).replace('|', "\\|"),
             Self::Term { name, meaning } => format!("{} {}", code_span(name), escape_markdown(meaning)),
             Self::Alarm(text) => format!("**{}**", escape_markdown(text)),
@@ -248,7 +273,8 @@ impl Cell {
             Self::Text(text) => html! { td { (html_prose(text)) } },
             Self::Code(text) => html! { td { code { (text) } } },
             Self::Term { name, meaning } => html! { td { code.term { (name) } " " small { (meaning) } } },
-            Self::Number(text) => html! { td.number.zero[matches!(text.as_str(), "0" | "0.0 s" | "-")] { (text) } },
+            Self::Number(text) => html! { td.number { (text) } },
+            Self::Zero(text) => html! { td.number.zero { (text) } },
             Self::Alarm(text) => html! { td.number { strong { (text) } } },
         }
     }

@@ -1,14 +1,17 @@
 //! Pure. Puts the results of a check on a [`Page`].
 
 use super::{
+    BestChange, COLUMNS, CheckReport, FailureSection, PRICE_LIMITS, footnotes, has_row,
     page::{Block, Cell, Page, Section},
-    report::{self, BestChange, COLUMNS, CheckReport, FailureSection, PRICE_LIMITS},
-    verdict::{CheckVerdict, waiving},
+    remarks,
 };
-use crate::commands::{advice::AdviceItem, results};
+use crate::{
+    plan::{CheckPlan, Weakness},
+    runs::CheckedFailure,
+    verdict::{CheckVerdict, Headline, waiving},
+};
 use collections::SortedSet;
-use deployment::check::{CheckPlan, Weakness};
-use sim::batch::check::CheckedFailure;
+use sim::report::{advice::AdviceItem, text};
 
 /// Explains the columns, and why a deployment can be `ok` with a long outage or a loss in its table.
 const COST_LEGEND: &str = "Lost records had been acknowledged, and failed ones got an error. A number in bold is a \
@@ -16,13 +19,13 @@ const COST_LEGEND: &str = "Lost records had been acknowledged, and failed ones g
                            has not flushed in a blackout.";
 
 /// Returns a page that starts with a verdict.
-pub fn page(subject: String, verdict: &CheckVerdict, sections: Vec<Section>) -> Page {
-    let (status, headline) = verdict.headline.split_once(": ").expect("a headline starts with the status");
-    Page { subject, status: status.into(), tone: verdict.status, headline: headline.into(), sections }
+pub(crate) fn page(subject: String, verdict: &CheckVerdict, sections: Vec<Section>) -> Page {
+    let Headline { label, reason } = &verdict.headline;
+    Page { subject, status: label.clone(), tone: verdict.status, headline: reason.clone(), sections }
 }
 
 /// Returns the sections of a check without a baseline.
-pub fn of_check(results: &CheckReport<'_>, verdict: &CheckVerdict) -> Vec<Section> {
+pub(crate) fn of_check(results: &CheckReport<'_>, verdict: &CheckVerdict) -> Vec<Section> {
     vec![
         Section::new("Weaknesses", vec![weakness_list(&verdict.weaknesses)]),
         unfinished(results.rows.iter().collect()),
@@ -37,7 +40,7 @@ pub fn of_check(results: &CheckReport<'_>, verdict: &CheckVerdict) -> Vec<Sectio
 }
 
 /// Lists weaknesses, each with its cure if one is known.
-pub fn weakness_list(weaknesses: &[Weakness]) -> Block {
+pub(crate) fn weakness_list(weaknesses: &[Weakness]) -> Block {
     let item = |Weakness { what, cure, .. }: &Weakness| AdviceItem {
         heading: what.clone(),
         details: if cure.is_empty() { Vec::new() } else { vec![cure.clone()] },
@@ -46,7 +49,7 @@ pub fn weakness_list(weaknesses: &[Weakness]) -> Block {
 }
 
 /// Says which of these failures did not run to their end, and how to repeat them.
-pub fn unfinished(rows: Vec<&CheckedFailure>) -> Section {
+pub(crate) fn unfinished(rows: Vec<&CheckedFailure>) -> Section {
     let mut sentences = SortedSet::new();
     for row in rows {
         let Some((_, run)) = row.failed_run() else { continue };
@@ -54,7 +57,7 @@ pub fn unfinished(rows: Vec<&CheckedFailure>) -> Section {
         sentences.insert(format!(
             "{}: {} To repeat it: gregor sim run {}",
             row.failure.name,
-            results::verdict(run),
+            text::verdict(run),
             path.display()
         ));
     }
@@ -62,7 +65,7 @@ pub fn unfinished(rows: Vec<&CheckedFailure>) -> Section {
 }
 
 /// Lists the open doubts, and then the waived ones with their reasons.
-pub fn doubts(verdict: &CheckVerdict) -> Section {
+pub(crate) fn doubts(verdict: &CheckVerdict) -> Section {
     let mut items = Vec::new();
     for doubt in &verdict.doubts {
         items.push(AdviceItem { heading: format!("{doubt}."), details: vec![waiving(doubt)] });
@@ -75,7 +78,7 @@ pub fn doubts(verdict: &CheckVerdict) -> Section {
 }
 
 /// Describes the nodes, the topics and the clients, with all that was assumed.
-pub fn deployment(results: &CheckReport<'_>) -> Section {
+pub(crate) fn deployment(results: &CheckReport<'_>) -> Section {
     let mut facts = Vec::new();
     for lines in results.summary.chunk_by(|(one, _), (other, _)| one == other) {
         let details = lines.iter().map(|(_, line)| line.clone()).collect();
@@ -85,16 +88,17 @@ pub fn deployment(results: &CheckReport<'_>) -> Section {
 }
 
 /// Shows the outcomes of the standard failures, and says which did not run.
-pub fn costs(results: &CheckReport<'_>) -> Section {
+pub(crate) fn costs(results: &CheckReport<'_>) -> Section {
     let standard = results.rows.iter().filter(|row| row.failure.incident.is_none()).collect();
     let mut blocks = vec![cost_table(results.plan, standard), Block::Paragraph(COST_LEGEND.into())];
-    blocks.extend(report::footnotes(results.rows).into_iter().map(Block::Paragraph));
+    blocks.extend(footnotes(results.rows).into_iter().map(Block::Paragraph));
     Section::new("What each failure costs", blocks)
 }
 
 /// Lists what the runs note about their results.
-pub fn caveats(results: &CheckReport<'_>) -> Section {
-    Section::new("Notes on the results", vec![Block::sentences(report::caveats(results.rows))]).folded()
+pub(crate) fn caveats(results: &CheckReport<'_>) -> Section {
+    let sentences = super::caveats(results.rows).into_iter().map(|caveat| caveat.sentence);
+    Section::new("Notes on the results", vec![Block::sentences(sentences)]).folded()
 }
 
 fn explanations(results: &CheckReport<'_>) -> Section {
@@ -110,29 +114,28 @@ fn incidents(results: &CheckReport<'_>) -> Section {
 }
 
 /// Returns a table of outcomes, in which those that are weaknesses stand out.
-pub fn cost_table(plan: &CheckPlan, failures: Vec<&CheckedFailure>) -> Block {
+pub(crate) fn cost_table(plan: &CheckPlan, failures: Vec<&CheckedFailure>) -> Block {
     let mut rows = Vec::new();
-    for row in failures.into_iter().filter(|row| report::has_row(row)) {
+    for row in failures.into_iter().filter(|row| has_row(row)) {
         let worst = row.worst();
         let broken = row.broken_promises(plan.outage_max);
         let mut cells = vec![Cell::Term { name: row.failure.name.into(), meaning: title(row).into() }];
         for name in COLUMNS {
-            let value = worst.get(name).map_or("-".into(), |value| name.format(value));
-            cells.push(if broken.contains(&name) { Cell::Alarm(value) } else { Cell::Number(value) });
+            cells.push(Cell::measured(name, worst.get(name), broken.contains(&name)));
         }
-        cells.push(Cell::Text(report::remarks(plan, row)));
+        cells.push(Cell::Text(remarks(plan, row)));
         rows.push(cells);
     }
     Block::Table { headings: vec!["Failure", "Lost", "Failed", "Write outage", "Read outage", "Remarks"], rows }
 }
 
 /// Says what happens in a failure that has run.
-pub fn title(row: &CheckedFailure) -> &str {
+pub(crate) fn title(row: &CheckedFailure) -> &str {
     row.failure.scenario.as_ref().map_or("", |scenario| &scenario.title)
 }
 
 /// Lists the changes that helped most, each with its price in any standard failure.
-pub fn advice(results: &CheckReport<'_>) -> Section {
+pub(crate) fn advice(results: &CheckReport<'_>) -> Section {
     let mut blocks = vec![Block::List(results.best.iter().map(BestChange::item).collect())];
     if !results.best.is_empty() {
         blocks.push(Block::Paragraph(PRICE_LIMITS.into()));

@@ -6,24 +6,21 @@
 //! properties give way to the user's, except for the times and sizes that the user does not set: those make it happen
 //! within a short run, and the output names them.
 
-use crate::{
-    PropertyMap, Scenario, ScenarioFile, TimeSpan, Variant, Workload,
-    advice::{ConfigChange, magnitude},
-    library::settings::ClientRole,
-};
+use crate::key_value::{KeyValue, REPLICAS_KEY};
 use collections::SortedSet;
 use metadata::config::{broker_keys, keys};
+use scenario::{PropertyMap, Scenario, ScenarioFile, TimeSpan, Workload, advice::ConfigChange};
 
 /// The ends of the names of times and sizes.
 const SCALES: [&str; 4] = [".ms", ".minutes", ".bytes", ".partitions"];
 
 /// How a known incident relates to the properties of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AppliedIncident {
-    /// The user's setting that makes it apply, as `KEY=VALUE`.
-    pub setting: String,
-    /// The properties that it has kept, and its record sizes and delays, each as `KEY=VALUE`.
-    pub assumed: SortedSet<String>,
+pub(crate) struct AppliedIncident {
+    /// The user's setting that makes it apply.
+    pub setting: KeyValue,
+    /// The properties that it has kept, and its record sizes and delays.
+    pub assumed: SortedSet<KeyValue>,
     /// The change that cures the original.
     pub cure: ConfigChange,
 }
@@ -31,24 +28,23 @@ pub struct AppliedIncident {
 impl AppliedIncident {
     /// Returns whether a change would undo one of the assumptions, which says nothing about the user's properties.
     pub fn is_undone_by(&self, change: &ConfigChange) -> bool {
-        change.0.iter().any(|(key, _)| self.assumed.iter().any(|assumed| assumed.starts_with(&format!("{key}="))))
+        change.0.iter().any(|(key, _)| self.assumed.iter().any(|assumed| assumed.key == *key))
     }
 }
 
 /// Returns an incident with the properties of a base, if it applies to them. The result may be invalid,
 /// as with `acks=1` for a transactional producer.
-pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario, AppliedIncident)> {
-    let [Variant { name: Some(harm), .. }, Variant { name: Some(cure), scenario }] = &file.variants[..] else {
-        return None;
-    };
+pub(super) fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario, AppliedIncident)> {
+    let matrix = Vec::from_iter(&file.matrix.0);
+    let [(key, values)] = matrix[..] else { return None };
+    let [harmful_value, cure_value] = &values[..] else { return None };
+    let [_, cured] = &file.variants[..] else { return None };
     // No properties file says whether its user has a share group, or how that is configured.
-    if scenario.has_share_groups() {
+    if cured.scenario.has_share_groups() {
         return None;
     }
-    let (key, harm) = harm.split_once('=')?;
-    let (_, cure) = cure.split_once('=')?;
-    let side = magnitude(harm).zip(magnitude(cure)).map_or("", |(harm, cure)| if harm < cure { ">" } else { "<" });
-    let mut scenario = scenario.clone();
+
+    let mut scenario = cured.scenario.clone();
     let mut assumed = SortedSet::new();
     let (_, varied) = key.split_once('.')?;
     let is_scale = |name: &str| name != varied && SCALES.iter().any(|end| name.ends_with(end));
@@ -60,7 +56,7 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
                 || users.contains_key(name)
         };
         own.retain(|name, _| is_scale(name) && !is_set(name));
-        assumed.extend(own.iter().map(|(name, value)| format!("{prefix}.{name}={value}")));
+        assumed.extend(with_prefix(prefix, own));
         for (name, value) in users.iter() {
             own.set(name, value);
         }
@@ -71,6 +67,7 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
     scenario.cluster.zookeeper = base.cluster.zookeeper;
     scenario.doubts.clone_from(&base.doubts);
     scenario.accept.extend(base.accept.iter().cloned());
+
     let factors =
         [broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR];
     let replicas = factors.map(|key| base.cluster.longest(key)).into_iter().max()?;
@@ -81,6 +78,7 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
         topic.min_insync_replicas = None;
         merge("topic", &mut topic.properties, &base.topics[0].properties);
     }
+
     for workload in &mut scenario.workloads {
         let kind = workload.kind;
         let group = workload.properties.get("group.id").cloned();
@@ -95,43 +93,51 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
         }
         // The timeline may name the group.
         let library = workload.library();
-        users.retain(|name, _| library.profile().key(name).is_none_or(|key| key.sets != "group.id"));
+        users.retain(|name, _| library.setting_of(name) != Some("group.id"));
         let stated = Workload { properties: users.clone(), ..workload.clone() }.options(base.cluster.defaults);
         workload.properties.retain(|name, _| is_scale(name) && !stated.is_stated(name));
-        workload.properties = library.translate(&workload.properties, ClientRole::of(kind.produces(), kind.consumes()));
+        workload.properties = library.translate(&workload.properties, kind);
 
         let prefix = if kind.produces() { "producer" } else { "consumer" };
-        assumed.extend(workload.properties.iter().map(|(name, value)| format!("{prefix}.{name}={value}")));
+        assumed.extend(with_prefix(prefix, &workload.properties));
         workload.properties.append(&mut users);
         if let Some(id) = group {
             workload.properties.set("group.id", id);
         }
         workload.keys = workload.keys.or(base.workloads[0].keys.filter(|_| kind.produces()));
     }
-    let time = |key: &str, time: TimeSpan| (!time.0.is_zero()).then(|| format!("{key}={time}"));
+
+    let time = |key: &str, time: TimeSpan| (!time.0.is_zero()).then(|| KeyValue::new(key, time));
     assumed.extend(time("cluster.rack_delay", scenario.cluster.rack_delay));
     for workload in &scenario.workloads {
-        assumed.extend(workload.record_bytes.map(|bytes| format!("producer.record_bytes={bytes}")));
+        assumed.extend(workload.record_bytes.map(|bytes| KeyValue::new("producer.record_bytes", bytes)));
         assumed.extend(time("consumer.processing_time", workload.processing_time));
     }
     scenario.remove_ignored_properties();
+
     let states_replicas = key == "server.default.replication.factor" && base.topics[0].replicas.is_some();
-    let key = if states_replicas { "topic.replicas" } else { key };
-    let cure = ConfigChange::meeting(&scenario, &[&format!("{key}{side}={cure}")]);
+    let key = if states_replicas { REPLICAS_KEY } else { key.as_str() };
+    let cure = ConfigChange::curing(&scenario, key, harmful_value, cure_value);
     // The cure names the topic's config if that overrides the key.
     let (deciding, _) = cure.0.first()?;
     let setting = match scenario.client_settings(key).first() {
-        Some(of_client) => of_client.to_string(),
-        None => format!("{deciding}={}", scenario.values_of(key).first()?),
+        Some(of_client) => KeyValue::new(&of_client.name, of_client.written_value()),
+        None => KeyValue::new(deciding, scenario.values_of(key).first()?),
     };
     let applies = scenario.cluster.brokers <= base.cluster.brokers;
     applies.then_some((scenario, AppliedIncident { setting, assumed, cure }))
 }
 
+/// Returns properties as the keys of a `[matrix]`, such as `server.log.retention.ms`.
+fn with_prefix(prefix: &str, properties: &PropertyMap) -> Vec<KeyValue> {
+    properties.iter().map(|(name, value)| KeyValue::new(format!("{prefix}.{name}"), value)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FileContext, load, standard::tests::base};
+    use crate::standard::tests::base;
+    use scenario::{FileContext, load};
 
     const INCIDENT: &str = r#"
         title = "Retention overtakes a group"
@@ -148,7 +154,7 @@ mod tests {
 
     #[test]
     fn incident_applies_only_on_the_harmful_side_of_its_cure() {
-        let setting = |server| applied(server).map(|(_, incident)| incident.setting);
+        let setting = |server| applied(server).map(|(_, incident)| incident.setting.to_string());
         assert_eq!(setting("log.retention.minutes=2").as_deref(), Some("topic.retention.ms=120000"));
         for safe in ["", "log.retention.hours=1", "log.retention.ms=-1"] {
             assert_eq!(setting(safe), None, "{safe}");
@@ -164,7 +170,7 @@ mod tests {
         let (scenario, incident) = applied("log.retention.minutes=2").unwrap();
         let undoing = ConfigChange(vec![("server.log.retention.check.interval.ms".into(), "9".into())]);
         assert!(incident.is_undone_by(&undoing) && !incident.is_undone_by(&incident.cure));
-        assert_eq!(Vec::from_iter(incident.assumed), ["server.log.retention.check.interval.ms=1000"]);
+        assert_eq!(Vec::from_iter(incident.assumed), [KeyValue::new("server.log.retention.check.interval.ms", 1000)]);
         let keys = ["producer.acks", "server.unclean.leader.election.enable", "topic.replicas"];
         assert_eq!(keys.map(|key| scenario.values_of(key).concat()), ["all", "false", "3"]);
         let (scenario, incident) = applied("log.retention.minutes=2\nlog.retention.check.interval.ms=7").unwrap();

@@ -1,9 +1,9 @@
 //! Pure. The steps of each standard failure, and their lengths. All times are in seconds.
 
 use super::Failure;
-use crate::{ClusterSpec, KafkaVersion, Scenario, TimeSpan, TimelineStep, fault::FaultKind};
 use metadata::config::broker_keys;
 use protocol::wording::comma_list;
+use scenario::{ClusterSpec, KafkaVersion, Scenario, TimeSpan, TimelineStep, fault::FaultKind};
 use std::time::Duration;
 
 /// The seconds of normal operation before the first fault, between two faults, and after the last.
@@ -15,7 +15,7 @@ const FAULT_MAX: u64 = 300;
 
 /// The nodes that a failure strikes.
 #[derive(Clone, Debug)]
-pub struct Victims {
+pub(crate) struct Victims {
     /// Their ids in the scenario. A failure of a leader must strike that of partition 0.
     pub nodes: Vec<i32>,
     /// The subject of the scenario's title, such as `A leader` or `Zone a`.
@@ -24,7 +24,7 @@ pub struct Victims {
 
 /// How many seconds the faults last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FaultLengths {
+pub(crate) struct FaultLengths {
     /// The length of a fault that closes the node's connections, so that only the controllers need a timeout.
     pub short: u64,
     /// The length of a silent fault, for which leaders and clients also wait until their timeouts.

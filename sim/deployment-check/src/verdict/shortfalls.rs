@@ -3,22 +3,19 @@
 //! One setting breaks the promises of many failures. So the failures that do the same harm to the same topics and
 //! applications are one weakness, and those that only confirm a static weakness are its evidence.
 
-use super::report::in_kafka_terms;
+use crate::{
+    key_value::KeyValue,
+    model::Basis,
+    plan::{CheckPlan, Weakness, weakness_id},
+    runs::CheckedFailure,
+    standard::{Failure, FailureScope, Promise, StandardFailure, catalog::OFFSETS_INCIDENT},
+};
 use client::Acks;
 use collections::{SortedMap, SortedSet};
-use deployment::{
-    Basis,
-    check::{CheckPlan, Weakness},
-};
 use history::outcomes::OutcomeName;
 use protocol::topic_name::OFFSETS_TOPIC;
-use sim::{
-    batch::{advice::AdviceCase, check::CheckedFailure},
-    scenario::{
-        advice::{ConfigChange, Trial, confirmed},
-        standard::{Failure, FailureScope, Promise, StandardFailure},
-    },
-};
+use scenario::advice::{ConfigChange, Trial, confirmed};
+use sim::batch::advice::AdviceCase;
 use std::cmp::Reverse;
 
 /// What the rows of a [`Shortfall`] have in common.
@@ -71,23 +68,27 @@ fn predicts(weakness: &Weakness, failure: &StandardFailure, outcome: OutcomeName
     let is_loss = matches!(outcome, OutcomeName::Lost | OutcomeName::Offline);
     let has_topic = !weakness.topics.is_disjoint(&failure.scope.topics);
     match weakness.id {
-        "one-replica" | "no-spare-replica" if weakness.topics.contains(OFFSETS_TOPIC) => {
+        weakness_id::ONE_REPLICA | weakness_id::NO_SPARE_REPLICA if weakness.topics.contains(OFFSETS_TOPIC) => {
             let stops_group = matches!(outcome, OutcomeName::ReadOutage | OutcomeName::Skipped);
-            stops_group && (is_standard || failure.name == "offsets-one-replica")
+            stops_group && (is_standard || failure.name == OFFSETS_INCIDENT)
         }
-        "one-replica" => has_topic && is_standard && (is_outage || is_loss || outcome == OutcomeName::Failed),
-        "no-spare-replica" => has_topic && outcome == OutcomeName::WriteOutage,
-        "quorum" => is_outage && is_standard,
-        "replicas-in-one-zone" => has_topic && is_outage && is(Failure::ZoneOutage),
-        "unclean-election" => has_topic && is_loss && (is(Failure::LagThenCrash) || is(Failure::LagThenLostDisk)),
-        "one-copy" => has_topic && is_loss && is(Failure::LagThenLostDisk),
+        weakness_id::ONE_REPLICA => {
+            has_topic && is_standard && (is_outage || is_loss || outcome == OutcomeName::Failed)
+        }
+        weakness_id::NO_SPARE_REPLICA => has_topic && outcome == OutcomeName::WriteOutage,
+        weakness_id::QUORUM => is_outage && is_standard,
+        weakness_id::REPLICAS_IN_ONE_ZONE => has_topic && is_outage && is(Failure::ZoneOutage),
+        weakness_id::UNCLEAN_ELECTION => {
+            has_topic && is_loss && (is(Failure::LagThenCrash) || is(Failure::LagThenLostDisk))
+        }
+        weakness_id::ONE_COPY => has_topic && is_loss && is(Failure::LagThenLostDisk),
         _ => false,
     }
 }
 
 /// Returns the static weaknesses with what the runs have shown of them, and then those that only runs show. `trials` has
 /// the changes that were tried for each row, or is empty.
-pub fn weaknesses(plan: &CheckPlan, rows: &[CheckedFailure], trials: &[Vec<Trial>]) -> Vec<Weakness> {
+pub(crate) fn weaknesses(plan: &CheckPlan, rows: &[CheckedFailure], trials: &[Vec<Trial>]) -> Vec<Weakness> {
     let mut weaknesses = plan.weaknesses.clone();
     for shortfall in shortfalls(plan, rows) {
         let failure = &rows[shortfall.rows[0]].failure;
@@ -99,8 +100,7 @@ pub fn weaknesses(plan: &CheckPlan, rows: &[CheckedFailure], trials: &[Vec<Trial
 
         let mut sentences = vec![evidence];
         for setting in shortfall.settings(rows) {
-            let key = setting.split('=').next().unwrap_or_default();
-            sentences.push(format!("You have {}{}.", in_kafka_terms(&setting), place(plan, key, &failure.scope)));
+            sentences.push(format!("You have {}.", with_place(plan, &setting, &failure.scope)));
         }
         let cure = shortfall.best_change(trials).map(|change| describe_change(plan, change, &failure.scope));
         weaknesses.push(Weakness {
@@ -115,7 +115,7 @@ pub fn weaknesses(plan: &CheckPlan, rows: &[CheckedFailure], trials: &[Vec<Trial
 
 /// Returns the outcomes that most need an explanation and advice, each with the index of its row: the clearest case of
 /// each weakness, or without one the longest write outage that a single failure causes.
-pub fn main_costs(plan: &CheckPlan, rows: &[CheckedFailure]) -> Vec<(usize, OutcomeName)> {
+pub(crate) fn main_costs(plan: &CheckPlan, rows: &[CheckedFailure]) -> Vec<(usize, OutcomeName)> {
     let mut shortfalls = shortfalls(plan, rows);
     if shortfalls.is_empty() && plan.weaknesses.is_empty() {
         let single = rows.iter().enumerate().filter(|(_, row)| row.failure.promise == Promise::Service);
@@ -130,7 +130,7 @@ pub fn main_costs(plan: &CheckPlan, rows: &[CheckedFailure]) -> Vec<(usize, Outc
 }
 
 /// Returns a case for each row, with only the changes that may reduce one of the [`main_costs`].
-pub fn advice_cases(plan: &CheckPlan, rows: &[CheckedFailure]) -> Vec<AdviceCase> {
+pub(crate) fn advice_cases(plan: &CheckPlan, rows: &[CheckedFailure]) -> Vec<AdviceCase> {
     let costs = main_costs(plan, rows);
     let mut cases = Vec::new();
     for (index, row) in rows.iter().enumerate() {
@@ -169,8 +169,8 @@ impl Shortfall {
         format!("{}{whose}: {}.", harm(outcome), amounts.join(", "))
     }
 
-    /// Returns the settings that are known to allow the outcome, each as `KEY=VALUE`.
-    fn settings(&self, rows: &[CheckedFailure]) -> SortedSet<String> {
+    /// Returns the settings that are known to allow the outcome.
+    fn settings(&self, rows: &[CheckedFailure]) -> SortedSet<KeyValue> {
         let mut settings = SortedSet::new();
         for failure in self.rows.iter().map(|index| &rows[*index].failure) {
             match &failure.incident {
@@ -194,10 +194,13 @@ impl Shortfall {
 }
 
 /// Returns the producer's setting if it does not wait for the followers.
-fn weak_acks(failure: &StandardFailure) -> Option<String> {
+fn weak_acks(failure: &StandardFailure) -> Option<KeyValue> {
     let scenario = failure.scenario.as_ref().ok()?;
-    let options = scenario.workloads[0].options(scenario.cluster.defaults);
-    (options.producer().acks != Acks::All).then(|| format!("producer.{}", options.describe("acks")))
+    if scenario.workloads[0].options(scenario.cluster.defaults).producer().acks == Acks::All {
+        return None;
+    }
+    let acks = scenario.client_settings("producer.acks").into_iter().next()?;
+    Some(KeyValue::new(&acks.name, acks.written_value()))
 }
 
 fn harm(outcome: OutcomeName) -> String {
@@ -216,16 +219,17 @@ fn harm(outcome: OutcomeName) -> String {
 }
 
 fn describe_change(plan: &CheckPlan, change: &ConfigChange, scope: &FailureScope) -> String {
-    let settings: Vec<String> =
-        change.0.iter().map(|(key, value)| format!("{key}={value}{}", place(plan, key, scope))).collect();
-    format!("This helped: {}.", in_kafka_terms(&settings.join(", ")))
+    let settings = Vec::from_iter(KeyValue::all_of(change).map(|setting| with_place(plan, &setting, scope)));
+    format!("This helped: {}.", settings.join(", "))
 }
 
-/// Returns the words that say where the input sets a key, if it does.
-fn place(plan: &CheckPlan, key: &str, scope: &FailureScope) -> String {
-    let stated =
-        plan.setting(key, scope).filter(|setting| setting.basis == Basis::Stated && setting.origin.line.is_some());
-    stated.map(|setting| format!(" at {}", setting.origin)).unwrap_or_default()
+/// Names a setting, and the line at which the input sets its key, if there is one.
+fn with_place(plan: &CheckPlan, setting: &KeyValue, scope: &FailureScope) -> String {
+    let words = setting.in_kafka_terms();
+    match plan.setting(&setting.key, scope) {
+        Some(own) if own.basis == Basis::Stated && own.origin.line.is_some() => format!("{words} at {}", own.origin),
+        _ => words,
+    }
 }
 
 #[cfg(test)]

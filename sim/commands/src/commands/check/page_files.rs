@@ -1,8 +1,8 @@
 //! `--summary` and `--html`: writes the report of a check, with the command that repeats it.
 
-use super::page::{Block, Page, Section};
 use crate::commands::{output_file::OutputFile, results::quoted};
 use cli::output::CliError;
+use deployment_check::{Page, may_describe_deployment};
 use std::path::{Path, PathBuf};
 
 // Not a doc comment, which clap would show as the description of the command.
@@ -27,7 +27,7 @@ impl PageArgs {
     /// Opens the files. Call it before the runs, so that a wrong path fails at once.
     pub fn open(&self) -> Result<PageFiles, CliError> {
         // An option whose value was forgotten takes the first input as its value.
-        let is_input = |path: &&Path| deployment::may_describe_deployment(&path.to_string_lossy());
+        let is_input = |path: &&Path| may_describe_deployment(&path.to_string_lossy());
         if let Some(path) = [self.summary.as_deref(), self.html.as_deref()].into_iter().flatten().find(is_input) {
             return Err(CliError::usage(format!(
                 "{} may be an input: name another file for the report",
@@ -42,12 +42,11 @@ impl PageArgs {
 }
 
 impl PageFiles {
-    /// Writes the page, after adding notes on its inputs and the command of this process.
-    pub fn write(self, mut page: Page, notes: Vec<String>) -> Result<(), CliError> {
+    /// Writes the page, after adding the command of this process.
+    pub fn write(self, mut page: Page) -> Result<(), CliError> {
         let arguments = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
         let heading = format!("To repeat it with gregor {}", env!("CARGO_PKG_VERSION"));
-        page.sections.push(Section::new("Notes on the input", vec![Block::sentences(notes)]));
-        page.sections.push(Section::new(heading, vec![Block::Command(public_command(arguments.collect()))]));
+        page.add_command(&heading, public_command(arguments.collect()));
 
         if let Some(file) = self.markdown {
             file.write(&page.markdown())?;

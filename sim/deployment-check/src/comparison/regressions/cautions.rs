@@ -2,7 +2,10 @@
 //! They are everyday work, so a report names them and does not fail.
 
 use super::{Setbacks, TopicValues, identity, partition_counts};
-use crate::check::{CheckPlan, SettingChange, some_names};
+use crate::{
+    comparison::changes::SettingChange,
+    plan::{CheckPlan, some_names},
+};
 use collections::SortedSet;
 use protocol::topic_name::is_internal;
 
@@ -22,41 +25,37 @@ const SHAPING_KEYS: [&str; 12] = [
     "transactional.id",
 ];
 
-impl CheckPlan {
-    /// Returns sentences on what a comparison with this baseline cannot judge.
-    pub fn cautions_from(&self, old: &Self, changes: &[SettingChange]) -> Vec<String> {
-        let mut cautions = Vec::new();
-        if !identity::is_comparable(&old.layout.deployment, &self.layout.deployment) {
-            cautions.push("The inputs are of different kinds. Check that each node keeps its id and its data.".into());
-        }
-        let [had, has] = [old, self].map(|plan| plan.layout.deployment.brokers().count());
-        if has < had && !identity::knows_removed_nodes(&old.layout.deployment, &self.layout.deployment) {
-            cautions
-                .push(format!("The brokers go from {had} to {has}. Move the replicas first: --drain rehearses that."));
-        }
-        let [had, has] =
-            [old, self].map(|plan| plan.layout.deployment.brokers().filter_map(|node| node.disk_bytes).min());
-        if has.is_some() && has < had {
-            cautions.push("The disks get smaller. Check that they have room.".into());
-        }
-        if !old.subjects.is_empty() && !self.subjects.is_empty() {
-            for ((_, what), topics) in of_topics(old, self).0 {
-                cautions.push(format!("{}: {what}.", some_names(&topics)));
-            }
-        }
-
-        let ignored: SortedSet<String> =
-            old.ignored.groups().chain(self.ignored.groups()).flat_map(|(_, _, keys)| keys.iter().cloned()).collect();
-        let unused: SortedSet<String> = changes
-            .iter()
-            .map(|change| change.key.clone())
-            .filter(|key| ignored.contains(key) && !is_used(old, key) && !is_used(self, key))
-            .collect();
-        if !unused.is_empty() {
-            cautions.push(format!("The runs do not use {}.", Vec::from_iter(unused).join(", ")));
-        }
-        cautions
+/// Returns sentences on what a comparison with the baseline `old` cannot judge.
+pub(in crate::comparison) fn cautions(old: &CheckPlan, new: &CheckPlan, changes: &[SettingChange]) -> Vec<String> {
+    let mut cautions = Vec::new();
+    if !identity::is_comparable(&old.layout.deployment, &new.layout.deployment) {
+        cautions.push("The inputs are of different kinds. Check that each node keeps its id and its data.".into());
     }
+    let [had, has] = [old, new].map(|plan| plan.layout.deployment.brokers().count());
+    if has < had && !identity::knows_removed_nodes(&old.layout.deployment, &new.layout.deployment) {
+        cautions.push(format!("The brokers go from {had} to {has}. Move the replicas first: --drain rehearses that."));
+    }
+    let [had, has] = [old, new].map(|plan| plan.layout.deployment.brokers().filter_map(|node| node.disk_bytes).min());
+    if has.is_some() && has < had {
+        cautions.push("The disks get smaller. Check that they have room.".into());
+    }
+    if !old.subjects.is_empty() && !new.subjects.is_empty() {
+        for ((_, what), topics) in of_topics(old, new).0 {
+            cautions.push(format!("{}: {what}.", some_names(&topics)));
+        }
+    }
+
+    let ignored: SortedSet<String> =
+        old.ignored.groups().chain(new.ignored.groups()).flat_map(|(_, _, keys)| keys.iter().cloned()).collect();
+    let unused: SortedSet<String> = changes
+        .iter()
+        .map(|change| change.key.clone())
+        .filter(|key| ignored.contains(key) && !is_used(old, key) && !is_used(new, key))
+        .collect();
+    if !unused.is_empty() {
+        cautions.push(format!("The runs do not use {}.", Vec::from_iter(unused).join(", ")));
+    }
+    cautions
 }
 
 /// A file can be for both kinds of client, each of which ignores the keys of the other.

@@ -3,8 +3,9 @@
 
 use super::{Setbacks, limit, quantity};
 use crate::{
-    Client, ClientRole,
-    check::{CheckPlan, ClientPair, Weakness, applications::is_transactional, rehearsal::group_id, some_names},
+    comparison::pairing::ClientPair,
+    model::{Client, ClientRole},
+    plan::{CheckPlan, Weakness, some_names},
 };
 use collections::SortedSet;
 use scenario::Scenario;
@@ -17,7 +18,8 @@ struct ClientValues<'a> {
 
 impl<'a> ClientValues<'a> {
     fn of(plan: &'a CheckPlan, client: &'a Client) -> Option<Self> {
-        let subject = plan.subjects.iter().find(|subject| subject.scope.clients.contains(&client.name))?;
+        let name = client.name.to_string();
+        let subject = plan.subjects.iter().find(|subject| subject.scope.clients.contains(&name))?;
         Some(Self { client, scenario: &subject.template })
     }
 
@@ -56,13 +58,14 @@ pub(super) fn regressions(old: &CheckPlan, new: &CheckPlan) -> Vec<Weakness> {
     for pair in ClientPair::between(&old.layout.deployment, &new.layout.deployment) {
         let Some(before) = ClientValues::of(old, pair.old) else { continue };
         let Some(after) = ClientValues::of(new, pair.new) else { continue };
+        let name = pair.name().to_string();
         match pair.new.role {
-            ClientRole::Producer => setbacks.compare_producers(&before, &after, pair.name()),
-            ClientRole::Consumer => setbacks.compare_consumers(&before, &after, pair.name()),
+            ClientRole::Producer => setbacks.compare_producers(&before, &after, &name),
+            ClientRole::Consumer => setbacks.compare_consumers(&before, &after, &name),
         }
         // A profile that only one side has may be for another environment, which has a group of its own.
         if pair.new.role == ClientRole::Consumer && pair.has_same_profile() {
-            setbacks.compare_groups(&before, &after, pair.name());
+            setbacks.compare_groups(&before, &after, &name);
         }
     }
 
@@ -83,7 +86,7 @@ fn growth(old: &ClientValues<'_>, new: &ClientValues<'_>, key: &str) -> Option<S
 
 impl Setbacks {
     fn compare_producers(&mut self, old: &ClientValues<'_>, new: &ClientValues<'_>, name: &str) {
-        if is_transactional(&old.client.config) && !is_transactional(&new.client.config) {
+        if old.client.is_transactional() && !new.client.is_transactional() {
             let what = "the producer has no transactional id any more. A crash leaves a part of its writes visible";
             self.add("no-transactions", what, name);
         }
@@ -152,7 +155,7 @@ impl Setbacks {
 
     /// Finds the harm that the step from one configuration to the other does, even if each is sound.
     fn compare_groups(&mut self, old: &ClientValues<'_>, new: &ClientValues<'_>, name: &str) {
-        if let Some((before, after)) = group_id(old.client).zip(group_id(new.client))
+        if let Some((before, after)) = old.client.group_id().zip(new.client.group_id())
             && before != after
         {
             let consequence = match new.text("consumer.auto.offset.reset").as_deref() {
@@ -174,14 +177,17 @@ impl Setbacks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FileRole, InputFile, ReadOptions, check::CheckOptions};
+    use crate::{
+        plan::CheckOptions,
+        readers::{FileRole, InputFile, ReadOptions},
+    };
 
     fn ids(library: &str, old: &str, new: &str) -> Vec<&'static str> {
         let options = ReadOptions { library: Some(library.into()), ..ReadOptions::default() };
         let [old, new] = [old, new].map(|line| {
             let text = format!("acks=all\ngroup.id=billing\n{line}");
             let file = InputFile { path: "client.properties".into(), text, role: FileRole::Named };
-            let deployment = crate::read(&[file], &options, &|_| None).unwrap().deployment;
+            let deployment = crate::readers::read(&[file], &options, &|_| None).unwrap().deployment;
             CheckPlan::new(&deployment, &CheckOptions::default()).unwrap()
         });
         regressions(&old, &new).iter().map(|weakness| weakness.id).collect()

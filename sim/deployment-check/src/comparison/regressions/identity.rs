@@ -1,9 +1,9 @@
 //! Pure. The changes by which nodes lose their identity or their data. No run shows them: each starts with a new cluster.
 
 use crate::{
-    Deployment, Node, Storage,
-    check::{Layout, Weakness, some_names},
-    nodes::{ID_KEYS, ZOOKEEPER},
+    model::{Deployment, Node, Storage},
+    plan::{Layout, Weakness, some_names},
+    readers::{ID_KEYS, ZOOKEEPER},
 };
 use collections::{SortedMap, SortedSet};
 
@@ -171,7 +171,7 @@ fn changed_nodes(old: &Deployment, new: &Deployment) -> Vec<Weakness> {
 
 #[cfg(test)]
 mod tests {
-    use crate::check::tests::{COMPOSE, STRIMZI, deployment_in, plan};
+    use crate::plan::tests::{COMPOSE, STRIMZI, deployment_in, plan};
 
     fn ids(text: &str, from: &str, to: &str) -> String {
         assert!(text.contains(from), "{from}");

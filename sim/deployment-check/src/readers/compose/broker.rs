@@ -6,13 +6,15 @@ use super::{
     topics::statements,
 };
 use crate::{
-    Gap, Setting, Settings, Storage, keys,
-    nodes::{NodeSource, ROLES, ZOOKEEPER},
-    properties,
-    reading::{Context, file_name},
-    refusal::CHECK_RUNNING,
-    storage::DEFAULT_DIRECTORY,
-    variables::{self, Syntax},
+    model::{Gap, Setting, Settings, Storage},
+    readers::{
+        Context, file_name, keys,
+        nodes::{NodeSource, ROLES, ZOOKEEPER},
+        properties,
+        refusal::CHECK_RUNNING,
+        storage::DEFAULT_DIRECTORY,
+        variables::{self, Syntax},
+    },
 };
 use scenario::{ScenarioError, image_variables};
 

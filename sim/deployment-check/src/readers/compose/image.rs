@@ -1,6 +1,6 @@
 //! Pure. The container images of Kafka: their versions, and which variables each turns into properties.
 
-use crate::{
+use crate::readers::{
     nodes::{version_numbers, version_text},
     storage::DEFAULT_DIRECTORY,
 };
@@ -49,7 +49,7 @@ pub(super) enum Image {
     Wurstmeister,
 }
 
-pub(crate) fn is_broker_image(reference: &str) -> bool {
+pub(in crate::readers) fn is_broker_image(reference: &str) -> bool {
     Image::named(reference).is_some()
 }
 

@@ -1,11 +1,13 @@
 //! Pure. The services of a Compose project, after its variables, `include`, `extends`, `env_file` and later files.
 
 use crate::{
-    Gap, InputFile, Origin, Setting, Settings,
-    nodes::NODES_MAX,
-    reading::{Context, directory, file_name},
-    tree::{self, Tree},
-    variables::{self, Syntax},
+    model::{Gap, Origin, Setting, Settings},
+    readers::{
+        Context, InputFile, directory, file_name,
+        nodes::NODES_MAX,
+        tree::{self, Tree},
+        variables::{self, Syntax},
+    },
 };
 use collections::SortedMap;
 use metadata::config::file::split_list;
@@ -105,7 +107,7 @@ impl Service {
 }
 
 /// Returns the mapping of services. In the first version of the format, that is the whole document.
-pub(crate) fn services(document: &Tree) -> Option<&Tree> {
+pub(in crate::readers) fn services(document: &Tree) -> Option<&Tree> {
     let is_service = |value: &Tree| value.text_at("image").or(value.text_at("build")).is_some();
     let is_first_version = document.entries().all(|(_, value)| is_service(value))
         && document.entries().any(|(_, value)| value.get("environment").is_some());

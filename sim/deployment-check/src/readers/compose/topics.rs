@@ -7,10 +7,12 @@ use super::{
     project::{Service, words},
 };
 use crate::{
-    Deployment, Gap, Origin, Setting, Settings, Topic,
-    reading::Context,
-    refusal::CHECK_RUNNING,
-    variables::{self, Syntax},
+    model::{Deployment, Gap, Origin, Setting, Settings, Topic},
+    readers::{
+        Context,
+        refusal::CHECK_RUNNING,
+        variables::{self, Syntax},
+    },
 };
 
 pub(super) fn add(service: &Service, context: &Context<'_>, deployment: &mut Deployment) {

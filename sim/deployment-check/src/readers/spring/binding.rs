@@ -2,10 +2,8 @@
 
 use super::profiles::{Environment, Property, relaxed};
 use crate::{
-    Client, ClientRole, Gap, Setting, Settings, keys,
-    reading::{Findings, shortened},
-    refusal::GIVE_CLIENT,
-    variables,
+    model::{Client, ClientName, ClientRole, Gap, Setting, Settings},
+    readers::{Findings, keys, refusal::GIVE_CLIENT, shortened, variables},
 };
 use scenario::ScenarioError;
 
@@ -73,7 +71,7 @@ const FRAMEWORKS: [(&str, &str); 3] = [
 /// # Errors
 /// A duration or a size is invalid.
 pub(super) fn clients(
-    name: &str,
+    name: &ClientName,
     environment: &Environment<'_>,
     findings: &mut Findings,
 ) -> Result<Vec<Client>, ScenarioError> {
@@ -96,7 +94,7 @@ pub(super) fn clients(
         }
         let origin = own.values().map(|setting| &setting.origin).min().unwrap_or(&first.setting.origin).clone();
         let config = common.clone().into_iter().chain(own).collect();
-        clients.push(Client { name: name.into(), role, library: Some("spring".into()), config, origin });
+        clients.push(Client { name: name.clone(), role, library: Some("spring".into()), config, origin });
     }
     Ok(clients)
 }

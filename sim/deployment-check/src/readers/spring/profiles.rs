@@ -5,9 +5,11 @@
 //! imports it, and `application-prod.yml` overrides all files without a profile.
 
 use crate::{
-    Gap, InputFile, Setting, Settings,
-    reading::{Context, file_name},
-    variables::{self, Syntax},
+    model::{Gap, Setting, Settings},
+    readers::{
+        Context, InputFile, file_name,
+        variables::{self, Syntax},
+    },
 };
 use collections::{SortedMap, SortedSet};
 use metadata::config::file::split_list;

@@ -4,7 +4,7 @@
 //! and spreads nothing.
 
 use super::name;
-use crate::{Node, tree::Tree};
+use crate::{model::Node, readers::tree::Tree};
 use collections::SortedMap;
 
 pub(super) struct PodLabels(SortedMap<String, String>);

@@ -4,7 +4,10 @@
 //! into one zone, and that is the placement to check. A cluster that says nothing about zones has none.
 
 use super::{Pool, has_old_operator};
-use crate::{Basis, Deployment, Gap, Origin, Setting, nodes::at_least_three_zones, tree::Tree};
+use crate::{
+    model::{Basis, Deployment, Gap, Origin, Setting},
+    readers::{nodes::at_least_three_zones, tree::Tree},
+};
 
 const REQUIRED_NODES: &str = "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
 const REQUIRED_APART: &str = "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution";

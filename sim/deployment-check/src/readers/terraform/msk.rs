@@ -5,10 +5,12 @@
 
 use super::Resource;
 use crate::{
-    Deployment, Gap, Node, Platform, Setting,
-    nodes::{NODES_MAX, version_numbers, version_text},
-    properties,
-    tree::Tree,
+    model::{Deployment, Gap, Node, Platform, Setting},
+    readers::{
+        nodes::{NODES_MAX, version_numbers, version_text},
+        properties,
+        tree::Tree,
+    },
 };
 use scenario::ScenarioError;
 
