@@ -1,6 +1,7 @@
 //! What a run reports about a user's service, which runs outside the simulation.
 
 use collections::{SortedMap, SortedSet};
+use scenario::CallApi;
 pub use scenario::external::{ExternalService, ServiceProgress, StartedFault};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -18,8 +19,10 @@ pub type OutputsById = SortedMap<String, Vec<OutputFields>>;
 pub struct ServiceSummary {
     /// The explanation of the failure, followed by what the service has printed.
     pub explanation: Vec<Paragraph>,
+    /// What is known about the cause, if the service cannot be tested or has stalled.
+    pub diagnosis: Diagnosis,
     /// What is worth knowing, although it breaks no promise.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<ServiceWarning>,
     /// What the search derives its faults from.
     pub profile: ServiceProfile,
     /// The number of outputs that carry each id, by topic, without those that redelivery has added.
@@ -45,9 +48,77 @@ pub struct ServiceSummary {
     pub folder: Option<PathBuf>,
 }
 
+/// What is known about the cause of a service's failure.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Diagnosis {
+    /// The description of the failure has the cause, or what to do about it.
+    #[default]
+    Stated,
+    /// The description has only a symptom, such as an exit code, so a guess at the cause may be added.
+    Unknown,
+    /// The start timeout has ended before the service was ready. The clause says what was missing: `it did not connect`.
+    StartTimeout(String),
+}
+
+/// Something that is worth knowing about a run, although it breaks no promise.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceWarning {
+    /// What it has in common with the same warning of another run.
+    pub kind: WarningKind,
+    /// A clause, which may have the numbers of this run.
+    pub text: String,
+}
+
+/// The subject of a warning. A search reports each one once.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WarningKind {
+    /// Records were duplicated without redelivery.
+    Retried,
+    /// Records went to a dead-letter topic instead of the usual one.
+    Diverted,
+    /// Records were rejected, without a dead letter.
+    Rejected,
+    /// Records were dropped at the delivery limit, without a dead letter.
+    Exhausted,
+    /// Inputs have no output even without faults.
+    Filtered,
+    /// The locks of a share group expired without a fault.
+    LocksExpired,
+    /// The service had to be restarted after its error.
+    Restarted,
+    /// Outputs have a schema that the registry lacks.
+    OpaqueOutput,
+    /// No input was left to show that the service recovers.
+    RecoveryUnproven,
+    /// The order of records without ids is not checked.
+    OrderWithoutIds,
+    /// The outputs of one key are in several partitions.
+    KeySpread,
+    /// The service wrote ids to this topic, which is not judged.
+    UnjudgedTopic(String),
+    /// The run directory could not be written.
+    NoRunDirectory,
+}
+
+/// What a part of an explanation is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ParagraphKind {
+    /// What has happened to the records, or what to do about it.
+    Account,
+    /// The likely cause of the failure.
+    Cause,
+    /// What the service, or a command beside it, has printed.
+    Output,
+}
+
 /// One part of an explanation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Paragraph {
+    /// What it is about.
+    pub kind: ParagraphKind,
     /// A few words, such as `Usual cause`.
     pub heading: String,
     /// The sentences, or the lines of a listing.
@@ -65,9 +136,8 @@ pub struct ServiceProfile {
     pub requests: SortedMap<String, u64>,
     /// The same for responses. A Produce with `acks=0` has none, and a Fetch counts only if it returns input.
     pub responses: SortedMap<String, u64>,
-    /// The first partition of each of the first Produce requests, such as `invoices-0`. It is empty for a request that
-    /// has no output.
-    pub produced_partitions: Vec<String>,
+    /// The topic and the index of the first partition in each of the first Produce requests, if it has an output.
+    pub produced_partitions: Vec<Option<(String, i32)>>,
     /// The number of OffsetCommit and ShareAcknowledge responses before the second Produce request.
     pub commits_before_second_produce: u64,
     /// Whether it is a member of a group.
@@ -85,7 +155,7 @@ pub struct ServiceProfile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallProfile {
     /// Their name in a step, such as `Database INSERT orders`.
-    pub api: String,
+    pub api: CallApi,
     /// The strongest effect that one of them has had.
     pub effect: CallEffect,
     /// How many there were while the service worked on its input.

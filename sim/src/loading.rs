@@ -23,9 +23,8 @@ pub fn check(scenario: &Scenario) -> Result<(), InvalidValue> {
 }
 
 fn check_coverage_points(scenario: &Scenario) -> Result<(), InvalidValue> {
-    for (index, step) in scenario.steps().into_iter().enumerate() {
-        for (key, condition) in [("when", step.when), ("until", step.until)] {
-            let Some(condition) = condition else { continue };
+    for (index, step) in scenario.timeline.iter().enumerate() {
+        for (key, condition) in step.conditions() {
             let Some(AwaitedPoint::Named(name)) = condition.measure.point() else { continue };
 
             let points = Vec::from_iter(CoverageHits::points());

@@ -202,7 +202,7 @@ async fn play(
     }
     let mut runner = Runner {
         cluster,
-        schedule: Schedule::new(Vec::new(), 0, scenario.duration),
+        schedule: Schedule::new(&scenario, 0),
         scenario,
         began_at: SimTime::START,
         operations: Vec::new(),

@@ -7,10 +7,18 @@
 mod calls;
 mod errors;
 
+use client::PartitionName;
 use errors::{ApiErrors, errors_of};
-use protocol::{api::API_TABLE, error_code::ErrorCode};
+use protocol::{
+    api::{self, API_TABLE, ApiKey},
+    error_code::ErrorCode,
+    ids::PartitionIndex,
+};
 use scenario::{
-    Budget, DeliverySemantics, Generated, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind, fault::FaultKind,
+    Budget, CallApi, CountedCalls, DeliverySemantics, Generated, InjectedError, NodeSelector, Peer, Scenario, StepApi,
+    TimeSpan, TimelineStep, Workload, WorkloadKind, api_name,
+    condition::{Measure, StepCondition},
+    fault::FaultKind,
 };
 use sim::{external::ServiceProfile, search::swarm::KeyedRng};
 
@@ -18,9 +26,10 @@ use sim::{external::ServiceProfile, search::swarm::KeyedRng};
 pub const STALLED: &str = "stalled";
 
 /// The APIs that decide the fate of a record.
-const DECISIVE: [&str; 5] = ["Produce", "OffsetCommit", "ShareAcknowledge", "TxnOffsetCommit", "EndTxn"];
+const DECISIVE: [ApiKey; 5] =
+    [api::PRODUCE, api::OFFSET_COMMIT, api::SHARE_ACKNOWLEDGE, api::TXN_OFFSET_COMMIT, api::END_TXN];
 /// The other APIs that a service uses for each batch. It uses the rest when it starts, or on a timer.
-const OF_EACH_BATCH: [&str; 4] = ["Fetch", "ShareFetch", "AddPartitionsToTxn", "AddOffsetsToTxn"];
+const OF_EACH_BATCH: [ApiKey; 4] = [api::FETCH, api::SHARE_FETCH, api::ADD_PARTITIONS_TO_TXN, api::ADD_OFFSETS_TO_TXN];
 /// The requests at which to inject a fault. The second comes first, because the first meets a group without offsets.
 const ORDINALS: [u64; 3] = [2, 1, 3];
 const DOWNTIME_MS: u64 = 100;
@@ -85,8 +94,8 @@ pub struct Plan {
 /// A message at which a step happens.
 #[derive(Clone, Copy)]
 enum Trigger {
-    Before(&'static str, u64),
-    After(&'static str, u64),
+    Before(ApiKey, u64),
+    After(ApiKey, u64),
 }
 
 impl Trigger {
@@ -97,15 +106,15 @@ impl Trigger {
 
     fn describe(self) -> String {
         match self {
-            Self::Before(api, _) => format!("before {api}"),
-            Self::After(api, _) => format!("after {api}"),
+            Self::Before(api, _) => format!("before {}", api_name(api)),
+            Self::After(api, _) => format!("after {}", api_name(api)),
         }
     }
 
-    fn condition(self) -> String {
+    fn condition(self) -> StepCondition {
         match self {
-            Self::Before(api, nth) => format!("requests({api}) >= {nth}"),
-            Self::After(api, nth) => format!("responses({api}) >= {nth}"),
+            Self::Before(api, nth) => Measure::Requests(api).at_least(nth as i64),
+            Self::After(api, nth) => Measure::Responses(api).at_least(nth as i64),
         }
     }
 
@@ -115,30 +124,40 @@ impl Trigger {
         TimelineStep { when, fault: Some(fault), duration, optional: true, ..TimelineStep::default() }
     }
 
-    fn on_messages(self, fault: FaultKind, api: &str) -> TimelineStep {
-        TimelineStep { api: Some(api.into()), ..self.step(fault, None) }
+    fn on_messages(self, fault: FaultKind, api: ApiKey) -> TimelineStep {
+        TimelineStep { api: Some(StepApi::Kafka(api)), ..self.step(fault, None) }
     }
 
-    fn reject(self, api: &str, error: ErrorCode) -> TimelineStep {
-        TimelineStep { error: Some(error.name().into()), ..self.on_messages(FaultKind::RejectRequest, api) }
+    fn reject(self, api: ApiKey, error: ErrorCode) -> TimelineStep {
+        TimelineStep { error: Some(InjectedError::Code(error)), ..self.on_messages(FaultKind::RejectRequest, api) }
     }
 
     fn kill(self) -> TimelineStep {
         self.step(FaultKind::ClientKill, Some(DOWNTIME_MS))
     }
 
-    fn hold(self, api: &str, delay_ms: u64) -> TimelineStep {
+    fn hold(self, api: ApiKey, delay_ms: u64) -> TimelineStep {
         let delay = TimeSpan::millis(delay_ms);
-        TimelineStep {
-            delay: Some(delay.to_string()),
-            duration: Some(delay),
-            ..self.on_messages(FaultKind::HoldRequests, api)
-        }
+        TimelineStep { delay: Some(delay), duration: Some(delay), ..self.on_messages(FaultKind::HoldRequests, api) }
     }
 }
 
-fn on(node: impl Into<String>, step: TimelineStep) -> TimelineStep {
-    TimelineStep { node: Some(node.into()), ..step }
+fn on(node: NodeSelector, step: TimelineStep) -> TimelineStep {
+    TimelineStep { node: Some(node), ..step }
+}
+
+/// Returns the role of a broker without its partition, for the name of a plan.
+fn role_name(node: &NodeSelector) -> String {
+    match node {
+        NodeSelector::Leader(_) => "leader".into(),
+        NodeSelector::ShareCoordinator(_) => "share coordinator".into(),
+        other => other.to_string(),
+    }
+}
+
+/// Returns whether a step rejects all requests of an API for some time, and not just one.
+fn is_outage(step: &TimelineStep) -> bool {
+    step.fault == Some(FaultKind::RejectRequest) && step.duration.is_some()
 }
 
 /// Derives plans from a scenario with a service, and from the requests of its run without faults.
@@ -161,27 +180,28 @@ impl Planner<'_> {
 
     fn count(&self, trigger: Trigger) -> u64 {
         match trigger {
-            Trigger::Before(api, _) => self.profile.requests.get(api).copied().unwrap_or(0),
-            Trigger::After(api, _) => self.profile.responses.get(api).copied().unwrap_or(0),
+            Trigger::Before(api, _) => self.profile.requests.get(api_name(api)).copied().unwrap_or(0),
+            Trigger::After(api, _) => self.profile.responses.get(api_name(api)).copied().unwrap_or(0),
         }
     }
 
-    fn uses(&self, api: &'static str) -> bool {
+    /// Returns whether the service has sent a request of an API that conditions count.
+    pub(crate) fn uses(&self, api: ApiKey) -> bool {
         self.count(Trigger::Before(api, 1)) > 0
     }
 
     /// Returns the API by which the service gets its input.
-    fn fetch_api(&self) -> &'static str {
-        if self.profile.lock_ms.is_some() { "ShareFetch" } else { "Fetch" }
+    fn fetch_api(&self) -> ApiKey {
+        if self.profile.lock_ms.is_some() { api::SHARE_FETCH } else { api::FETCH }
     }
 
     /// Returns the API by which the service finishes its input, outside a transaction.
-    pub(crate) fn commit_api(&self) -> &'static str {
-        if self.profile.lock_ms.is_some() { "ShareAcknowledge" } else { "OffsetCommit" }
+    pub(crate) fn commit_api(&self) -> ApiKey {
+        if self.profile.lock_ms.is_some() { api::SHARE_ACKNOWLEDGE } else { api::OFFSET_COMMIT }
     }
 
     /// Returns the trigger at the request that has this place in [`ORDINALS`], if the service sends that many.
-    fn trigger(&self, at: fn(&'static str, u64) -> Trigger, api: &'static str, round: usize) -> Option<Trigger> {
+    fn trigger(&self, at: fn(ApiKey, u64) -> Trigger, api: ApiKey, round: usize) -> Option<Trigger> {
         ORDINALS.into_iter().filter(|nth| *nth <= self.count(at(api, 1))).nth(round).map(|nth| at(api, nth))
     }
 
@@ -192,8 +212,8 @@ impl Planner<'_> {
     }
 
     /// Returns how long the requests of an API fail in its outage.
-    pub fn outage_of(&self, api: &str) -> TimeSpan {
-        self.outage.unwrap_or(TimeSpan::millis(OUTAGES_MS[usize::from(api != "Produce")]))
+    pub fn outage_of(&self, api: &StepApi) -> TimeSpan {
+        self.outage.unwrap_or(TimeSpan::millis(OUTAGES_MS[usize::from(*api != StepApi::Kafka(api::PRODUCE))]))
     }
 
     fn with_timeline(&self, timeline: Vec<TimelineStep>) -> Scenario {
@@ -246,17 +266,15 @@ impl Planner<'_> {
         if let Some((at, lock_ms)) = fetch.zip(self.profile.lock_ms) {
             add("pause until the locks expire", at, at.step(FaultKind::ClientPause, Some(lock_ms + DELAY_MS)));
         }
-        if let Some(at) = self.trigger(Trigger::Before, "Produce", round).or(fetch) {
+        if let Some(at) = self.trigger(Trigger::Before, api::PRODUCE, round).or(fetch) {
             add("SIGTERM", at, at.step(FaultKind::ClientRestart, Some(DOWNTIME_MS)));
         }
-        if let Some(at) = self.trigger(Trigger::Before, "Produce", round) {
+        if let Some(at) = self.trigger(Trigger::Before, api::PRODUCE, round) {
             // It arrives once the next process has begun to write, too late for any look at the output.
-            let delay = TimeSpan::millis(TIMELINE_MS).to_string();
-            let until = "requests(Produce) changes".to_owned();
             let late = TimelineStep {
-                delay: Some(delay),
-                until: Some(until),
-                ..at.on_messages(FaultKind::LateRequests, "Produce")
+                delay: Some(TimeSpan::millis(TIMELINE_MS)),
+                until: Some(Measure::Requests(api::PRODUCE).changes()),
+                ..at.on_messages(FaultKind::LateRequests, api::PRODUCE)
             };
             all.push(self.plan(Stage::Process, "kill, and deliver late its Produce".into(), at, [late, at.kill()]));
         }
@@ -266,17 +284,17 @@ impl Planner<'_> {
     /// Returns the plan that kills a service as soon as it responds to an HTTP request, while its output cannot leave.
     fn hold_until_response(&self, round: usize) -> Option<Plan> {
         let nth = ORDINALS[round];
-        if self.service().input_url.is_none() || !self.uses("Produce") || nth > self.base.input_count() as u64 {
+        if self.service().input_url.is_none() || !self.uses(api::PRODUCE) || nth > self.base.input_count() as u64 {
             return None;
         }
-        let response = Trigger::After("Http", nth);
-        let hold = Trigger::Before("Http", nth).hold("Produce", DELAY_MS);
-        Some(self.plan(
-            Stage::Process,
-            "hold Produce, and kill after response".into(),
-            response,
-            [response.kill(), hold],
-        ))
+        let at_http = |counts_responses, step: TimelineStep| {
+            let counted = CountedCalls { api: CallApi::all_of(Peer::Http), counts_responses, record: None };
+            TimelineStep { when: Some(Measure::Calls(counted).at_least(nth as i64)), ..step }
+        };
+        let output = Trigger::Before(api::PRODUCE, nth);
+        let kill = at_http(true, output.kill());
+        let hold = at_http(false, output.hold(api::PRODUCE, DELAY_MS));
+        Some(self.plan(Stage::Process, "hold Produce, and kill after response".into(), output, [kill, hold]))
     }
 
     /// Returns the topics that are certain to have outputs, unless there is only one.
@@ -294,7 +312,7 @@ impl Planner<'_> {
             COMMIT_INTERVAL_MS.max(self.base.expect.settles_within.unwrap_or_default().0.as_millis() as u64);
         let plan = |(nth, commits, topic): (u64, u64, Option<&String>)| {
             let commit = Trigger::After(self.commit_api(), commits + 1);
-            let hold = Trigger::Before("Produce", nth).hold("Produce", interval_ms);
+            let hold = Trigger::Before(api::PRODUCE, nth).hold(api::PRODUCE, interval_ms);
             let hold = TimelineStep { until: Some(commit.condition()), topic: topic.cloned(), ..hold };
             let which = topic.map_or(nth.to_string(), |topic| format!("to {topic}"));
             let name = format!("hold Produce {which} until a commit, then kill");
@@ -304,33 +322,34 @@ impl Planner<'_> {
         };
         // Automatic commits may be on although a run has seen none, even beside transactions.
         let may_commit = self.uses(self.commit_api()) || self.profile.joins_group;
-        all.filter(|(nth, ..)| may_commit && *nth <= self.count(Trigger::Before("Produce", 1))).map(plan).collect()
+        all.filter(|(nth, ..)| may_commit && *nth <= self.count(Trigger::Before(api::PRODUCE, 1))).map(plan).collect()
     }
 
     /// Returns the faults of each API that the service uses. Those of the APIs that it uses for each batch come first.
     fn requests(&self, round: usize) -> Vec<Plan> {
-        let used = API_TABLE.iter().map(|api| api.name).filter(|name| self.profile.apis.contains(*name));
+        let used = API_TABLE.iter().filter(|api| self.profile.apis.contains(api.name)).map(|api| api.key);
         let mut all = Vec::new();
         for api in DECISIVE.into_iter().chain(OF_EACH_BATCH) {
             // A Fetch is sent long before its records exist.
-            let at = if api.ends_with("Fetch") { Trigger::After } else { Trigger::Before };
+            let at = if matches!(api, api::FETCH | api::SHARE_FETCH) { Trigger::After } else { Trigger::Before };
             // Which records a failed write takes with it depends on its place in a batch, so each is a kind of its own.
-            let rounds = if api != "Produce" { round..round + 1 } else { 0..ORDINALS.len() * usize::from(round == 0) };
+            let rounds =
+                if api != api::PRODUCE { round..round + 1 } else { 0..ORDINALS.len() * usize::from(round == 0) };
             for (round, at) in rounds.filter_map(|round| Some((round, self.trigger(at, api, round)?))) {
                 // An outage covers the later requests too.
                 let faults =
-                    self.faults_of(api, at).into_iter().filter(|(name, _)| round == 0 || !name.contains("outage"));
+                    self.faults_of(api, at).into_iter().filter(|(_, steps)| round == 0 || !is_outage(&steps[0]));
                 let plans = faults.map(|(name, steps)| self.plan(Stage::Requests, name, at, steps));
                 all.extend(plans.map(|it| {
-                    if api == "Produce" && round > 0 { Plan { kind: Some(it.name.clone()), ..it } } else { it }
+                    if api == api::PRODUCE && round > 0 { Plan { kind: Some(it.name.clone()), ..it } } else { it }
                 }));
             }
         }
         // A service may check the writes to one topic, and not those to another.
         for topic in self.several_outputs().filter(|_| round == 0) {
-            let at = Trigger::Before("Produce", 1);
+            let at = Trigger::Before(api::PRODUCE, 1);
             for (name, mut steps) in
-                self.faults_of("Produce", at).into_iter().filter(|(_, steps)| steps[0].duration.is_none())
+                self.faults_of(api::PRODUCE, at).into_iter().filter(|(_, steps)| steps[0].duration.is_none())
             {
                 steps[0].topic = Some(topic.clone());
                 let name = format!("{name} to {topic}");
@@ -342,7 +361,7 @@ impl Planner<'_> {
             for (name, mut steps) in self.faults_of(api, at) {
                 if steps[0].delay.is_some() {
                     steps[0].duration = None;
-                    steps[0].until = Some(format!("responses({api}) changes"));
+                    steps[0].until = Some(Measure::Responses(api).changes());
                 }
                 let name = format!("{name} after a kill");
                 let steps = steps.into_iter().chain([at.kill()]);
@@ -358,73 +377,76 @@ impl Planner<'_> {
 
     /// Returns where to kill a service so that it uses an API again with input left: after some commits, except that it
     /// asks for the ends of a partition only before the first.
-    fn restart_for(&self, api: &str) -> Option<Trigger> {
-        let nth = if api == "ListOffsets" { 1 } else { 2 };
-        let is_early = |at: &Trigger| self.count(*at) > 2 && (nth > 1 || matches!(at, Trigger::After("Fetch", _)));
-        let all = ["EndTxn", self.commit_api(), self.fetch_api()].map(|api| Trigger::After(api, nth));
-        let first = [Trigger::After(self.fetch_api(), 1), Trigger::Before("Produce", 1)];
+    fn restart_for(&self, api: ApiKey) -> Option<Trigger> {
+        let nth = if api == api::LIST_OFFSETS { 1 } else { 2 };
+        let is_early = |at: &Trigger| self.count(*at) > 2 && (nth > 1 || matches!(at, Trigger::After(api::FETCH, _)));
+        let all = [api::END_TXN, self.commit_api(), self.fetch_api()].map(|api| Trigger::After(api, nth));
+        let first = [Trigger::After(self.fetch_api(), 1), Trigger::Before(api::PRODUCE, 1)];
         all.into_iter().find(is_early).or(first.into_iter().find(|at| self.count(*at) > 0))
     }
 
     /// Returns each fault that a request of an API can get, with its name.
-    fn faults_of(&self, name: &'static str, at: Trigger) -> Vec<(String, Vec<TimelineStep>)> {
-        let api = API_TABLE.iter().find(|api| api.name == name).expect("the service has used the API");
-        let errors = errors_of(api, self.uses("EndTxn"));
-        let reject = |error: ErrorCode| (format!("{} for {name}", error.name()), vec![at.reject(name, error)]);
+    fn faults_of(&self, api: ApiKey, at: Trigger) -> Vec<(String, Vec<TimelineStep>)> {
+        let name = api_name(api);
+        let errors = errors_of(api::find(api).expect("the service has used the API"), self.uses(api::END_TXN));
+        let reject = |error: ErrorCode| (format!("{} for {name}", error.name()), vec![at.reject(api, error)]);
         let mut all = Vec::from_iter(errors.as_ref().map(|errors| reject(errors.permanent)));
-        if name != "Produce" || self.count(Trigger::After(name, 1)) > 0 {
-            all.push((format!("lose the response to {name}"), vec![at.on_messages(FaultKind::LoseResponse, name)]));
+        if api != api::PRODUCE || self.count(Trigger::After(api, 1)) > 0 {
+            all.push((format!("lose the response to {name}"), vec![at.on_messages(FaultKind::LoseResponse, api)]));
         }
         if let Some(ApiErrors { retriable, permanent, of_records, fencing }) = errors {
             let (kind, mut steps) = reject(retriable);
-            let time = self.outage_of(name);
-            let outage = |error| vec![TimelineStep { duration: Some(time), ..at.reject(name, error) }];
-            if name == "Produce" && self.service().ordered {
-                steps.push(at.hold(name, OVERTAKE_MS));
+            let time = self.outage_of(&StepApi::Kafka(api));
+            let outage = |error| vec![TimelineStep { duration: Some(time), ..at.reject(api, error) }];
+            if api == api::PRODUCE && self.service().ordered {
+                steps.push(at.hold(api, OVERTAKE_MS));
             }
             all.push((kind, steps));
             all.extend(of_records.map(reject));
             all.push((format!("{time} outage of {name}"), outage(retriable)));
             // Only a permanent error exhausts the service's own retries, beyond which it may give a record up.
             let without_acl = (format!("{time} outage by a missing ACL at {name}"), outage(permanent));
-            if DECISIVE.contains(&name) {
+            if DECISIVE.contains(&api) {
                 all.push(without_acl);
             }
             if let Some(error) = of_records {
                 all.push((format!("{time} outage by refused records at {name}"), outage(error)));
             }
-            all.extend(fencing.filter(|_| self.profile.joins_group || name == "EndTxn").map(reject));
+            all.extend(fencing.filter(|_| self.profile.joins_group || api == api::END_TXN).map(reject));
         }
-        all.push((format!("delay {name}"), vec![at.hold(name, DELAY_MS)]));
+        all.push((format!("delay {name}"), vec![at.hold(api, DELAY_MS)]));
         all
     }
 
     /// Returns each fault of a broker, on the leader that the service is about to use, and the loss of each coordinator.
     fn cluster(&self, round: usize) -> Vec<Plan> {
-        let written = self.trigger(Trigger::Before, "Produce", round).and_then(|at| {
-            Some((at, self.profile.produced_partitions.get(at.nth() as usize - 1).filter(|tp| !tp.is_empty())?.clone()))
+        let written = self.trigger(Trigger::Before, api::PRODUCE, round).and_then(|at| {
+            let (topic, index) = self.profile.produced_partitions.get(at.nth() as usize - 1)?.as_ref()?;
+            Some((at, PartitionName::new(topic, PartitionIndex(*index))))
         });
-        let read =
-            self.trigger(Trigger::After, self.fetch_api(), round).map(|at| (at, format!("{}-0", self.service().topic)));
-        let leader = |(at, tp): &(Trigger, String), fault| (*at, format!("leader of {tp}"), fault);
+        let input = PartitionName::new(&self.service().topic, PartitionIndex(0));
+        let read = self.trigger(Trigger::After, self.fetch_api(), round).map(|at| (at, input.clone()));
+        let leader = |(at, tp): &(Trigger, PartitionName), fault| (*at, NodeSelector::Leader(tp.clone()), fault);
         // The other faults at further requests are left to the combinations.
         let faults = CLUSTER_FAULTS.into_iter().take(if round == 0 { CLUSTER_FAULTS.len() } else { 1 });
         let mut all =
             Vec::from_iter(faults.filter_map(|fault| Some(leader(written.as_ref().or(read.as_ref())?, fault))));
         if round == 0 {
             all.extend(written.and(read).map(|read| leader(&read, FaultKind::Kill)));
-            let acknowledge = self.trigger(Trigger::Before, "ShareAcknowledge", 0);
-            all.extend(
-                acknowledge.map(|at| (at, format!("share coordinator of {}-0", self.service().topic), FaultKind::Kill)),
-            );
-            let coordinators = [(self.commit_api(), "group coordinator"), ("EndTxn", "transaction coordinator")];
-            for (api, node) in coordinators.into_iter().filter(|(api, _)| *api == "EndTxn" || self.profile.joins_group)
+            let acknowledge = self.trigger(Trigger::Before, api::SHARE_ACKNOWLEDGE, 0);
+            all.extend(acknowledge.map(|at| (at, NodeSelector::ShareCoordinator(input), FaultKind::Kill)));
+            let coordinators = [
+                (self.commit_api(), NodeSelector::GroupCoordinator),
+                (api::END_TXN, NodeSelector::TransactionCoordinator),
+            ];
+            for (api, node) in
+                coordinators.into_iter().filter(|(api, _)| *api == api::END_TXN || self.profile.joins_group)
             {
-                all.extend(self.trigger(Trigger::Before, api, 0).map(|at| (at, node.to_owned(), FaultKind::Kill)));
+                all.extend(self.trigger(Trigger::Before, api, 0).map(|at| (at, node, FaultKind::Kill)));
             }
         }
-        let plan = |(at, node, fault): (Trigger, String, FaultKind)| {
-            let kind = format!("{}: {fault} {}", node.split(" of ").next().unwrap_or(&node), at.describe());
+        let plan = |(at, node, fault): (Trigger, NodeSelector, FaultKind)| {
+            let kind = format!("{}: {fault} {}", role_name(&node), at.describe());
             self.plan(Stage::Cluster, kind, at, [on(node, at.step(fault, Some(FAILOVER_MS)))])
         };
         all.into_iter().filter(|_| self.base.cluster.brokers >= 3).map(plan).collect()
@@ -441,14 +463,14 @@ impl Planner<'_> {
             let kind = format!("pause an instance {}", at.describe());
             all.push(self.plan(Stage::Rebalances, kind, at, [at.step(FaultKind::ClientPause, Some(REBALANCE_MS))]));
         }
-        let survivor = format!("service {}", round % 2 + 1);
-        let other = format!("service {}", (round + 1) % 2 + 1);
+        let survivor = NodeSelector::Service(round as i32 % 2 + 1);
+        let other = NodeSelector::Service((round as i32 + 1) % 2 + 1);
         // The hold keeps the survivor in the middle of a batch until it learns of the rebalance.
-        let hold = self.uses("Produce").then(|| on(&survivor, fetch.hold("Produce", REBALANCE_MS)));
+        let hold = self.uses(api::PRODUCE).then(|| on(survivor, fetch.hold(api::PRODUCE, REBALANCE_MS)));
         for (verb, fault, downtime) in
             [("restart", FaultKind::ClientRestart, DOWNTIME_MS), ("kill", FaultKind::ClientKill, REBALANCE_MS)]
         {
-            let steps = [on(&other, fetch.step(fault, Some(downtime)))].into_iter().chain(hold.clone());
+            let steps = [on(other.clone(), fetch.step(fault, Some(downtime)))].into_iter().chain(hold.clone());
             let kind = format!("{verb} an instance while another is busy {}", fetch.describe());
             all.push(self.plan(Stage::Rebalances, kind, fetch, steps));
         }
@@ -517,12 +539,15 @@ impl Planner<'_> {
         })
     }
 
-    fn draw_node(&self, draws: &KeyedRng, nth: u64) -> String {
+    fn draw_node(&self, draws: &KeyedRng, nth: u64) -> NodeSelector {
         let topic = draws.pick("topic", nth, &self.base.topics);
         match draws.draw("node", nth) % 5 {
-            0 if self.profile.joins_group => "group coordinator".into(),
-            1 if self.count(Trigger::After("EndTxn", 1)) > 0 => "transaction coordinator".into(),
-            _ => format!("leader of {}-{}", topic.name, draws.draw("partition", nth) % topic.partitions as u64),
+            0 if self.profile.joins_group => NodeSelector::GroupCoordinator,
+            1 if self.count(Trigger::After(api::END_TXN, 1)) > 0 => NodeSelector::TransactionCoordinator,
+            _ => {
+                let index = draws.draw("partition", nth) % topic.partitions as u64;
+                NodeSelector::Leader(topic.partition(index as i32))
+            }
         }
     }
 }
@@ -543,7 +568,8 @@ mod tests {
     fn profile(responses: &[(&str, u64)]) -> ServiceProfile {
         let responses: collections::SortedMap<_, _> =
             responses.iter().map(|(api, count)| ((*api).to_owned(), *count)).collect();
-        let produced_partitions = vec!["out-0".into(); responses.get("Produce").copied().unwrap_or(0) as usize];
+        let produced_partitions =
+            vec![Some(("out".to_owned(), 0)); responses.get("Produce").copied().unwrap_or(0) as usize];
         ServiceProfile {
             apis: responses.keys().cloned().collect(),
             requests: responses.clone(),
@@ -560,7 +586,7 @@ mod tests {
 
     #[test]
     fn every_plan_is_a_valid_scenario_with_its_own_name() {
-        let all = API_TABLE.iter().filter(|api| api.is_on(protocol::api::Plane::Client)).map(|api| (api.name, 6));
+        let all = API_TABLE.iter().filter(|api| api.is_on(api::Plane::Client)).map(|api| (api.name, 6));
         let bases = [base(2), base(1)];
         let profile = profile(&Vec::from_iter(all));
         let [both, alone] = bases.each_ref().map(|base| planner(base, &profile));
@@ -582,7 +608,7 @@ mod tests {
         let mut base = base(1);
         base.workloads[1].databases = vec!["localhost:5432".into(), "localhost:27017".into()];
         let call = |api: &str, effect, sent, answered| CallProfile {
-            api: api.into(),
+            api: api.parse().unwrap(),
             effect,
             count: 24,
             sent,
@@ -603,10 +629,11 @@ mod tests {
             assert_eq!(Scenario::parse(&plan.scenario.to_toml()).as_ref(), Ok(&plan.scenario), "{}", plan.name);
             assert_eq!(plans.iter().filter(|other| other.name == plan.name).count(), 1, "{}", plan.name);
         }
-        let conditions = Vec::from_iter(plans.iter().filter_map(|plan| plan.scenario.timeline[0].when.as_deref()));
-        assert!(conditions.contains(&"responses(Database SELECT outbox) has 2"));
-        assert!(conditions.contains(&"requests(Database SET) has 3, 2 times"));
-        assert!(!conditions.contains(&"requests(Database SELECT outbox) has 2"));
+        let conditions = plans.iter().filter_map(|plan| plan.scenario.timeline[0].when.as_ref());
+        let has_condition = |text: &str| conditions.clone().any(|condition| condition.to_string() == text);
+        assert!(has_condition("responses(Database SELECT outbox) has 2"));
+        assert!(has_condition("requests(Database SET) has 3, 2 times"));
+        assert!(!has_condition("requests(Database SELECT outbox) has 2"));
     }
 
     #[test]

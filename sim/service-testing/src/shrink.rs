@@ -1,7 +1,7 @@
 //! Pure. Proposes smaller scenarios for a service that fails, and ones in which its failure may repeat more often.
 
 use crate::search::Planner;
-use scenario::{OutputCounts, Scenario, TimelineStep, WorkloadKind, fault::FaultKind};
+use scenario::{OutputCounts, Scenario, TimelineStep, WorkloadKind, condition::Measure, fault::FaultKind};
 use sim::external::ServiceProfile;
 
 /// An input is not shortened below this, because later requests must still exist.
@@ -90,10 +90,12 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let mut plans = planner.enumerate(&planner);
     plans.retain(|plan| !plan.may_not_fire && plan.scenario.timeline.iter().any(is_alike));
     // Holds come first, and of those the one that waits for the first commit, which depends on no measured count.
-    plans.sort_by_cached_key(|plan| {
-        let until = plan.scenario.timeline.iter().find_map(|step| step.until.clone());
-        let until = until.filter(|condition| condition.contains(planner.commit_api()));
-        (until.is_none(), until)
+    let commits = Measure::Responses(planner.commit_api());
+    let first_commit = commits.clone().at_least(1);
+    plans.sort_by_key(|plan| match plan.scenario.timeline.iter().find_map(|step| step.until.as_ref()) {
+        Some(until) if *until == first_commit => 0,
+        Some(until) if until.measure == commits => 1,
+        _ => 2,
     });
     let others = plans.into_iter().map(|plan| scripted(&plan.scenario)).filter(|other| other.timeline != base.timeline);
     in_lockstep.clone().into_iter().chain(others).collect()

@@ -28,7 +28,7 @@ use protocol::{
     ids::{Offset, TopicPartition},
     wording::plural,
 };
-use scenario::{DeliverySemantics, Scenario, fault::FaultKind};
+use scenario::{AdminOperation, DeliverySemantics, Scenario, fault::FaultKind};
 use std::{cmp::Reverse, time::Duration};
 
 /// Shorter outages need no explanation.
@@ -392,8 +392,7 @@ impl Explainer<'_> {
     }
 
     fn has_manual_election(&self) -> bool {
-        let mut operations = self.scenario.timeline.iter().filter_map(|step| step.operation.as_deref());
-        operations.any(|operation| operation.ends_with("uncleanly"))
+        self.scenario.operations().any(|operation| matches!(operation, AdminOperation::ElectUncleanly(_)))
     }
 
     fn replicas(&self, tp: TopicPartition) -> usize {

@@ -7,7 +7,7 @@ use crate::{
     time::SimTime,
     workloads,
     world::{
-        CoverageHit,
+        CoverageHit, SkipReason,
         faults::{self, EndResult, Fault, FaultTarget},
         witness::{self, Witness},
     },
@@ -18,10 +18,10 @@ use runtime::{
     sync::oneshot,
 };
 use scenario::{
-    AdminOperation, Defaults, Step, StepAction, StepFault,
+    AdminOperation, Defaults, StepAction, StepFault, TimelineStep,
     fault::{FaultKind, TargetKind},
     rolling_restart::RollingRestart,
-    schedule::{ActiveFault, PlayedFault, Schedule},
+    schedule::{ActiveFault, OmissionKind, PlayedFault, Schedule},
 };
 
 /// A fault in progress.
@@ -46,6 +46,28 @@ pub(super) struct SentOperation {
     pub result: oneshot::Receiver<Result<(), String>>,
 }
 
+/// Why a step has not acted on one of its targets.
+struct Omission {
+    kind: OmissionKind,
+    reason: String,
+}
+
+impl From<String> for Omission {
+    fn from(reason: String) -> Self {
+        Self { kind: OmissionKind::Skipped, reason }
+    }
+}
+
+impl From<SkipReason> for Omission {
+    fn from(reason: SkipReason) -> Self {
+        let kind = match reason {
+            SkipReason::OverBudget => OmissionKind::Withheld,
+            SkipReason::Impossible(_) => OmissionKind::Skipped,
+        };
+        Self { kind, reason: reason.to_string() }
+    }
+}
+
 impl Runner {
     /// Executes the timeline until it ends or an invariant is violated.
     pub(super) async fn run_timeline(&mut self) {
@@ -54,7 +76,7 @@ impl Runner {
         let changed = self.cluster.changed();
         let service = self.harness.clone();
         let of_service = service.as_ref().map(|service| service.changed()).unwrap_or_default();
-        self.schedule = Schedule::new(self.scenario.steps(), self.began_at.as_nanos(), self.scenario.duration);
+        self.schedule = Schedule::new(&self.scenario, self.began_at.as_nanos());
         let mut disk_space = DiskSpaceMonitor::new(self.scenario.cluster.disk_size);
         loop {
             let now = now_ns();
@@ -63,9 +85,11 @@ impl Runner {
             let due = self.schedule.take_ended(now, &|measure| self.cluster.measure(measure));
             self.end_faults(due);
             for number in 0..self.schedule.steps().len() {
-                let Some(step) = self.schedule.take_due(number, now, &|it| self.cluster.measure(it)) else { continue };
-                if let Err(reason) = self.execute_step(number, &step) {
-                    self.schedule.omit(number, now, &reason);
+                let Some(action) = self.schedule.take_due(number, now, &|it| self.cluster.measure(it)) else {
+                    continue;
+                };
+                if let Err(Omission { kind, reason }) = self.execute_step(number, &action) {
+                    self.schedule.omit_as(number, kind, now, &reason);
                 }
             }
             if self.has_violation() {
@@ -103,9 +127,9 @@ impl Runner {
     }
 
     /// Executes a step on as many of its nodes as possible, and says why it did not happen on one of them.
-    fn execute_step(&mut self, number: usize, step: &Step) -> Result<(), String> {
-        match &step.action {
-            StepAction::Fault(fault) => return self.inject(number, step, fault),
+    fn execute_step(&mut self, number: usize, action: &StepAction) -> Result<(), Omission> {
+        match action {
+            StepAction::Fault(fault) => return self.inject(number, fault),
             StepAction::ServiceFault(fault) => {
                 let begun = faults::service::begin(&self.cluster, number)?;
                 self.activate(number, fault.kind, begun);
@@ -124,7 +148,7 @@ impl Runner {
                 let down = self.cluster.down();
                 let mut nodes = self.cluster.resolve(selector)?;
                 nodes.retain(|id| down.contains(id) && !self.cluster.is_lost(*id));
-                nodes.first().ok_or("none of its nodes is down")?;
+                nodes.first().ok_or(SkipReason::Impossible("none of its nodes is down"))?;
                 for id in &nodes {
                     self.cluster.start(*id);
                 }
@@ -134,15 +158,15 @@ impl Runner {
     }
 
     /// Returns the hit of a coverage point that has made a step due now.
-    fn triggering_hit(&self, step: &Step) -> Option<CoverageHit> {
+    fn triggering_hit(&self, step: &TimelineStep) -> Option<CoverageHit> {
         let point = step.when.as_ref()?.measure.point()?;
-        let triggered_at = clock::now().saturating_sub(step.written.after.unwrap_or_default().0);
+        let triggered_at = clock::now().saturating_sub(step.after.unwrap_or_default().0);
         self.cluster.shared().borrow().coverage.latest(point, triggered_at)
     }
 
     /// Returns the hosts that a fault strikes. Without `node`, that is the one which has made its condition hold.
-    fn targets(&self, step: &Step, fault: &StepFault) -> Result<Vec<i32>, String> {
-        if let Some(when) = step.when.as_ref().filter(|_| step.written.node.is_none()) {
+    fn targets(&self, step: &TimelineStep, fault: &StepFault) -> Result<Vec<i32>, String> {
+        if let Some(when) = step.when.as_ref().filter(|_| step.node.is_none()) {
             if fault.kind.target() == TargetKind::Client {
                 if let Some(client) = self.cluster.messages(&when.measure).client {
                     return Ok(vec![client.0]);
@@ -156,20 +180,21 @@ impl Runner {
         if self.scenario.generated.is_some() { Ok(selected) } else { fault.eligible(&self.scenario.cluster, selected) }
     }
 
-    fn inject(&mut self, number: usize, step: &Step, fault: &StepFault) -> Result<(), String> {
+    fn inject(&mut self, number: usize, fault: &StepFault) -> Result<(), Omission> {
+        let step = &self.scenario.timeline[number];
         let is_scripted = self.scenario.generated.is_none();
         let is_of_client = fault.kind.target() == TargetKind::Client;
         let mut nodes = self.targets(step, fault)?;
         let others: Vec<Option<i32>> = match fault.other.as_ref().map(|it| self.cluster.resolve(it)).transpose() {
-            Err(reason) if is_scripted => return Err(reason),
+            Err(reason) if is_scripted => return Err(reason.into()),
             Ok(Some(ids)) => ids.into_iter().map(Some).collect(),
             _ => vec![None],
         };
         let injector = faults::injector(fault.kind).expect("only the faults of a service have no injector");
         let amount = fault.amount.unwrap_or_default();
-        let clients = step.written.clients;
-        let api = step.written.api_key();
-        let disk_delays = step.written.disk_delays();
+        let clients = step.clients;
+        let api = step.api_key();
+        let disk_delays = step.disk_delays();
         let mut result = Ok(());
         while !nodes.is_empty() {
             let node = nodes.remove(0);
@@ -178,7 +203,7 @@ impl Runner {
                 let target =
                     FaultTarget { node, remaining_nodes: &mut nodes, other, amount, disk_delays, clients, api };
                 let began = match is_scripted && other == Some(node) {
-                    true => Err("'node' and 'other' select the same node"),
+                    true => Err(SkipReason::Impossible("'node' and 'other' select the same node")),
                     false => {
                         (injector.begin)(&mut self.cluster, target).map(|it| self.activate(number, fault.kind, it))
                     }
@@ -188,7 +213,9 @@ impl Runner {
                     false if is_of_client => String::new(),
                     false => format!("on node {node}, "),
                 };
-                result = result.and(began.map_err(|reason| format!("{name}{reason}")));
+                let with_name =
+                    |reason: SkipReason| Omission { reason: format!("{name}{reason}"), ..Omission::from(reason) };
+                result = result.and(began.map_err(with_name));
             }
         }
         result
@@ -201,8 +228,7 @@ impl Runner {
             None => fault.description.clone(),
         };
         if let Some(service) = &self.cluster.external {
-            let role =
-                self.scenario.timeline[number].node.as_ref().filter(|it| it.contains(' ') && !what.contains(*it));
+            let role = self.scenario.timeline[number].node.as_ref().filter(|node| node.names_role());
             service.note_fault(&role.map_or(what.clone(), |role| format!("{what} ({role})")));
         }
         let id = self.cluster.next_fault_id();
@@ -242,7 +268,8 @@ impl Runner {
                 }
                 EndResult::Done => {}
                 EndResult::Incomplete(reason) => {
-                    self.schedule.omit(active.step, now_ns(), reason);
+                    let Omission { kind, reason } = Omission::from(reason);
+                    self.schedule.omit_as(active.step, kind, now_ns(), &reason);
                     if active.fault.kind == FaultKind::RemoveVoter {
                         self.unremoved_voter = active.fault.fault.impairs.hosts().pop();
                     }

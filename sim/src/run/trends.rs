@@ -6,7 +6,7 @@ use history::outcomes::{
     OutcomeName::{EndToEndLatency, Lag, WriteLatency},
 };
 use scenario::{
-    Defaults, Scenario, StepAction, Workload, WorkloadKind,
+    Defaults, Scenario, Workload, WorkloadKind,
     doubt::{AVAILABILITY, Doubt, SPEED},
     fault::FaultKind,
 };
@@ -111,7 +111,7 @@ impl Trends<'_> {
     /// Returns the part of the timeline in which nothing has disturbed the cluster yet.
     fn calm_period(&self) -> Range<u64> {
         let from = self.began_at.as_nanos();
-        if self.scenario.steps().iter().any(|step| matches!(step.action, StepAction::Operation(_))) {
+        if self.scenario.operations().next().is_some() {
             return from..from;
         }
         let end = (self.began_at + self.scenario.duration.0).as_nanos();

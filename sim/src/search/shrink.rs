@@ -8,8 +8,8 @@
 use crate::world::faults;
 use history::outcomes::OutcomeName;
 use scenario::{
-    Bounds, ClientSplit, ClusterSpec, MissedExpectation, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind,
-    fault::FaultKind,
+    Bounds, ClientSplit, ClusterSpec, MissedExpectation, NodeSelector, Scenario, TimeSpan, TimelineStep, Workload,
+    WorkloadKind, fault::FaultKind,
 };
 use std::time::Duration;
 
@@ -280,8 +280,8 @@ fn weaker(base: &Scenario) -> Vec<Scenario> {
             });
         }
         with(&|step| _ = step.other.take_if(|_| base.stress));
-        if base.stress && step.node.as_deref() == Some("all") {
-            with(&|step| step.node = Some(format!("leader of {}-0", base.topics[0].name)));
+        if base.stress && step.node == Some(NodeSelector::All) {
+            with(&|step| step.node = Some(NodeSelector::Leader(base.topics[0].partition(0))));
         }
         if let Some(lasts) = step.duration {
             with(&|step| step.duration = Some(TimeSpan(rounded(lasts.0 / 4).max(DURATION_MIN).min(lasts.0))));

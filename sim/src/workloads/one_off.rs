@@ -1,16 +1,17 @@
 //! The clients that the simulator starts for one task: an admin operation, a probe, or the final read.
 
 use super::*;
+use crate::event::OperatorAction;
 
 /// Emits the event of a single admin operation, and runs it on a new client host. The channel gets its result.
 pub fn operate(world: &mut SimCluster, operation: AdminOperation) -> oneshot::Receiver<Result<(), String>> {
-    observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
+    observe::emit(|| ClusterEvent::Operation(OperatorAction::Admin(operation.clone())));
     run_client(world, |cluster| async move { operations::execute(&operation, &cluster).await })
 }
 
 /// Like [`operate`], but repeats the operation until it succeeds or the cluster refuses it.
 pub fn repeat(world: &mut SimCluster, operation: AdminOperation) -> oneshot::Receiver<Result<(), String>> {
-    observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
+    observe::emit(|| ClusterEvent::Operation(OperatorAction::Admin(operation.clone())));
     run_client(world, |cluster| async move { operations::execute_until_decided(&operation, &cluster).await })
 }
 
@@ -79,13 +80,11 @@ fn to_drain(scenario: &Scenario, partitions_of: impl Fn(&TopicSpec) -> i32) -> (
     let is_inherited = scenario.cluster.property_names().iter().any(is_limit)
         || scenario.config_changes().any(|change| is_limit(&change.key));
     let has_retention = |topic: &&TopicSpec| {
-        let operations =
-            scenario.timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_ref()?).ok());
-        let later = operations.flat_map(|operation| match operation {
-            AdminOperation::Set(name, configs) if name == topic.name => configs,
-            _ => Vec::new(),
+        let later = scenario.operations().flat_map(|operation| match operation {
+            AdminOperation::Set(name, configs) if *name == topic.name => configs.as_slice(),
+            _ => &[],
         });
-        let mut keys = later.map(|(key, _)| key).chain(topic.properties.keys().cloned());
+        let mut keys = later.map(|(key, _)| key).chain(topic.properties.keys());
         is_inherited || keys.any(|key| key.starts_with("retention."))
     };
     let names = topics.iter().filter(has_retention).map(|topic| topic.name.clone()).collect();

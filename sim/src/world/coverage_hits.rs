@@ -86,8 +86,7 @@ impl CoverageHits {
 impl SimCluster {
     /// Starts to count the hits for which the steps of a scenario wait, if any do.
     pub(super) fn watch_coverage(&self, scenario: &Scenario) {
-        let conditions = scenario.steps().into_iter().flat_map(|step| [step.when, step.until]).flatten();
-        let counted = Vec::from_iter(conditions.filter_map(|condition| condition.measure.point().cloned()));
+        let counted = Vec::from_iter(scenario.condition_measures().filter_map(|measure| measure.point().cloned()));
         if counted.is_empty() {
             return;
         }

@@ -3,7 +3,7 @@
 use gregor_sim::{
     loading,
     run::{RunOptions, run},
-    scenario::{Scenario, fault::FaultKind},
+    scenario::{NodeSelector, Scenario, fault::FaultKind},
 };
 
 /// Returns the first variant of a scenario in `scenarios/outcomes`.
@@ -22,7 +22,7 @@ fn read_outage_names_open_transaction_unless_leader_was_paused() {
     let mut scenario = load("open-transaction");
     let text = explanations(&scenario);
     assert!(text.contains("A transaction was open") && text.contains("until it was aborted"), "{text}");
-    (scenario.timeline[0].fault, scenario.timeline[0].node) = (Some(FaultKind::Pause), Some("1".into()));
+    (scenario.timeline[0].fault, scenario.timeline[0].node) = (Some(FaultKind::Pause), Some(NodeSelector::id(1)));
     let text = explanations(&scenario);
     assert!(!text.is_empty() && !text.contains("A transaction was open"), "{text}");
 }
@@ -45,7 +45,7 @@ timeline = [
 #[test]
 fn latency_above_its_limit_names_slow_disk() {
     let mut scenario = load("slow-follower");
-    scenario.timeline[0].node = Some("leader of orders-0".into());
+    scenario.timeline[0].node = Some(NodeSelector::Leader(scenario.topics[0].partition(0)));
     let text = explanations(&scenario);
     assert!(text.starts_with("The slowest record") && text.contains("take 300 ms longer"), "{text}");
 }

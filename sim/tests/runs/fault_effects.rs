@@ -65,9 +65,9 @@ mod slow {
             let mut step = TimelineStep {
                 at: Some(TimeSpan::millis(4_000)),
                 fault: Some(kind),
-                node: Some(node.into()),
+                node: Some(node.parse().expect("the selector is valid")),
                 duration: Some(TimeSpan::millis(3_000)),
-                api: (kind.target() == TargetKind::Messages).then(|| "Fetch".into()),
+                api: (kind.target() == TargetKind::Messages).then(|| "Fetch".parse().expect("the API exists")),
                 ..TimelineStep::default()
             };
             // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may take
@@ -123,7 +123,8 @@ timeline = [
 }
 
 /// Asserts that the run has omitted these steps, by number and reason, and no others.
-fn assert_omitted(RunOutcome { omitted_steps, .. }: &RunOutcome, expected: &[(u32, &str)]) {
+fn assert_omitted(outcome: &RunOutcome, expected: &[(u32, &str)]) {
+    let omitted_steps = outcome.omission_sentences();
     assert_eq!(omitted_steps.len(), expected.len(), "{omitted_steps:?}");
     for (text, (step, reason)) in omitted_steps.iter().zip(expected) {
         assert!(text.starts_with(&format!("step {step} ")) && text.contains(reason), "{omitted_steps:?}");

@@ -8,7 +8,7 @@ use crate::{
     snapshot::{ClusterSnapshot, TopicStatus},
     traffic,
 };
-use scenario::{ClusterSpec, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload, WorkloadKind};
+use scenario::{ClusterSpec, NodeSelector, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload, WorkloadKind};
 
 /// The time of the first fault, and the time that the clients get after a fault, in milliseconds.
 const LEAD_MS: u64 = 5_000;
@@ -72,13 +72,13 @@ fn idle_before(at: i64, sorted: &[&FaultPeriod]) -> i64 {
     omitted
 }
 
-fn selector(fault: &FaultPeriod, all: &[&FaultPeriod], topic: &str) -> String {
+fn selector(fault: &FaultPeriod, all: &[&FaultPeriod], topic: &str) -> NodeSelector {
     let end = |fault: &FaultPeriod| fault.to.unwrap_or(i64::MAX);
     let overlaps = all.iter().any(|it| !std::ptr::eq(*it, fault) && it.from <= end(fault) && fault.from <= end(it));
     match &fault.led {
-        Some(tp) if !overlaps && *tp.topic == *topic => format!("leader of {tp}"),
-        _ if !overlaps && fault.was_active_controller => "active controller".to_owned(),
-        _ => fault.node.to_string(),
+        Some(tp) if !overlaps && *tp.topic == *topic => NodeSelector::Leader(tp.clone()),
+        _ if !overlaps && fault.was_active_controller => NodeSelector::ActiveController,
+        _ => NodeSelector::id(fault.node),
     }
 }
 

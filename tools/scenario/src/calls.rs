@@ -1,8 +1,11 @@
 //! Pure. The names of a service's calls, which are its requests outside Kafka. Conditions and faults take such a name in
 //! place of a Kafka API: `requests(Webhook) >= 2`, or `api = "Database INSERT orders"`.
 
-use crate::{InvalidValue, TimelineStep, Workload, fault::FaultKind};
-use std::fmt;
+use crate::{
+    InjectedError, InvalidValue, StepApi, TimelineStep, Workload, as_text::serde_as_text, fault::FaultKind,
+    messages::STATUS_ADVICE,
+};
+use std::{fmt, str::FromStr};
 
 /// The other end of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +16,20 @@ pub enum Peer {
     Webhook,
     /// The server with this index in [`Workload::databases`].
     Database(usize),
+}
+
+impl Peer {
+    fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "Http" => Some(Self::Http),
+            "Webhook" => Some(Self::Webhook),
+            "Database" => Some(Self::Database(0)),
+            numbered => {
+                let number: usize = numbered.strip_prefix("Database")?.parse().ok()?;
+                number.checked_sub(1).map(Self::Database)
+            }
+        }
+    }
 }
 
 impl fmt::Display for Peer {
@@ -36,24 +53,27 @@ pub struct CallApi {
 }
 
 impl CallApi {
-    /// Parses a name such as `Database2 SET`. Returns `None` unless its first word is a peer.
-    pub fn parse(name: &str) -> Option<Self> {
-        let (first_word, operation) = name.split_once(' ').unwrap_or((name, ""));
-        let peer = match first_word {
-            "Http" => Peer::Http,
-            "Webhook" => Peer::Webhook,
-            "Database" => Peer::Database(0),
-            numbered => {
-                let number: usize = numbered.strip_prefix("Database")?.parse().ok()?;
-                Peer::Database(number.checked_sub(1)?)
-            }
-        };
-        Some(Self { peer, operation: operation.trim().to_owned() })
+    /// Returns the name that stands for all calls to a peer.
+    pub fn all_of(peer: Peer) -> Self {
+        Self { peer, operation: String::new() }
     }
 
     /// Returns whether a step with this name applies to a call.
     pub fn includes(&self, call: &Self) -> bool {
         self.peer == call.peer && (self.operation.is_empty() || self.operation == call.operation)
+    }
+}
+
+impl FromStr for CallApi {
+    type Err = String;
+
+    /// Parses a name such as `Database2 SET`, whose first word is a peer.
+    fn from_str(name: &str) -> Result<Self, String> {
+        let (first_word, operation) = name.split_once(' ').unwrap_or((name, ""));
+        let Some(peer) = Peer::from_name(first_word) else {
+            return Err(format!("'{name}' is not a call: start it with Http, Webhook or Database"));
+        };
+        Ok(Self { peer, operation: operation.trim().to_owned() })
     }
 }
 
@@ -65,6 +85,8 @@ impl fmt::Display for CallApi {
         }
     }
 }
+
+serde_as_text!(CallApi);
 
 /// The messages of calls that a condition counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,14 +101,19 @@ pub struct CountedCalls {
 
 impl TimelineStep {
     /// Returns the calls that [`Self::api`] names, unless it names an API of Kafka.
-    pub fn call_api(&self) -> Option<CallApi> {
-        CallApi::parse(self.api.as_deref()?)
+    pub fn call_api(&self) -> Option<&CallApi> {
+        match self.api.as_ref()? {
+            StepApi::Call(calls) => Some(calls),
+            StepApi::Kafka(_) => None,
+        }
     }
 
     /// Returns the HTTP status in [`Self::error`].
     pub fn error_status(&self) -> Option<u16> {
-        let status = self.error.as_ref()?.parse().ok()?;
-        (400..600).contains(&status).then_some(status)
+        match self.error? {
+            InjectedError::Status(status) => Some(status),
+            InjectedError::Code(_) => None,
+        }
     }
 
     /// Checks the keys of a fault that strikes the calls to a peer.
@@ -102,9 +129,7 @@ impl TimelineStep {
         }
         match peer {
             Peer::Http => fail("api", "no fault strikes the input's requests: write Http only in a condition"),
-            Peer::Webhook if self.error.is_some() && self.error_status().is_none() => {
-                fail("error", "write a status from \"400\" to \"599\", or remove the key to cut the connection")
-            }
+            Peer::Webhook if self.error.is_some() && self.error_status().is_none() => fail("error", STATUS_ADVICE),
             Peer::Database(_) if self.error.is_some() => {
                 fail("error", "gregor rejects a database's request by cutting the connection: remove the key")
             }

@@ -2,10 +2,16 @@
 //! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`, `transaction_records(PrepareCommit) changes`,
 //! `requests(EndTxn) >= 3`, `requests(Produce) has 7`, `reached(the ISR shrank) grows by 2`.
 
-use crate::{CallApi, CountedCalls, error::unknown, selector::parse_partition};
+use crate::{CountedCalls, api_name, as_text::serde_as_text, error::unknown, selector::parse_partition};
 use client::PartitionName;
 use protocol::api::{self, API_TABLE, ApiKey, Plane};
+use std::{fmt, str::FromStr};
 use transactions::metadata::TransactionState;
+
+/// The argument of `transaction_records` for [`Measure::NextProducerIds`].
+const NEXT_PRODUCER_ID: &str = "NextProducerId";
+/// The argument of `reached` for [`AwaitedPoint::New`].
+const NEW_POINT: &str = "a new point";
 
 /// The value that a condition tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +55,22 @@ pub enum AwaitedPoint {
 }
 
 impl Measure {
+    /// Returns the condition that the value is at least this. It is the only one that a file can state about the
+    /// messages that carry a record.
+    pub fn at_least(self, least: i64) -> StepCondition {
+        StepCondition { measure: self, comparison: Comparison::AtLeast(least) }
+    }
+
+    /// Returns the condition that the value is at most this.
+    pub fn at_most(self, most: i64) -> StepCondition {
+        StepCondition { measure: self, comparison: Comparison::AtMost(most) }
+    }
+
+    /// Returns the condition that the value differs from the one at the start of the wait.
+    pub fn changes(self) -> StepCondition {
+        StepCondition { measure: self, comparison: Comparison::Changes }
+    }
+
     /// Returns the coverage point whose hits the value counts.
     pub fn point(&self) -> Option<&AwaitedPoint> {
         if let Self::Reached(point) = self { Some(point) } else { None }
@@ -82,13 +104,37 @@ impl Measure {
         self.api().is_some() || self.calls().is_some()
     }
 
+    /// Returns the number of the input record that the counted messages must carry.
+    fn record(&self) -> Option<u32> {
+        if let Self::Carrying { record, .. } = self { Some(*record) } else { self.calls()?.record }
+    }
+
+    /// Writes the name and the argument, such as `isr(orders-0)`.
+    fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HighWatermark(tp) => write!(f, "high_watermark({tp})"),
+            Self::LeaderEpoch(tp) => write!(f, "leader_epoch({tp})"),
+            Self::Isr(tp) => write!(f, "isr({tp})"),
+            Self::PartitionEpoch(tp) => write!(f, "partition_epoch({tp})"),
+            Self::TransactionRecords(state) => write!(f, "transaction_records({})", state.name()),
+            Self::NextProducerIds => write!(f, "transaction_records({NEXT_PRODUCER_ID})"),
+            Self::Requests(key) => write!(f, "requests({})", api_name(*key)),
+            Self::Carrying { api: key, .. } if *key == api::PRODUCE => write!(f, "requests({})", api_name(*key)),
+            Self::Responses(key) | Self::Carrying { api: key, .. } => write!(f, "responses({})", api_name(*key)),
+            Self::Calls(counted) if counted.counts_responses => write!(f, "responses({})", counted.api),
+            Self::Calls(counted) => write!(f, "requests({})", counted.api),
+            Self::Reached(AwaitedPoint::Named(name)) => write!(f, "reached({name})"),
+            Self::Reached(AwaitedPoint::New) => write!(f, "reached({NEW_POINT})"),
+        }
+    }
+
     fn parse_calls(name: &str, argument: &str, record: Option<u32>) -> Option<Self> {
         let counts_responses = match name {
             "requests" => false,
             "responses" => true,
             _ => return None,
         };
-        Some(Self::Calls(CountedCalls { api: CallApi::parse(argument)?, counts_responses, record }))
+        Some(Self::Calls(CountedCalls { api: argument.parse().ok()?, counts_responses, record }))
     }
 
     fn parse(name: &str, argument: &str) -> Result<Self, String> {
@@ -102,7 +148,6 @@ impl Measure {
             "responses",
             "reached",
         ];
-        const NEXT_PRODUCER_ID: &str = "NextProducerId";
         if let Some(calls) = Self::parse_calls(name, argument, None) {
             return Ok(calls);
         }
@@ -116,7 +161,7 @@ impl Measure {
         match name {
             "requests" => api().map(Self::Requests),
             "responses" => api().map(Self::Responses),
-            "reached" if argument == "a new point" => Ok(Self::Reached(AwaitedPoint::New)),
+            "reached" if argument == NEW_POINT => Ok(Self::Reached(AwaitedPoint::New)),
             "reached" => Ok(Self::Reached(AwaitedPoint::Named(argument.into()))),
             "high_watermark" => tp().map(Self::HighWatermark),
             "leader_epoch" => tp().map(Self::LeaderEpoch),
@@ -143,22 +188,20 @@ enum Comparison {
     GrowsBy(i64),
 }
 
-/// A parsed `when` or `until` condition of a timeline step.
+/// The `when` or the `until` of a timeline step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepCondition {
-    /// The value to pass to [`StepCondition::holds`].
+    /// The value that it tests.
     pub measure: Measure,
     comparison: Comparison,
-    /// The value at the first evaluation.
-    first: Option<i64>,
 }
 
-impl StepCondition {
-    /// Parses a condition such as `isr(orders-0) <= 2` or `leader_epoch(orders-0) changes`.
-    ///
-    /// # Errors
-    /// Returns a message with the nearest valid word, or with examples of the syntax.
-    pub fn parse(text: &str) -> Result<Self, String> {
+impl FromStr for StepCondition {
+    type Err = String;
+
+    /// Parses a condition such as `isr(orders-0) <= 2` or `leader_epoch(orders-0) changes`. The error has the nearest
+    /// valid word, or examples of the syntax.
+    fn from_str(text: &str) -> Result<Self, String> {
         let invalid = || {
             format!(
                 "'{text}' is not a condition: write it as 'high_watermark(orders-0) >= 400', 'isr(orders-0) <= 2' or \
@@ -178,12 +221,12 @@ impl StepCondition {
                 let record = record.trim_end_matches(',').parse().map_err(|_| invalid())?;
                 let measure = Measure::parse_calls(name, argument, Some(record))
                     .ok_or("only calls outside Kafka are counted for one record: remove the number of times")?;
-                return Ok(Self { measure, comparison: Comparison::AtLeast(bound(count)?), first: None });
+                return Ok(measure.at_least(bound(count)?));
             }
             ["has", record] => {
                 let record = record.parse().map_err(|_| invalid())?;
                 if let Some(measure) = Measure::parse_calls(name, argument, Some(record)) {
-                    return Ok(Self { measure, comparison: Comparison::AtLeast(1), first: None });
+                    return Ok(measure.at_least(1));
                 }
                 let api = match (name, argument) {
                     ("requests", "Produce") => api::PRODUCE,
@@ -191,24 +234,39 @@ impl StepCondition {
                     ("responses", "ShareFetch") => api::SHARE_FETCH,
                     _ => return Err("only requests(Produce) and responses of fetches carry records: write one".into()),
                 };
-                let measure = Measure::Carrying { api, record };
-                return Ok(Self { measure, comparison: Comparison::AtLeast(1), first: None });
+                return Ok(Measure::Carrying { api, record }.at_least(1));
             }
             _ => return Err(invalid()),
         };
-        Ok(Self { measure: Measure::parse(name, argument)?, comparison, first: None })
+        Ok(Self { measure: Measure::parse(name, argument)?, comparison })
     }
+}
 
+impl fmt::Display for StepCondition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.measure.write(f)?;
+        match (self.comparison, self.measure.record()) {
+            (Comparison::AtLeast(1), Some(record)) => write!(f, " has {record}"),
+            (Comparison::AtLeast(count), Some(record)) => write!(f, " has {record}, {count} times"),
+            (Comparison::AtLeast(least), None) => write!(f, " >= {least}"),
+            (Comparison::AtMost(most), _) => write!(f, " <= {most}"),
+            (Comparison::Changes, _) => f.write_str(" changes"),
+            (Comparison::GrowsBy(growth), _) => write!(f, " grows by {growth}"),
+        }
+    }
+}
+
+serde_as_text!(StepCondition);
+
+impl StepCondition {
     /// Returns whether the exact time of a change matters: for `changes`, a step of a client's protocol or a coverage
     /// point.
     pub fn waits_for_change(&self) -> bool {
         self.comparison == Comparison::Changes || self.measure.counts_messages() || self.measure.point().is_some()
     }
 
-    /// Evaluates the condition with the measure's current value, which is `None` if its partition does not exist.
-    pub fn holds(&mut self, value: Option<i64>) -> bool {
-        let Some(value) = value else { return false };
-        let first = *self.first.get_or_insert(value);
+    /// Evaluates the condition with the measure's value at the first evaluation, and its current one.
+    pub(crate) fn holds(&self, first: i64, value: i64) -> bool {
         match self.comparison {
             Comparison::AtLeast(least) => value >= least,
             Comparison::AtMost(most) => value <= most,
@@ -223,28 +281,44 @@ mod tests {
     use super::*;
 
     #[test]
+    fn condition_prints_as_it_is_written() {
+        for text in [
+            "high_watermark(my-topic-3) >= 400",
+            "leader_epoch(orders-0) changes",
+            "isr(orders-0) <= 2",
+            "partition_epoch(orders-0) grows by 2",
+            "transaction_records(PrepareCommit) changes",
+            "transaction_records(NextProducerId) changes",
+            "requests(SyncGroup) >= 1",
+            "responses(JoinGroup) changes",
+            "requests(Produce) has 7",
+            "responses(Fetch) has 7",
+            "responses(ShareFetch) has 7",
+            "requests(Webhook) >= 1",
+            "responses(Http) has 7",
+            "requests(Database2 INSERT orders) has 3, 2 times",
+            "reached(the ISR shrank) changes",
+            "reached(a new point) changes",
+        ] {
+            assert_eq!(text.parse::<StepCondition>().unwrap().to_string(), text);
+        }
+    }
+
+    #[test]
     fn parse_accepts_valid_and_rejects_malformed_conditions() {
-        let condition = StepCondition::parse("high_watermark(my-topic-3) >= 400").unwrap();
-        assert_eq!(condition.measure, Measure::HighWatermark(parse_partition("my-topic-3").unwrap()));
-        assert!(StepCondition::parse("transaction_records(PrepareCommit) changes").is_ok());
-        assert!(StepCondition::parse("transaction_records(NextProducerId) changes").is_ok());
-        assert!(StepCondition::parse("requests(SyncGroup) >= 2").is_ok_and(|it| it.waits_for_change()));
-        assert!(StepCondition::parse("responses(Raft) changes").is_err());
+        let measure = Measure::HighWatermark(parse_partition("my-topic-3").unwrap());
+        assert_eq!("high_watermark(my-topic-3) >= 400".parse::<StepCondition>(), Ok(measure.at_least(400)));
+        assert!("requests(SyncGroup) >= 2".parse::<StepCondition>().is_ok_and(|it| it.waits_for_change()));
+        assert!("responses(Raft) changes".parse::<StepCondition>().is_err());
         for invalid in ["", "high_watermark >= 4", "lag(orders-0) >= 4", "isr(orders) <= 2", "isr(orders-0) = 2"] {
-            assert!(StepCondition::parse(invalid).is_err(), "{invalid}");
+            assert!(invalid.parse::<StepCondition>().is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn growth_counts_from_first_value() {
-        let mut condition = StepCondition::parse("reached(the ISR shrank) grows by 2").unwrap();
+        let condition: StepCondition = "reached(the ISR shrank) grows by 2".parse().unwrap();
         assert_eq!(condition.measure.point(), Some(&AwaitedPoint::Named("the ISR shrank".into())));
-        assert_eq!([5, 6, 7].map(|value| condition.holds(Some(value))), [false, false, true]);
-    }
-
-    #[test]
-    fn changes_holds_once_value_differs_from_first_one() {
-        let mut condition = StepCondition::parse("isr(orders-0) changes").unwrap();
-        assert_eq!([None, Some(3), Some(3), Some(2)].map(|value| condition.holds(value)), [false, false, false, true]);
+        assert_eq!([5, 6, 7].map(|value| condition.holds(5, value)), [false, false, true]);
     }
 }

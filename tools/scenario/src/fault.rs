@@ -102,12 +102,23 @@ impl Parameter {
             Self::Bandwidth => parse_with_unit(text, &[("KB/s", 1), ("MB/s", 1_000)]),
             Self::Slowdown | Self::Pick => text.parse().ok(),
         };
+        amount.filter(|amount| self.allows(*amount)).ok_or_else(|| self.invalid(text))
+    }
+
+    /// Checks that an amount in the parameter's unit is within its range.
+    pub(crate) fn check(self, amount: i64) -> Result<(), String> {
+        if self.allows(amount) { Ok(()) } else { Err(self.invalid(&self.format(amount))) }
+    }
+
+    fn allows(self, amount: i64) -> bool {
+        self.range().contains(&amount) && (amount != 0 || self == Self::Pick)
+    }
+
+    fn invalid(self, text: &str) -> String {
         let range = self.range();
-        let key = self.key();
         let least = self.format(*range.start());
         let most = self.format(*range.end());
-        let is_valid = |amount: &i64| range.contains(amount) && (*amount != 0 || self == Self::Pick);
-        amount.filter(is_valid).ok_or_else(|| format!("invalid {key} '{text}': write a value from {least} to {most}"))
+        format!("invalid {} '{text}': write a value from {least} to {most}", self.key())
     }
 
     /// Formats an amount in the parameter's unit as the value of its key.

@@ -8,6 +8,7 @@
 //! starts with "For gregor's own use: ", the entry is in `docs/scenario-internals.md`, and no message suggests it.
 
 pub mod advice;
+mod as_text;
 mod byte_size;
 mod calls;
 mod clients;
@@ -28,6 +29,7 @@ pub mod image_variables;
 pub mod impact;
 mod library;
 mod matrix;
+mod messages;
 mod operation;
 mod properties;
 pub mod properties_file;
@@ -60,6 +62,7 @@ pub use file::{CopiedProperties, FileContext, ScenarioFile, Variant, load, sampl
 pub use ignored::{IgnoredProperties, InvalidProperty};
 pub use library::{ClientKeyClass, Library};
 pub use matrix::Matrix;
+pub use messages::{InjectedError, StepApi, api_name};
 pub use operation::{AdminOperation, DynamicConfigChange};
 pub use properties::PropertyMap;
 pub use quotas::ClientQuotas;
@@ -68,7 +71,7 @@ pub use service::{
     DistinctOutputs, EFFECTS, ErrorClaim, InputUrl, OutputCounts, RecordFormat, SchemaFile, WEBHOOK, json_pointer,
 };
 pub use shares::{DEAD_LETTER_TOPIC, PoisonHandling};
-pub use step::{Step, StepAction, StepFault};
+pub use step::{StepAction, StepFault};
 pub use time_span::TimeSpan;
 pub use timeline::{ClientSplit, DiskDelays, TimelineStep};
 pub use topic::TopicSpec;
@@ -241,8 +244,7 @@ impl Scenario {
     /// Returns whether an admin operation may change the replicas of a partition or its `min.insync.replicas`.
     pub fn changes_replicas(&self) -> bool {
         use WorkloadKind::{Grow, Reassign, Reconfigure, Recreate};
-        self.has_workload(&[Grow, Reassign, Reconfigure, Recreate])
-            || self.timeline.iter().any(|step| step.operation.is_some())
+        self.has_workload(&[Grow, Reassign, Reconfigure, Recreate]) || self.operations().next().is_some()
     }
 
     /// Returns whether a request may come to depend on any broker: it changes replicas, or creates the internal topics

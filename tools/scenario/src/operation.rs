@@ -1,13 +1,16 @@
 //! Pure. Admin operations in scenario syntax, such as `elect orders-0` or `reassign orders-0 to 1,2,4`.
 
-use crate::{Scenario, WorkloadKind, error::unknown, properties::PropertyOwner, selector::parse_partition};
+use crate::{
+    Scenario, WorkloadKind, as_text::serde_as_text, error::unknown, properties::PropertyOwner,
+    selector::parse_partition,
+};
 use client::{PartitionName, admin::ConfigResource};
 use metadata::{
     config::{cordon, dynamic, keys::ConfigScope, values::lookup_key},
     image::METADATA_VERSION,
 };
 use protocol::ids::{BrokerId, Offset};
-use std::fmt;
+use std::{fmt, str::FromStr};
 
 /// What an operation does to one dynamic config.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,12 +60,11 @@ pub enum AdminOperation {
     Finalize(String, i16),
 }
 
-impl AdminOperation {
-    /// Parses an operation in scenario syntax.
-    ///
-    /// # Errors
-    /// Returns a message that lists the valid forms.
-    pub fn parse(text: &str) -> Result<Self, String> {
+impl FromStr for AdminOperation {
+    type Err = String;
+
+    /// Parses an operation in scenario syntax. The error lists the valid forms.
+    fn from_str(text: &str) -> Result<Self, String> {
         let invalid = || {
             format!(
                 "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
@@ -117,7 +119,11 @@ impl AdminOperation {
         };
         parsed.ok_or_else(invalid)
     }
+}
 
+serde_as_text!(AdminOperation);
+
+impl AdminOperation {
     /// Parses the name of a resource, followed by at least one `key=value`.
     fn parse_set(words: &[&str]) -> Option<Self> {
         let (resource, configs) = words.split_at(words.iter().position(|word| word.contains('='))?);
@@ -137,16 +143,18 @@ impl AdminOperation {
     }
 
     /// Returns the configs that a `set` or an `unset` changes.
-    pub fn into_config_changes(self) -> Vec<DynamicConfigChange> {
+    pub fn config_changes(&self) -> Vec<DynamicConfigChange> {
         let (resource, configs) = match self {
-            Self::Set(topic, configs) => (ConfigResource::Topic(topic), configs),
-            Self::SetBroker(id, configs) => (ConfigResource::Broker(id), configs),
-            Self::SetGroup(group, configs) => (ConfigResource::Group(group), configs),
-            Self::Unset(resource, key) => return vec![DynamicConfigChange { resource, key, value: None }],
+            Self::Set(topic, configs) => (ConfigResource::Topic(topic.clone()), configs),
+            Self::SetBroker(id, configs) => (ConfigResource::Broker(*id), configs),
+            Self::SetGroup(group, configs) => (ConfigResource::Group(group.clone()), configs),
+            Self::Unset(resource, key) => {
+                return vec![DynamicConfigChange { resource: resource.clone(), key: key.clone(), value: None }];
+            }
             _ => return Vec::new(),
         };
         let change = |(key, value)| DynamicConfigChange { resource: resource.clone(), key, value: Some(value) };
-        configs.into_iter().map(change).collect()
+        configs.iter().cloned().map(change).collect()
     }
 }
 
@@ -182,9 +190,14 @@ impl Scenario {
         self.workloads.iter().any(|load| load.kind == WorkloadKind::Streams && load.streams_group() == name)
     }
 
+    /// Returns the operations of the timeline, in the order of its steps.
+    pub fn operations(&self) -> impl Iterator<Item = &AdminOperation> {
+        self.timeline.iter().filter_map(|step| step.operation.as_ref())
+    }
+
     /// Returns what the operations of the timeline do to dynamic configs.
     pub fn config_changes(&self) -> impl Iterator<Item = DynamicConfigChange> {
-        self.operations().flat_map(AdminOperation::into_config_changes)
+        self.operations().flat_map(AdminOperation::config_changes)
     }
 
     /// Checks that the topics, brokers and configs of an operation exist.
@@ -336,7 +349,7 @@ mod tests {
             "finalize 33",
             "finalize transaction.version=2",
         ] {
-            assert_eq!(AdminOperation::parse(words).expect("the operation parses").to_string(), words);
+            assert_eq!(words.parse::<AdminOperation>().expect("the operation parses").to_string(), words);
         }
         for invalid in [
             "",
@@ -350,7 +363,7 @@ mod tests {
             "unset orders retention.ms=1",
             "grow orders to many",
         ] {
-            assert!(AdminOperation::parse(invalid).is_err(), "{invalid}");
+            assert!(invalid.parse::<AdminOperation>().is_err(), "{invalid}");
         }
     }
 }

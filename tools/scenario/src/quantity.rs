@@ -17,11 +17,6 @@ impl Scalar {
             toml::Value::Datetime(_) | toml::Value::Table(_) => Err(format!("{value} is not a string or a number")),
         }
     }
-
-    /// Deserializes a key that may be absent.
-    pub fn optional<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-        Ok(Some(Self::deserialize(deserializer)?.0))
-    }
 }
 
 impl<'de> Deserialize<'de> for Scalar {

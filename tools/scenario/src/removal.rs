@@ -58,10 +58,6 @@ impl Scenario {
         self.removal() == RecordRemoval::Deletion || self.changes_replicas()
     }
 
-    pub(crate) fn operations(&self) -> impl Iterator<Item = AdminOperation> {
-        self.timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_deref()?).ok())
-    }
-
     /// Returns the most destructive kind of removal that can happen in a run.
     pub fn removal(&self) -> RecordRemoval {
         let Self { cluster, topics, workloads, .. } = self;

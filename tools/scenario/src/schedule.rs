@@ -2,11 +2,12 @@
 //! did not happen. A player executes its decisions. Times are nanoseconds on the player's clock.
 
 use crate::{
-    Step, TimeSpan,
+    Scenario, StepAction, TimeSpan, TimelineStep,
     condition::{Measure, StepCondition},
     external::ServiceProgress,
     rolling_restart::RollingRestart,
 };
+use serde::{Deserialize, Serialize};
 
 /// The interval at which conditions are polled, and at which a fault that is slow to end is asked again.
 pub const TICK_NS: u64 = 50_000_000;
@@ -17,11 +18,24 @@ const FAULTS_END_WITHIN_NS: u64 = 180_000_000_000;
 /// Returns the current value of what a condition tests, or `None` if its partition does not exist.
 pub type Measurer<'a> = &'a dyn Fn(&Measure) -> Option<i64>;
 
+/// In which way a step did not happen as written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OmissionKind {
+    /// It was never due, or it could not act on one of its targets.
+    Skipped,
+    /// The fault budget has withheld it.
+    Withheld,
+    /// Its fault began, and the timeline ended too early for it.
+    Unfinished,
+}
+
 /// A step, or one repetition of it, that did not happen as written.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OmittedStep {
     /// The index of the step in the timeline.
     pub step: usize,
+    /// In which way it did not happen.
+    pub kind: OmissionKind,
     /// The seconds since the start of the timeline.
     pub at_seconds: f64,
     /// Whether the run may pass nevertheless.
@@ -46,14 +60,34 @@ pub struct ActiveFault<F> {
     ends_at: Option<u64>,
     /// The end of its duration, had it begun on time.
     planned_end: Option<u64>,
-    until: Option<StepCondition>,
+    until: Option<AwaitedCondition>,
+}
+
+/// A condition that a step or a fault waits for.
+#[derive(Debug)]
+struct AwaitedCondition {
+    condition: StepCondition,
+    /// The value at the first evaluation, from which a change counts.
+    first: Option<i64>,
+}
+
+impl AwaitedCondition {
+    fn new(condition: StepCondition) -> Self {
+        Self { condition, first: None }
+    }
+
+    fn holds(&mut self, measure: Measurer<'_>) -> bool {
+        let Some(value) = measure(&self.condition.measure) else { return false };
+        let first = *self.first.get_or_insert(value);
+        self.condition.holds(first, value)
+    }
 }
 
 /// The trigger of a step.
 #[derive(Debug)]
 struct Trigger {
     /// The condition, until it has held. It is polled from `armed_at` on.
-    condition: Option<StepCondition>,
+    condition: Option<AwaitedCondition>,
     armed_at: u64,
     next_at: Option<u64>,
     last_due_at: Option<u64>,
@@ -64,7 +98,9 @@ struct Trigger {
 /// The state of a timeline. `F` is a fault that the player has begun.
 #[derive(Debug)]
 pub struct Schedule<F> {
-    steps: Vec<Step>,
+    /// Boxed, because a player keeps its schedule in a future.
+    scenario: Box<Scenario>,
+    /// The trigger of each step of its timeline.
     triggers: Vec<Trigger>,
     active: Vec<ActiveFault<F>>,
     omitted: Vec<OmittedStep>,
@@ -72,27 +108,24 @@ pub struct Schedule<F> {
     ends_at: u64,
 }
 
-fn holds(condition: &mut StepCondition, measure: Measurer<'_>) -> bool {
-    condition.holds(measure(&condition.measure))
-}
-
 impl<F: PlayedFault> Schedule<F> {
-    /// Starts a timeline of this length.
-    pub fn new(steps: Vec<Step>, began_at: u64, length: TimeSpan) -> Self {
-        let trigger = |step: &Step| {
-            let condition = step.when.clone();
-            let armed_at = began_at + step.written.at.map_or(0, TimeSpan::nanos);
+    /// Starts the timeline of a scenario that has passed [`Scenario::check`].
+    pub fn new(scenario: &Scenario, began_at: u64) -> Self {
+        let trigger = |step: &TimelineStep| {
+            let condition = step.when.clone().map(AwaitedCondition::new);
+            let armed_at = began_at + step.at.map_or(0, TimeSpan::nanos);
             let next_at = condition.is_none().then_some(armed_at);
             Trigger { condition, armed_at, next_at, last_due_at: None, has_ended: false }
         };
-        let triggers = steps.iter().map(trigger).collect();
-        let ends_at = began_at + length.nanos();
-        Self { steps, triggers, active: Vec::new(), omitted: Vec::new(), began_at, ends_at }
+        let triggers = scenario.timeline.iter().map(trigger).collect();
+        let ends_at = began_at + scenario.duration.nanos();
+        let scenario = Box::new(scenario.clone());
+        Self { scenario, triggers, active: Vec::new(), omitted: Vec::new(), began_at, ends_at }
     }
 
     /// Returns the steps.
-    pub fn steps(&self) -> &[Step] {
-        &self.steps
+    pub fn steps(&self) -> &[TimelineStep] {
+        &self.scenario.timeline
     }
 
     /// Returns the faults in progress.
@@ -109,27 +142,29 @@ impl<F: PlayedFault> Schedule<F> {
         now + FAULTS_END_WITHIN_NS + self.rolls().map(|roll| roll.longest_ns()).sum::<u64>()
     }
 
-    /// Returns the step with this index if the player must execute it now. Ask for each in order, after executing the
-    /// previous one, which may make its condition hold.
-    pub fn take_due(&mut self, index: usize, now: u64, measure: Measurer<'_>) -> Option<Step> {
-        let step = &self.steps[index];
+    /// Returns the action of the step with this index if the player must execute it now. Ask for each in order, after
+    /// executing the previous one, which may make its condition hold.
+    pub fn take_due(&mut self, index: usize, now: u64, measure: Measurer<'_>) -> Option<StepAction> {
+        let step = &self.scenario.timeline[index];
         let trigger = &mut self.triggers[index];
-        if trigger.armed_at <= now && trigger.condition.take_if(|condition| holds(condition, measure)).is_some() {
-            trigger.next_at = Some(now + step.written.after.map_or(0, TimeSpan::nanos));
+        if trigger.armed_at <= now && trigger.condition.take_if(|awaited| awaited.holds(measure)).is_some() {
+            trigger.next_at = Some(now + step.after.map_or(0, TimeSpan::nanos));
         }
         trigger.last_due_at = Some(trigger.next_at.filter(|at| *at <= now)?);
-        trigger.next_at = step.written.every.map(|every| now + every.nanos());
-        Some(step.clone())
+        trigger.next_at = step.every.map(|every| now + every.nanos());
+        Some(self.scenario.action_of(step))
     }
 
     /// Notes a fault that a step has begun, and schedules its end.
     pub fn activate(&mut self, step: usize, fault: F, now: u64, measure: Measurer<'_>) {
-        let duration = self.steps[step].duration.map(TimeSpan::nanos);
-        let mut until = self.steps[step].until.clone();
+        let duration = self.scenario.fault_duration(&self.steps()[step]).map(TimeSpan::nanos);
+        let mut until = self.steps()[step].until.clone().map(AwaitedCondition::new);
         // A change counts from the start of the fault, and not from the next poll.
-        if until.as_mut().is_some_and(|condition| holds(condition, measure)) && !self.steps[step].is_generated {
-            let condition = self.steps[step].written.until.clone().unwrap_or_default();
-            self.omit(step, now, &format!("'{condition}' already held, so the fault ended at once"));
+        if let Some(awaited) = &mut until
+            && awaited.holds(measure)
+            && self.scenario.generated.is_none()
+        {
+            self.omit(step, now, &format!("'{}' already held, so the fault ended at once", awaited.condition));
         }
         let planned_end = duration.map(|duration| self.triggers[step].last_due_at.unwrap_or(now) + duration);
         let ends_at = duration.map(|duration| now + duration);
@@ -140,7 +175,7 @@ impl<F: PlayedFault> Schedule<F> {
     pub fn take_ended(&mut self, now: u64, measure: Measurer<'_>) -> Vec<ActiveFault<F>> {
         let has_ended = |active: &mut ActiveFault<F>| {
             active.ends_at.is_some_and(|ends_at| ends_at <= now)
-                || active.until.as_mut().is_some_and(|condition| holds(condition, measure))
+                || active.until.as_mut().is_some_and(|awaited| awaited.holds(measure))
         };
         self.active.extract_if(.., has_ended).collect()
     }
@@ -168,7 +203,7 @@ impl<F: PlayedFault> Schedule<F> {
     pub fn polled(&self, now: u64) -> impl Iterator<Item = &StepCondition> {
         let armed = self.triggers.iter().filter(move |trigger| trigger.armed_at <= now);
         let until = self.active.iter().filter_map(|active| active.until.as_ref());
-        armed.filter_map(|trigger| trigger.condition.as_ref()).chain(until)
+        armed.filter_map(|trigger| trigger.condition.as_ref()).chain(until).map(|awaited| &awaited.condition)
     }
 
     /// Returns whether a condition needs the exact time of a change, so that the player should not wait for a tick.
@@ -203,50 +238,60 @@ impl<F: PlayedFault> Schedule<F> {
 
     /// Ends the timeline, and records each step that is still waiting. `what` has ended: `the timeline`.
     pub fn finish(&mut self, now: u64, what: &str) {
-        let never_held = |text: &Option<String>| text.as_ref().map(|text| format!("'{text}' never held"));
+        let never_held = |condition: &StepCondition| format!("'{condition}' never held");
+        // The random search does not fit its faults into the timeline.
+        let is_generated = self.scenario.generated.is_some();
         let mut waiting = Vec::new();
         for (index, trigger) in self.triggers.iter().enumerate().filter(|(_, it)| it.last_due_at.is_none()) {
             let is_polled = trigger.condition.is_some() && trigger.armed_at <= now;
-            let reason = never_held(&self.steps[index].written.when).filter(|_| is_polled);
-            waiting.push((index, format!("did not happen: {}", reason.unwrap_or(format!("{what} ended first")))));
+            let reason = self.steps()[index].when.as_ref().map(never_held).filter(|_| is_polled);
+            let reason = reason.unwrap_or(format!("{what} ended first"));
+            waiting.push((index, OmissionKind::Skipped, format!("did not happen: {reason}")));
         }
         for active in &mut self.active {
-            let Step { written, is_generated, .. } = &self.steps[active.step];
+            let step = &self.scenario.timeline[active.step];
             // A fault that repeats until the timeline ends is cut short by design.
-            let is_cut_short = active.planned_end.is_some_and(|end| end > now + TICK_NS) && written.every.is_none();
+            let is_cut_short = active.planned_end.is_some_and(|end| end > now + TICK_NS) && step.every.is_none();
             let reason = match active.fault.roll().and_then(|roll| roll.work_left()) {
-                _ if written.every.is_some() && self.triggers[active.step].has_ended => None,
+                _ if step.every.is_some() && self.triggers[active.step].has_ended => None,
                 Some(work) if !is_generated => Some(format!("{what} ended {work}")),
                 _ if is_cut_short && !is_generated => {
                     Some(format!("{what} ended before the fault had lasted its duration"))
                 }
-                _ => never_held(&written.until).filter(|_| active.ends_at.is_none()),
+                _ => step.until.as_ref().map(never_held).filter(|_| active.ends_at.is_none()),
             };
-            waiting.extend(reason.map(|reason| (active.step, format!("did not finish: {reason}"))));
+            waiting.extend(
+                reason.map(|reason| (active.step, OmissionKind::Unfinished, format!("did not finish: {reason}"))),
+            );
         }
-        for (step, predicate) in waiting {
-            self.record(step, now, &predicate);
+        for (step, kind, predicate) in waiting {
+            self.record(step, kind, now, &predicate);
         }
     }
 
     /// Records that a step, or a part of it, did not happen at this time.
     pub fn omit(&mut self, step: usize, at: u64, reason: &str) {
+        self.omit_as(step, OmissionKind::Skipped, at, reason);
+    }
+
+    /// Like [`Self::omit`], for a player that tells the kinds apart.
+    pub fn omit_as(&mut self, step: usize, kind: OmissionKind, at: u64, reason: &str) {
         // A broker's message may be a whole sentence.
         let reason = reason.trim_end_matches('.');
-        self.record(step, at, &format!("did not happen at {:.1} s: {reason}", self.seconds(at)));
+        self.record(step, kind, at, &format!("did not happen at {:.1} s: {reason}", self.seconds(at)));
     }
 
     fn seconds(&self, at: u64) -> f64 {
         at.saturating_sub(self.began_at) as f64 / 1e9
     }
 
-    fn record(&mut self, step: usize, at: u64, predicate: &str) {
-        let Step { written, is_generated, .. } = &self.steps[step];
+    fn record(&mut self, step: usize, kind: OmissionKind, at: u64, predicate: &str) {
+        let written = &self.steps()[step];
         let at_seconds = self.seconds(at);
-        let is_optional = written.optional || *is_generated;
+        let is_optional = written.optional || self.scenario.generated.is_some();
         let description = format!("step {} ({written}) {predicate}", step + 1);
         let index = self.omitted.partition_point(|earlier| earlier.at_seconds <= at_seconds);
-        self.omitted.insert(index, OmittedStep { step, at_seconds, is_optional, description });
+        self.omitted.insert(index, OmittedStep { step, kind, at_seconds, is_optional, description });
     }
 
     /// Returns the steps that did not happen, in order of time.
@@ -258,7 +303,6 @@ impl<F: PlayedFault> Schedule<F> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Scenario;
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -273,8 +317,7 @@ mod tests {
     fn play(keys: &str, late: u64, roll: Option<&RollingRestart>) -> (String, Vec<String>) {
         let step = format!("timeline = [{{ fault = 'pause', node = 1, {keys} }}]");
         let scenario = Scenario::parse(&format!("title = 't'\nduration = '10s'\ntopic = [{{ name = 'a' }}]\n{step}"));
-        let scenario = scenario.unwrap();
-        let mut schedule = Schedule::new(scenario.steps(), 0, scenario.duration);
+        let mut schedule = Schedule::new(&scenario.unwrap(), 0);
         let mut now = 0;
         let mut log = Vec::new();
         loop {
@@ -308,6 +351,13 @@ mod tests {
         ] {
             assert_eq!(play(keys, 0, None), (expected.into(), Vec::new()), "{keys}");
         }
+    }
+
+    #[test]
+    fn changes_holds_once_value_differs_from_first_one() {
+        let mut awaited = AwaitedCondition::new("isr(orders-0) changes".parse().unwrap());
+        let holds = [None, Some(3), Some(3), Some(2)].map(|value| awaited.holds(&|_| value));
+        assert_eq!(holds, [false, false, false, true]);
     }
 
     #[test]

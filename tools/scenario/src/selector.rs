@@ -1,9 +1,13 @@
 //! Pure. Selectors, which name the nodes of a timeline step by id, by rack, or by their role when the step runs.
 
-use crate::{ClusterSpec, Scenario, WorkloadKind, error::unknown};
+use crate::{AdminOperation, ClusterSpec, Scenario, WorkloadKind, error::unknown, quantity::Scalar};
 use client::PartitionName;
 use metadata::config::broker_keys;
-use protocol::{ids::PartitionIndex, topic_name::SHARE_STATE_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
+use protocol::{
+    ids::PartitionIndex, topic_name::SHARE_STATE_TOPIC, transaction::TRANSACTION_STATE_TOPIC, wording::comma_list,
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use std::{fmt, str::FromStr};
 
 /// The topic that stores the groups and their offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -86,12 +90,11 @@ pub(crate) fn parse_partition(text: &str) -> Option<PartitionName> {
     Some(PartitionName::new(topic, PartitionIndex(index.parse().ok()?)))
 }
 
-impl NodeSelector {
-    /// Parses a selector.
-    ///
-    /// # Errors
-    /// Returns a message with the nearest valid selector, or else with all forms.
-    pub fn parse(text: &str) -> Result<Self, String> {
+impl FromStr for NodeSelector {
+    type Err = String;
+
+    /// Parses a selector. The error has the nearest valid selector, or else all forms.
+    fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let ids = || text.split(',').map(|id| id.trim().parse().ok()).collect::<Option<_>>().map(Self::Ids);
         let role = || ROLES.into_iter().find(|(name, _)| *name == words.join(" ")).map(|(_, role)| role);
@@ -122,6 +125,56 @@ impl NodeSelector {
                 ["1", "rack a", "client 1", "service 1"].into_iter().chain(of_partition.iter().map(String::as_str));
             unknown("selector", text, forms.chain(ROLES.map(|(name, _)| name)))
         })
+    }
+}
+
+impl fmt::Display for NodeSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ids(ids) => f.write_str(&comma_list(ids)),
+            Self::Rack(name) => write!(f, "rack {name}"),
+            Self::Leader(tp) => write!(f, "leader of {tp}"),
+            Self::Follower(tp) => write!(f, "follower of {tp}"),
+            Self::Replica(number, tp) => write!(f, "replica {number} of {tp}"),
+            Self::ShareCoordinator(tp) => write!(f, "share coordinator of {tp}"),
+            Self::Client(number) => write!(f, "client {number}"),
+            Self::Service(number) => write!(f, "service {number}"),
+            Self::All
+            | Self::Brokers
+            | Self::Controllers
+            | Self::ActiveController
+            | Self::MajorityOfControllers
+            | Self::GroupCoordinator
+            | Self::TransactionCoordinator => {
+                let (name, _) = ROLES.into_iter().find(|(_, role)| role == self).expect("it consists of fixed words");
+                f.write_str(name)
+            }
+        }
+    }
+}
+
+impl Serialize for NodeSelector {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for NodeSelector {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // An id, or a list of them, needs no quotes.
+        Scalar::deserialize(deserializer)?.0.parse::<Self>().map_err(de::Error::custom)
+    }
+}
+
+impl NodeSelector {
+    /// Returns the selector of the node with this id.
+    pub fn id(id: i32) -> Self {
+        Self::Ids(vec![id])
+    }
+
+    /// Returns whether the selector says what its nodes are, such as a leader, which their ids would not show.
+    pub fn names_role(&self) -> bool {
+        !matches!(self, Self::Ids(_) | Self::All | Self::Client(_) | Self::Service(_))
     }
 
     /// Returns the partition whose state the selector depends on.
@@ -252,11 +305,34 @@ impl Scenario {
     /// Checks that a partition can exist in a run.
     pub(crate) fn check_partition(&self, tp: &PartitionName) -> Result<(), String> {
         let count = self.check_topic_name(&tp.topic)?;
-        let mut operations = self.timeline.iter().filter_map(|step| step.operation.as_deref());
-        let grows = self.has_workload(&[WorkloadKind::Grow]) || operations.any(|text| text.starts_with("grow "));
+        let grows = self.has_workload(&[WorkloadKind::Grow])
+            || self.operations().any(|operation| matches!(operation, AdminOperation::Grow(..)));
         if tp.partition.0 < count || grows {
             return Ok(());
         }
         Err(format!("{tp} does not exist: the topic has the partitions 0 to {}", count - 1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selector_prints_as_it_is_written() {
+        let with_values = [
+            "2",
+            "1,3",
+            "rack a",
+            "leader of my-topic-3",
+            "follower of orders-0",
+            "replica 2 of orders-0",
+            "share coordinator of orders-0",
+            "client 2",
+            "service 1",
+        ];
+        for text in with_values.into_iter().chain(ROLES.map(|(name, _)| name)) {
+            assert_eq!(text.parse::<NodeSelector>().unwrap().to_string(), text);
+        }
     }
 }

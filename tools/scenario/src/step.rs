@@ -1,27 +1,9 @@
-//! Pure. The steps of a timeline as typed values, which the players execute.
+//! Pure. What the steps of a timeline do, with the defaults of their keys. The players execute that.
 
 use crate::{
     AdminOperation, ClusterSpec, NodeSelector, Scenario, TimeSpan, TimelineStep,
-    condition::StepCondition,
     fault::{FaultKind, TargetKind},
 };
-
-/// A [`TimelineStep`] whose texts have been parsed.
-#[derive(Clone, Debug)]
-pub struct Step {
-    /// The step as the file has it, for its times and for messages.
-    pub written: TimelineStep,
-    /// The condition that triggers the step.
-    pub when: Option<StepCondition>,
-    /// The condition that ends its fault early.
-    pub until: Option<StepCondition>,
-    /// The time after which its fault starts to end. A rolling restart does its work from then on.
-    pub duration: Option<TimeSpan>,
-    /// Whether the random search wrote it, which does not fit its faults into the timeline.
-    pub is_generated: bool,
-    /// What the step does.
-    pub action: StepAction,
-}
 
 /// What a step does.
 #[derive(Clone, Debug)]
@@ -68,57 +50,35 @@ impl StepFault {
 /// The duration of a fault that needs none.
 const BRIEF: TimeSpan = TimeSpan(std::time::Duration::from_millis(1));
 
-impl TimelineStep {
-    /// Parses the step, as one of a scenario without a service.
+impl Scenario {
+    /// Returns what one of the scenario's steps does.
     ///
     /// # Panics
-    /// If [`Scenario::check`] would reject its syntax.
-    pub fn parse(&self) -> Step {
-        const VALID: &str = "the step was validated";
-        let condition = |text: &Option<String>| text.as_deref().map(|text| StepCondition::parse(text).expect(VALID));
-        let selector = |text: &Option<String>| text.as_deref().map(|text| NodeSelector::parse(text).expect(VALID));
-        let rolls = self.fault == Some(FaultKind::RollingRestart);
-        let action = match (self.fault, &self.operation) {
-            (Some(kind), _) => {
-                let default = if rolls { NodeSelector::All } else { NodeSelector::Ids(vec![1]) };
-                let node = selector(&self.node).unwrap_or(default);
-                let other = selector(&self.other);
-                StepAction::Fault(StepFault { kind, node, other, amount: self.amount() })
-            }
-            (None, Some(text)) => StepAction::Operation(AdminOperation::parse(text).expect(VALID)),
-            (None, None) => StepAction::Restart(selector(&self.restart).expect(VALID)),
+    /// If the step has no fault, operation or restart, which [`Self::check`] rejects.
+    pub fn action_of(&self, step: &TimelineStep) -> StepAction {
+        let Some(kind) = step.fault else {
+            return match &step.operation {
+                Some(operation) => StepAction::Operation(operation.clone()),
+                None => StepAction::Restart(step.restart.clone().expect("the step was validated")),
+            };
         };
-        let duration = if rolls || self.fault == Some(FaultKind::ListenerChange) { Some(BRIEF) } else { self.duration };
-        Step {
-            written: self.clone(),
-            when: condition(&self.when),
-            until: condition(&self.until),
-            duration,
-            is_generated: false,
-            action,
-        }
-    }
-}
 
-impl Scenario {
-    /// Returns the steps of a scenario that has passed [`Self::check`]. Those of a generated timeline are optional.
-    pub fn steps(&self) -> Vec<Step> {
-        let parse = |written: &TimelineStep| {
-            let mut step = written.parse();
-            step.is_generated = self.generated.is_some();
-            if let StepAction::Fault(fault) = step.action.clone() {
-                // A service's timeline must not wait for a fault without end. An outage counts from its first request.
-                if self.service().is_some()
-                    && (!fault.kind.spec().has_duration || fault.kind == FaultKind::RejectRequest)
-                {
-                    step.duration = Some(BRIEF);
-                }
-                if self.strikes_service(written) {
-                    step.action = StepAction::ServiceFault(fault);
-                }
-            }
-            step
+        let default = if kind == FaultKind::RollingRestart { NodeSelector::All } else { NodeSelector::id(1) };
+        let node = step.node.clone().unwrap_or(default);
+        let fault = StepFault { kind, node, other: step.other.clone(), amount: step.amount() };
+        if self.strikes_service(step) { StepAction::ServiceFault(fault) } else { StepAction::Fault(fault) }
+    }
+
+    /// Returns the time after which a step's fault starts to end. A rolling restart does its work from then on.
+    pub(crate) fn fault_duration(&self, step: &TimelineStep) -> Option<TimeSpan> {
+        let kind = step.fault?;
+        let is_brief = match kind {
+            FaultKind::RollingRestart | FaultKind::ListenerChange => true,
+            // An outage counts from its first request.
+            FaultKind::RejectRequest => self.service().is_some(),
+            // A service's timeline must not wait for a fault without end.
+            _ => self.service().is_some() && !kind.spec().has_duration,
         };
-        self.timeline.iter().map(parse).collect()
+        if is_brief { Some(BRIEF) } else { step.duration }
     }
 }

@@ -55,6 +55,44 @@ fn mistake_is_reported_with_its_line_and_what_to_write() {
 }
 
 #[test]
+fn invalid_value_of_step_is_reported_on_the_line_of_its_key() {
+    for (key, expected) in [
+        ("node = 'leader of a'", "did you mean 'leader of a-0'?"),
+        ("other = [1, 'b']", "unknown selector '1,b'"),
+        ("restart = 'all broker'", "did you mean 'all brokers'?"),
+        ("when = 'isr(a-0) = 2'", "is not a condition"),
+        ("until = 'requests(Produc) changes'", "did you mean 'Produce'?"),
+        ("operation = 'elect a'", "is not an operation"),
+        ("api = 'Fetsh'", "did you mean 'Fetch'?"),
+        ("error = '200'", "write a status"),
+        ("delay = '2h'", "invalid delay '2h': write a value from 1ms to 3600s"),
+        ("loss = 5", "invalid loss '5': write a value from 1% to 100%"),
+    ] {
+        let text = format!("title = 't'\nduration = '9s'\ntopic = [{{ name = 'a' }}]\n[[timeline]]\nat = '1s'\n{key}");
+        let error = Scenario::parse(&text).unwrap_err();
+        assert!(error.line == Some(6) && error.message.contains(expected), "{key}: {error}");
+    }
+}
+
+#[test]
+fn step_with_amount_survives_being_written() {
+    for (keys, amount) in [
+        ("fault = 'slow-link', delay = '1m'", 60_000),
+        ("fault = 'loss', loss = '5%'", 5),
+        ("fault = 'disk-slow', rate = '2.5%'", 25),
+        ("fault = 'clock-jump', by = '-10m'", -600_000),
+        ("fault = 'clock-skew', drift = '500ppm'", 500),
+        ("fault = 'narrow-link', bandwidth = '2MB/s'", 2_000),
+    ] {
+        let timeline = format!("timeline = [{{ at = '1s', node = [1, 2], {keys} }}]");
+        let text = format!("title = 't'\nduration = '9s'\ntopic = [{{ name = 'a' }}]\n{timeline}");
+        let scenario = Scenario::parse(&text).unwrap();
+        assert_eq!(scenario.timeline[0].amount(), Some(amount), "{keys}");
+        assert_eq!(Scenario::parse(&scenario.to_toml()), Ok(scenario));
+    }
+}
+
+#[test]
 fn size_and_processing_time_are_rejected_where_they_have_no_effect() {
     for (kind, key) in [("produce", "processing_time = '1s'"), ("group", "record_bytes = 100")] {
         let workload = format!("workload = [{{ kind = '{kind}', topic = 'a', {key} }}]");

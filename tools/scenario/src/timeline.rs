@@ -1,15 +1,16 @@
 //! Pure. The steps of a timeline, and the check that each of them can happen.
 
+mod amounts;
+
 use crate::{
-    AdminOperation, InvalidValue, NodeSelector, Scenario, TimeSpan,
-    condition::StepCondition,
-    error::unknown,
+    AdminOperation, InjectedError, InvalidValue, NodeSelector, Scenario, StepApi, TimeSpan,
+    condition::{Measure, StepCondition},
     fault::{FaultKind, FaultSpec, Parameter, Prerequisite, TargetKind},
     is_default,
     quantity::Scalar,
     time_span::LONGEST,
 };
-use protocol::api::{API_TABLE, ApiKey};
+use protocol::api::ApiKey;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -40,7 +41,8 @@ pub struct TimelineStep {
     /// and the
     /// step happens before the message arrives; `requests(Produce) has 7` waits for the output of the record `gr-000007`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub when: Option<String>,
+    #[schemars(with = "Option<String>")]
+    pub when: Option<StepCondition>,
     /// The time between `when` first holding and the step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<TimeSpan>,
@@ -55,27 +57,29 @@ pub struct TimelineStep {
     /// `leader of orders-0`, `follower of orders-0`, `replica 2 of orders-0`, `active controller`,
     /// `majority of controllers`, `group coordinator`, `transaction coordinator`, `share coordinator of orders-0`,
     /// `client 1`, or `service 1`.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Scalar>")]
-    pub node: Option<String>,
+    pub node: Option<NodeSelector>,
     /// The other end of a fault between two nodes, written like `node`. With several nodes at an end, the fault affects
     /// each pair. The default is the node with the next id.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Scalar>")]
-    pub other: Option<String>,
+    pub other: Option<NodeSelector>,
     /// How long the fault lasts. By default it lasts until the timeline ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duration: Option<TimeSpan>,
     /// A condition that ends the fault early, written like `when`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub until: Option<String>,
+    #[schemars(with = "Option<String>")]
+    pub until: Option<StepCondition>,
     /// For `isolate`: which clients reach the isolated nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub clients: ClientSplit,
     /// For the faults of messages: their API, such as `Produce`, or a service's calls, such as `Webhook`, `Database` or
     /// `Database INSERT orders`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub api: Option<String>,
+    #[schemars(with = "Option<String>")]
+    pub api: Option<StepApi>,
     /// For a fault of a service's messages: the topic that they must concern. The default is any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
@@ -83,30 +87,38 @@ pub struct TimelineStep {
     /// what the error says: `UNKNOWN_MEMBER_ID` removes the member, and `PRODUCER_FENCED` fences the producer. For a webhook,
     /// it is a status such as `"500"`. A call without an error has its connection cut.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
+    #[schemars(with = "Option<String>")]
+    pub error: Option<InjectedError>,
     /// The delay of a link, of messages or of a slow disk's writes and flushes, or each node's downtime in a rolling
     /// restart, such as `"200ms"`.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
-    pub delay: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "amounts::read_delay")]
+    #[schemars(with = "Option<String>")]
+    pub delay: Option<TimeSpan>,
     /// For `disk-slow`: the delay of flushes, if it differs from that of writes. Without `delay`, writes stay fast.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flush_delay: Option<TimeSpan>,
+    // This field and the next four have the units that `Parameter` states.
     /// The share of packets that are lost, such as `"5%"`.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
-    pub loss: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "amounts::loss")]
+    #[schemars(with = "Option<String>")]
+    pub loss: Option<i64>,
     /// The share of disk operations that fail or are slow, such as `"2.5%"`. If `disk-slow` has no other key, that
     /// share of the flushes takes up to 3 s, some reads take 0.1 s, and writes stay fast.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
-    pub rate: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "amounts::rate")]
+    #[schemars(with = "Option<String>")]
+    pub rate: Option<i64>,
     /// The jump of a wall clock, such as `"-10m"`.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
-    pub by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "amounts::by")]
+    #[schemars(with = "Option<String>")]
+    pub by: Option<i64>,
     /// The rate error of a node's clocks, such as `"-2%"` or `"500ppm"`.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
-    pub drift: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "amounts::drift")]
+    #[schemars(with = "Option<String>")]
+    pub drift: Option<i64>,
     /// The bandwidth of a link, such as `"20KB/s"`.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
-    pub bandwidth: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "amounts::bandwidth")]
+    #[schemars(with = "Option<String>")]
+    pub bandwidth: Option<i64>,
     /// The factor by which a node is slower, such as `50`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slowdown: Option<i64>,
@@ -122,11 +134,12 @@ pub struct TimelineStep {
     /// `delete share group workers offsets of orders`,
     /// `delete orders-0 to 40`, `unregister 3` or `finalize transaction.version=2`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub operation: Option<String>,
+    #[schemars(with = "Option<String>")]
+    pub operation: Option<AdminOperation>,
     /// The nodes to start again, if they are down, written like `node`.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Scalar>")]
-    pub restart: Option<String>,
+    pub restart: Option<NodeSelector>,
     /// Whether the run passes if this step does not happen, for example because its condition never holds.
     #[serde(skip_serializing_if = "is_default")]
     pub optional: bool,
@@ -143,6 +156,11 @@ pub enum ClientSplit {
     Half,
 }
 
+/// Returns a delay in the unit of [`Parameter::Delay`].
+fn delay_amount(delay: TimeSpan) -> i64 {
+    i64::try_from(delay.0.as_millis()).unwrap_or(i64::MAX)
+}
+
 impl TimelineStep {
     /// Returns the target, the parameter and the other rules of the step's fault.
     pub fn fault_spec(&self) -> Option<&'static FaultSpec> {
@@ -154,15 +172,29 @@ impl TimelineStep {
         Some(TimeSpan(self.at.unwrap_or_default().0 + self.after.unwrap_or_default().0 + self.duration?.0))
     }
 
-    /// Returns the key of [`Self::api`].
+    /// Returns the key of [`Self::api`], unless that names calls.
     pub fn api_key(&self) -> Option<ApiKey> {
-        API_TABLE.iter().find(|api| Some(api.name) == self.api.as_deref()).map(|api| api.key)
+        match self.api.as_ref()? {
+            StepApi::Kafka(key) => Some(*key),
+            StepApi::Call(_) => None,
+        }
+    }
+
+    /// Returns the step's conditions, each with its key: `when` or `until`.
+    pub fn conditions(&self) -> impl Iterator<Item = (&'static str, &StepCondition)> {
+        let both = [("when", &self.when), ("until", &self.until)];
+        both.into_iter().filter_map(|(key, condition)| Some((key, condition.as_ref()?)))
+    }
+
+    /// Returns what the step's conditions test.
+    pub(crate) fn measures(&self) -> impl Iterator<Item = &Measure> {
+        self.conditions().map(|(_, condition)| &condition.measure)
     }
 
     /// Returns the value of the fault's parameter, or its default, in the unit that [`Parameter`] states.
     pub fn amount(&self) -> Option<i64> {
         let (parameter, default) = self.fault_spec()?.parameter?;
-        Some(self.parsed(parameter).unwrap_or(default))
+        Some(self.parameter(parameter).unwrap_or(default))
     }
 
     /// Returns the delays of a slow disk. They are `None` if it has only a `rate`, and so random ones.
@@ -170,7 +202,7 @@ impl TimelineStep {
         if !self.slows_disk() {
             return None;
         }
-        let write_ms = self.parsed(Parameter::Delay).map(i64::unsigned_abs);
+        let write_ms = self.delay.map(|delay| delay.0.as_millis() as u64);
         let flush_ms = self.flush_delay.map(|delay| delay.0.as_millis() as u64);
         match flush_ms.or(write_ms) {
             Some(flush_ms) => Some(DiskDelays { write_ms: write_ms.unwrap_or(0), flush_ms }),
@@ -180,43 +212,39 @@ impl TimelineStep {
     }
 
     fn waits_for_coverage_point(&self) -> bool {
-        let condition = self.when.as_deref().and_then(|text| StepCondition::parse(text).ok());
-        condition.is_some_and(|condition| condition.measure.point().is_some())
+        self.when.as_ref().is_some_and(|condition| condition.measure.point().is_some())
     }
 
     fn slows_disk(&self) -> bool {
         self.fault == Some(FaultKind::DiskSlow)
     }
 
-    fn parsed(&self, parameter: Parameter) -> Option<i64> {
-        parameter.parse(&self.parameter(parameter)?).ok()
-    }
-
     /// Sets the fault's parameter, if it has one, and clears those that it lacks. `None` selects the default.
     pub fn set_amount(&mut self, amount: Option<i64>) {
         let own = self.fault_spec().and_then(|spec| spec.parameter).map(|(parameter, _)| parameter);
         let number = |parameter| amount.filter(|_| own == Some(parameter));
-        let text = |parameter: Parameter| number(parameter).map(|amount| parameter.format(amount));
-        self.delay = if self.slows_disk() { self.delay.take() } else { text(Parameter::Delay) };
-        self.loss = text(Parameter::Loss);
-        self.rate = text(Parameter::Rate);
-        self.by = text(Parameter::By);
-        self.drift = text(Parameter::Drift);
-        self.bandwidth = text(Parameter::Bandwidth);
+        if !self.slows_disk() {
+            self.delay = number(Parameter::Delay).map(|millis| TimeSpan::millis(millis.unsigned_abs()));
+        }
+        self.loss = number(Parameter::Loss);
+        self.rate = number(Parameter::Rate);
+        self.by = number(Parameter::By);
+        self.drift = number(Parameter::Drift);
+        self.bandwidth = number(Parameter::Bandwidth);
         self.slowdown = number(Parameter::Slowdown);
         self.pick = number(Parameter::Pick);
     }
 
-    fn parameter(&self, parameter: Parameter) -> Option<String> {
+    fn parameter(&self, parameter: Parameter) -> Option<i64> {
         match parameter {
-            Parameter::Delay => self.delay.clone(),
-            Parameter::Loss => self.loss.clone(),
-            Parameter::Rate => self.rate.clone(),
-            Parameter::By => self.by.clone(),
-            Parameter::Drift => self.drift.clone(),
-            Parameter::Bandwidth => self.bandwidth.clone(),
-            Parameter::Slowdown => self.slowdown.map(|factor| factor.to_string()),
-            Parameter::Pick => self.pick.map(|number| number.to_string()),
+            Parameter::Delay => self.delay.map(delay_amount),
+            Parameter::Loss => self.loss,
+            Parameter::Rate => self.rate,
+            Parameter::By => self.by,
+            Parameter::Drift => self.drift,
+            Parameter::Bandwidth => self.bandwidth,
+            Parameter::Slowdown => self.slowdown,
+            Parameter::Pick => self.pick,
         }
     }
 
@@ -242,25 +270,23 @@ impl TimelineStep {
         }
         let own = self.fault_spec().and_then(|spec| spec.parameter).map(|(parameter, _)| parameter);
         for parameter in Parameter::ALL {
-            let (Some(text), key) = (self.parameter(parameter), parameter.key()) else { continue };
+            let Some(amount) = self.parameter(parameter) else { continue };
+            let key = parameter.key();
             if own != Some(parameter) && !(parameter == Parameter::Delay && self.slows_disk()) {
                 let instead = own.map_or("remove it".to_owned(), |own| format!("write '{}'", own.key()));
                 return fail(key, &format!("'{key}' has no effect on this step: {instead}"));
             }
-            parameter.parse(&text).map_err(|message| InvalidValue::at(&[key], message))?;
+            parameter.check(amount).map_err(|message| InvalidValue::at(&[key], message))?;
         }
         if let Some(delay) = self.flush_delay {
             Parameter::Delay
-                .parse(&delay.to_string())
+                .check(delay_amount(delay))
                 .map_err(|message| InvalidValue::at(&["flush_delay"], message))?;
         }
         let needs_api = self.fault_spec().is_some_and(|spec| spec.target == TargetKind::Messages);
         match &self.api {
             None if needs_api => fail("fault", "this fault affects the messages of one API: write api = \"Produce\""),
             Some(_) if !needs_api => fail("api", "'api' has no effect on this step: remove it"),
-            Some(name) if self.api_key().is_none() && self.call_api().is_none() => {
-                fail("api", &unknown("API", name, API_TABLE.iter().map(|api| api.name)))
-            }
             _ => Ok(()),
         }
     }
@@ -291,8 +317,9 @@ impl fmt::Display for TimelineStep {
                 Some(node) => write!(f, "{fault} of {node}"),
                 None => f.write_str(fault.name()),
             },
-            (_, Some(operation), _) => f.write_str(operation),
-            (.., restart) => write!(f, "restart of {}", restart.as_deref().unwrap_or_default()),
+            (_, Some(operation), _) => write!(f, "{operation}"),
+            (_, _, Some(nodes)) => write!(f, "restart of {nodes}"),
+            (None, None, None) => f.write_str("an empty step"),
         }
     }
 }
@@ -304,9 +331,8 @@ impl Scenario {
         self.check_step_of_service(step)?;
         let is_scripted = self.generated.is_none();
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
-        for (key, text) in [("when", &step.when), ("until", &step.until)] {
-            let Some(text) = text else { continue };
-            let measure = StepCondition::parse(text).map_err(at(key))?.measure;
+        for (key, condition) in step.conditions() {
+            let measure = &condition.measure;
             match measure.partition() {
                 Some(tp) if is_scripted => self.check_partition(tp).map_err(at(key))?,
                 None if is_scripted && !measure.counts_messages() && measure.point().is_none() => {
@@ -315,23 +341,19 @@ impl Scenario {
                 _ => {}
             }
         }
-        for (key, text) in [("node", &step.node), ("other", &step.other), ("restart", &step.restart)] {
-            let Some(text) = text else { continue };
-            let selector = NodeSelector::parse(text).map_err(at(key))?;
+        for (key, selector) in [("node", &step.node), ("other", &step.other), ("restart", &step.restart)] {
+            let Some(selector) = selector else { continue };
             let target = step.fault_spec().filter(|_| key == "node").map_or(TargetKind::Node, |spec| spec.target);
             let takes_client = matches!(target, TargetKind::Client | TargetKind::Messages);
             if matches!(selector, NodeSelector::Client(_) | NodeSelector::Service(_)) && !takes_client {
                 return Err(at(key)("this step cannot target a client: write 'client-kill' or 'client-pause'".into()));
             }
             if is_scripted {
-                self.check_target(&selector, target).map_err(at(key))?;
+                self.check_target(selector, target).map_err(at(key))?;
             }
         }
-        if let Some(text) = &step.operation {
-            let operation = AdminOperation::parse(text).map_err(at("operation"))?;
-            if is_scripted {
-                self.check_operation(&operation).map_err(at("operation"))?;
-            }
+        if is_scripted && let Some(operation) = &step.operation {
+            self.check_operation(operation).map_err(at("operation"))?;
         }
         if is_scripted { step.check_unused_keys().and_then(|()| self.check_can_happen(step)) } else { Ok(()) }
     }
@@ -355,7 +377,7 @@ impl Scenario {
     }
 
     fn check_restarted_client(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
-        let Some(Ok(NodeSelector::Client(number))) = step.node.as_deref().map(NodeSelector::parse) else {
+        let Some(NodeSelector::Client(number)) = step.node else {
             return Err(InvalidValue::at(&["fault"], "'client-restart' needs a target: write node = \"client 1\""));
         };
         if self.clients().nth(number as usize - 1).is_some_and(|workload| workload.kind.stops_gracefully()) {
@@ -381,7 +403,7 @@ impl Scenario {
         let Some(kind) = step.fault else { return Ok(()) };
         let spec = kind.spec();
         let nodes = self.cluster.nodes().len();
-        let selected = step.node.as_deref().and_then(|text| self.check_selector(&NodeSelector::parse(text).ok()?).ok());
+        let selected = step.node.as_ref().and_then(|selector| self.check_selector(selector).ok());
         let selects_all = selected.flatten().is_some_and(|ids| ids.len() == nodes);
         match kind {
             FaultKind::RollingRestart => Ok(()),

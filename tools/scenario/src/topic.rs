@@ -1,9 +1,10 @@
 //! Pure. The topics of a scenario.
 
 use crate::{InvalidValue, PropertyMap, Scenario, is_default, is_one, one, properties::PropertyOwner};
+use client::PartitionName;
 use collections::{SortedMap, SortedSet};
 use metadata::config::{broker_keys, topic_keys};
-use protocol::topic_name::OFFSETS_TOPIC;
+use protocol::{ids::PartitionIndex, topic_name::OFFSETS_TOPIC};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +56,11 @@ impl TopicSpec {
             assignment: Vec::new(),
             properties: PropertyMap::new(),
         }
+    }
+
+    /// Returns the name of the partition with this index, counted from 0.
+    pub fn partition(&self, index: i32) -> PartitionName {
+        PartitionName::new(&self.name, PartitionIndex(index))
     }
 
     /// Sets the replication factor. An assigned partition loses its last replicas, or gains those of the `brokers` with

@@ -5,7 +5,7 @@
 //! Kafka's upgrade notes, and the key definitions in `tests/calibration/keys`.
 
 use crate::{
-    ClusterSpec, Defaults, InvalidValue, Scenario, Workload, WorkloadKind,
+    AdminOperation, ClusterSpec, Defaults, InvalidValue, Scenario, Workload, WorkloadKind,
     doubt::{AVAILABILITY, Doubt, Situation},
     ignored::NoEffect,
 };
@@ -180,8 +180,9 @@ impl Scenario {
             checked.map_err(|message| InvalidValue::at(&["kind"], message).within(index).within("workload"))?;
         }
         for (index, step) in self.timeline.iter().enumerate() {
-            let mut words = step.operation.iter().flat_map(|operation| operation.split([' ', ',', '=']));
-            if let Some(message) = words.find_map(|word| Some(self.cluster.ignored_by_version(word)?.message(word))) {
+            let changes = step.operation.iter().flat_map(AdminOperation::config_changes);
+            let mut keys = changes.map(|change| change.key);
+            if let Some(message) = keys.find_map(|key| Some(self.cluster.ignored_by_version(&key)?.message(&key))) {
                 return Err(InvalidValue::at(&["operation"], message).within(index).within("timeline"));
             }
         }

@@ -10,7 +10,7 @@ use collections::{SortedMap, SortedSet};
 use faults::BegunFault;
 use runtime::{sync::Shutdown, task::JoinHandle, time};
 use scenario::{
-    AdminOperation, ClusterView, NodeSelector, Step, StepAction, TimeSpan,
+    AdminOperation, ClusterView, NodeSelector, Scenario, StepAction,
     condition::Measure,
     external::{ExternalService, ServiceProgress},
     schedule::{ActiveFault, OmittedStep, Schedule},
@@ -121,9 +121,9 @@ fn now() -> u64 {
 }
 
 impl Player {
-    /// Starts a timeline of this length now.
-    pub fn new(setup: PlayerSetup, steps: Vec<Step>, length: TimeSpan) -> Self {
-        let schedule = Schedule::new(steps, now(), length);
+    /// Starts the timeline of a scenario now.
+    pub fn new(setup: PlayerSetup, scenario: &Scenario) -> Self {
+        let schedule = Schedule::new(scenario, now());
         Self { setup, schedule, operations: Vec::new(), played: PlayedTimeline::default() }
     }
 
@@ -137,8 +137,8 @@ impl Player {
             let ended = self.schedule.take_ended(at, &|measure| self.setup.measure(measure));
             self.end_faults(ended).await;
             for index in 0..self.schedule.steps().len() {
-                let Some(step) = self.schedule.take_due(index, at, &|it| self.setup.measure(it)) else { continue };
-                if let Err(reason) = Box::pin(self.execute(index, step)).await {
+                let Some(action) = self.schedule.take_due(index, at, &|it| self.setup.measure(it)) else { continue };
+                if let Err(reason) = Box::pin(self.execute(index, action)).await {
                     self.omit(index, &reason);
                 }
             }
@@ -185,8 +185,8 @@ impl Player {
         PlayedTimeline { omitted: self.schedule.omitted().to_vec(), ..self.played }
     }
 
-    async fn execute(&mut self, index: usize, step: Step) -> Result<(), String> {
-        match step.action {
+    async fn execute(&mut self, index: usize, action: StepAction) -> Result<(), String> {
+        match action {
             StepAction::Fault(fault) => self.inject(index, &fault).await,
             StepAction::ServiceFault(fault) => self.strike_service(index, fault.kind),
             StepAction::Operation(operation) => {

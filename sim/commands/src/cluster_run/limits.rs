@@ -1,7 +1,7 @@
 //! Pure. The parts of a scenario that real processes cannot play, or play differently.
 
 use sim::scenario::{
-    ClientSplit, ClusterSpec, Defaults, NodeSelector, Scenario, Step, StepAction, StepFault, WorkloadKind,
+    ClientSplit, ClusterSpec, Defaults, NodeSelector, Scenario, StepAction, StepFault, TimelineStep, WorkloadKind,
     condition::{Measure, StepCondition},
     fault::{FaultKind, real::ProcessFault},
 };
@@ -27,7 +27,7 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
         (scenario.generated.is_some(), "the fault budget of a generated timeline"),
     ];
     let of_cluster = of_cluster.into_iter().find_map(|(is_set, what)| is_set.then(|| what.to_owned()));
-    let of_steps = || scenario.steps().iter().find_map(|step| unsupported_part(scenario, step, has_program));
+    let of_steps = || scenario.timeline.iter().find_map(|step| unsupported_part(scenario, step, has_program));
     if let Some(what) = of_cluster.or_else(of_steps) {
         return Err(format!("{what} is not supported on real processes: use `gregor sim run`"));
     }
@@ -60,7 +60,7 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
 }
 
 /// Names the part of a step that needs the simulator.
-fn unsupported_part(scenario: &Scenario, step: &Step, has_program: bool) -> Option<String> {
+fn unsupported_part(scenario: &Scenario, step: &TimelineStep, has_program: bool) -> Option<String> {
     // No request shows this role, or the other measures.
     let hidden_role = NodeSelector::TransactionCoordinator;
     let is_hidden = |condition: &StepCondition| match &condition.measure {
@@ -71,19 +71,20 @@ fn unsupported_part(scenario: &Scenario, step: &Step, has_program: bool) -> Opti
         Some(ProcessFault::Client(_)) => has_program && matches!(fault.node, NodeSelector::Client(_)),
         effect => effect.is_some(),
     };
-    let has_hidden_role = match &step.action {
+    let has_hidden_role = match &scenario.action_of(step) {
         StepAction::Fault(fault) if !is_supported(fault) => {
             return Some(format!("the fault '{}'", fault.kind));
         }
-        _ if step.written.clients == ClientSplit::Half => return Some("clients = \"half\"".into()),
+        _ if step.clients == ClientSplit::Half => return Some("clients = \"half\"".into()),
         StepAction::Fault(fault) => fault.node == hidden_role || fault.other.as_ref() == Some(&hidden_role),
         StepAction::Restart(selector) => *selector == hidden_role,
         StepAction::ServiceFault(_) | StepAction::Operation(_) => false,
     };
-    let conditions = [(&step.when, &step.written.when), (&step.until, &step.written.until)];
-    let hidden = conditions.into_iter().find(|(condition, _)| condition.as_ref().is_some_and(is_hidden));
-    let condition = hidden.and_then(|(_, text)| Some(format!("the condition '{}'", text.as_ref()?)));
-    has_hidden_role.then(|| "the selector 'transaction coordinator'".into()).or(condition)
+    if has_hidden_role {
+        return Some(format!("the selector '{hidden_role}'"));
+    }
+    let (_, condition) = step.conditions().find(|(_, condition)| is_hidden(condition))?;
+    Some(format!("the condition '{condition}'"))
 }
 
 fn check_for_kafka(scenario: &Scenario) -> Result<(), String> {
@@ -92,7 +93,7 @@ fn check_for_kafka(scenario: &Scenario) -> Result<(), String> {
     }
     let of_topics = scenario.topics.iter().flat_map(|topic| topic.configs().into_keys());
     match scenario.cluster.property_names().into_iter().chain(of_topics).find(|name| !KafkaInstallation::knows(name)) {
-        Some(name) => Err(format!("Kafka has no property '{name}': remove it, or run without --kafka")),
+        Some(name) => Err(format!("Kafka has no property '{name}': remove it, or run without --kafka-home")),
         None => Ok(()),
     }
 }

@@ -137,7 +137,7 @@ where
     let leader_changes = || nodes.monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
     let began_at = time::now().as_nanos();
     let changes_in_setup = leader_changes();
-    let mut player = Player::new(nodes.clone(), scenario.steps(), scenario.duration);
+    let mut player = Player::new(nodes.clone(), scenario);
     player.play(|| None, None).await;
     let stop_clients = heal();
     (nodes.log)("HEAL", "all faults end");

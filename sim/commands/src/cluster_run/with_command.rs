@@ -45,7 +45,7 @@ pub async fn play_during<T>(
     phases::set_up(scenario, &nodes).await.map_err(CliError::new)?;
     // Standard output belongs to the command.
     nodes.log = event_printer(OutputFormat::Json);
-    let mut player = Player::new(nodes, scenario.steps(), scenario.duration);
+    let mut player = Player::new(nodes, scenario);
     let (trigger, command_ended) = runtime::sync::shutdown();
     let playing = async {
         player.play(|| None, Some(&command_ended)).await;

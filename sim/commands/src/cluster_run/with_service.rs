@@ -28,7 +28,7 @@ pub async fn play(scenario: &Scenario, nodes: &PlayerSetup, format: OutputFormat
     await_progress(&*service, |progress| progress != ServiceProgress::Starting).await;
 
     let setup = PlayerSetup { log: event_printer(format), service: Some(service.clone()), ..nodes.clone() };
-    let mut player = Player::new(setup, scenario.steps(), scenario.duration);
+    let mut player = Player::new(setup, scenario);
     service.begin();
     player.play(|| Some(service.progress()), None).await;
     player.heal().await.map_err(CliError::new)?;

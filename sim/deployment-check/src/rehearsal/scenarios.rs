@@ -9,8 +9,11 @@ use crate::{
     standard::{FailureScope, Promise, StandardFailure},
 };
 use collections::{SortedMap, SortedSet};
-use protocol::wording::{comma_list, counted};
-use scenario::{Scenario, ScenarioError, TimeSpan, TimelineStep, fault::FaultKind};
+use protocol::{
+    ids::BrokerId,
+    wording::{comma_list, counted},
+};
+use scenario::{AdminOperation, NodeSelector, Scenario, ScenarioError, TimeSpan, TimelineStep, fault::FaultKind};
 use std::time::Duration;
 
 /// The name of the run in which a leader is killed while its partition is copied.
@@ -160,7 +163,7 @@ pub(super) fn move_runs(plan: &CheckPlan, moves: &[PlannedMove<'_>]) -> Vec<Stan
         runs.push(rehearsal(plan, "move", moving(&reduction, &sample, 2 * STEADY), Promise::Service, &scope));
 
         let mut crash = moving(&reduction, &sample, STEADY + down);
-        let leader = format!("leader of {}-0", crash.topics[0].name);
+        let leader = NodeSelector::Leader(crash.topics[0].partition(0));
         crash.title = format!("A leader is killed while its partition is copied, and is down for {down} s");
         crash.timeline.push(fault(2 * STEADY, FaultKind::Kill, leader, seconds(down)));
         runs.push(rehearsal(plan, CRASH_DURING_MOVE, crash, Promise::Service, &scope));
@@ -189,7 +192,7 @@ pub(super) fn rollout_runs(plan: &CheckPlan, rollout: &GroupRollout) -> Result<V
             scenario.timeline.push(fault(
                 at,
                 FaultKind::ClientRestart,
-                format!("client {}", member + 2),
+                NodeSelector::Client(i32::from(member) + 2),
                 rollout.downtime,
             ));
             at += rollout.downtime.0.as_secs() + 2 * STEADY;
@@ -240,13 +243,13 @@ fn rehearsal(
 
 /// Returns a scenario in which the copies of these moves take `copy_seconds`.
 fn moving(reduction: &Reduction, moves: &[&PlannedMove<'_>], copy_seconds: u64) -> Scenario {
-    let topic = &reduction.scenario.topics[0].name;
-    let mut timeline = vec![operation(0, format!("throttle {topic} to 1"))];
-    for (index, planned) in moves.iter().enumerate() {
-        let brokers: Vec<i32> = planned.target.iter().map(|id| reduction.broker(*id)).collect();
-        timeline.push(operation(STEADY, format!("reassign {topic}-{index} to {}", comma_list(&brokers))));
+    let topic = &reduction.scenario.topics[0];
+    let mut timeline = vec![operation(0, AdminOperation::Throttle(topic.name.clone(), Some(1)))];
+    for (index, planned) in (0..).zip(moves) {
+        let brokers = planned.target.iter().map(|id| BrokerId(reduction.broker(*id))).collect();
+        timeline.push(operation(STEADY, AdminOperation::Reassign(topic.partition(index), brokers)));
     }
-    timeline.push(operation(STEADY + copy_seconds, format!("unthrottle {topic}")));
+    timeline.push(operation(STEADY + copy_seconds, AdminOperation::Throttle(topic.name.clone(), None)));
 
     let title = format!("Replicas move, and their copy takes {copy_seconds} s");
     Scenario { title, timeline, duration: seconds(copy_seconds + 3 * STEADY), ..reduction.scenario.clone() }
@@ -256,11 +259,11 @@ fn seconds(count: u64) -> TimeSpan {
     TimeSpan(Duration::from_secs(count))
 }
 
-fn operation(at: u64, text: String) -> TimelineStep {
-    TimelineStep { at: Some(seconds(at)), operation: Some(text), ..TimelineStep::default() }
+fn operation(at: u64, operation: AdminOperation) -> TimelineStep {
+    TimelineStep { at: Some(seconds(at)), operation: Some(operation), ..TimelineStep::default() }
 }
 
-fn fault(at: u64, kind: FaultKind, node: String, length: TimeSpan) -> TimelineStep {
+fn fault(at: u64, kind: FaultKind, node: NodeSelector, length: TimeSpan) -> TimelineStep {
     TimelineStep {
         at: Some(seconds(at)),
         fault: Some(kind),

@@ -2,8 +2,11 @@
 
 use super::Failure;
 use metadata::config::broker_keys;
-use protocol::wording::comma_list;
-use scenario::{ClusterSpec, KafkaVersion, Scenario, TimeSpan, TimelineStep, fault::FaultKind};
+use protocol::api;
+use scenario::{
+    ClusterSpec, KafkaVersion, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep, condition::Measure,
+    fault::FaultKind,
+};
 use std::time::Duration;
 
 /// The seconds of normal operation before the first fault, between two faults, and after the last.
@@ -93,11 +96,11 @@ fn seconds(count: u64) -> TimeSpan {
     TimeSpan(Duration::from_secs(count))
 }
 
-fn fault(at: u64, kind: FaultKind, node: &str, length: u64) -> TimelineStep {
+fn fault(at: u64, kind: FaultKind, node: NodeSelector, length: u64) -> TimelineStep {
     TimelineStep {
         at: Some(seconds(at)),
         fault: Some(kind),
-        node: Some(node.into()),
+        node: Some(node),
         duration: Some(seconds(length)),
         ..TimelineStep::default()
     }
@@ -143,27 +146,27 @@ impl Planner<'_> {
 
     fn strike(&self, kind: FaultKind, predicate: &str, length: u64) -> Plan {
         let title = format!("{} {predicate} {length} s", self.victims.description);
-        Ok((title, vec![fault(STEADY, kind, &comma_list(&self.victims.nodes), length)]))
+        Ok((title, vec![fault(STEADY, kind, NodeSelector::Ids(self.victims.nodes.clone()), length)]))
     }
 
-    fn replica(&self, number: u64) -> String {
-        format!("replica {number} of {}-0", self.base.topics[0].name)
+    fn replica(&self, number: u64) -> NodeSelector {
+        NodeSelector::Replica(number as usize, self.base.topics[0].partition(0))
     }
 
     fn crash_during_restart(&self) -> Plan {
         let short = self.lengths.short;
-        let restart = fault(STEADY, FaultKind::Restart, &self.replica(2), STEADY + short);
+        let restart = fault(STEADY, FaultKind::Restart, self.replica(2), STEADY + short);
         let title = format!("A leader is killed while a follower restarts; both are down for {short} s");
-        Ok((title, vec![restart, fault(2 * STEADY, FaultKind::Kill, &self.replica(1), short)]))
+        Ok((title, vec![restart, fault(2 * STEADY, FaultKind::Kill, self.replica(1), short)]))
     }
 
     /// Returns the steps that keep the replicas after the first `in_sync` from fetching until the next fault.
     fn lagging(&self, in_sync: u64) -> Vec<TimelineStep> {
         let length = self.lengths.lag + 1;
         let hold = |number| TimelineStep {
-            api: Some("Fetch".into()),
-            delay: Some(seconds(length).to_string()),
-            ..fault(STEADY, FaultKind::HoldRequests, &self.replica(number), length)
+            api: Some(StepApi::Kafka(api::FETCH)),
+            delay: Some(seconds(length)),
+            ..fault(STEADY, FaultKind::HoldRequests, self.replica(number), length)
         };
         (in_sync + 1..=self.replicas).map(hold).collect()
     }
@@ -171,8 +174,8 @@ impl Planner<'_> {
     /// Returns a fault of a replica that requires a shrunken ISR, so that a run cannot pass without the lag.
     fn after_lag(&self, in_sync: u64, kind: FaultKind, number: u64, length: u64) -> TimelineStep {
         TimelineStep {
-            when: Some(format!("isr({}-0) <= {in_sync}", self.base.topics[0].name)),
-            ..fault(STEADY + self.lengths.lag, kind, &self.replica(number), length)
+            when: Some(Measure::Isr(self.base.topics[0].partition(0)).at_most(in_sync as i64)),
+            ..fault(STEADY + self.lengths.lag, kind, self.replica(number), length)
         }
     }
 

@@ -182,7 +182,7 @@ impl State {
 
     /// Returns whether a peer is out for a process, so that even a login fails.
     pub(super) fn meet_outage(&mut self, process: Process, peer: Peer) -> bool {
-        let api = CallApi { peer, operation: String::new() };
+        let api = CallApi::all_of(peer);
         let is_out =
             self.calls.faults.iter().any(|fault| fault.is_outage_under_way() && fault.applies_to(process, &api));
         if is_out {

@@ -12,7 +12,7 @@ use proxy::{
     subjects::Subjects,
 };
 use scenario::{
-    ErrorClaim, NodeSelector, Step, StepAction, StepFault, TimeSpan, TimelineStep, WorkloadKind,
+    ErrorClaim, NodeSelector, TimeSpan, TimelineStep, WorkloadKind,
     fault::{FaultKind, ProcessEffect, TargetKind},
 };
 use sim::external::StartedFault;
@@ -181,12 +181,10 @@ const UNSUPPORTED: &str = "a service cannot get this fault";
 impl Shared {
     pub(super) fn begin_fault(&self, state: &mut State, index: usize) -> Result<StartedFault, &'static str> {
         let step = &self.scenario.timeline[index];
-        let Step { when, action: StepAction::Fault(StepFault { kind, node, .. }), .. } = step.parse() else {
-            return Err("the step has no fault");
-        };
-        let mut instance = match node {
-            NodeSelector::Service(number) => Some(number as usize),
-            _ => when.and_then(|when| match state.calls.counter(&when.measure) {
+        let kind = step.fault.ok_or("the step has no fault")?;
+        let mut instance = match step.node {
+            Some(NodeSelector::Service(number)) => Some(number as usize),
+            _ => step.when.as_ref().and_then(|when| match state.calls.counter(&when.measure) {
                 Some(counter) => counter.latest_instance,
                 None => state.traffic.sender(&when.measure),
             }),
@@ -198,7 +196,7 @@ impl Shared {
                 self.inject_process_fault(state, kind.effects().process, *instance.get_or_insert(picked))?
             }
             TargetKind::Messages => match step.call_api() {
-                Some(api) => state.inject_call_fault(api, index, step, instance),
+                Some(api) => state.inject_call_fault(api.clone(), index, step, instance),
                 None => inject_message_fault(state, kind, (index, step), instance)?,
             },
             _ if kind == FaultKind::AbortedInput => {

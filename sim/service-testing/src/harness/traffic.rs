@@ -125,7 +125,12 @@ impl Traffic {
         let outputs = scenario.service().map(|service| service.output.clone()).unwrap_or_default();
         let level = scenario.service().and_then(|service| service.group_properties.get("share.isolation.level"));
         let shares_committed = level.is_some_and(|level| level == "read_committed");
-        Self { outputs, shares_committed, conditions: scenario.condition_measures().collect(), ..Self::default() }
+        Self {
+            outputs,
+            shares_committed,
+            conditions: scenario.condition_measures().cloned().collect(),
+            ..Self::default()
+        }
     }
 
     fn is_output(&self, tp: &PartitionName) -> bool {
@@ -168,7 +173,7 @@ impl Traffic {
         {
             let mut all = exchange.into_iter().flat_map(|exchange| &exchange.parts).map(|part| &part.tp);
             let output = all.find(|tp| self.is_output(tp));
-            self.profile.produced_partitions.push(output.map(ToString::to_string).unwrap_or_default());
+            self.profile.produced_partitions.push(output.map(|tp| (tp.topic.to_string(), tp.partition.0)));
         }
     }
 

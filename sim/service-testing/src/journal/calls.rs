@@ -150,7 +150,7 @@ impl Journal {
 
         CallProfile {
             repeated: (1..=self.ids.len() as u32).filter_map(with_count).collect(),
-            api: calls[0].api.to_string(),
+            api: calls[0].api.clone(),
             effect: calls.iter().map(|call| call.effect).fold(CallEffect::Reads, Ord::max),
             count: calls.len() as u64,
             sent: numbers(calls.iter().flat_map(|call| &call.ids).collect()),

@@ -393,7 +393,7 @@ fn loss_waits_for_lease_unless_the_traffic_rules_one_out() {
     ] {
         let mut fixture = Fixture::new("expected.out = 1").commit(4);
         fixture.scenario.service_mut().unwrap().input_command = vec!["insert".into()];
-        let call = Call { returned, ..Call::new(CallApi::parse(name).unwrap(), effect, Vec::new()) };
+        let call = Call { returned, ..Call::new(name.parse::<CallApi>().unwrap(), effect, Vec::new()) };
         let entry = fixture.journal.add(Duration::ZERO, FIRST, EntryKind::Call(call));
         fixture.journal.note_work_of_call(Duration::ZERO, entry);
 
@@ -405,7 +405,7 @@ fn loss_waits_for_lease_unless_the_traffic_rules_one_out() {
 fn duplicate_is_no_retry_when_its_row_was_read_again() {
     let mut fixture = Fixture::new("expected.out = 1\nno_retry_duplicates = true").commit(4);
     for breach in [Some(Breach::Retried), None] {
-        let api = CallApi::parse("Database SELECT outbox").unwrap();
+        let api = "Database SELECT outbox".parse::<CallApi>().unwrap();
         let call = Call { returned: vec![id(4)], ..Call::new(api, CallEffect::Reads, Vec::new()) };
         let entry = fixture.journal.add(Duration::ZERO, FIRST, EntryKind::Call(call));
         fixture.journal.note_work_of_call(Duration::ZERO, entry);

@@ -4,7 +4,9 @@
 //! waits for that of one input: a count would be used up by the polls of an idle service.
 
 use super::{COMMIT_INTERVAL_MS, DELAY_MS, DOWNTIME_MS, ORDINALS, Plan, Planner, Stage, Trigger};
-use scenario::{CallApi, Peer, TimeSpan, TimelineStep, fault::FaultKind};
+use scenario::{
+    CallApi, CountedCalls, InjectedError, Peer, StepApi, TimeSpan, TimelineStep, condition::Measure, fault::FaultKind,
+};
 use sim::{
     external::{CallEffect, CallProfile},
     search::swarm::KeyedRng,
@@ -21,7 +23,6 @@ const OUTAGE_STATUS: u16 = 503;
 /// One of the calls with an operation.
 struct CallSite<'a> {
     call: &'a CallProfile,
-    peer: Peer,
     ordinal: u64,
     /// The input whose id takes the place of the ordinal, in each message that has it.
     record: Option<u32>,
@@ -30,41 +31,38 @@ struct CallSite<'a> {
 }
 
 impl CallSite<'_> {
-    fn step(&self, messages: &str, record: Option<u32>, fault: FaultKind) -> TimelineStep {
-        let api = &self.call.api;
-        let when = match record {
-            Some(number) if self.occurrence > 1 => format!("{messages}({api}) has {number}, {} times", self.occurrence),
-            Some(number) => format!("{messages}({api}) has {number}"),
-            None => format!("{messages}({api}) >= {}", self.ordinal),
-        };
+    fn step(&self, counted: CountedCalls, fault: FaultKind) -> TimelineStep {
+        let nth = if counted.record.is_some() { self.occurrence } else { self.ordinal };
+        let when = Measure::Calls(counted).at_least(nth as i64);
         let step = TimelineStep { when: Some(when), fault: Some(fault), optional: true, ..TimelineStep::default() };
         match fault {
             FaultKind::ClientKill => TimelineStep { duration: Some(TimeSpan::millis(DOWNTIME_MS)), ..step },
-            _ => TimelineStep { api: Some(api.clone()), ..step },
+            _ => TimelineStep { api: Some(StepApi::Call(self.call.api.clone())), ..step },
         }
     }
 
     fn before(&self, fault: FaultKind) -> TimelineStep {
-        self.step("requests", self.record.filter(|number| self.call.sent.contains(number)), fault)
+        let record = self.record.filter(|number| self.call.sent.contains(number));
+        self.step(CountedCalls { api: self.call.api.clone(), counts_responses: false, record }, fault)
     }
 
     fn after(&self, fault: FaultKind) -> TimelineStep {
-        self.step("responses", self.record, fault)
+        self.step(CountedCalls { api: self.call.api.clone(), counts_responses: true, record: self.record }, fault)
     }
 
     fn hold(&self, delay: TimeSpan) -> TimelineStep {
-        TimelineStep { delay: Some(delay.to_string()), duration: Some(delay), ..self.before(FaultKind::HoldRequests) }
+        TimelineStep { delay: Some(delay), duration: Some(delay), ..self.before(FaultKind::HoldRequests) }
     }
 
     /// Returns each fault of this one call, with the words that precede the call in its name.
     fn faults(&self) -> Vec<(String, TimelineStep)> {
         let cut = self.before(FaultKind::RejectRequest);
         let mut faults = Vec::new();
-        if self.peer == Peer::Webhook {
+        if self.call.api.peer == Peer::Webhook {
             for status in WEBHOOK_STATUSES {
                 faults.push((
                     format!("status {status} for"),
-                    TimelineStep { error: Some(status.to_string()), ..cut.clone() },
+                    TimelineStep { error: Some(InjectedError::Status(status)), ..cut.clone() },
                 ));
             }
         }
@@ -80,12 +78,12 @@ impl CallSite<'_> {
 }
 
 /// Returns the calls with one operation that get faults in a round.
-fn sites_of(call: &CallProfile, peer: Peer, round: usize) -> Vec<CallSite<'_>> {
+fn sites_of(call: &CallProfile, round: usize) -> Vec<CallSite<'_>> {
     if call.effect == CallEffect::Unknown {
         // The first requests may be those of a login.
         let first = 1 + call.count / 4 + round as u64 * UNKNOWN_REQUESTS;
         let ordinals = (first..=call.count).take(UNKNOWN_REQUESTS as usize);
-        return ordinals.map(|ordinal| CallSite { call, peer, ordinal, record: None, occurrence: 1 }).collect();
+        return ordinals.map(|ordinal| CallSite { call, ordinal, record: None, occurrence: 1 }).collect();
     }
     let Some(ordinal) = ORDINALS.into_iter().filter(|nth| *nth <= call.count).nth(round) else { return Vec::new() };
     // The first choice has commits before it, and input after it.
@@ -93,7 +91,7 @@ fn sites_of(call: &CallProfile, peer: Peer, round: usize) -> Vec<CallSite<'_>> {
     let mut places = vec![records.len() / 3, 0, records.len().saturating_sub(1)];
     places.dedup();
     let record = places.get(round).and_then(|place| records.get(*place)).copied();
-    let mut sites = vec![CallSite { call, peer, ordinal, record, occurrence: 1 }];
+    let mut sites = vec![CallSite { call, ordinal, record, occurrence: 1 }];
 
     // Calls with one name may come from different code, such as a POST that charges and a POST that notifies.
     // Within a transaction they fail together.
@@ -102,7 +100,7 @@ fn sites_of(call: &CallProfile, peer: Peer, round: usize) -> Vec<CallSite<'_>> {
         && let Some((number, count)) = most_repeated(call)
     {
         for occurrence in 2..=count.min(CALLS_OF_INPUT_MAX) {
-            sites.push(CallSite { call, peer, ordinal, record: Some(number), occurrence });
+            sites.push(CallSite { call, ordinal, record: Some(number), occurrence });
         }
     }
     sites
@@ -120,9 +118,8 @@ impl Planner<'_> {
     fn call_sites(&self, round: usize) -> Vec<CallSite<'_>> {
         let mut sites = Vec::new();
         for call in &self.profile.calls {
-            let peer = CallApi::parse(&call.api).expect("the journal has written the name").peer;
-            if peer != Peer::Http {
-                sites.extend(sites_of(call, peer, round));
+            if call.api.peer != Peer::Http {
+                sites.extend(sites_of(call, round));
             }
         }
         sites.sort_by_key(|site| !site.call.effect.may_last());
@@ -167,10 +164,12 @@ impl Planner<'_> {
 
     /// Returns the plan in which a whole peer is out, from this call on.
     fn outage_from(&self, site: &CallSite<'_>) -> Plan {
-        let time = self.outage_of(&site.call.api);
+        let peer = site.call.api.peer;
+        let all_calls = StepApi::Call(CallApi::all_of(peer));
+        let time = self.outage_of(&all_calls);
         let outage = TimelineStep {
-            api: Some(site.peer.to_string()),
-            error: (site.peer == Peer::Webhook).then(|| OUTAGE_STATUS.to_string()),
+            api: Some(all_calls),
+            error: (peer == Peer::Webhook).then_some(InjectedError::Status(OUTAGE_STATUS)),
             duration: Some(time),
             ..site.before(FaultKind::RejectRequest)
         };

@@ -7,10 +7,13 @@ use crate::{
     search::{Plan, Planner, STALLED, Stage},
 };
 use collections::{SortedMap, SortedSet};
-use protocol::wording::{counted, counted_as};
-use scenario::{CallApi, Scenario};
+use protocol::{
+    api,
+    wording::{counted, counted_as},
+};
+use scenario::{Scenario, StepApi};
 use sim::{
-    external::{CallEffect, Paragraph, UNUSABLE},
+    external::{CallEffect, Diagnosis, Paragraph, ParagraphKind, UNUSABLE},
     run::{FailureKind, RunOutcome},
     search::driver::JobResult,
 };
@@ -71,12 +74,15 @@ impl SearchedRun {
         let outcome = &mut done.outcome;
         let stage = plan.map(|plan| plan.stage);
         let has_lagged = outcome.service.as_ref().is_some_and(|summary| summary.lag_seconds > LAG_SECONDS_MAX);
+        let diagnosis = outcome.service.as_ref().map(|summary| &summary.diagnosis);
         let inconclusive = match &outcome.failure {
             _ if plan.is_none() => None,
             None => outcome.service.as_ref().and_then(|summary| summary.inconclusive.clone()),
-            Some(failure) if failure.name == UNUSABLE => Some(match failure.what.split_once(" within ") {
-                Some((what, _)) => format!("{what} in time: lower --jobs if the host is overloaded"),
-                None => failure.what.clone(),
+            Some(failure) if failure.name == UNUSABLE => Some(match diagnosis {
+                Some(Diagnosis::StartTimeout(what)) => {
+                    format!("{what} in time: lower --jobs if the host is overloaded")
+                }
+                Some(Diagnosis::Stated | Diagnosis::Unknown) | None => failure.what.clone(),
             }),
             Some(failure) => (failure.name == STALLED && has_lagged).then(|| "the host is overloaded".to_owned()),
         };
@@ -128,7 +134,7 @@ pub(super) fn blame_difference(outcome: &mut RunOutcome, scenario: &Scenario) {
         Some(what) => {
             outcome.failure = Some(unusable(what));
             if let Some(summary) = &mut outcome.service {
-                summary.explanation.retain(|it| it.heading.to_lowercase().contains("output"));
+                summary.explanation.retain(|paragraph| paragraph.kind == ParagraphKind::Output);
             }
         }
         None => blame_baseline(outcome),
@@ -181,11 +187,11 @@ impl ServiceSearchReport {
         self.seeds = seeds.unwrap_or(0) as usize;
         let kind = |plan: &Plan| Some((plan.kind.clone()?, (plan.stage, plan.may_not_fire)));
         self.kinds = enumerated.iter().filter_map(kind).collect();
-        let apis = enumerated.iter().filter_map(|plan| plan.scenario.timeline[0].api.clone());
-        let apis = apis.filter(|name| CallApi::parse(name).is_none_or(|api| !api.operation.is_empty()));
-        self.apis = apis.collect::<SortedSet<_>>().into_iter().collect();
+        let apis = enumerated.iter().filter_map(|plan| plan.scenario.timeline[0].api.as_ref());
+        let apis = apis.filter(|api| !matches!(api, StepApi::Call(calls) if calls.operation.is_empty()));
+        self.apis = apis.map(StepApi::to_string).collect::<SortedSet<_>>().into_iter().collect();
         self.window = planner.base.expect.settles_within.map_or(SETTLES_WITHIN, |limit| limit.0);
-        self.outage = planner.outage_of("Produce").0;
+        self.outage = planner.outage_of(&StepApi::Kafka(api::PRODUCE)).0;
         let is_alone = planner.base.service().is_some_and(|service| service.clients == 1);
         let sees_no_state = planner.base.service().is_some_and(|it| it.check.is_empty() && it.effects.is_empty());
         let has_no_proxy = planner.base.service().is_some_and(|service| service.databases.is_empty());
@@ -204,7 +210,8 @@ impl ServiceSearchReport {
             (
                 planner.profile.joins_group
                     && planner.base.service().is_some_and(|service| !service.takes_submissions())
-                    && !planner.profile.requests.keys().any(|api| api.ends_with(planner.commit_api())),
+                    && !planner.uses(planner.commit_api())
+                    && !planner.uses(api::TXN_OFFSET_COMMIT),
                 "faults at commits, of which there were none for 70 s (--settles-within, if they are rarer)",
             ),
             (planner.base.cluster.brokers < 3, "faults of the cluster, which need three brokers"),
@@ -272,8 +279,8 @@ impl ServiceSearchReport {
         let mut all = Vec::new();
         for run in &self.runs {
             let warnings = run.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
-            let new = warnings.filter(|warning| kinds.insert(warning.rsplit(' ').take(4).collect::<Vec<_>>()));
-            all.extend(new.map(|warning| format!("Warning: in run {}, {warning}.", run.number)));
+            let new = warnings.filter(|warning| kinds.insert(warning.kind.clone()));
+            all.extend(new.map(|warning| format!("Warning: in run {}, {}.", run.number, warning.text)));
         }
         all
     }

@@ -4,7 +4,7 @@ use super::{KeyedRng, actions::FAILOVERS, draw_strength, with_strength};
 use history::outcomes::OutcomeName;
 use metadata::config::broker_keys;
 use scenario::{
-    Budget, Generated, Scenario, TimeSpan, TimelineStep,
+    Budget, Generated, NodeSelector, Scenario, TimeSpan, TimelineStep,
     fault::{FaultKind, TargetKind},
 };
 
@@ -77,25 +77,25 @@ fn step(draws: &KeyedRng, given: &Scenario, (nth, kind): (u64, FaultKind), (at, 
     let nodes =
         if spec.target == TargetKind::Broker { (1..=given.cluster.brokers).collect() } else { given.cluster.nodes() };
     let topic = &given.topics[pick("topic", given.topics.len())];
-    let leader = format!("leader of {}-{}", topic.name, pick("partition", topic.partitions as usize));
+    let tp = topic.partition(pick("partition", topic.partitions as usize) as i32);
     let racks = given.cluster.rack_names();
     let node = match pick("target", 8) {
         _ if spec.target == TargetKind::Client || kind == FaultKind::RollingRestart => None,
-        _ if nth == 0 => Some(leader),
-        0..=2 => Some(leader),
-        3 if given.first_group().is_some() => Some("group coordinator".into()),
-        4 if spec.target != TargetKind::Broker => Some("active controller".into()),
-        5 if racks.len() > 1 && FAILOVERS.contains(&kind) => Some(format!("rack {}", racks[pick("rack", racks.len())])),
-        6 if given.share_groups_by_topic().contains_key(&topic.name) => {
-            Some(leader.replacen("leader", "share coordinator", 1))
+        _ if nth == 0 => Some(NodeSelector::Leader(tp)),
+        0..=2 => Some(NodeSelector::Leader(tp)),
+        3 if given.first_group().is_some() => Some(NodeSelector::GroupCoordinator),
+        4 if spec.target != TargetKind::Broker => Some(NodeSelector::ActiveController),
+        5 if racks.len() > 1 && FAILOVERS.contains(&kind) => {
+            Some(NodeSelector::Rack(racks[pick("rack", racks.len())].to_owned()))
         }
-        _ => Some(nodes[pick("node", nodes.len())].to_string()),
+        6 if given.share_groups_by_topic().contains_key(&topic.name) => Some(NodeSelector::ShareCoordinator(tp)),
+        _ => Some(NodeSelector::id(nodes[pick("node", nodes.len())])),
     };
     let step = TimelineStep {
         at: Some(TimeSpan::millis(at)),
         fault: Some(kind),
         node,
-        other: (spec.target == TargetKind::Link).then(|| nodes[pick("other", nodes.len())].to_string()),
+        other: (spec.target == TargetKind::Link).then(|| NodeSelector::id(nodes[pick("other", nodes.len())])),
         duration: spec.has_duration.then(|| TimeSpan::millis(duration)),
         ..TimelineStep::default()
     };
@@ -120,7 +120,7 @@ mod tests {
                 assert_eq!((&scenario.cluster, &scenario.workloads), (&given.cluster, &given.workloads));
                 assert_eq!(scenario.expectation(OutcomeName::Lost), Bounds::exactly(0));
                 assert_eq!(scenario.expectation(OutcomeName::Duplicated), Bounds::ANY);
-                assert_eq!(scenario.timeline[0].node.as_deref(), Some("leader of a-0"));
+                assert_eq!(scenario.timeline[0].node, Some(NodeSelector::Leader(given.topics[0].partition(0))));
                 assert_eq!(Scenario::parse(&scenario.to_toml()), Ok(scenario));
             }
         }

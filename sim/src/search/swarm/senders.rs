@@ -1,10 +1,14 @@
 //! Pure. Says who sends each API, so that a fault of messages, or a step that waits for one, meets traffic.
 
-use super::KeyedRng;
+use super::{KeyedRng, ORDERS};
 use crate::access::requests::TENANT_APIS;
 use Sender::*;
-use protocol::api::{self, ApiKey};
-use scenario::{Scenario, Workload, WorkloadKind, WorkloadKind::*, fault::FaultKind};
+use client::PartitionName;
+use protocol::{
+    api::{self, ApiKey},
+    ids::PartitionIndex,
+};
+use scenario::{NodeSelector, Scenario, Workload, WorkloadKind, WorkloadKind::*, fault::FaultKind};
 
 /// The APIs on whose timing replication depends.
 const REPLICATION: [ApiKey; 4] = [api::ALTER_PARTITION, api::FETCH, api::BROKER_HEARTBEAT, api::METADATA_FETCH];
@@ -20,9 +24,9 @@ enum Sender {
     /// The clients of the workloads that meet a condition.
     ClientsIf(fn(&Scenario, &Workload) -> bool),
     /// The nodes of a selector.
-    Nodes(&'static str),
+    Nodes(Selector),
     /// The nodes of a selector, if the scenario meets a condition.
-    NodesIf(&'static str, fn(&Scenario) -> bool),
+    NodesIf(Selector, fn(&Scenario) -> bool),
 }
 
 impl Sender {
@@ -35,10 +39,15 @@ impl Sender {
     }
 }
 
-const LEADER: &str = "leader of orders-0";
-const FOLLOWER: &str = "follower of orders-0";
-const BROKERS: &str = "all brokers";
-const CONTROLLER: &str = "active controller";
+/// Makes a selector. A constant cannot have the name of a partition.
+type Selector = fn() -> NodeSelector;
+
+const LEADER: Selector = || NodeSelector::Leader(PartitionName::new(ORDERS, PartitionIndex(0)));
+const FOLLOWER: Selector = || NodeSelector::Follower(PartitionName::new(ORDERS, PartitionIndex(0)));
+const BROKERS: Selector = || NodeSelector::Brokers;
+const CONTROLLER: Selector = || NodeSelector::ActiveController;
+const CONTROLLERS: Selector = || NodeSelector::Controllers;
+const TRANSACTION_COORDINATOR: Selector = || NodeSelector::TransactionCoordinator;
 
 const PRODUCERS: Sender = ClientsIf(|_, load| load.kind.produces());
 const CONSUMERS: Sender = ClientsIf(|_, load| load.kind.consumes() && load.kind != Share);
@@ -83,7 +92,7 @@ const SENDERS: &[(ApiKey, Sender)] = &[
     (api::ADD_PARTITIONS_TO_TXN, NodesIf(BROKERS, Scenario::has_transactions)),
     (api::ADD_OFFSETS_TO_TXN, COMMITTERS),
     (api::END_TXN, TRANSACTORS),
-    (api::WRITE_TXN_MARKERS, NodesIf("transaction coordinator", Scenario::has_transactions)),
+    (api::WRITE_TXN_MARKERS, NodesIf(TRANSACTION_COORDINATOR, Scenario::has_transactions)),
     (api::TXN_OFFSET_COMMIT, COMMITTERS),
     (api::CREATE_ACLS, Clients(&[Acls])),
     (api::DELETE_ACLS, Clients(&[Acls])),
@@ -107,7 +116,7 @@ const SENDERS: &[(ApiKey, Sender)] = &[
     (api::CONSUMER_GROUP_DESCRIBE, Clients(&[Inspect])),
     (api::ASSIGN_REPLICAS_TO_DIRS, NodesIf(BROKERS, |scenario| scenario.cluster.log_directories > 1)),
     (api::RAFT, NodesIf(CONTROLLER, has_several_controllers)),
-    (api::RAFT, NodesIf("all controllers", has_several_controllers)),
+    (api::RAFT, NodesIf(CONTROLLERS, has_several_controllers)),
     (api::METADATA_FETCH, Nodes(LEADER)),
     (api::METADATA_FETCH, Nodes(FOLLOWER)),
     (api::BROKER_PROBE, Nodes(CONTROLLER)),
@@ -142,11 +151,11 @@ fn has_several_controllers(scenario: &Scenario) -> bool {
 /// An API that has traffic in a scenario.
 #[derive(Clone)]
 pub struct UsedApi {
-    /// The name of the API.
-    pub api: &'static str,
+    /// The key of the API.
+    pub key: ApiKey,
     /// The selectors of its senders.
-    pub senders: Vec<String>,
-    key: ApiKey,
+    pub senders: Vec<NodeSelector>,
+    name: &'static str,
     sender: Sender,
 }
 
@@ -169,7 +178,7 @@ impl UsedApi {
             Clients([Tenant]) => 1,
             Nodes(_) if self.key == api::ALTER_PARTITION => 24,
             Nodes(_) if REPLICATION.contains(&self.key) => 8,
-            _ if OF_COORDINATORS.iter().any(|end| self.api.ends_with(end)) || self.key == api::WRITE_TXN_MARKERS => 24,
+            _ if OF_COORDINATORS.iter().any(|end| self.name.ends_with(end)) || self.key == api::WRITE_TXN_MARKERS => 24,
             _ => 2,
         }
     }
@@ -177,15 +186,15 @@ impl UsedApi {
 
 fn traffic(scenario: &Scenario) -> Vec<UsedApi> {
     let of_row = |(key, sender): (ApiKey, Sender)| {
-        let senders: Vec<String> = match sender {
-            Nodes(selector) => vec![selector.into()],
-            NodesIf(selector, sends) => sends(scenario).then(|| selector.into()).into_iter().collect(),
+        let senders: Vec<NodeSelector> = match sender {
+            Nodes(selector) => vec![selector()],
+            NodesIf(selector, sends) => sends(scenario).then(selector).into_iter().collect(),
             Clients(_) | ClientsIf(_) => {
                 let sending = (1..).zip(scenario.clients()).filter(|(_, workload)| sender.includes(scenario, workload));
-                sending.map(|(number, _)| format!("client {number}")).collect()
+                sending.map(|(number, _)| NodeSelector::Client(number)).collect()
             }
         };
-        Some(UsedApi { api: api::find(key)?.name, senders, key, sender }).filter(|it| !it.senders.is_empty())
+        Some(UsedApi { name: api::find(key)?.name, senders, key, sender }).filter(|it| !it.senders.is_empty())
     };
     SENDERS
         .iter()
@@ -208,9 +217,9 @@ pub fn draw(draws: &KeyedRng, scenario: &Scenario, fault: FaultKind) -> UsedApi 
 }
 
 /// Draws an API that a client sends on an open connection, and whose requests a condition can count.
-pub fn draw_client_api(draws: &KeyedRng, scenario: &Scenario) -> Option<&'static str> {
+pub fn draw_client_api(draws: &KeyedRng, scenario: &Scenario) -> Option<ApiKey> {
     let is_observed = |it: &UsedApi| !matches!(it.sender, Clients([Tenant | Streams]) | Nodes(_) | NodesIf(..));
-    draw_among(draws, scenario, |it| is_observed(it) && !HANDSHAKES.contains(&it.key)).map(|it| it.api)
+    draw_among(draws, scenario, |it| is_observed(it) && !HANDSHAKES.contains(&it.key)).map(|it| it.key)
 }
 
 #[cfg(test)]

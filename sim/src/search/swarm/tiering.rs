@@ -3,7 +3,11 @@
 
 use super::{Focus, KeyedRng, ORDERS, features::add_client};
 use crate::world::faults;
-use scenario::{PropertyMap, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT, WorkloadKind, fault::FaultKind};
+use metadata::config::{broker_keys, topic_keys};
+use scenario::{
+    AdminOperation, NodeSelector, PropertyMap, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT, WorkloadKind,
+    fault::FaultKind,
+};
 
 pub(super) const FAULTS: [FaultKind; 3] = [FaultKind::StoreOutage, FaultKind::StoreFull, FaultKind::StoreFlaky];
 
@@ -22,9 +26,10 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
     configure_cluster(draws, &mut scenario.cluster.properties);
     configure_topic(draws, &mut scenario.topics[0].properties);
     if draws.chance("enabled-later", 0, 30) {
+        let configs = vec![("remote.storage.enable".into(), "true".into())];
         scenario.timeline.push(TimelineStep {
             at: Some(TimeSpan::millis(draws.between("enabled-at", 0, 1_000, end_ms / 2))),
-            operation: Some(format!("set {ORDERS} remote.storage.enable=true")),
+            operation: Some(AdminOperation::Set(ORDERS.into(), configs)),
             ..TimelineStep::default()
         });
     } else {
@@ -44,11 +49,11 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
     for nth in 0..draws.between("faults", 0, 0, 3) {
         let kind = *draws.pick("fault", nth, &FAULTS);
         let duration_ms_max = faults::injector(kind).expect("the simulator has an object store").max_duration_ms;
-        let one_broker = draws.between("broker", nth, 1, scenario.cluster.brokers as u64).to_string();
+        let one_broker = NodeSelector::id(draws.between("broker", nth, 1, scenario.cluster.brokers as u64) as i32);
         scenario.timeline.push(TimelineStep {
             at: Some(TimeSpan::millis(draws.between("at", nth, 1_000, end_ms))),
             fault: Some(kind),
-            node: Some(if draws.chance("everywhere", nth, 60) { "all brokers".to_owned() } else { one_broker }),
+            node: Some(if draws.chance("everywhere", nth, 60) { NodeSelector::Brokers } else { one_broker }),
             duration: Some(TimeSpan::millis(draws.log_between("lasts", nth, 500, duration_ms_max))),
             ..TimelineStep::default()
         });
@@ -59,7 +64,18 @@ fn allows_tiering(scenario: &Scenario) -> bool {
     // Tiered storage would wait for an operator afterwards.
     let restores = scenario.timeline.iter().any(|step| step.fault == Some(FaultKind::RestoreQuorum));
     let is_old = scenario.cluster.properties.contains_key(VERSION_LIMIT);
-    !restores && !is_old && !scenario.to_toml().contains("cleanup.policy")
+    !restores && !is_old && !sets_cleanup_policy(scenario)
+}
+
+/// Returns whether a topic or a broker has a cleanup policy at the start, or a step changes one.
+fn sets_cleanup_policy(scenario: &Scenario) -> bool {
+    let keys = [topic_keys::CLEANUP_POLICY.name(), broker_keys::LOG_CLEANUP_POLICY.name()];
+    let mut names = scenario.cluster.property_names();
+    for topic in &scenario.topics {
+        names.extend(topic.properties.keys().cloned());
+    }
+    names.extend(scenario.config_changes().map(|change| change.key));
+    names.iter().any(|name| keys.contains(&name.as_str()))
 }
 
 fn configure_cluster(draws: &KeyedRng, properties: &mut PropertyMap) {

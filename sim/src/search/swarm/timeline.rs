@@ -8,8 +8,14 @@ use super::{
     draw_strength, millis, senders, with_strength,
 };
 use crate::world::faults;
+use client::PartitionName;
+use protocol::{
+    ids::PartitionIndex,
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
+};
 use scenario::{
-    ClientSplit, Scenario, TimeSpan, TimelineStep,
+    ClientSplit, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep,
+    condition::{Measure, StepCondition},
     fault::{FaultKind, TargetKind},
 };
 use transactions::metadata::TransactionState;
@@ -82,7 +88,7 @@ impl StepDraw<'_> {
                 let at = Some(TimeSpan::millis(if is_lasting { 0 } else { *at_ms }));
                 let step = TimelineStep {
                     duration: (!is_lasting).then(|| self.time("lasts", 2_000, max_duration_ms(kind))),
-                    api: Some(traffic.api.into()),
+                    api: Some(StepApi::Kafka(traffic.key)),
                     node: Some(draws.pick("sender", 0, &traffic.senders).clone()),
                     fault: Some(kind),
                     at,
@@ -106,7 +112,7 @@ impl StepDraw<'_> {
         // Each repetition adds a client's host, of which a long run would get too many.
         let repeats = self.draws.chance("repeats", 0, 15) && millis(self.scenario.duration) <= 3 * super::DURATION_MS.1;
         TimelineStep {
-            operation: Some(kind.draw(&self.draws, self.scenario, self.at_ms).to_string()),
+            operation: Some(kind.draw(&self.draws, self.scenario, self.at_ms)),
             every: repeats.then(|| self.time("every", 500, 3_000)),
             ..self.start()
         }
@@ -126,23 +132,26 @@ impl StepDraw<'_> {
         }
     }
 
-    fn condition(&self, draws: &KeyedRng) -> String {
-        let states = TransactionState::ALL.map(|state| state.name());
-        let records = [&states[..], &["NextProducerId"; 2]].concat();
-        let of_transaction = || format!("transaction_records({}) changes", draws.pick("record", 0, &records));
+    fn condition(&self, draws: &KeyedRng) -> StepCondition {
+        let mut records = Vec::from(TransactionState::ALL.map(Measure::TransactionRecords));
+        records.extend([Measure::NextProducerIds, Measure::NextProducerIds]);
+        let of_transaction = || draws.pick("record", 0, &records).clone().changes();
         let of_others = match draws.draw("condition", 0) % 3 {
             0 => self.scenario.has_transactions().then(of_transaction),
             1 => self.message(draws),
             _ => None,
         };
-        let measure = draws.pick("measure", 0, &["leader_epoch", "isr", "partition_epoch"]);
-        of_others.unwrap_or_else(|| format!("{measure}({}) changes", draw_partition(draws, self.scenario)))
+
+        let tp = draw_partition(draws, self.scenario);
+        let of_partition = [Measure::LeaderEpoch(tp.clone()), Measure::Isr(tp.clone()), Measure::PartitionEpoch(tp)];
+        of_others.unwrap_or_else(|| draws.pick("measure", 0, &of_partition).clone().changes())
     }
 
     /// Returns a condition that holds at a step of a client's protocol.
-    fn message(&self, draws: &KeyedRng) -> Option<String> {
+    fn message(&self, draws: &KeyedRng) -> Option<StepCondition> {
         let api = senders::draw_client_api(draws, self.scenario)?;
-        Some(format!("{}({api}) changes", draws.pick("direction", 0, &["requests", "responses"])))
+        let directions = [Measure::Requests(api), Measure::Responses(api)];
+        Some(draws.pick("direction", 0, &directions).clone().changes())
     }
 
     /// Returns a fault of any client, or of the one that sends or receives a message.
@@ -155,7 +164,7 @@ impl StepDraw<'_> {
         }
     }
 
-    fn fault(&self, kind: FaultKind, node: Option<String>) -> TimelineStep {
+    fn fault(&self, kind: FaultKind, node: Option<NodeSelector>) -> TimelineStep {
         let draws = &self.draws;
         let longest = max_duration_ms(kind).clamp(100, 10_000);
         // Half of the faults end before a timeout can, and the others around the timeouts.
@@ -183,7 +192,7 @@ impl StepDraw<'_> {
         let fault = |(nth, id): (u64, i32)| {
             let draws = self.draws.fork("turn", nth);
             let at_ms = self.at_ms + nth * gap_ms;
-            let step = Self { draws, at_ms, waits: false, ..*self }.fault(kind, Some(id.to_string()));
+            let step = Self { draws, at_ms, waits: false, ..*self }.fault(kind, Some(NodeSelector::id(id)));
             TimelineStep { duration: step.duration.max(self.fault(kind, None).duration), ..step }
         };
         (0..).zip(nodes.into_iter().skip(self.draws.between("spared", 0, 0, 1) as usize)).map(fault).collect()
@@ -199,33 +208,49 @@ impl StepDraw<'_> {
     }
 
     /// Draws a selector, by role or by id.
-    fn node(&self, target: TargetKind) -> String {
+    fn node(&self, target: TargetKind) -> NodeSelector {
         let Self { draws, scenario, .. } = self;
-        let any = draws.pick("node", 0, &self.candidates(target)).to_string();
+        let any = NodeSelector::id(*draws.pick("node", 0, &self.candidates(target)));
+        let same = self.earlier_node(target).unwrap_or(&any);
         let tp = draw_partition(draws, scenario);
+        let follower_of = |topic: &str| NodeSelector::Follower(PartitionName::new(topic, PartitionIndex(0)));
+
         let of_brokers = u64::from(target != TargetKind::Controller);
-        let same = self.earlier.filter(|step| step.api.is_none()).and_then(|step| step.node.as_deref());
-        let same = same.filter(|it| it.parse().map_or(it.contains(" of "), |id| self.candidates(target).contains(&id)));
+        let of_controllers = u64::from(target != TargetKind::Broker);
+        let of_groups = of_brokers * u64::from(scenario.first_group().is_some());
+        let of_transactions = of_brokers * u64::from(scenario.has_transactions());
+        let of_share_groups = of_brokers * u64::from(scenario.has_share_groups());
         let selectors = [
-            (6, any.as_str()),
-            (4 * of_brokers, same.unwrap_or(&any)),
-            (6 * of_brokers, &format!("leader of {tp}")),
-            (2 * of_brokers, &format!("follower of {tp}")),
-            (7 * of_brokers * u64::from(scenario.first_group().is_some()), "group coordinator"),
-            (7 * of_brokers * u64::from(scenario.has_transactions()), "transaction coordinator"),
-            (2 * scenario.cluster.controllers as u64 * u64::from(target != TargetKind::Broker), "active controller"),
-            (2 * of_brokers * u64::from(scenario.first_group().is_some()), "follower of __consumer_offsets-0"),
-            (u64::from(target == TargetKind::Node), "all"),
-            (7 * of_brokers * u64::from(scenario.has_share_groups()), &format!("share coordinator of {tp}")),
-            (2 * of_brokers * u64::from(scenario.has_share_groups()), "follower of __share_group_state-0"),
+            (6, &any),
+            (4 * of_brokers, same),
+            (6 * of_brokers, &NodeSelector::Leader(tp.clone())),
+            (2 * of_brokers, &NodeSelector::Follower(tp.clone())),
+            (7 * of_groups, &NodeSelector::GroupCoordinator),
+            (7 * of_transactions, &NodeSelector::TransactionCoordinator),
+            (2 * scenario.cluster.controllers as u64 * of_controllers, &NodeSelector::ActiveController),
+            (2 * of_groups, &follower_of(OFFSETS_TOPIC)),
+            (u64::from(target == TargetKind::Node), &NodeSelector::All),
+            (7 * of_share_groups, &NodeSelector::ShareCoordinator(tp)),
+            (2 * of_share_groups, &follower_of(SHARE_STATE_TOPIC)),
         ];
-        draws.weighted("role", &selectors).to_owned()
+        draws.weighted("role", &selectors).clone()
+    }
+
+    /// Returns the target of the earlier step, if that is one of the candidates or has a role in a partition.
+    fn earlier_node(&self, target: TargetKind) -> Option<&NodeSelector> {
+        let selector = self.earlier.filter(|step| step.api.is_none())?.node.as_ref()?;
+        let is_suitable = match selector {
+            NodeSelector::Ids(ids) => ids.len() == 1 && self.candidates(target).contains(&ids[0]),
+            _ => selector.partition().is_some(),
+        };
+        is_suitable.then_some(selector)
     }
 
     /// Draws the other end of a link.
-    fn peer(&self) -> String {
+    fn peer(&self) -> NodeSelector {
         let one = self.node(TargetKind::Link);
-        self.draws.weighted("peers", &[(2, one.as_str()), (1, "all controllers"), (1, "all brokers")]).to_owned()
+        let peers = [(2, &one), (1, &NodeSelector::Controllers), (1, &NodeSelector::Brokers)];
+        self.draws.weighted("peers", &peers).clone()
     }
 }
 

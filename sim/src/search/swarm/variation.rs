@@ -8,7 +8,7 @@
 use super::{KeyedRng, actions, configs, draw_strength, millis, timeline, with_strength};
 use crate::{
     built_in,
-    scenario::{Budget, Expect, Generated, Scenario, TimeSpan, TimelineStep},
+    scenario::{Budget, Expect, Generated, NodeSelector, Scenario, TimeSpan, TimelineStep},
 };
 use scenario::fault::FaultKind;
 use std::time::Duration;
@@ -84,7 +84,8 @@ fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Opt
         varied.duration = Some(TimeSpan::millis(draws.log_between("length", nth, (millis / 2).max(1), millis * 2)));
     }
     if step.fault.is_some() && draws.chance("other-node", nth, 8) {
-        varied.node = Some(draws.between("other-node-is", nth, 1, base.cluster.brokers as u64).to_string());
+        let broker = draws.between("other-node-is", nth, 1, base.cluster.brokers as u64);
+        varied.node = Some(NodeSelector::id(broker as i32));
     }
     let kind = step.fault.filter(|_| draws.chance("other-strength", nth, 30));
     if let Some(strength) = kind.and_then(|kind| draw_strength(draws, "strength-is", nth, kind)) {

@@ -5,7 +5,7 @@
 
 use super::{Doubt, RunFacts};
 use crate::{
-    AdminOperation, Defaults, Scenario, StepAction, Workload, WorkloadKind,
+    AdminOperation, Defaults, Scenario, Workload, WorkloadKind,
     fault::{FaultKind, TargetKind},
 };
 use client::consumer::OffsetResetStrategy;
@@ -63,11 +63,11 @@ impl Scenario {
     /// Returns the lowest value that a topic has at the start or after an operation, unless it has no limit.
     fn lowest_limit(&self, index: usize, config: &str) -> Option<u64> {
         let mut values = Vec::from_iter(self.values_of(&format!("topic.{config}")).into_iter().nth(index));
-        for step in self.steps() {
-            if let StepAction::Operation(AdminOperation::Set(topic, configs)) = step.action
-                && topic == self.topics[index].name
+        for operation in self.operations() {
+            if let AdminOperation::Set(topic, configs) = operation
+                && *topic == self.topics[index].name
             {
-                values.extend(configs.into_iter().filter(|(name, _)| name == config).map(|(_, value)| value));
+                values.extend(configs.iter().filter(|(name, _)| name == config).map(|(_, value)| value.clone()));
             }
         }
         values.iter().filter_map(|value| value.trim().parse::<u64>().ok()).min()

@@ -2,7 +2,7 @@
 
 use super::Doubt;
 use crate::{
-    AdminOperation, Scenario, StepAction,
+    AdminOperation, Scenario,
     fault::{ClockEffect, DiskEffect, FaultKind, ProcessEffect, TargetKind},
 };
 use client::{
@@ -205,8 +205,7 @@ impl Situation {
 impl Scenario {
     /// Returns whether an operation of the timeline adds partitions to a topic.
     pub fn grows(&self, topic: &str) -> bool {
-        let mut actions = self.steps().into_iter().map(|step| step.action);
-        actions.any(|action| matches!(action, StepAction::Operation(AdminOperation::Grow(name, _)) if name == topic))
+        self.operations().any(|operation| matches!(operation, AdminOperation::Grow(name, _) if name == topic))
     }
 
     /// Returns whether a property or an operation allows a replica to lead although it is missing committed records.
@@ -219,11 +218,11 @@ impl Scenario {
         let of_nodes = self.cluster.nodes().into_iter().flat_map(|id| self.cluster.properties_of(id));
         let mut properties = of_nodes.chain(self.topics.iter().flat_map(|topic| topic.configs()));
         properties.any(permits)
-            || self.steps().into_iter().any(|step| match step.action {
-                StepAction::Operation(AdminOperation::Set(_, configs) | AdminOperation::SetBroker(_, configs)) => {
-                    configs.into_iter().any(permits)
+            || self.operations().any(|operation| match operation {
+                AdminOperation::Set(_, configs) | AdminOperation::SetBroker(_, configs) => {
+                    configs.iter().cloned().any(permits)
                 }
-                StepAction::Operation(AdminOperation::ElectUncleanly(_) | AdminOperation::Unregister(_)) => true,
+                AdminOperation::ElectUncleanly(_) | AdminOperation::Unregister(_) => true,
                 _ => false,
             })
     }

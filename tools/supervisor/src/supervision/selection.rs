@@ -30,7 +30,7 @@ impl Supervisor {
     /// The selector is invalid, or matches no node.
     pub async fn select(&self, selector: &str, context: &SelectorContext) -> Result<Vec<i32>, SupervisorError> {
         let selector =
-            NodeSelector::parse(selector).map_err(|message| SupervisorError::invalid("selector", message))?;
+            selector.parse::<NodeSelector>().map_err(|message| SupervisorError::invalid("selector", message))?;
         let is_elected = matches!(
             selector,
             NodeSelector::Leader(_)

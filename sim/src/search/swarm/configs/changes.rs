@@ -118,10 +118,10 @@ impl ChangedKey {
     /// Returns the resources on which the steps before the time `at_ms` set this key.
     fn resources_set_before(&self, scenario: &Scenario, at_ms: u64) -> Vec<ConfigResource> {
         let earlier = scenario.timeline.iter().filter(|step| step.at < Some(TimeSpan::millis(at_ms)));
-        let operations = earlier.filter_map(|step| AdminOperation::parse(step.operation.as_deref()?).ok());
+        let operations = earlier.filter_map(|step| step.operation.as_ref());
 
         let mut resources = Vec::new();
-        for change in operations.flat_map(AdminOperation::into_config_changes) {
+        for change in operations.flat_map(AdminOperation::config_changes) {
             if change.value.is_some() && change.key == self.name_on(&change.resource) {
                 resources.push(change.resource);
             }

@@ -215,7 +215,7 @@ fn draw_each_change(scenario: &Scenario) -> Vec<AdminOperation> {
             operations.push(key.draw_change(&of_seed.fork("change", nth), scenario, 0));
         }
         let last = operations.last().unwrap();
-        assert_eq!(AdminOperation::parse(&last.to_string()).as_ref(), Ok(last));
+        assert_eq!(last.to_string().parse::<AdminOperation>().as_ref(), Ok(last));
         assert_eq!(scenario.check_operation(last), Ok(()), "{last}");
     }
     operations
@@ -224,7 +224,7 @@ fn draw_each_change(scenario: &Scenario) -> Vec<AdminOperation> {
 #[test]
 fn swarm_sets_and_deletes_every_dynamic_key_at_every_scope_unless_it_is_listed() {
     let mut changed: SortedMap<(&str, &str), SortedSet<String>> = SortedMap::new();
-    for change in SCENARIOS.iter().flat_map(draw_each_change).flat_map(AdminOperation::into_config_changes) {
+    for change in SCENARIOS.iter().flat_map(draw_each_change).flat_map(|operation| operation.config_changes()) {
         let verb = if change.value.is_some() { "set" } else { "unset" };
         let resource = match change.resource {
             ConfigResource::Topic(_) => "topic",

@@ -35,7 +35,7 @@ impl SelectorArgs {
         let are_ids = self.selector.iter().all(|word| word.parse::<i32>().is_ok());
         let text =
             if self.selector.is_empty() { "all".into() } else { self.selector.join(if are_ids { "," } else { " " }) };
-        let selector = NodeSelector::parse(&text).map_err(CliError::usage)?;
+        let selector = text.parse::<NodeSelector>().map_err(CliError::usage)?;
         let is_role = matches!(
             selector,
             NodeSelector::ActiveController | NodeSelector::GroupCoordinator | NodeSelector::TransactionCoordinator

@@ -28,7 +28,7 @@ pub(super) struct FaultArgs {
     #[arg(long, value_parser = RepeatedFault::parse, help = fault_help())]
     fault: Option<RepeatedFault>,
     /// Approximate time between two faults
-    #[arg(long, default_value = "5s", requires = "fault", value_parser = duration::parse, value_name = "TIME")]
+    #[arg(long, default_value = "5s", requires = "fault", value_parser = duration::parse, value_name = "DURATION")]
     every: Duration,
 }
 
@@ -53,7 +53,7 @@ impl RepeatedFault {
         };
         let fault = NodeFault::parse(name)?;
         if let Some(selector) = selector {
-            NodeSelector::parse(selector)?;
+            selector.parse::<NodeSelector>()?;
         }
         Ok(Self { fault, selector: selector.map(str::to_owned) })
     }
