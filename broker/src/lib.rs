@@ -38,6 +38,7 @@ mod group_lag;
 mod handlers;
 mod lifecycle;
 mod metadata_cache;
+mod not_ready;
 mod reachability;
 mod report;
 mod server;
@@ -48,6 +49,7 @@ pub use broker_events as event;
 pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
 pub use failure::{BrokerFailure, METADATA_CHECKPOINT};
 pub use group_lag::GroupLag;
+pub use not_ready::BrokerNotReady;
 pub use replica_manager::LogDirLoadError;
 
 use collections::SortedMap;
@@ -294,28 +296,23 @@ impl Broker {
         self.services.shares.session_count()
     }
 
-    /// The result of [`Self::not_ready_reason`] if the broker meets every condition but that others have reached it.
-    pub const NOT_REACHED: &'static str = "another broker has not reached this one at its advertised address yet: its \
-        log has the reason. If DNS has this broker's name only once it is ready, set publishNotReadyAddresses on its \
-        Service, or check /readyz?exclude=reachability";
-
     /// Returns why a rolling restart must not proceed past this broker, or `None` if it may: the broker serves clients,
     /// the active controller responds to it, and since it started it has rejoined its ISRs and other brokers have reached
     /// it. Until it has rejoined them, a call visits every partition.
-    pub fn not_ready_reason(&self) -> Option<&'static str> {
+    pub fn not_ready_reason(&self) -> Option<BrokerNotReady> {
         let Services { lifecycle, server_config, .. } = &*self.services;
         let image = self.image();
         if !*self.serving.borrow() || !image.is_active(self.node_id()) {
-            return Some("the broker is not registered and unfenced yet");
+            return Some(BrokerNotReady::Fenced);
         }
         if !lifecycle.has_controller_within(server_config.session_timeout) {
-            return Some("no active controller responds to the broker");
+            return Some(BrokerNotReady::NoController);
         }
         if !lifecycle.has_caught_up(|| !self.is_catching_up(&image)) {
-            return Some("the broker has not rejoined the ISR of all its partitions yet");
+            return Some(BrokerNotReady::CatchingUp);
         }
         if !self.services.reachability.is_reachable(&image, self.node_id()) {
-            return Some(Self::NOT_REACHED);
+            return Some(BrokerNotReady::NotReached);
         }
         None
     }

@@ -27,6 +27,7 @@ mod topology;
 
 pub use heartbeat::{StreamsHeartbeatResult, StreamsMembershipConfig};
 pub use request::{StreamsHeartbeat, topology_topics};
+pub use topology::WRONG_PARTITION_COUNT;
 pub(crate) use {
     heartbeat::StreamsHeartbeatContext,
     state::{StreamsDraft, StreamsGroupState},

@@ -318,14 +318,11 @@ impl Durability {
         let syncs: Vec<_> = files.iter().map(File::sync).collect();
         let guard = TaskGuard { shared: self.clone(), running };
         let work = async move {
-            let is_tolerated = |done: &Result<(), LogError>| {
-                tolerates_full_disk
-                    && matches!(done, Err(error @ LogError::Io { action: "write", .. }) if error.is_disk_full())
+            let done = match guard.shared.execute(syncs, epochs, dir, tolerates_full_disk).await {
+                Ok(Some(tolerated)) => return Err(tolerated),
+                Ok(None) => Ok(()),
+                Err(error) => Err(error),
             };
-            let done = guard.shared.execute(syncs, epochs, dir, is_tolerated).await;
-            if is_tolerated(&done) {
-                return done;
-            }
             if is_last {
                 guard.shared.wait_for_tasks(1).await;
             }
@@ -362,19 +359,22 @@ impl Durability {
         }
     }
 
+    /// Returns the error of the leader epochs if the disk is too full for them, and the task `tolerates_full_disk`.
     async fn execute(
         &self,
         syncs: Vec<impl Future<Output = std::io::Result<()>>>,
         epochs: bool,
         dir_version: Option<u64>,
-        is_tolerated: impl Fn(&Result<(), LogError>) -> bool,
-    ) -> Result<(), LogError> {
+        tolerates_full_disk: bool,
+    ) -> Result<Option<LogError>, LogError> {
         self.check_online()?;
         // Write the leader epochs first, because recovery does not rebuild them below the recovery point.
         let written = if epochs { self.write_epochs().await } else { Ok(()) };
-        if written.is_err() && !is_tolerated(&written) {
-            return written;
-        }
+        let tolerated = match written {
+            Ok(()) => None,
+            Err(error) if tolerates_full_disk && error.is_disk_full() => Some(error),
+            Err(error) => return Err(error),
+        };
         for sync in syncs {
             sync.await.map_err(|error| LogError::io("sync", &self.directory, error))?;
         }
@@ -384,7 +384,7 @@ impl Durability {
         while self.sync_pending.load(Ordering::Acquire) {
             self.unblock_appends().await?;
         }
-        written
+        Ok(tolerated)
     }
 
     async fn write_epochs(&self) -> Result<(), LogError> {

@@ -61,7 +61,7 @@ fn check_readiness(id: i32, running: &node::RunningNode, readiness: Option<Readi
         loop {
             let reason = match &controller {
                 Some(controller) => controller.upgrade().unwrap().not_ready_reason().await,
-                None => broker.as_ref().and_then(Weak::upgrade).unwrap().not_ready_reason(),
+                None => broker.as_ref().and_then(Weak::upgrade).unwrap().not_ready_reason().map(|it| it.message()),
             };
             readiness.lock().unwrap().insert(id, reason);
             time::sleep(Duration::from_millis(200)).await;

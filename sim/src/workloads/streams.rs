@@ -19,6 +19,7 @@ use client::{
     admin::Admin,
     cluster::{Cluster, ClusterOptions, ConnectionPurpose},
 };
+use groups::streams::WRONG_PARTITION_COUNT;
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -163,7 +164,7 @@ fn draw_offset(subtopology: &'static str) -> TaskOffset {
 /// Returns the internal topic that a status reports as having the wrong partition count.
 fn outgrown_topic(response: &StreamsGroupHeartbeatResponse) -> Option<String> {
     let mut details = response.status.iter().flatten().map(|status| status.status_detail.as_str());
-    let (topic, _) = details.find_map(|detail| detail.strip_prefix("Existing topic "))?.split_once(' ')?;
+    let (topic, _) = details.find_map(|detail| detail.strip_prefix(WRONG_PARTITION_COUNT))?.split_once(' ')?;
     Some(topic.to_owned())
 }
 

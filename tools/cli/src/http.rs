@@ -19,7 +19,7 @@ use broker::Broker;
 use controller::Controller;
 use metadata::config::{BrokerKey, Properties, broker_keys};
 use metrics::Scraper;
-use readiness::ReadinessCheck;
+use readiness::{NotReady, ReadinessCheck};
 use runtime::{net::Listener, sync::Shutdown};
 use socket_server::exposition;
 use std::sync::{Arc, OnceLock, Weak, atomic::AtomicBool};
@@ -100,13 +100,13 @@ async fn scrape(endpoint: Arc<Endpoint>, all_partitions: bool) -> Response {
 async fn ready(State(endpoint): State<Arc<Endpoint>>, uri: Uri) -> Response {
     let reason = not_ready_reason(&endpoint).await;
     let query = uri.query().unwrap_or_default();
-    match reason.filter(|reason| !readiness::is_excluded(reason, query)) {
+    match reason.filter(|reason| !readiness::is_excluded(*reason, query)) {
         None => "ok\n".into_response(),
-        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", reason.message())).into_response(),
     }
 }
 
-async fn not_ready_reason(endpoint: &Endpoint) -> Option<&'static str> {
-    let Some(health) = endpoint.health.get() else { return Some("the node is recovering its logs") };
+async fn not_ready_reason(endpoint: &Endpoint) -> Option<NotReady> {
+    let Some(health) = endpoint.health.get() else { return Some(NotReady::Other("the node is recovering its logs")) };
     endpoint.readiness.not_ready_reason(health).await
 }

@@ -19,6 +19,10 @@ use instrumentation::mutated;
 use protocol::ids::MetadataOffset;
 use std::sync::Arc;
 
+/// Kafka's words before the name of an internal topic that has the wrong partition count. The status of a heartbeat has
+/// no field for that topic, so a client can only take it from this text.
+pub const WRONG_PARTITION_COUNT: &str = "Existing topic ";
+
 /// The maximum number of tasks. A single member must be able to list them three times in one request: as owned, and
 /// with both offsets.
 const TASKS_MAX: usize = 25_000;
@@ -287,7 +291,8 @@ impl<'a> PartitionPlan<'a> {
                 Some(found) if *found == partitions => {}
                 Some(found) => {
                     return Err(mispartitioned(format!(
-                        "Existing topic {name} has different number of partitions: expected {partitions}, found {found}"
+                        "{WRONG_PARTITION_COUNT}{name} has different number of partitions: expected {partitions}, \
+                         found {found}"
                     )));
                 }
             }
