@@ -55,7 +55,6 @@ use bytes::Bytes;
 use collections::SortedMap;
 use partitioner::StickyPartitioner;
 use protocol::compression::Compression;
-use protocol::error_code::ErrorCode;
 use protocol::ids::{PartitionIndex, WallMillis};
 use protocol::record_batch::RecordHeader;
 use protocol::transaction::TransactionVersion;
@@ -472,8 +471,7 @@ impl Shared {
     async fn buffer_permit(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ClientError> {
         let limit = self.options.request_bytes.min(self.options.buffer_bytes);
         if bytes > limit {
-            let message = Some(format!("a record of {bytes} bytes is larger than {limit}"));
-            return Err(ClientError::Broker { code: ErrorCode::MessageTooLarge, message });
+            return Err(ClientError::RecordTooLarge { bytes, limit });
         }
         let share = self.options.buffer_records_max.and_then(|records| self.options.buffer_bytes.checked_div(records));
         let permits = u32::try_from(bytes.max(share.unwrap_or(0))).map_err(|_| ClientError::Stopped)?;
@@ -482,12 +480,7 @@ impl Shared {
         match time::timeout(block_max, buffer_permit).await {
             Ok(Ok(buffer_permit)) => Ok(buffer_permit),
             Ok(Err(_)) => Err(ClientError::Stopped),
-            Err(_) => Err(ClientError::Timeout {
-                address: "the producer's buffer".to_owned(),
-                api: "memory allocation",
-                after: block_max,
-                sent: false,
-            }),
+            Err(_) => Err(ClientError::BufferFull { after: block_max }),
         }
     }
 

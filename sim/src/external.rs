@@ -57,7 +57,7 @@ pub enum Diagnosis {
     Stated,
     /// The description has only a symptom, such as an exit code, so a guess at the cause may be added.
     Unknown,
-    /// The start timeout has ended before the service was ready. The clause says what was missing: `it did not connect`.
+    /// The service was not ready within its start timeout. The clause says what was missing: `it did not connect`.
     StartTimeout(String),
 }
 

@@ -48,6 +48,7 @@ mod trends;
 mod verdict;
 
 pub use external::{ServiceHarness, ServiceResult};
+pub(crate) use result::guarantee_note;
 pub use result::{Finding, RecordTimes, RunOutcome};
 pub use scenario::{FailureKind, RunFailure};
 

@@ -53,6 +53,7 @@ mod quorum;
 mod refusals;
 mod selection;
 mod shared;
+mod skip_reason;
 mod stand_in_disks;
 mod topic_id_repair;
 pub mod witness;
@@ -63,6 +64,7 @@ pub use disks::DiskSelector;
 pub use maintenance::Absence;
 pub use quorum::QuorumBackup;
 pub use shared::RunObservers;
+pub use skip_reason::SkipReason;
 
 /// The simulated host of a broker, a controller, or both.
 struct Host {
@@ -334,12 +336,12 @@ impl SimCluster {
     }
 
     /// Requests a graceful shutdown, or returns why not. Before a broker knows its broker epoch, that counts as a crash.
-    pub fn stop_within_budget(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn stop_within_budget(&mut self, id: i32) -> Result<(), SkipReason> {
         let is_registered = self.ledger().nodes.get(BrokerId(id)).is_some_and(|node| node.broker_epoch.is_some());
         if self.is_up(id) && !is_registered && !self.may_crash(id, false) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
-        if self.stop(id) { Ok(()) } else { Err("the node is not running") }
+        if self.stop(id) { Ok(()) } else { Err("the node is not running".into()) }
     }
 
     /// Returns whether the process was running when last checked, and no shutdown has been requested.
@@ -382,11 +384,11 @@ impl SimCluster {
     }
 
     /// Crashes a node, or returns why not: the fault budget forbids it, or the node is down.
-    pub fn crash_within_budget(&mut self, id: i32, power: bool) -> Result<(), &'static str> {
+    pub fn crash_within_budget(&mut self, id: i32, power: bool) -> Result<(), SkipReason> {
         if !self.may_crash(id, power) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
-        if self.crash(id, power) { Ok(()) } else { Err("the node is already down") }
+        if self.crash(id, power) { Ok(()) } else { Err("the node is already down".into()) }
     }
 
     // ------------------------------------------------------------------------------------------------ node lookup
@@ -482,9 +484,6 @@ async fn serve(
     }
     running.run_until(shutdown.requested(), |_| ()).await
 }
-
-/// The reason for which the fault budget withholds a generated fault.
-pub const OVER_BUDGET: &str = "it would exceed the fault budget";
 
 /// The start or the end of one of several faults that may overlap, with its strength.
 #[derive(Clone, Copy, Debug)]

@@ -118,6 +118,20 @@ pub enum ClientError {
         /// The error message of the last attempt.
         last: String,
     },
+    /// The producer has refused a record that exceeds `max.request.size` or `buffer.memory`.
+    #[error("{}: a record of {bytes} bytes is larger than {limit}", ErrorCode::MessageTooLarge)]
+    RecordTooLarge {
+        /// The most that the record may take in a batch, in bytes.
+        bytes: usize,
+        /// The lower of the two limits, in bytes.
+        limit: usize,
+    },
+    /// The producer's buffer had no room for a record in time.
+    #[error("memory allocation request to the producer's buffer timed out after {after:?}")]
+    BufferFull {
+        /// How long the producer has waited.
+        after: Duration,
+    },
     /// The client component that handles the call has been shut down.
     #[error("the client is closed")]
     Stopped,
@@ -165,11 +179,14 @@ impl ClientError {
             | Self::Protocol { .. }
             | Self::NoLeader { .. }
             | Self::UnknownTopic { .. }
-            | Self::NoBroker { .. } => true,
+            | Self::NoBroker { .. }
+            | Self::BufferFull { .. } => true,
             Self::Broker { code, .. } => code.is_retriable(),
-            Self::Authentication { .. } | Self::Encode { .. } | Self::UnsupportedVersion { .. } | Self::Stopped => {
-                false
-            }
+            Self::Authentication { .. }
+            | Self::Encode { .. }
+            | Self::UnsupportedVersion { .. }
+            | Self::RecordTooLarge { .. }
+            | Self::Stopped => false,
         }
     }
 
@@ -184,6 +201,8 @@ impl ClientError {
             | Self::NoLeader { .. }
             | Self::UnknownTopic { .. }
             | Self::NoBroker { .. }
+            | Self::RecordTooLarge { .. }
+            | Self::BufferFull { .. }
             | Self::Stopped => true,
             Self::Closed { sent, .. } | Self::Timeout { sent, .. } => !sent,
             Self::Protocol { .. } | Self::Broker { .. } => false,
@@ -198,10 +217,11 @@ impl ClientError {
         }
     }
 
-    /// Returns the error code, if the broker responded with one.
+    /// Returns the error code, if the broker responded with one, or would have for a record that is too large.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Broker { code, .. } => Some(*code),
+            Self::RecordTooLarge { .. } => Some(ErrorCode::MessageTooLarge),
             _ => None,
         }
     }

@@ -2,6 +2,22 @@
 
 use std::fmt::Display;
 
+/// The start of the line with which a command reports its failure. A parent process has only that line, and removes
+/// this from it.
+pub const ERROR_PREFIX: &str = "gregor: ";
+
+/// Returns a clause with a capital first letter, to start a sentence.
+pub fn capitalized(clause: &str) -> String {
+    let mut letters = clause.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
+}
+
+/// Returns a sentence with a small first letter, to continue another.
+pub fn uncapitalized(sentence: &str) -> String {
+    let mut letters = sentence.chars();
+    letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect()
+}
+
 /// Returns `one` if `count` is written as 1, and otherwise `many`.
 pub fn plural<'a>(count: impl Display, one: &'a str, many: &'a str) -> &'a str {
     if count.to_string() == "1" { one } else { many }

@@ -4,6 +4,7 @@
 use super::*;
 use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated, wait_until};
 use protocol::api;
+use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, Offset};
 
 const P0: PartitionIndex = PartitionIndex(0);
@@ -219,6 +220,7 @@ fn send_rejects_unknown_topic_unknown_partition_and_oversized_record() {
         let large = producer.send(TOPIC, Some(P0), ProducerRecord::value(vec![0; 6000])).await.expect_err("too large");
         assert!(nowhere.is_rejected() && partition.is_rejected() && large.is_rejected());
         assert_eq!(large.cause.code(), Some(ErrorCode::MessageTooLarge));
+        assert!(matches!(large.cause, ClientError::RecordTooLarge { limit: 5000, .. }), "{large:?}");
     });
 }
 

@@ -6,6 +6,7 @@ mod exchange;
 mod inspection;
 mod mirror;
 pub mod observed;
+mod operator;
 mod tenant;
 
 pub use disk::DiskChange;
@@ -13,10 +14,11 @@ pub use exchange::{Entry, Exchange};
 pub use history::event::{AcknowledgeReply, ShareAction, ShareClientEvent, ShareDelivery};
 pub use history::event::{
     BadBatch, ClientEvent, CommitValue, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
-    RawReply, RawRequest, RecordKey, RecordTag, TransactionAction, TransactionEvent, TransactionName,
+    RawReply, RawRequest, RecordKey, RecordTag, RejectionCause, TransactionAction, TransactionEvent, TransactionName,
 };
 pub use inspection::{InspectedDirectory, Inspection, MemoryCounts, segment_base};
 pub use mirror::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
+pub use operator::OperatorAction;
 pub use scenario::Budget;
 pub use socket_server::event::{HandlerEvent, IncomingRequest, RequestId};
 pub use tenant::{TenantEvent, TenantReply, TenantRequest};
@@ -95,10 +97,7 @@ pub enum ClusterEvent {
         kind: FaultKind,
     },
     /// An operator action started.
-    Operation {
-        /// The action, in scenario syntax.
-        what: String,
-    },
+    Operation(OperatorAction),
     /// A node's clocks were set.
     ClockSet {
         /// The node's id in the cluster.
@@ -193,7 +192,7 @@ impl Event for ClusterEvent {
             Self::Built { .. } => "built",
             Self::FaultBegan { .. } => "fault-began",
             Self::FaultEnded { .. } => "fault-ended",
-            Self::Operation { .. } => "operated",
+            Self::Operation(_) => "operated",
             Self::JoinedSecondQuorum { .. } => "joined-second-quorum",
             Self::QuorumRestored { .. } => "quorum-restored",
             Self::ClockSet { .. } => "clock-set",
@@ -236,7 +235,7 @@ impl Event for ClusterEvent {
             }
             Self::QuorumRestored { offset } => into.i64(offset.0),
             // The hash covers the operation's requests as network events.
-            Self::Operation { what: _ } => {}
+            Self::Operation(_) => {}
             Self::ClockSet { broker, offset_ms, rate_ppm } => {
                 for value in [i64::from(*broker), *offset_ms, *rate_ppm] {
                     into.i64(value);

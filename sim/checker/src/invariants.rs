@@ -33,6 +33,9 @@ mod storage;
 mod tiering;
 mod transactions;
 
+pub use liveness::settles::INVARIANT as SETTLES;
+pub use transactions::no_hanging_transactions::INVARIANT as NO_HANGING_TRANSACTIONS;
+
 use checks::{Check, CheckSource};
 use exemption_scope::ExemptionScope;
 

@@ -37,7 +37,7 @@ use supervisor::{ClusterPlan, EventPrinter, KafkaInstallation, PortChoice, Secur
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n  gregor \
-         cluster run my.toml --kafka kafka_2.13-4.4.0\n\nThe nodes use a temporary directory instead of --dir. It is \
+         cluster run my.toml --kafka-home kafka_2.13-4.4.0\n\nThe nodes use a temporary directory instead of --dir. It is \
          removed at the end, unless the run fails.\nDisk and clock faults, and those of gregor's own clients, are \
          available only in the simulator: use gregor sim run."
 )]
@@ -46,7 +46,7 @@ pub struct ClusterRunArgs {
     scenario: String,
     /// Run Apache Kafka 4 instead of gregor: the directory of its distribution, or a directory with its jars
     #[arg(long, value_name = "DIR")]
-    kafka: Option<PathBuf>,
+    kafka_home: Option<PathBuf>,
     /// Run each client as a process of this program, such as tests/calibration/client with Kafka's Java clients
     #[arg(long, value_name = "PROGRAM")]
     client_program: Option<PathBuf>,
@@ -82,14 +82,14 @@ impl ClusterRunArgs {
         let ScenarioFile { variants, ignored, .. } = load(&self.scenario)?;
         let mut notes = ignored.notes(self.verbose);
         for Variant { scenario, .. } in &variants {
-            let checked = limits::check(scenario, self.kafka.is_some(), self.client_program.is_some());
+            let checked = limits::check(scenario, self.kafka_home.is_some(), self.client_program.is_some());
             for note in checked.map_err(|message| CliError::usage(format!("{}: {message}", self.scenario)))? {
                 if !notes.contains(&note) {
                     notes.push(note);
                 }
             }
         }
-        let kafka = self.kafka.as_deref().map(KafkaInstallation::find).transpose()?;
+        let kafka = self.kafka_home.as_deref().map(KafkaInstallation::find).transpose()?;
         for note in &notes {
             eprintln!("note: {note}");
         }
@@ -249,10 +249,10 @@ impl ClusterRunArgs {
             None if outcome.service.is_some() => "Passed: the service kept its promise.".into(),
             None if outcome.is_inconclusive() => outcome.verdict(),
             None => "Passed: the client history violates no invariant, and every outcome is as expected.".into(),
-            Some(failure) if self.client_program.is_some() && failure.what.starts_with("client ") => {
+            Some(failure) if failure.name == judgement::PROGRAM_FAILURE => {
                 format!("The client program failed: {}.", failure.what)
             }
-            Some(failure) if failure.kind == FailureKind::Violation && self.kafka.is_some() => {
+            Some(failure) if failure.kind == FailureKind::Violation && self.kafka_home.is_some() => {
                 format!("Kafka or gregor's client violated {}: {}.", failure.name, failure.what)
             }
             Some(_) => outcome.verdict(),

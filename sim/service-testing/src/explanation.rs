@@ -18,7 +18,10 @@ use collections::SortedSet;
 use history::outcomes::{Fate, OutcomeName, Tally};
 use protocol::wording::{counted_as, plural};
 use scenario::{EFFECTS, WEBHOOK, Workload};
-use sim::{external::Paragraph, run::Finding};
+use sim::{
+    external::{Paragraph, ParagraphKind},
+    run::Finding,
+};
 use std::time::Duration;
 
 /// How many ids a sentence names.
@@ -64,7 +67,7 @@ pub fn place(topic: &str) -> String {
 }
 
 fn prose(heading: &str, text: impl Into<String>) -> Paragraph {
-    Paragraph { heading: heading.into(), lines: vec![text.into()], is_verbatim: false }
+    Paragraph { kind: ParagraphKind::Account, heading: heading.into(), lines: vec![text.into()], is_verbatim: false }
 }
 
 impl Evidence<'_> {
@@ -86,8 +89,14 @@ impl Evidence<'_> {
             [_] => prose("Fault", faults.concat() + "."),
             _ => prose("Faults", faults.join("; ") + "."),
         });
-        paragraphs.push(Paragraph { heading: "Requests".into(), lines: self.listing(id), is_verbatim: true });
-        paragraphs.push(prose("Likely cause", &cause));
+        let lines = self.listing(id);
+        paragraphs.push(Paragraph {
+            kind: ParagraphKind::Account,
+            heading: "Requests".into(),
+            lines,
+            is_verbatim: true,
+        });
+        paragraphs.push(Paragraph { kind: ParagraphKind::Cause, ..prose("Likely cause", &cause) });
         paragraphs.extend(cure.map(|cure| prose("Cure", cure)));
         if let Some((_, output)) = self.observation.tool_failure.as_ref().filter(|_| breach == Breach::Check) {
             paragraphs.extend(output_paragraph("Command output".into(), output));

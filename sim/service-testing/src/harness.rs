@@ -13,6 +13,7 @@ mod feeder;
 mod http_input;
 mod instance;
 mod observer;
+mod problem;
 mod reader;
 mod share_groups;
 mod submitter;
@@ -33,6 +34,7 @@ use client::{Backoff, Cluster, ClusterOptions, PartitionName};
 use collections::{SortedMap, SortedSet};
 use faults::{ArmedFault, Hold};
 use instance::{InstanceAction, InstanceState};
+use problem::Problem;
 use protocol::ids::PartitionIndex;
 use proxy::subjects::TopicNames;
 use runtime::{
@@ -113,10 +115,10 @@ struct State {
     is_set_up: bool,
     began_at: Option<Duration>,
     must_finish: bool,
-    /// Why the service cannot be tested, and what a command beside it has printed.
-    problem: Option<(String, String)>,
+    /// Why the service cannot be tested.
+    problem: Option<Problem>,
     /// The same, for a reason that is not the service's even after a fault.
-    unavailable: Option<(String, String)>,
+    unavailable: Option<Problem>,
     progress: ServiceProgress,
     result: Option<ServiceResult>,
 }
@@ -275,9 +277,14 @@ impl State {
         }
     }
 
-    /// Ends the run, because the service cannot be tested.
+    /// Ends the run, because the service cannot be tested. `why` has the cause, or what to do about it.
     fn give_up(&mut self, why: String) {
-        self.problem.get_or_insert((why, String::new()));
+        self.give_up_for(Problem::stated(why));
+    }
+
+    /// Ends the run, unless an earlier problem has.
+    fn give_up_for(&mut self, problem: Problem) {
+        self.problem.get_or_insert(problem);
     }
 }
 
@@ -351,13 +358,13 @@ impl Shared {
                 HostEvent::Ran(result) => self.update(|state| state.tool_result = Some(result)),
                 HostEvent::Schema(event) => self.state.lock().journal.schemas.apply(event, &self.scenario),
                 HostEvent::Failed(why) => self.update(|state| state.give_up(why)),
-                HostEvent::Unavailable(why) => self.update(|state| state.unavailable = Some((why, String::new()))),
+                HostEvent::Unavailable(why) => self.update(|state| state.unavailable = Some(Problem::stated(why))),
                 HostEvent::Database { number, message } => {
                     task::spawn("database-message", database::decide(self.clone(), number, message));
                 }
                 HostEvent::Obstacle(obstacle) => self.update(|state| {
-                    if let Some(why) = state.obstacles.meet(obstacle, &state.journal) {
-                        state.give_up(why);
+                    if state.obstacles.meet(&obstacle, &state.journal) {
+                        state.give_up_for(Problem::of_obstacle(obstacle));
                     }
                 }),
             }

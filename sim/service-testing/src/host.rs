@@ -51,11 +51,16 @@ use webhook::Webhook;
 /// The address of every port.
 pub const LOOPBACK: &str = "127.0.0.1";
 
+// The output of a service is one text, in its recording and in its log file, so gregor's own lines are known by these.
+
 /// The start of an output whose beginning is missing.
 pub const CUT: &str = "--- cut:";
 
 /// The start of the line that marks a fault in an output.
 pub const FAULT_MARK: &str = "--- fault:";
+
+/// The start of the line that marks a further start of the process in an output.
+pub const START_MARK: &str = "--- start ";
 
 const MIRROR_INTERVAL: Duration = Duration::from_millis(250);
 /// The recording and the simulated disks keep all requests in memory.

@@ -4,10 +4,10 @@ use crate::{Recording, oracle, password};
 use collections::SortedSet;
 use protocol::wording::counted;
 use runtime::{disk::Disk, task::block_on_real};
-use scenario::{Scenario, TimeSpan, Variant};
+use scenario::{Scenario, TimeSpan, Variant, schedule::OmissionKind};
 use sim::{
     batch::{BatchError, folder},
-    external::{ServiceSummary, UNUSABLE},
+    external::{ServiceSummary, ServiceWarning, UNUSABLE, WarningKind},
     run::{FailureKind, RunFailure, RunOptions, RunOutcome},
     search::{
         driver::{self, JobResult, ProcessOptions},
@@ -91,10 +91,10 @@ pub fn filtered_inputs(scenario: &Scenario, summary: &ServiceSummary) -> usize {
     scenario.input_count().saturating_sub(with_output.len())
 }
 
-fn describe_filtering(scenario: &Scenario, summary: &ServiceSummary) -> Option<String> {
+fn describe_filtering(scenario: &Scenario, summary: &ServiceSummary) -> Option<ServiceWarning> {
     let filtered = filtered_inputs(scenario, summary);
-    (filtered > 0)
-        .then(|| format!("even without faults, {filtered} of the inputs have no output, and count as filtered"))
+    let text = format!("even without faults, {filtered} of the inputs have no output, and count as filtered");
+    (filtered > 0).then_some(ServiceWarning { kind: WarningKind::Filtered, text })
 }
 
 /// Returns whether a run has shown that its service does not start, or does not work without faults.
@@ -136,10 +136,10 @@ pub fn run_here(
         warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
     let (mut outcome, recording) = live(scenario)?;
-    let omitted = outcome.omitted_steps.iter().filter(|step| step.contains(") did not happen"));
-    let omitted: SortedSet<_> = omitted.map(|step| step.split(" (").next()).collect();
+    let omitted = outcome.omitted_steps.iter().filter(|omitted| omitted.kind != OmissionKind::Unfinished);
+    let omitted: SortedSet<usize> = omitted.map(|omitted| omitted.step).collect();
     // The further steps of a planned run only prepare its first.
-    let is_first_omitted = scenario.generated.is_none() && omitted.contains(&Some("step 1"));
+    let is_first_omitted = scenario.generated.is_none() && omitted.contains(&0);
     let is_all_omitted = (1..=omitted.len()).contains(&scenario.timeline.len());
     let is_inconclusive = outcome.failure.is_none() && (is_first_omitted || is_all_omitted);
     let summary = outcome.service.get_or_insert_default();
@@ -162,7 +162,9 @@ pub fn run_here(
     match written {
         Ok(folder) => summary.folder = folder,
         // The result matters more than its directory.
-        Err(error) => summary.warnings.push(error.to_string()),
+        Err(error) => {
+            summary.warnings.push(ServiceWarning { kind: WarningKind::NoRunDirectory, text: error.to_string() })
+        }
     }
     Ok(outcome)
 }

@@ -9,11 +9,15 @@ use protocol::{
     api::{self, ApiKey, Plane},
     error_code::ErrorCode,
     tree::Struct,
+    wording::capitalized,
 };
 use scenario::Scenario;
 use serde::{Deserialize, Serialize};
-use sim::{external::UNUSABLE, run::ServiceResult};
-use std::{fmt, time::Duration};
+use sim::{
+    external::{Diagnosis, ParagraphKind, ServiceWarning, UNUSABLE, WarningKind},
+    run::ServiceResult,
+};
+use std::fmt;
 
 /// Kafka's default port. Setups with containers use 19092, 29092 and so on.
 const KAFKA_PORT: u16 = 9_092;
@@ -103,14 +107,17 @@ impl fmt::Display for Obstacle {
             Self::TlsFailed(error) => write!(f, "its TLS handshake failed ({error}): {TRUST}"),
             Self::TlsAbandoned => write!(f, "it closed a connection during the TLS handshake: {TRUST}"),
             Self::SaslNotEnabled(name) if name.starts_with("SCRAM") => {
-                write!(f, "it logs in with SASL {name}: write --user NAME:PASSWORD")
+                write!(f, "it logs in with SASL {name}: write --scram-user NAME:PASSWORD")
             }
-            Self::SaslNotEnabled(name) => write!(f, "it logs in with SASL {name}: write --sasl"),
+            Self::SaslNotEnabled(name) => write!(f, "it logs in with SASL {name}: write --allow-sasl"),
             Self::UnknownMechanism(name) => {
-                write!(f, "it logs in with SASL {name}: let it use PLAIN or OAUTHBEARER (--sasl), or SCRAM (--user)")
+                write!(
+                    f,
+                    "it logs in with SASL {name}: let it use PLAIN or OAUTHBEARER (--allow-sasl), or SCRAM (--scram-user)"
+                )
             }
             Self::LoginFailed(Some(user), reason) => {
-                write!(f, "its SCRAM login failed ({reason}): write --user {user}:PASSWORD, with its password")
+                write!(f, "its SCRAM login failed ({reason}): write --scram-user {user}:PASSWORD, with its password")
             }
             Self::LoginFailed(None, reason) => write!(f, "its login failed ({reason}): check its SASL settings"),
             Self::Refused { api, version } => match api::find(ApiKey(*api)).filter(|api| api.is_on(Plane::Client)) {
@@ -142,14 +149,13 @@ pub struct Obstacles {
 }
 
 impl Obstacles {
-    /// Records an obstacle. Returns why the service cannot be tested, if that is now certain.
-    pub fn meet(&mut self, obstacle: Obstacle, journal: &Journal) -> Option<String> {
-        let why = (obstacle.is_decisive() && !journal.has_had_fault()).then(|| obstacle.to_string());
+    /// Records an obstacle. Returns whether it is now certain that the service cannot be tested.
+    pub fn meet(&mut self, obstacle: &Obstacle, journal: &Journal) -> bool {
         // A fault may end a process during a handshake.
-        if self.met.len() < OBSTACLES_MAX && !(obstacle == Obstacle::TlsAbandoned && journal.has_had_fault()) {
-            self.met.insert(obstacle);
+        if self.met.len() < OBSTACLES_MAX && !(*obstacle == Obstacle::TlsAbandoned && journal.has_had_fault()) {
+            self.met.insert(obstacle.clone());
         }
-        why
+        obstacle.is_decisive() && !journal.has_had_fault()
     }
 
     /// Takes a broker's Metadata response. A topic is no obstacle once the service or the broker has created it.
@@ -158,7 +164,7 @@ impl Obstacles {
             let obstacle = Obstacle::UnknownTopic(topic.text("name").to_owned());
             match ErrorCode::from_wire(topic.number("error_code") as i16) {
                 ErrorCode::UnknownTopicOrPartition => {
-                    self.meet(obstacle, journal);
+                    self.meet(&obstacle, journal);
                 }
                 _ => {
                     self.met.remove(&obstacle);
@@ -168,26 +174,36 @@ impl Obstacles {
     }
 
     /// Adds the first obstacle to the result of a service that cannot be tested or has stalled, and warns of outputs
-    /// that are not judged.
-    pub fn explain(&self, mut result: ServiceResult, scenario: &Scenario, journal: &Journal) -> ServiceResult {
+    /// that are not judged. `reported` is the obstacle that the failure already describes.
+    pub fn explain(
+        &self,
+        mut result: ServiceResult,
+        reported: Option<&Obstacle>,
+        scenario: &Scenario,
+        journal: &Journal,
+    ) -> ServiceResult {
         result.summary.warnings.extend(unjudged_topics(scenario, journal).into_iter().map(|name| {
-            format!("the service wrote ids to '{name}', which is not judged: write --output-topic {name}")
+            let text = format!("the service wrote ids to '{name}', which is not judged: write --output-topic {name}");
+            ServiceWarning { kind: WarningKind::UnjudgedTopic(name), text }
         }));
         let is_stuck = |name: &str| [UNUSABLE, crate::search::STALLED].contains(&name);
         let Some(failure) = result.failure.as_mut().filter(|failure| is_stuck(&failure.name)) else { return result };
-        match self.met.iter().min_by_key(|it| !it.is_decisive()).map(Obstacle::to_string) {
-            Some(obstacle) if !failure.what.contains(&obstacle) => {
+        let is_unexplained = result.summary.diagnosis == Diagnosis::Unknown;
+        match self.met.iter().min_by_key(|it| !it.is_decisive()) {
+            Some(obstacle) if Some(obstacle) != reported => {
                 failure.what += &format!("; {obstacle}");
-                let causes = result.summary.explanation.iter_mut().filter(|it| it.heading == "Likely cause");
+                let causes = result.summary.explanation.iter_mut().filter(|it| it.kind == ParagraphKind::Cause);
                 for cause in causes {
-                    cause.lines.insert(0, format!("I{}.", &obstacle[1..]));
+                    cause.lines.insert(0, format!("{}.", capitalized(&obstacle.to_string())));
                 }
             }
-            // Advice follows a colon, and a message that has some needs no guess.
-            None if !self.has_connected && !failure.what.contains(':') && journal.has_started() => {
+            None if is_unexplained && !self.has_connected && journal.has_started() => {
                 failure.what += &format!("; it never connected: if that is the cause, {NOT_CONNECTED}");
             }
-            _ => {}
+            _ => return result,
+        }
+        if is_unexplained {
+            result.summary.diagnosis = Diagnosis::Stated;
         }
         result
     }
@@ -209,38 +225,34 @@ impl Journal {
 
 /// Returns what to add to a message without advice, if the service has printed that a topic is unknown. The wire need
 /// not show that: kafka-go asks for all topics, and looks for its own among them.
-pub fn advice_from_output(what: &str, output: &[String]) -> Option<&'static str> {
-    let complains = |text: &String| text.to_lowercase().contains("unknown topic");
-    (!what.contains(':') && output.iter().any(complains))
-        .then_some("; it has printed that a topic is unknown: name each with --output-topic or --input-topic")
+pub fn advice_from_output(output: &[String]) -> Option<&'static str> {
+    let complains = output.iter().any(|text| text.to_lowercase().contains("unknown topic"));
+    complains.then_some("; it has printed that a topic is unknown: name each with --output-topic or --input-topic")
 }
 
-/// Says what a service has failed to do within its start timeout.
-pub fn why_not_ready(journal: &Journal, limit: Duration) -> String {
+/// Says what a service has failed to do within its start timeout, and what to do about that.
+pub fn why_not_ready(journal: &Journal) -> (String, String) {
     const SLOW: &str = "or raise --start-timeout";
-    let seconds = limit.as_secs_f64();
     if journal.instances.values().any(|status| status.lacks_database) {
-        return format!("it did not use its database within {seconds} s: give it {{database}} as the address, {SLOW}");
+        return ("it did not use its database".into(), format!("give it {{database}} as the address, {SLOW}"));
     }
     if journal.instances.values().any(|status| status.lacks_listener) {
-        return format!(
-            "it did not listen within {seconds} s: write its port in --input-url, or give it $PORT or {{port}} in \
-             an argument, {SLOW}"
-        );
+        let advice = format!("write its port in --input-url, or give it $PORT or {{port}} in an argument, {SLOW}");
+        return ("it did not listen".into(), advice);
     }
     let unread: Vec<String> =
         journal.partitions.iter().filter(|(_, it)| !it.is_read()).map(|(tp, _)| tp.to_string()).collect();
     match journal.instances.iter().find(|(_, status)| !status.has_connected) {
         Some(_) if journal.instances.values().all(|status| !status.has_connected) => {
-            format!("it did not connect within {seconds} s: {NOT_CONNECTED}, or --start-timeout for a slow start")
+            ("it did not connect".into(), format!("{NOT_CONNECTED}, or --start-timeout for a slow start"))
         }
         Some((instance, _)) => {
-            format!("instance {instance} did not connect within {seconds} s: give each its own ports and files, {SLOW}")
+            (format!("instance {instance} did not connect"), format!("give each its own ports and files, {SLOW}"))
         }
-        None if unread.is_empty() => format!("its group did not settle within {seconds} s: raise --start-timeout"),
-        None => format!(
-            "it connected, but did not read {} within {seconds} s: name the topic that it reads as the input, {SLOW}",
-            unread.join(", ")
+        None if unread.is_empty() => ("its group did not settle".into(), "raise --start-timeout".into()),
+        None => (
+            format!("it connected, but did not read {}", unread.join(", ")),
+            format!("name the topic that it reads as the input, {SLOW}"),
         ),
     }
 }
@@ -250,6 +262,7 @@ mod tests {
     use super::*;
     use crate::journal::{EntryKind, Process};
     use sim::run::RunFailure;
+    use std::time::Duration;
 
     #[test]
     fn fixed_port_is_read_from_complaint_of_each_client_but_not_from_other_lines() {
@@ -270,16 +283,34 @@ mod tests {
         let mut obstacles = Obstacles::default();
         let mut journal = Journal::default();
         let refused = |key: ApiKey, version| Obstacle::Refused { api: key.0, version };
-        assert_eq!(obstacles.meet(refused(api::METADATA, 99), &journal), None);
-        assert!(obstacles.meet(refused(api::PRODUCE, 2), &journal).unwrap().contains("Produce version 2"));
+        assert!(!obstacles.meet(&refused(api::METADATA, 99), &journal));
+        assert!(obstacles.meet(&refused(api::PRODUCE, 2), &journal));
         journal.add(Duration::ZERO, Process::default(), EntryKind::Fault("kill".into()));
-        assert_eq!(obstacles.meet(refused(api::PRODUCE, 2), &journal), None);
-        let explained = |name: &str| {
+        assert!(!obstacles.meet(&refused(api::PRODUCE, 2), &journal));
+        let explained = |name: &str, reported: Option<Obstacle>| {
             let failure = Some(RunFailure { name: name.into(), what: "x".into(), ..RunFailure::default() });
             let result = ServiceResult { failure, ..ServiceResult::default() };
-            obstacles.explain(result, &Scenario::default(), &journal).failure.unwrap().what
+            obstacles.explain(result, reported.as_ref(), &Scenario::default(), &journal).failure.unwrap().what
         };
-        assert!(explained("stalled").starts_with("x; it sent Produce version 2, but the cluster serves versions 3 to"));
-        assert_eq!(explained("lost"), "x");
+        assert!(
+            explained("stalled", None)
+                .starts_with("x; it sent Produce version 2, but the cluster serves versions 3 to")
+        );
+        assert_eq!(explained("lost", None), "x");
+        assert_eq!(explained(UNUSABLE, Some(refused(api::PRODUCE, 2))), "x");
+    }
+
+    #[test]
+    fn guess_is_added_only_to_failure_of_unknown_cause() {
+        let mut journal = Journal::default();
+        journal.instance(1).incarnation = 1;
+        let explained = |what: &str, diagnosis| {
+            let failure = Some(RunFailure { name: UNUSABLE.into(), what: what.into(), ..RunFailure::default() });
+            let mut result = ServiceResult { failure, ..ServiceResult::default() };
+            result.summary.diagnosis = diagnosis;
+            Obstacles::default().explain(result, None, &Scenario::default(), &journal).failure.unwrap().what
+        };
+        assert!(explained("x: y", Diagnosis::Unknown).starts_with("x: y; it never connected"));
+        assert_eq!(explained("x", Diagnosis::Stated), "x");
     }
 }

@@ -57,7 +57,7 @@ pub fn default_value(load: &Workload) -> Result<Option<String>, String> {
     let mut has_id = false;
     while let Some(value) = pending.pop() {
         match value {
-            Value::String(text) if text == "example" => {
+            Value::String(text) if text == schemas::EXAMPLE_TEXT => {
                 *text = "{id}".into();
                 has_id = true;
             }

@@ -12,7 +12,7 @@ use runtime::{sync::mpsc, task, time};
 use scenario::{Defaults, Scenario};
 use sim::{
     batch::{BatchError, folder},
-    external::{Paragraph, UNUSABLE},
+    external::{Diagnosis, Paragraph, ParagraphKind, UNUSABLE},
     run::{self, RunOptions, RunOutcome},
 };
 use std::{
@@ -111,10 +111,12 @@ pub fn replay(scenario: &Scenario, seed: u64, recording: Recording, options: Run
 
 /// Adds an excerpt of what each instance has printed to the explanation of a failed run.
 pub fn attach_output(outcome: &mut RunOutcome, output: &[String]) {
-    if let Some(failure) = outcome.failure.as_mut().filter(|failure| failure.name == UNUSABLE) {
-        failure.what.extend(obstacle::advice_from_output(&failure.what, output));
-    }
     let summary = outcome.service.get_or_insert_default();
+    if summary.diagnosis == Diagnosis::Unknown
+        && let Some(failure) = outcome.failure.as_mut().filter(|failure| failure.name == UNUSABLE)
+    {
+        failure.what.extend(obstacle::advice_from_output(output));
+    }
     for (instance, text) in (1..).zip(output).filter(|_| outcome.failure.is_some()) {
         let heading = if output.len() == 1 { "Service output".into() } else { format!("Output of service {instance}") };
         summary.explanation.extend(output_paragraph(heading, text));
@@ -143,6 +145,7 @@ pub async fn keep_output(scenario: &Scenario, outcome: &mut RunOutcome, output: 
     };
     let cut = if output.iter().any(|text| text.starts_with(CUT)) { " (too long: its beginning is cut)" } else { "" };
     let line = write().await.map_or_else(|error| error.to_string(), |path| format!("{}{cut}", path.display()));
-    let paragraph = Paragraph { heading: "Whole output".into(), lines: vec![line], is_verbatim: true };
+    let paragraph =
+        Paragraph { kind: ParagraphKind::Output, heading: "Whole output".into(), lines: vec![line], is_verbatim: true };
     outcome.service.get_or_insert_default().explanation.push(paragraph);
 }

@@ -4,7 +4,7 @@
 use super::shares::ShareGroupTrace;
 use crate::{
     event::{
-        ClientEvent, ClusterEvent, DiskChange, Exchange, MemberAction, MemberEvent,
+        ClientEvent, ClusterEvent, DiskChange, Exchange, MemberAction, MemberEvent, RejectionCause,
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
@@ -27,13 +27,22 @@ use storage::event::{AppendOrigin, BatchKind, LogEvent};
 /// A coordinator that takes this long to say that it is not available has waited for a write.
 const STALL_TIME: Duration = Duration::from_secs(1);
 
+/// The error of a send whose record is certain not to be in the log.
+#[derive(Clone, Debug)]
+pub struct SendRejection {
+    /// Why the record was rejected.
+    pub cause: RejectionCause,
+    /// The producer's message.
+    pub message: String,
+}
+
 /// A send that has ended without an acknowledgement.
 #[derive(Clone, Debug)]
 pub struct FailedSend {
     /// When the producer reported it.
     pub at: SimTime,
     /// The producer's error, unless the record may have been written.
-    pub error: Option<String>,
+    pub error: Option<SendRejection>,
     /// The latest error in any Produce response until then, and its time.
     pub last_produce_error: Option<(SimTime, ErrorCode)>,
 }
@@ -177,7 +186,7 @@ pub struct Causes {
     /// What the members of each share group have seen.
     pub share_groups: SortedMap<Arc<str>, ShareGroupTrace>,
     /// The sends that were rejected for their size: the time, the partition and the error of each.
-    pub too_large: Vec<(SimTime, String, String)>,
+    pub too_large: Vec<(SimTime, String, SendRejection)>,
     /// The other sends that failed, by topic.
     pub failed_sends: SortedMap<String, Vec<FailedSend>>,
     last_produce_error: Option<(SimTime, ErrorCode)>,
@@ -226,11 +235,13 @@ impl Causes {
                     generations.push((at, *generation));
                 }
             }
-            AnyEvent::Client(event @ ClientEvent::SendRejected { to, error, .. }) if event.is_too_large() => {
-                self.too_large.push((at, to.to_string(), error.clone()));
-            }
-            AnyEvent::Client(ClientEvent::SendRejected { to, error, .. }) => {
-                self.note_failed_send(at, &to.topic, Some(error.clone()))
+            AnyEvent::Client(ClientEvent::SendRejected { to, cause, error, .. }) => {
+                let rejection = SendRejection { cause: *cause, message: error.clone() };
+                if cause.is_too_large() {
+                    self.too_large.push((at, to.to_string(), rejection));
+                } else {
+                    self.note_failed_send(at, &to.topic, Some(rejection));
+                }
             }
             AnyEvent::Client(ClientEvent::SendUnknown { to, .. }) => self.note_failed_send(at, &to.topic, None),
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
@@ -277,7 +288,7 @@ impl Causes {
         }
     }
 
-    fn note_failed_send(&mut self, at: SimTime, topic: &str, error: Option<String>) {
+    fn note_failed_send(&mut self, at: SimTime, topic: &str, error: Option<SendRejection>) {
         let send = FailedSend { at, error, last_produce_error: self.last_produce_error };
         self.failed_sends.entry(topic.to_owned()).or_default().push(send);
     }

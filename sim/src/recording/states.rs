@@ -103,9 +103,7 @@ impl StateRecorder {
         use {LogEvent as Log, ReplicaEvent as Replica};
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { kind, .. }) => self.feature(kind.name()),
-            AnyEvent::Simulator(ClusterEvent::Operation { what }) => {
-                self.feature(what.split(' ').next().unwrap_or(what))
-            }
+            AnyEvent::Simulator(ClusterEvent::Operation(action)) => self.feature(action.verb()),
             AnyEvent::Exchange(exchange) => self.response(observed, exchange),
             AnyEvent::Controller(ControllerEvent::Applied { .. }) => {}
             AnyEvent::Controller(event) => {

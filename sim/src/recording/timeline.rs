@@ -78,7 +78,7 @@ impl Timeline {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { what, .. }) => self.log(at, "FAULT", what),
             AnyEvent::Simulator(ClusterEvent::FaultEnded { kind, .. }) => self.log(at, "END", kind.name()),
-            AnyEvent::Simulator(ClusterEvent::Operation { what }) => self.log(at, "OPERATOR", what),
+            AnyEvent::Simulator(ClusterEvent::Operation(action)) => self.log(at, "OPERATOR", &action.to_string()),
             AnyEvent::Simulator(ClusterEvent::DiskReplaced { broker }) => {
                 self.log(at, &format!("broker {broker}"), "disk replaced with an empty one");
             }

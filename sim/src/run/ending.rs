@@ -6,6 +6,7 @@
 use super::*;
 use crate::{
     clock,
+    event::OperatorAction,
     ledger::Ledger,
     recording::{liveness::ClientLiveness, rejections::InvalidWriter},
     time::SimTime,
@@ -145,7 +146,7 @@ impl Runner {
             self.await_recovery(Duration::ZERO).await?;
         }
         let Some(spare) = self.cluster.spare_node() else { return Ok(()) };
-        emit(|| ClusterEvent::Operation { what: format!("kill {spare}") });
+        emit(|| ClusterEvent::Operation(OperatorAction::KillSpareNode(spare)));
         let was_required = self.is_required_by_min_isr(spare);
         self.cluster.crash(spare, false);
         let without_spare = self.await_progress(running, &format!(" after {spare} was killed")).await;
@@ -488,7 +489,7 @@ impl Runner {
 
     /// Shuts down the nodes one at a time. This is the last check of the run.
     async fn stop_all_nodes(&mut self) -> Result<(), AbortReason> {
-        emit(|| ClusterEvent::Operation { what: "stop every node in turn".into() });
+        emit(|| ClusterEvent::Operation(OperatorAction::StopAllNodes));
         self.cluster.shared().borrow_mut().timeline.end();
         for id in self.cluster.nodes() {
             self.stop_node(id).await?;

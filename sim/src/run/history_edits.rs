@@ -192,7 +192,8 @@ fn swap_two_records(history: &mut History) {
 fn reject_record_that_is_read(history: &mut History) {
     let at = middle(history, |event| matches!(event, OwnedEvent::Client(ClientEvent::SendAcknowledged { .. })));
     let OwnedEvent::Client(ClientEvent::SendAcknowledged { to, tag, .. }) = &history[at].event else { unreachable!() };
-    let rejected = ClientEvent::SendRejected { to: to.clone(), tag: *tag, error: "NOT_ENOUGH_REPLICAS".into() };
+    let cause = crate::event::RejectionCause::Code(protocol::error_code::ErrorCode::NotEnoughReplicas);
+    let rejected = ClientEvent::SendRejected { to: to.clone(), tag: *tag, cause, error: "NOT_ENOUGH_REPLICAS".into() };
     history[at].event = OwnedEvent::Client(rejected);
 }
 

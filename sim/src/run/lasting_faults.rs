@@ -10,7 +10,11 @@
 
 use super::{Runner, ending::PROGRESS_TIMEOUT, timeline::BegunFault};
 use crate::{
-    clock, event::ClusterEvent, ledger::LastingFaults, recording::rejections::InvalidWriter, time::SimTime,
+    clock,
+    event::{ClusterEvent, OperatorAction},
+    ledger::LastingFaults,
+    recording::rejections::InvalidWriter,
+    time::SimTime,
     workloads::RunningClients,
 };
 use runtime::{observe::emit, simulation::now_ns};
@@ -63,7 +67,8 @@ impl Runner {
             let active_since =
                 self.cluster.ledger().health.active_controller.map_or(SimTime::NEVER, |(_, since)| since);
             if written.is_none() && clock::now() >= active_since.max(lasting.since + election) + detection {
-                emit(|| ClusterEvent::Operation { what: "check progress with the remaining faults".into() });
+                let object = "progress with the remaining faults".into();
+                emit(|| ClusterEvent::Operation(OperatorAction::Other { verb: "check", object }));
                 written = Some(self.begin_progress_check());
             }
             let fenced =

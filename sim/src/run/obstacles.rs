@@ -4,7 +4,7 @@
 //! still fails, but names the setting and does not blame gregor. The random search draws none of them.
 
 use super::Runner;
-use crate::invariants::InvariantChecker;
+use crate::invariants::{InvariantChecker, NO_HANGING_TRANSACTIONS};
 use metadata::config::broker_keys;
 
 /// The connections that one client can have to a broker: to bootstrap, for metadata, for records and for a coordinator.
@@ -12,7 +12,8 @@ const CONNECTIONS_PER_CLIENT: usize = 4;
 
 /// Explains a violation of `no_hanging_transactions` if the scenario has turned off what prevents one (KIP-890).
 pub(super) fn unverified_transaction(checker: &InvariantChecker) -> Option<String> {
-    let violation = checker.violation.as_ref().filter(|violation| violation.invariant == "no_hanging_transactions")?;
+    let violation =
+        checker.violation.as_ref().filter(|violation| violation.invariant == NO_HANGING_TRANSACTIONS.name)?;
     let key = broker_keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE;
     if !checker.ledger.configs().all_broker_values(key).contains(&false) {
         return None;

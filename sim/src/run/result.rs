@@ -11,6 +11,7 @@ use history::outcomes::{DelaySeries, Fates, OutcomeName, Outcomes};
 use scenario::{
     FailureKind, MissedExpectation, RunFailure,
     doubt::{Caveat, RunDoubts},
+    schedule::OmittedStep,
 };
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +43,7 @@ pub struct RunOutcome {
     /// What else limits the result, besides the open doubts.
     pub caveats: Vec<Caveat>,
     /// Each optional step that did not happen, with the reason. In a generated timeline, all steps are optional.
-    pub omitted_steps: Vec<String>,
+    pub omitted_steps: Vec<OmittedStep>,
     /// How many of those steps the fault budget withheld, by the kind of fault.
     pub withheld_faults: SortedMap<String, u64>,
     /// The partitions that could lose committed records without a bug, because the faults exceeded what they tolerate
@@ -111,10 +112,21 @@ pub struct Finding {
     pub at_seconds: f64,
 }
 
+/// Returns the end of the description of a violation, which quotes the description of its invariant. A failure has
+/// one text, also in the files of a run, and the report removes this part to show it separately.
+pub(crate) fn guarantee_note(guarantee: &str) -> String {
+    format!(" (invariant: {guarantee})")
+}
+
 impl RunOutcome {
     /// Returns the sentence of each caveat.
     pub fn caveat_sentences(&self) -> Vec<String> {
         self.caveats.iter().map(|caveat| caveat.sentence.clone()).collect()
+    }
+
+    /// Returns the sentence of each omitted step.
+    pub fn omission_sentences(&self) -> Vec<String> {
+        self.omitted_steps.iter().map(|step| step.description.clone()).collect()
     }
 
     /// Returns whether the run is `ok`: it has not failed, and no doubt concerns an expectation.
@@ -139,11 +151,20 @@ impl RunOutcome {
 
     /// Returns the result in one sentence, which says whose failure it is.
     pub fn verdict(&self) -> String {
+        match self.failure {
+            Some(_) => self.headline(),
+            None if self.is_inconclusive() => format!("Inconclusive: {}", self.headline()),
+            None => format!("Passed: {}", self.headline()),
+        }
+    }
+
+    /// Returns the verdict for a page that has the status beside it: without `Passed:` or `Inconclusive:`.
+    pub fn headline(&self) -> String {
         if self.is_inconclusive() {
-            return "Inconclusive: every outcome is as expected, but the run does not show that it would be on your cluster.".into();
+            return "every outcome is as expected, but the run does not show that it would be on your cluster.".into();
         }
         let Some(RunFailure { kind, name, what, at_seconds, .. }) = &self.failure else {
-            return "Passed: gregor violated no invariant, and every outcome is as expected.".into();
+            return "gregor violated no invariant, and every outcome is as expected.".into();
         };
         match kind {
             FailureKind::Violation => format!("Bug in gregor: {name} at {at_seconds:.1} s: {what}."),

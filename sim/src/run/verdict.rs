@@ -1,15 +1,20 @@
 //! Measures a run that has ended, and collects the evidence for its verdict.
 
-use super::{RecordTimes, RunOutcome, Runner, findings::Explainer, obstacles, situations};
+use super::{RecordTimes, RunOutcome, Runner, findings::Explainer, guarantee_note, obstacles, situations};
 use crate::{
     clock,
     invariants::{InvariantChecker, RunEnd},
     time::{SimTime, in_seconds},
-    world::{OVER_BUDGET, RunObservers},
+    world::RunObservers,
 };
 use collections::SortedMap;
 use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeMeter, OutcomeName};
-use scenario::{RunEvidence, Scenario, doubt::RunFacts, fault::FaultKind, schedule::OmittedStep};
+use scenario::{
+    RunEvidence, Scenario,
+    doubt::RunFacts,
+    fault::FaultKind,
+    schedule::{OmissionKind, OmittedStep},
+};
 
 impl RunOutcome {
     /// Returns the verdict of a run, simulated or real, whose timeline `began_at` this time. It adds to the `evidence` what
@@ -26,7 +31,7 @@ impl RunOutcome {
         let missed = if is_complete { scenario.missed_expectations(&measured.outcomes) } else { Vec::new() };
         let end_seconds = seconds(ledger.now);
         let violation = (checker.violation.as_ref())
-            .map(|it| (it.invariant, format!("{} (invariant: {})", it.message, it.description), seconds(it.at)))
+            .map(|it| (it.invariant, format!("{}{}", it.message, guarantee_note(it.description)), seconds(it.at)))
             .or_else(|| Some(("accounting", ledger.excuses().check_accounting(measured).err()?, end_seconds)));
         let obstacle = obstacles::unverified_transaction(checker);
         let mut evidence = RunEvidence { violation, missed: &missed, end_seconds, ..*evidence };
@@ -90,7 +95,7 @@ impl Runner {
 
     fn count_withheld(&self, omitted: &[OmittedStep]) -> SortedMap<String, u64> {
         let mut counts = SortedMap::new();
-        for OmittedStep { step, .. } in omitted.iter().filter(|omitted| omitted.description.ends_with(OVER_BUDGET)) {
+        for OmittedStep { step, .. } in omitted.iter().filter(|omitted| omitted.kind == OmissionKind::Withheld) {
             let name = self.scenario.timeline[*step].fault.map_or("", FaultKind::name);
             *counts.entry(name.to_owned()).or_default() += 1;
         }

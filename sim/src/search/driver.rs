@@ -388,7 +388,9 @@ impl RunningJob {
         let status = self.child.wait().map_or_else(|error| error.to_string(), |status| status.to_string());
         let errors = loading::read_text(self.errors.path()).unwrap_or_default();
         let last = errors.lines().rfind(|line| !line.trim().is_empty() && !line.starts_with("note:"));
-        let last = last.map_or(String::new(), |line| format!(": {}", line.trim().trim_start_matches("gregor: ")));
+        let last = last.map_or(String::new(), |line| {
+            format!(": {}", line.trim().trim_start_matches(protocol::wording::ERROR_PREFIX))
+        });
         format!("its process died ({status}){last}")
     }
 }
@@ -396,7 +398,7 @@ impl RunningJob {
 fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &ReportDir) -> std::io::Result<RunningJob> {
     let report = scratch.directory.path().join(format!("{index}-{}.json", options.second));
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["sim", "one", "--seed", &format!("{:x}", job.seed)]);
+    command.args(["sim", "one", "--seed", &job.seed.to_string()]);
     command.arg("--report").arg(&report);
     if let Some(mutant) = &job.mutant {
         command.args(["--mutant", mutant]);
@@ -405,13 +407,13 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
         command.args(["--canary", canary]);
     }
     if let Some(folder) = options.folder {
-        command.arg("--folder").arg(folder);
+        command.arg("--out").arg(folder);
     }
     if let Some(path) = options.output_file {
         command.arg("--output-file").arg(path);
     }
     if options.keep_trace {
-        command.arg("--keep");
+        command.arg("--trace");
     }
     // The report records a panic in the run, and a replay shows its location.
     let errors = NamedTempFile::new_in(scratch.directory.path())?;

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     access::{PASSWORD, SCRAM_TENANT, TENANTS},
-    event::ClusterEvent,
+    event::{ClusterEvent, OperatorAction},
 };
 use client::{
     admin::{Admin, ScramCredentialChange},
@@ -38,20 +38,20 @@ pub(super) async fn run(cluster: Cluster, topic: &str, hosts: &[IpAddr], stoppin
     loop {
         if !has_user || rand::range(0..USER_CHANGE_EVERY) == 0 {
             has_user = !has_user;
-            log(format!("{} user {SCRAM_TENANT}", if has_user { "create" } else { "delete" }));
+            log(if has_user { "create" } else { "delete" }, format!("user {SCRAM_TENANT}"));
             let set = ScramCredentialChange::Set { password: PASSWORD, iterations: *SCRAM_ITERATIONS.start() };
             let change = if has_user { set } else { ScramCredentialChange::Delete };
             drop(admin.alter_user_scram_credential(SCRAM_TENANT, ScramMechanism::Sha256, change).await);
         } else if acls.len() > rand::range(ACLS_MAX as u64 / 2..ACLS_MAX as u64) as usize {
             let deleted: Vec<_> = acls.extract_if(.., |_| rand::range(0..2) == 0).collect();
-            log(format!("delete {} ACLs", deleted.len()));
+            log("delete", format!("{} ACLs", deleted.len()));
             drop(admin.delete_acls(&deleted.into_iter().map(exactly).collect::<Vec<_>>()).await);
         } else {
             let first = acls.len();
             for _ in 0..=rand::range(0..CREATED_MAX) {
                 acls.push(draw(topic, hosts, &acls));
             }
-            log(format!("create {} ACLs", acls.len() - first));
+            log("create", format!("{} ACLs", acls.len() - first));
             drop(admin.create_acls(&acls[first..]).await);
         }
         runtime::select! {
@@ -61,8 +61,8 @@ pub(super) async fn run(cluster: Cluster, topic: &str, hosts: &[IpAddr], stoppin
     }
 }
 
-fn log(what: String) {
-    observe::emit(|| ClusterEvent::Operation { what });
+fn log(verb: &'static str, object: String) {
+    observe::emit(|| ClusterEvent::Operation(OperatorAction::Other { verb, object }));
 }
 
 fn draw(topic: &str, hosts: &[IpAddr], existing: &[AclBinding]) -> AclBinding {

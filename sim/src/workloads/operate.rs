@@ -3,7 +3,10 @@
 //! pauses in between.
 
 use super::inspect::{TIMEOUT, ask};
-use crate::{event::ClusterEvent, operations::execute};
+use crate::{
+    event::{ClusterEvent, OperatorAction},
+    operations::execute,
+};
 use client::{PartitionName, cluster::Cluster};
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use protocol::messages::{
@@ -58,7 +61,7 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
                 AdminOperation::Delete(name, (rand::range(0..8) > 0).then_some(Offset(*before)))
             }
         };
-        observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
+        observe::emit(|| ClusterEvent::Operation(OperatorAction::Admin(operation.clone())));
         // `operations_take_effect` judges each response and each timeout.
         execute(&operation, &cluster).await.ok();
     }
@@ -95,7 +98,8 @@ fn random_brokers(wanted: usize, brokers: i32) -> Vec<BrokerId> {
 /// Asks once for one more partition, on these brokers, as `kafka-topics --alter --replica-assignment` does.
 async fn grow_onto(cluster: &Cluster, topic: &str, count: i32, replicas: Vec<BrokerId>) {
     let ids: Vec<i32> = replicas.iter().map(|id| id.0).collect();
-    observe::emit(|| ClusterEvent::Operation { what: format!("grow {topic} to {count} on the brokers {ids:?}") });
+    let object = format!("{topic} to {count} on the brokers {ids:?}");
+    observe::emit(|| ClusterEvent::Operation(OperatorAction::Other { verb: "grow", object }));
 
     let assignment = CreatePartitionsAssignment::default().with_broker_ids(ids.into_iter().map(WireBrokerId).collect());
     let grown = CreatePartitionsTopic::default().with_name(topic_name(topic)).with_count(count);

@@ -4,7 +4,11 @@
 //! They are therefore throttled, and still keep up.
 
 use super::{ADMIN_TIMEOUT, LATE_REQUEST_MAX, tenant::pick};
-use crate::{access::APPLICATION, event::ClusterEvent, scenario::Workload};
+use crate::{
+    access::APPLICATION,
+    event::{ClusterEvent, OperatorAction},
+    scenario::Workload,
+};
 use client::{admin::Admin, cluster::Cluster};
 use protocol::quota::{CLIENT_ID, QuotaKind, USER};
 use runtime::{observe, rand, sync::Shutdown, time};
@@ -31,11 +35,11 @@ pub(super) async fn run(cluster: Cluster, workload: &Workload, stopping: Shutdow
         let rate =
             (rand::range(0..3) > 0).then(|| u64::from(workload.rate_per_s.max(1)) * rand::range(BYTES_PER_RECORD));
         let clients = if entity.len() > 1 { "each client id of " } else { "" };
-        let what = match rate {
-            Some(rate) => format!("set quota {key}={rate} for {clients}{APPLICATION}"),
-            None => format!("remove quota {key} for {clients}{APPLICATION}"),
+        let (verb, object) = match rate {
+            Some(rate) => ("set", format!("quota {key}={rate} for {clients}{APPLICATION}")),
+            None => ("remove", format!("quota {key} for {clients}{APPLICATION}")),
         };
-        observe::emit(|| ClusterEvent::Operation { what });
+        observe::emit(|| ClusterEvent::Operation(OperatorAction::Other { verb, object }));
         // The request may fail under faults.
         drop(admin.alter_client_quotas(entity, &[(key, rate.map(|rate| rate as f64))]).await);
     }

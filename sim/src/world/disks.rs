@@ -1,7 +1,7 @@
 //! Disk faults on simulated hosts, and the data loss that they cause.
 
 use super::{
-    Absence, OVER_BUDGET, SimCluster, file_kinds::FileKind, maintenance::emit_change, refusals::CorruptFile,
+    Absence, SimCluster, SkipReason, file_kinds::FileKind, maintenance::emit_change, refusals::CorruptFile,
     topic_id_repair::CorruptTopicId,
 };
 use crate::event::{ClusterEvent, DiskChange};
@@ -117,15 +117,15 @@ impl SimCluster {
         selector: DiskSelector,
         faults: DiskFaults,
         loses_unsynced: bool,
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), SkipReason> {
         if self.down().contains(&id) {
-            return Err("the node is already down");
+            return Err("the node is already down".into());
         }
         let io_errors = self.io_errors(id);
         self.disks.failing.entry(id).or_default().push(IoErrorFault { faults, loses_unsynced, io_errors });
         if !self.may_crash(id, loses_unsynced) {
             self.disks.failing.entry(id).or_default().pop();
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
         self.add_disk_faults(id, selector, faults);
         Ok(())
@@ -195,15 +195,15 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if the node is not a broker or is already down, or if the fault budget would be exceeded.
-    pub fn replace_disk(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn replace_disk(&mut self, id: i32) -> Result<(), SkipReason> {
         if !self.hosts.get(&id).is_some_and(|host| host.is_broker) {
-            return Err("the node is not a broker");
+            return Err("the node is not a broker".into());
         }
         if !self.may_lose_disk(id) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
         if !self.crash(id, true) {
-            return Err("the node is already down");
+            return Err("the node is already down".into());
         }
         self.empty_disks(id);
         Ok(())

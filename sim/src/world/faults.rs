@@ -4,7 +4,10 @@
 //! A fault begins, lasts for a while, and ends; both transitions act only on the [`SimCluster`]. The cluster handles
 //! overlapping faults: it reference-counts blocked links and tracks which nodes are down.
 
-use crate::{event::Impairment, world::SimCluster};
+use crate::{
+    event::Impairment,
+    world::{SimCluster, SkipReason},
+};
 use protocol::api::ApiKey;
 use scenario::{ClientSplit, DiskDelays, fault::FaultKind, rolling_restart::RollingRestart};
 
@@ -107,7 +110,7 @@ impl FaultTarget<'_> {
 }
 
 /// The fault that has begun, or the reason that it was skipped (for example, the node was already down).
-pub type BeginResult = Result<Fault, &'static str>;
+pub type BeginResult = Result<Fault, SkipReason>;
 
 /// The result of [`Fault::end`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +120,7 @@ pub enum EndResult {
     /// The fault cannot end yet. The caller retries shortly.
     Pending,
     /// The fault has ended without doing all of its work, for this reason.
-    Incomplete(&'static str),
+    Incomplete(SkipReason),
 }
 
 /// A fault that has begun.

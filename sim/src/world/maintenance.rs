@@ -1,7 +1,7 @@
 //! Disk maintenance on stopped brokers (replacement, backup, restore and swap), and broker startup with a failed log
 //! directory.
 
-use super::{OVER_BUDGET, SimCluster, disks::log_disk};
+use super::{SimCluster, SkipReason, disks::log_disk};
 use crate::event::{ClusterEvent, DiskChange};
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use runtime::{observe, simulation::disk};
@@ -34,9 +34,9 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if the fault budget would be exceeded.
-    pub fn replace_disks(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn replace_disks(&mut self, id: i32) -> Result<(), SkipReason> {
         if !self.may_lose_disk(id) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
         self.empty_disks(id);
         Ok(())
@@ -46,14 +46,14 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if the broker has only one log directory, or if the fault budget would be exceeded.
-    pub fn remove_directory(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn remove_directory(&mut self, id: i32) -> Result<(), SkipReason> {
         let count = self.hosts[&id].log_disks.len();
         let lost = self.partitions_on(id, count - 1);
         if count < 2 {
-            return Err("the broker has only one log directory");
+            return Err("the broker has only one log directory".into());
         }
         if !self.may_lose(id, &lost) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
         let host = self.hosts.get_mut(&id).expect("the node exists");
         host.io_errors += host.log_disks.pop().map_or(0, |disk| disk.injected_errors());
@@ -65,18 +65,18 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if the broker has no directory to spare or has corrupt data, or if the fault budget would be exceeded.
-    pub fn take_directory_away(&mut self, id: i32, pick: u64, absence: Absence) -> Result<(), &'static str> {
+    pub fn take_directory_away(&mut self, id: i32, pick: u64, absence: Absence) -> Result<(), SkipReason> {
         if self.log_directories(id) < 2 || self.disks.absent.contains_key(&id) || self.disks.swapped.contains(&id) {
-            return Err("the node has fewer than two log directories of its own");
+            return Err("the node has fewer than two log directories of its own".into());
         }
         if self.ledger().corruption.affects_broker(BrokerId(id)) {
-            return Err("the broker has corrupt data");
+            return Err("the broker has corrupt data".into());
         }
         let number = pick as usize % self.log_directories(id);
         let partitions = self.partitions_on(id, number);
         // A partition whose only directory is not configured starts again empty.
         if !self.may_crash(id, false) || (absence == Absence::LeftOut && !self.may_lose(id, &partitions)) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
         self.disks.absent.insert(id, (self.hosts[&id].log_disks[number].root(), absence));
         emit_change(id, DiskChange::ProofLost(partitions));
@@ -108,15 +108,15 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if the disks belong to another broker, or contain corrupt data that a restore would bring back.
-    pub fn back_up_disks(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn back_up_disks(&mut self, id: i32) -> Result<(), SkipReason> {
         if self.disks.swapped.contains(&id) {
-            return Err("the broker has another broker's disks");
+            return Err("the broker has another broker's disks".into());
         }
         if self.shared.borrow().checker.ledger.corruption.affects_broker(BrokerId(id)) {
-            return Err("the broker has corrupt data");
+            return Err("the broker has corrupt data".into());
         }
         if self.disks.absent.contains_key(&id) || !self.second_logs(id).is_empty() {
-            return Err("the broker may have two logs of a partition");
+            return Err("the broker may have two logs of a partition".into());
         }
         let host = self.hosts.get_mut(&id).filter(|host| host.is_broker).ok_or("the node is not a broker")?;
         host.backups = host.log_disks.iter().map(disk::SimDisk::copy).collect();
@@ -128,9 +128,9 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if there is no backup, or if the fault budget would be exceeded.
-    pub fn restore_disks(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn restore_disks(&mut self, id: i32) -> Result<(), SkipReason> {
         if !self.may_lose_disk(id) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
         let host = self.hosts.get_mut(&id).filter(|host| !host.backups.is_empty()).ok_or("no backup")?;
         host.io_errors += host.log_disks.iter().map(disk::SimDisk::injected_errors).sum::<u64>();

@@ -3,7 +3,7 @@
 //! In a scenario at the edge of the fault budget, the run removes as many nodes as `FaultBudget::tolerates_loss_of` and the
 //! quorum allow once the faults end. The remaining nodes must recover without them.
 
-use super::{OVER_BUDGET, SimCluster};
+use super::{SimCluster, SkipReason};
 use crate::event::{Budget, ClusterEvent};
 use protocol::ids::BrokerId;
 use runtime::{observe, simulation};
@@ -28,15 +28,17 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if the node is already lost, if the cluster could never recover, or if the fault budget forbids it.
-    pub fn lose_node(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn lose_node(&mut self, id: i32) -> Result<(), SkipReason> {
         if self.is_lost(id) {
-            return Err("the node is already lost");
+            return Err("the node is already lost".into());
         }
         if !self.has_quorum_without(id) || self.brokers().iter().all(|other| *other == id || self.is_lost(*other)) {
-            return Err("the cluster would have no quorum or no broker for ever: write 'power-loss' for an outage");
+            return Err(
+                "the cluster would have no quorum or no broker for ever: write 'power-loss' for an outage".into()
+            );
         }
         if self.ledger().setup.budget != Budget::Beyond && !self.tolerates_loss_of(id, &[]) {
-            return Err(OVER_BUDGET);
+            return Err(SkipReason::OverBudget);
         }
         self.remove(id);
         Ok(())

@@ -1,6 +1,6 @@
 //! Maintenance on stopped controllers: the loss of a disk or a log, backup and restore, and upgrades.
 
-use super::SimCluster;
+use super::{SimCluster, SkipReason};
 use crate::event::{ClusterEvent, DiskChange};
 use collections::SortedMap;
 use metadata::{config::PropertyOrigin, image::METADATA_VERSION_RANGE};
@@ -51,7 +51,7 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if committed metadata could be lost as a result.
-    pub fn lose_metadata(&mut self, id: i32, copy: Option<SimDisk>) -> Result<(), &'static str> {
+    pub fn lose_metadata(&mut self, id: i32, copy: Option<SimDisk>) -> Result<(), SkipReason> {
         self.check_metadata_loss(id, copy.is_some())?;
         self.replace_metadata_disk(id, copy);
         Ok(())
@@ -61,7 +61,7 @@ impl SimCluster {
     ///
     /// # Errors
     /// Fails if committed metadata could be lost as a result.
-    pub fn lose_metadata_log(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn lose_metadata_log(&mut self, id: i32) -> Result<(), SkipReason> {
         self.check_metadata_loss(id, false)?;
         self.install_metadata_disk(id, Some(self.without_metadata_log(id)), DiskChange::MetadataLost);
         Ok(())

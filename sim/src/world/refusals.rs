@@ -7,7 +7,7 @@
 //! | `meta.properties` is corrupt | Corrects the file |
 
 use super::{SimCluster, file_kinds::FileKind};
-use crate::event::ClusterEvent;
+use crate::event::{ClusterEvent, OperatorAction};
 use broker::{BrokerError, LogDirLoadError};
 use node::NodeError;
 use runtime::{
@@ -58,19 +58,19 @@ impl SimCluster {
         }
         observe::emit(|| ClusterEvent::Exited { broker: id, justified: true });
         self.crash(id, false);
-        let operate = |what| observe::emit(|| ClusterEvent::Operation { what });
+        let operate = |verb, object| observe::emit(|| ClusterEvent::Operation(OperatorAction::Other { verb, object }));
         for (disk, directory) in logs {
-            operate(format!("move the older {directory} of node {id} away"));
+            operate("move", format!("the older {directory} of node {id} away"));
             // A move is atomic, whereas a power loss can leave half of a deleted log. If the disk fails now, or a power
             // loss undoes the move, the node refuses again.
             Disk::simulated(disk).rename(&directory, &storage::directory::stray_name(&directory)).ok();
         }
         for CorruptFile { disk, path, flip, .. } in files {
             if FileKind::of(&path) == Some(FileKind::Quorum) {
-                operate(format!("move the metadata log of node {id} away"));
+                operate("move", format!("the metadata log of node {id} away"));
                 self.replace_metadata_disk(id, None);
             } else {
-                operate(format!("correct {path} of node {id}"));
+                operate("correct", format!("{path} of node {id}"));
                 disk.corrupt(&path, flip);
             }
         }

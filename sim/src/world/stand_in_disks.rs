@@ -1,7 +1,7 @@
 //! Dedicated controllers that run on another disk for a while, as when a volume is not mounted. Their own disks keep
 //! all metadata, so to the quorum they are only down, unless a node mistakes them for what they were.
 
-use super::{OVER_BUDGET, SimCluster};
+use super::{SimCluster, SkipReason};
 use protocol::{ids::BrokerId, internal::MetadataCheckpoint};
 use runtime::simulation::disk::SimDisk;
 
@@ -11,12 +11,12 @@ impl SimCluster {
     ///
     /// # Errors
     /// The node is no running dedicated controller, or some node could not tell the two quorums apart.
-    pub fn format_standalone(&mut self, id: i32) -> Result<(), &'static str> {
+    pub fn format_standalone(&mut self, id: i32) -> Result<(), SkipReason> {
         if !self.nodes().into_iter().all(|id| !self.hosts[&id].running || self.knows_quorum(id)) {
-            return Err("a node has not recorded its quorum yet");
+            return Err("a node has not recorded its quorum yet".into());
         }
         if self.dynamic_quorum.is_managed(id) {
-            return Err("the operator could make a voter of the temporary disk");
+            return Err("the operator could make a voter of the temporary disk".into());
         }
         self.check_stand_ins(&[id])?;
         self.crash(id, false);
@@ -30,7 +30,7 @@ impl SimCluster {
     ///
     /// # Errors
     /// One of them is also a broker, is down, or is catching up.
-    pub fn take_metadata_logs_away(&mut self) -> Result<(), &'static str> {
+    pub fn take_metadata_logs_away(&mut self) -> Result<(), SkipReason> {
         self.check_stand_ins(&self.voters())?;
         for id in self.voters() {
             self.crash(id, false);
@@ -64,12 +64,16 @@ impl SimCluster {
         self.shared.borrow().standalone == Some(BrokerId(id))
     }
 
-    fn check_stand_ins(&self, ids: &[i32]) -> Result<(), &'static str> {
+    fn check_stand_ins(&self, ids: &[i32]) -> Result<(), SkipReason> {
         if !ids.iter().all(|id| self.is_up(*id) && !self.hosts[id].is_broker) || !self.stand_ins.is_empty() {
-            return Err("it needs dedicated controllers that run on their own disks");
+            return Err("it needs dedicated controllers that run on their own disks".into());
         }
         let is_sound = |id: &i32| self.knows_quorum(*id) && !self.disks.corrupt.contains_key(id);
-        if ids.iter().all(|id| is_sound(id) && self.may_crash(*id, false)) { Ok(()) } else { Err(OVER_BUDGET) }
+        if ids.iter().all(|id| is_sound(id) && self.may_crash(*id, false)) {
+            Ok(())
+        } else {
+            Err(SkipReason::OverBudget)
+        }
     }
 
     /// Returns whether the disks of a node with one role name its quorum.

@@ -4,7 +4,7 @@
 //! replica has no leader to copy from, and serves nothing until the operator corrects the file.
 
 use super::{SimCluster, maintenance::emit_change, refusals::CorruptFile};
-use crate::event::{ClusterEvent, DiskChange};
+use crate::event::{ClusterEvent, DiskChange, OperatorAction};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use runtime::{observe, simulation::disk::FileCorruption};
 
@@ -21,7 +21,8 @@ impl CorruptTopicId {
     /// Corrects the file. Its broker must be stopped.
     pub fn correct(self) {
         let Self { broker, tp, first_batch, file } = self;
-        observe::emit(|| ClusterEvent::Operation { what: format!("correct {} of node {broker}", file.path) });
+        let object = format!("{} of node {broker}", file.path);
+        observe::emit(|| ClusterEvent::Operation(OperatorAction::Other { verb: "correct", object }));
 
         // An operator writes the id, and deletes the line with the checksum.
         let length = format!("version: 0\ntopic_id: {}\n", tp.topic_id).len() as u64;

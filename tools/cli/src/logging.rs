@@ -160,7 +160,7 @@ static IS_JSON: OnceLock<()> = OnceLock::new();
 /// Writes a message to standard error in the configured format, bypassing the log filter.
 pub fn announce(level: Level, message: &str) {
     if IS_JSON.get().is_none() {
-        write_line(format!("gregor: {message}\n").as_bytes());
+        write_line(format!("{}{message}\n", protocol::wording::ERROR_PREFIX).as_bytes());
         return;
     }
     let line = json!({

@@ -12,8 +12,8 @@ pub use pending::PendingOperations;
 pub use transactional_producer::{TransactionOptions, TransactionalProducer};
 
 use crate::event::{
-    Application, ClientEvent, NamedPartition, ReaderAction, ReaderEvent, RecordKey, RecordTag, ShareAction,
-    ShareClientEvent, TransactionAction, TransactionEvent,
+    Application, ClientEvent, NamedPartition, ReaderAction, ReaderEvent, RecordKey, RecordTag, RejectionCause,
+    ShareAction, ShareClientEvent, TransactionAction, TransactionEvent,
 };
 use client::{
     ConsumerRecord, PartitionName,
@@ -170,7 +170,12 @@ pub fn tagged_record(tag: RecordTag, keyed: Option<RecordKey>, bytes: Option<u32
 /// Records a failed send, as rejected or as indeterminate.
 pub fn emit_failure(to: &NamedPartition, tag: RecordTag, error: &ProduceError) {
     observe::emit(|| match error.kind {
-        ProduceErrorKind::Rejected => ClientEvent::SendRejected { to: to.clone(), tag, error: error.to_string() },
+        ProduceErrorKind::Rejected => ClientEvent::SendRejected {
+            to: to.clone(),
+            tag,
+            cause: RejectionCause::of(&error.cause),
+            error: error.to_string(),
+        },
         ProduceErrorKind::Unknown => ClientEvent::SendUnknown { to: to.clone(), tag },
     });
 }

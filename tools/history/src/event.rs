@@ -3,6 +3,7 @@
 mod member;
 mod raw;
 mod reader;
+mod rejection;
 mod share;
 mod transaction;
 
@@ -10,13 +11,11 @@ pub use client::PartitionName;
 pub use member::{CommitValue, GroupMember, MemberAction, MemberEvent};
 pub use raw::{BadBatch, RawReply, RawRequest};
 pub use reader::{Application, ReaderAction, ReaderEvent};
+pub use rejection::RejectionCause;
 pub use share::{AcknowledgeReply, ShareAction, ShareClientEvent, ShareDelivery};
 pub use transaction::{TransactionAction, TransactionEvent, TransactionName};
 
-use protocol::{
-    error_code::ErrorCode,
-    ids::{Offset, PartitionIndex, TopicId, TopicPartition},
-};
+use protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use runtime::observe::{Digest, Event};
 use std::{fmt, sync::Arc};
 
@@ -167,7 +166,9 @@ pub enum ClientEvent {
         to: NamedPartition,
         /// The record's tag.
         tag: RecordTag,
-        /// The broker's error.
+        /// Why it was rejected.
+        cause: RejectionCause,
+        /// The error, for people to read.
         error: String,
     },
     /// The send has an indeterminate result: the record may or may not have been written.
@@ -250,8 +251,7 @@ impl ClientEvent {
 
     /// Returns whether this is the rejection of a record for its size, by the producer or by a broker.
     pub fn is_too_large(&self) -> bool {
-        let codes = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
-        matches!(self, Self::SendRejected { error, .. } if codes.iter().any(|code| error.contains(code.name())))
+        matches!(self, Self::SendRejected { cause, .. } if cause.is_too_large())
     }
 
     /// Returns the topic name and partition index that the event refers to.

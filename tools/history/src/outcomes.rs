@@ -165,6 +165,15 @@ impl OutcomeName {
             _ => value.to_string(),
         }
     }
+
+    /// Like [`Self::format`], with all digits. A rounded value can look equal to the bound that it misses.
+    pub fn format_exactly(self, value: u64) -> String {
+        match value {
+            ..1_000 if self.is_latency() => self.format(value),
+            _ if self.is_time() && !value.is_multiple_of(100) => format!("{} s", value as f64 / 1e3),
+            _ => self.format(value),
+        }
+    }
 }
 
 impl Outcomes {

@@ -32,7 +32,7 @@ impl Bounds {
 
     /// Describes the range in the unit of an outcome: `0`, `at most 15.0 s` or `any`.
     pub fn describe(self, name: OutcomeName) -> String {
-        match (self.min.map(|min| unrounded(name, min)), self.max.map(|max| unrounded(name, max))) {
+        match (self.min.map(|min| name.format_exactly(min)), self.max.map(|max| name.format_exactly(max))) {
             (Some(min), Some(_)) if self.min == self.max => min,
             (Some(min), Some(max)) => format!("{min} to {max}"),
             (Some(min), None) => format!("at least {min}"),
@@ -40,12 +40,6 @@ impl Bounds {
             (None, None) => "any".into(),
         }
     }
-}
-
-/// Formats a value with all its digits, because a rounded one can look equal to the bound that it misses.
-fn unrounded(name: OutcomeName, value: u64) -> String {
-    let text = name.format(value);
-    if text.ends_with(" s") && !value.is_multiple_of(100) { format!("{} s", value as f64 / 1e3) } else { text }
 }
 
 /// An expectation as a file states it: a value, `{ min, max }` or `"any"`. With `IS_TIME`, the values are durations,
@@ -181,7 +175,7 @@ pub struct MissedExpectation {
 
 impl fmt::Display for MissedExpectation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let actual = self.actual.map_or("not measured".into(), |actual| unrounded(self.name, actual));
+        let actual = self.actual.map_or("not measured".into(), |actual| self.name.format_exactly(actual));
         write!(f, "{} is {actual}, expected {}", self.name.key(), self.expected.describe(self.name))
     }
 }
@@ -199,13 +193,15 @@ impl Scenario {
                 _ => false,
             };
         }
-        let written = |topic: &String| {
-            let mut producers = self.workloads.iter().filter(|load| load.kind.produces());
+        let written = |topic: &str| {
+            let mut producers = self.workloads.iter().filter(|load| load.kind().produces());
             producers.any(|load| load.topics().any(|written| written == topic))
         };
         // A pattern may match any topic.
-        let has_input = |load: &Workload| written(&load.topic) || load.pattern.is_some();
-        let reads = |kinds: &[_]| self.workloads.iter().any(|load| kinds.contains(&load.kind) && has_input(load));
+        let has_input = |load: &Workload| {
+            written(load.topic()) || matches!(load, Workload::Group(members) if members.pattern.is_some())
+        };
+        let reads = |kinds: &[_]| self.workloads.iter().any(|load| kinds.contains(&load.kind()) && has_input(load));
         match name {
             OutcomeName::Offline | OutcomeName::LeaderChanges => true,
             OutcomeName::Reprocessed => reads(&[Group, Share, Pipeline]),

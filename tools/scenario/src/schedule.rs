@@ -274,7 +274,7 @@ impl<F: PlayedFault> Schedule<F> {
         self.omit_as(step, OmissionKind::Skipped, at, reason);
     }
 
-    /// Like [`Self::omit`], for a player that tells the kinds apart.
+    /// Like [`Self::omit`], for a player that knows in which way it did not happen.
     pub fn omit_as(&mut self, step: usize, kind: OmissionKind, at: u64, reason: &str) {
         // A broker's message may be a whole sentence.
         let reason = reason.trim_end_matches('.');

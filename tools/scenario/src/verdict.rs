@@ -57,9 +57,9 @@ pub struct RunEvidence<'a> {
 }
 
 impl RunEvidence<'_> {
-    /// Describes the optional steps that did not happen.
-    pub fn optional_steps(&self) -> Vec<String> {
-        self.omitted.iter().filter(|step| step.is_optional).map(|step| step.description.clone()).collect()
+    /// Returns the optional steps that did not happen.
+    pub fn optional_steps(&self) -> Vec<OmittedStep> {
+        self.omitted.iter().filter(|step| step.is_optional).cloned().collect()
     }
 
     /// Returns the failure of a run, or `None` if it passed.
@@ -90,7 +90,9 @@ mod tests {
 
     #[test]
     fn verdict_names_first_failure_in_order_of_precedence() {
-        let step = |is_optional| OmittedStep { step: 0, at_seconds: 0.0, is_optional, description: String::new() };
+        let kind = crate::schedule::OmissionKind::Skipped;
+        let step =
+            |is_optional| OmittedStep { step: 0, kind, at_seconds: 0.0, is_optional, description: String::new() };
         let omitted = [step(true), step(false)];
         let missed = [MissedExpectation { name: OutcomeName::Lost, actual: Some(1), expected: Bounds::exactly(0) }];
         let name = |fixed: usize| {

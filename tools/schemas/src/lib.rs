@@ -40,7 +40,7 @@ pub const REFERENCES_BYTES_MAX: usize = 4 << 20;
 /// The longest full name of a type or a field, or URL of a schema.
 const NAME_BYTES_MAX: usize = 1024;
 /// The value of a string in an example, unless the schema restricts it.
-const EXAMPLE_TEXT: &str = "example";
+pub const EXAMPLE_TEXT: &str = "example";
 const EXAMPLE_UUID: &str = "123e4567-e89b-42d3-a456-426614174000";
 
 /// The language of a schema. Its text is Confluent's `schemaType`: `AVRO`, `PROTOBUF` or `JSON`.

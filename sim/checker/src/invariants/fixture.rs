@@ -3,7 +3,7 @@
 use super::{Check, Invariant, RunEnd};
 use crate::{
     event::{
-        Budget, ClientEvent, ClusterEvent, GroupMember, Inspection, MemberEvent, PartitionName,
+        Budget, ClientEvent, ClusterEvent, GroupMember, Inspection, MemberEvent, OperatorAction, PartitionName,
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
@@ -287,8 +287,8 @@ impl Fixture {
     /// An operator requests an unclean election, and the broker starts to lead.
     pub fn elect_uncleanly(self, broker: i32, leader_epoch: i32, log_end_offset: i64) -> Self {
         let others: Vec<i32> = (1..=3).filter(|id| *id != broker).collect();
-        let fixture =
-            self.record(in_sync(&others)).inject(ClusterEvent::Operation { what: "elect orders-0 uncleanly".into() });
+        let election = scenario::AdminOperation::ElectUncleanly(PartitionName::new("orders", PartitionIndex(0)));
+        let fixture = self.record(in_sync(&others)).inject(ClusterEvent::Operation(OperatorAction::Admin(election)));
         fixture.record(elected(broker, Some(LeaderRecoveryState::Recovering))).lead(
             broker,
             leader_epoch,

@@ -12,7 +12,7 @@ mod groups_meet_deadlines;
 mod hung_directories_fail;
 mod leadership_follows_majority;
 mod progress_under_minority_fault;
-mod settles;
+pub(super) mod settles;
 mod slow_disks_stay_in_service;
 mod transactions_meet_deadlines;
 

@@ -13,7 +13,7 @@ mod group_offsets_advance;
 mod lone_producer_never_fails;
 mod markers_end_one_transaction;
 mod no_circular_information_flow;
-mod no_hanging_transactions;
+pub(super) mod no_hanging_transactions;
 mod only_committed_transactions_are_read;
 mod pipeline_is_exactly_once;
 mod producer_epochs_advance;

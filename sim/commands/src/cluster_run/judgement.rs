@@ -16,12 +16,15 @@ use sim::{
         ClientEvent, MemberEvent, TransactionEvent,
         observed::{AnyEvent, ObservedEvent},
     },
-    invariants::{InvariantChecker, RunEnd},
+    invariants::{self, InvariantChecker, RunEnd},
     run::RunOutcome,
     scenario::{RunEvidence, Scenario},
     time::SimTime,
 };
 use std::{any::Any, sync::Arc};
+
+/// The name of the failure of a run in which a process of the client program has failed.
+pub const PROGRAM_FAILURE: &str = "client-program";
 
 /// An event of the client history, of one of the types in [`history::event`].
 pub type HistoryEvent = Box<dyn Event>;
@@ -101,7 +104,12 @@ pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &Play
     let recovery_time = played.recovery_time;
     let evidence = RunEvidence { omitted, recovery_time, ..RunEvidence::default() };
     let began_at = SimTime::from_nanos(played.began_at);
-    let judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), began_at, &evidence);
+    let mut judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), began_at, &evidence);
+    if played.has_program_failed
+        && let Some(failure) = judged.failure.as_mut().filter(|failure| failure.name == invariants::SETTLES.name)
+    {
+        failure.name = PROGRAM_FAILURE.into();
+    }
     RunOutcome { faults: played.timeline.faults.clone(), ..judged }
 }
 
@@ -209,6 +217,16 @@ mod tests {
         assert_eq!(kind(&outcome), None, "{}", outcome.verdict());
         let Outcomes { acknowledged, lost, skipped, read_outage_ms, .. } = outcome.outcomes;
         assert_eq!([acknowledged, lost, skipped, read_outage_ms], [Some(3), Some(0), None, None]);
+    }
+
+    #[test]
+    fn failure_is_the_client_programs_only_when_one_of_its_processes_has_failed() {
+        let name = |has_program_failed| {
+            let unsettled = Some("client 1 is stuck".into());
+            let played = PlayedRun { unsettled, has_program_failed, ..PlayedRun::default() };
+            judged("", 3, &played).failure.unwrap().name
+        };
+        assert_eq!([true, false].map(name), [PROGRAM_FAILURE, invariants::SETTLES.name]);
     }
 
     #[test]

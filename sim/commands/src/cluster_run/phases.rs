@@ -25,6 +25,8 @@ pub struct PlayedRun {
     pub timeline: PlayedTimeline,
     /// Why the cluster did not recover, or the final read did not finish.
     pub unsettled: Option<String>,
+    /// Whether `unsettled` is the failure of a process of the client program.
+    pub has_program_failed: bool,
     /// How long the cluster took to recover after the faults had ended.
     pub recovery_time: Duration,
     /// The partitions of the scenario's topics that had no leader at the end.
@@ -169,7 +171,7 @@ async fn settle(
     stop_clients: impl Future<Output = Result<(), String>>,
     played: &mut PlayedRun,
 ) -> Result<(), String> {
-    let PlayedRun { offline, recovery_time, .. } = played;
+    let PlayedRun { offline, recovery_time, has_program_failed, .. } = played;
     let limit = scenario.settles_within().max(PHASE_TIMEOUT);
     let healed_at = time::now();
     if let Err(reason) = wait_until_healthy(nodes, limit).await {
@@ -187,7 +189,9 @@ async fn settle(
     }
     *recovery_time = healed_at.elapsed();
     let limit = PHASE_TIMEOUT + scenario.failover_allowance();
-    within(limit, "the clients did not finish", stop_clients).await??;
+    let stopped = within(limit, "the clients did not finish", stop_clients).await?;
+    *has_program_failed = stopped.is_err();
+    stopped?;
     let client = client(&nodes.cluster)?;
     within(limit, "the final read did not finish", workloads::drain_with(client, scenario, offline.clone())).await??;
     (nodes.log)("SETTLED", "");

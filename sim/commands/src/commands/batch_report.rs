@@ -169,7 +169,7 @@ impl FinishedRun<'_> {
             "advice": advice::to_json(&self.trials),
             "doubts": outcome.doubts,
             "caveats": outcome.caveat_sentences(),
-            "omitted_steps": outcome.omitted_steps,
+            "omitted_steps": outcome.omission_sentences(),
             "withheld_faults": outcome.withheld_faults,
             "unguaranteed_partitions": outcome.unguaranteed_partitions,
             "exemptions": outcome.exemptions,
@@ -177,6 +177,7 @@ impl FinishedRun<'_> {
             "replay": self.replay(),
         });
         if let Some(ServiceSummary { explanation, warnings, inconclusive, .. }) = &outcome.service {
+            let warnings: Vec<&String> = warnings.iter().map(|warning| &warning.text).collect();
             result["service"] =
                 json!({ "explanation": explanation, "warnings": warnings, "inconclusive": inconclusive });
         }
@@ -357,7 +358,7 @@ impl<'a> BatchReport<'a> {
             let mut steps = SortedMap::<_, Vec<_>>::new();
             for run in runs {
                 for step in &run.done.outcome.omitted_steps {
-                    steps.entry(step).or_default().push(run);
+                    steps.entry(&step.description).or_default().push(run);
                 }
             }
             for runs in steps.values_mut() {
@@ -445,7 +446,7 @@ impl<'a> BatchReport<'a> {
         for runs in self.variants().filter(|runs| runs[0].has_service()) {
             text += &format!("{}: failed {} of {}\n", runs[0].name(), failed(runs), runs.len());
             let warnings = runs.iter().filter_map(|run| run.done.outcome.service.as_ref()).flat_map(|it| &it.warnings);
-            let warnings: SortedSet<&String> = warnings.collect();
+            let warnings: SortedSet<&String> = warnings.map(|warning| &warning.text).collect();
             text.extend(warnings.into_iter().map(|warning| wrap(&format!("Warning: {warning}."), "")));
         }
         let misses_outage = |done: &JobResult| done.outcome.missed.iter().any(|missed| missed.name.is_time());

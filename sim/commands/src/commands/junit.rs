@@ -38,7 +38,7 @@ fn test_case(run: &FinishedRun<'_>) -> TestCase {
     }
     case.add_property(("faults_injected", outcome.faults_injected().to_string().as_str()));
     lines.extend(outcome.findings.iter().map(results::paragraph));
-    lines.extend(outcome.omitted_steps.iter().map(|step| format!("omitted: {step}")));
+    lines.extend(outcome.omission_sentences().iter().map(|step| format!("omitted: {step}")));
     lines.extend(outcome.caveat_sentences());
     case.set_system_out(lines.join("\n"));
     case

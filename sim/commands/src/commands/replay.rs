@@ -270,7 +270,7 @@ impl ReplayArgs {
             println!("{line}");
         }
         print!("\n{}", results::single_run(&summary));
-        for step in &outcome.omitted_steps {
+        for step in outcome.omission_sentences() {
             print!("{}", results::wrap(&format!("omitted: {step}"), ""));
         }
         let other_hash = run.recorded_hash.as_ref().filter(|hash| **hash != outcome.hash);

@@ -115,6 +115,8 @@ struct Column {
     heading: String,
     cells: Vec<String>,
     outcome: Option<OutcomeName>,
+    /// Whether every row that has measured the outcome has the value 0.
+    is_zero: bool,
 }
 
 impl Column {
@@ -146,12 +148,13 @@ impl OutcomeTable {
         let column = |name: OutcomeName| {
             let cell = |outcomes: Outcomes| outcomes.get(name).map_or("-".into(), |value| name.format(value));
             let cells = rows.iter().map(|row| cell(row.1)).collect();
-            Column { heading: name.key().replace('_', " ").to_uppercase(), cells, outcome: Some(name) }
+            let is_zero = rows.iter().all(|row| row.1.get(name).is_none_or(|value| value == 0));
+            Column { heading: name.key().replace('_', " ").to_uppercase(), cells, outcome: Some(name), is_zero }
         };
         let is_measured = |name: &OutcomeName| rows.iter().any(|row| row.1.get(*name).is_some());
         let cells = rows.iter().map(|row| row.0.clone()).collect();
         Self {
-            labels: Column { heading: heading.to_owned(), cells, outcome: None },
+            labels: Column { heading: heading.to_owned(), cells, outcome: None, is_zero: false },
             numbers: OutcomeName::ALL.into_iter().filter(is_measured).map(column).collect(),
             statuses: rows.iter().map(|row| row.2.to_owned()).collect(),
         }
@@ -159,7 +162,7 @@ impl OutcomeTable {
 
     /// Inserts a column after the labels. It must have a cell for each row.
     pub fn with_column(mut self, heading: &str, cells: Vec<String>) -> Self {
-        self.numbers.insert(0, Column { heading: heading.to_owned(), cells, outcome: None });
+        self.numbers.insert(0, Column { heading: heading.to_owned(), cells, outcome: None, is_zero: false });
         self
     }
 
@@ -173,7 +176,7 @@ impl OutcomeTable {
         };
         let is_zero = |column: &Column| {
             let is_count = column.outcome.is_some_and(|name| !name.is_time() && name != OutcomeName::Lost);
-            is_count && column.cells.iter().all(|cell| cell == "0" || cell == "-")
+            is_count && column.is_zero
         };
         let (zeros, columns): (Vec<Column>, Vec<Column>) = self.numbers.iter().cloned().partition(is_zero);
         let zeros: Vec<String> = zeros.iter().map(|column| column.heading.to_lowercase()).collect();

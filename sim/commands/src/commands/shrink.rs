@@ -23,32 +23,36 @@ use std::{path::PathBuf, process::ExitCode};
 /// How many times the minimized scenario must reproduce the failure.
 const CONFIRMATION_RUNS: usize = 3;
 
-/// The start of a result's title. Only a file with such a title is replaced.
+/// The start of a result's title. Only a file with such a title is replaced. A scenario has no other field for its
+/// origin.
 const MINIMIZED: &str = "Minimized from";
 
 /// The arguments of `gregor sim shrink`.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor sim shrink gregor-runs/orders-sweep-7\n  gregor sim shrink orders.toml \
-                        --seed 2 --out small.toml")]
+                        --seed 2 --out-file small.toml")]
 pub struct ShrinkArgs {
     #[command(flatten)]
     run: RunLocator,
     /// Output file for the minimized scenario
     #[arg(long, value_name = "FILE", default_value = "shrunk.toml")]
-    out: PathBuf,
+    out_file: PathBuf,
     /// Time limit of the search. The result then runs again, to confirm it
-    #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = TimeSpan::parse)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = TimeSpan::parse)]
     time_limit: TimeSpan,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
 }
 
 impl ShrinkArgs {
     /// Minimizes the failing run, and writes the resulting scenario file.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        if self.out.extension().is_none_or(|extension| extension != "toml") {
-            return Err(CliError::usage(format!("--out {} is not a scenario: write a .toml file", self.out.display())));
+        if self.out_file.extension().is_none_or(|extension| extension != "toml") {
+            return Err(CliError::usage(format!(
+                "--out-file {} is not a scenario: write a .toml file",
+                self.out_file.display()
+            )));
         }
         let run = self.run.locate()?;
         block_on_real(self.shrink(&run)).map(ExitCode::from)
@@ -58,15 +62,15 @@ impl ShrinkArgs {
         let job = &run.job;
         let scenario = folder::with_run(run.variant.scenario.clone(), &run.job);
         let runner = ScenarioRunner { parallel: parallel(self.jobs), mutant: job.mutant.clone() };
-        if loading::read_text(&self.out).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
-            return Err(CliError::usage(format!("{} exists: give --out another file", self.out.display())));
+        if loading::read_text(&self.out_file).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
+            return Err(CliError::usage(format!("{} exists: give --out-file another file", self.out_file.display())));
         }
         let deadline = time::now() + self.time_limit.0;
         if scenario.service().is_some() {
             let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
             let titled = (scenario, format!("{MINIMIZED}: {}", run.variant.scenario.title));
             let known = known.map(|it| it.name);
-            return services::shrink::minimize(run, titled, known, &self.out, deadline).await;
+            return services::shrink::minimize(run, titled, known, &self.out_file, deadline).await;
         }
         let progress = Progress::start("shrink");
         progress.set("repeating the run");
@@ -92,7 +96,7 @@ impl ShrinkArgs {
         let best = folder::with_run(shrinker.best.clone(), job);
         let best = if is_complete { saving::allowing_a_fix(best) } else { best };
         let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
-        let saved = run.save(&minimized, &self.out, "").await?;
+        let saved = run.save(&minimized, &self.out_file, "").await?;
         progress.suspend(|| {
             for warning in &saved.warnings {
                 eprintln!("warning: {warning}");
@@ -106,10 +110,10 @@ impl ShrinkArgs {
         let reason = if is_complete { "no further reduction is possible" } else { "the time limit expired" };
         println!("Tried {}: {reason}.", results::counted(shrinker.evaluated, "candidate"));
         println!("The result {fails} in {reproduced} of {CONFIRMATION_RUNS} runs.");
-        let source = folder::relative(&self.out).to_string_lossy().into_owned();
+        let source = folder::relative(&self.out_file).to_string_lossy().into_owned();
         let token = ReplayToken::of(&SimJob { source: source.clone(), ..job.clone() }).to_string();
         let argument = results::quoted(if job.mutant.is_some() { &token } else { &source });
-        println!("wrote:  {}\nreplay: gregor sim replay {argument}", self.out.display());
+        println!("wrote:  {}\nreplay: gregor sim replay {argument}", self.out_file.display());
         println!("pin:    gregor sim pin {argument} --name NAME");
         Ok(if reproduced == CONFIRMATION_RUNS { 0 } else { EXIT_NOT_REPRODUCED })
     }

@@ -1,9 +1,9 @@
 //! Pure. Chooses the lines of a process's output that an explanation shows: those around each fault, and the last.
 
-use crate::host::FAULT_MARK;
+use crate::host::{FAULT_MARK, START_MARK};
 use collections::SortedSet;
 use protocol::wording::counted;
-use sim::external::Paragraph;
+use sim::external::{Paragraph, ParagraphKind};
 
 const LINES_BEFORE_FAULT: usize = 3;
 const LINES_AFTER_FAULT: usize = 10;
@@ -16,7 +16,7 @@ const LINE_CHARS_MAX: usize = 300;
 /// Returns the excerpt, unless the process has printed nothing.
 pub fn output_paragraph(heading: String, output: &str) -> Option<Paragraph> {
     let printed: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
-    if printed.iter().all(|line| line.starts_with("--- start ") || line.starts_with(FAULT_MARK)) {
+    if printed.iter().all(|line| line.starts_with(START_MARK) || line.starts_with(FAULT_MARK)) {
         return None;
     }
 
@@ -36,7 +36,7 @@ pub fn output_paragraph(heading: String, output: &str) -> Option<Paragraph> {
         lines.push(printable(printed[index]));
         next = index + 1;
     }
-    Some(Paragraph { heading, lines, is_verbatim: true })
+    Some(Paragraph { kind: ParagraphKind::Output, heading, lines, is_verbatim: true })
 }
 
 fn printable(line: &str) -> String {

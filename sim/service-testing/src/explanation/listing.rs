@@ -27,11 +27,10 @@ impl Evidence<'_> {
             let all: Vec<String> = since_start.map(|entry| self.line(entry, None)).collect();
             return all[all.len().saturating_sub(HEAD_LINES)..].to_vec();
         };
-        let mut lines: Vec<String> = self.concerning(id, since_start).map(|entry| self.line(entry, Some(id))).collect();
+        let mut entries: Vec<&Entry> = self.concerning(id, since_start).collect();
         // Of the retries in an outage, the first says it all.
-        lines.dedup_by(|line, earlier| {
-            line.split_once(" s ").map(|it| it.1) == earlier.split_once(" s ").map(|it| it.1)
-        });
+        entries.dedup_by_key(|entry| self.describe_entry(entry, Some(id)));
+        let mut lines: Vec<String> = entries.into_iter().map(|entry| self.line(entry, Some(id))).collect();
         if lines.len() > HEAD_LINES + TAIL_LINES + 1 {
             let omitted = HEAD_LINES..lines.len() - TAIL_LINES;
             lines.splice(omitted.clone(), [format!("{:>9}  {} more", "...", omitted.len())]);
@@ -101,6 +100,10 @@ impl Evidence<'_> {
     }
 
     fn line(&self, entry: &Entry, id: Option<&str>) -> String {
+        format!("{:>7.3} s  {}", self.seconds(entry.at), self.describe_entry(entry, id))
+    }
+
+    fn describe_entry(&self, entry: &Entry, id: Option<&str>) -> String {
         let (actor, text) = match &entry.what {
             EntryKind::Fault(description) => (Some("FAULT"), description.clone()),
             EntryKind::Note(description) => (Some("gregor"), description.clone()),
@@ -118,7 +121,7 @@ impl Evidence<'_> {
             EntryKind::Exchange(exchange) => (None, self.describe_exchange(exchange, id)),
         };
         let actor = actor.map_or_else(|| format!("service {}", entry.process.instance), str::to_owned);
-        format!("{:>7.3} s  {actor:<9}  {text}", self.seconds(entry.at))
+        format!("{actor:<9}  {text}")
     }
 
     fn describe_exchange(&self, exchange: &Exchange, id: Option<&str>) -> String {

@@ -1,6 +1,6 @@
 //! Submits an input with the user's command, which usually writes a row to the service's outbox.
 
-use super::{Shared, now};
+use super::{Problem, Shared, now};
 use crate::{input::InputRecord, journal::Submission};
 use runtime::time;
 use std::time::Duration;
@@ -14,9 +14,9 @@ pub async fn submit(shared: &Shared, record: &InputRecord) -> Submission {
     let retry_until = now() + if is_first { shared.scenario.start_timeout() } else { Duration::ZERO };
 
     shared.update(|state| state.journal.begin_submission(now(), &record.id));
-    while let Err(failure) = shared.run_tool("input", &record.command, record.value.clone()).await {
+    while let Err((what, output)) = shared.run_tool("input", &record.command, record.value.clone()).await {
         if now() >= retry_until {
-            shared.update(|state| state.unavailable = Some(failure));
+            shared.update(|state| state.unavailable = Some(Problem::of_command(what, output)));
             return std::future::pending().await;
         }
         shared.update(|state| state.disturb());

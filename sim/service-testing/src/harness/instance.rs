@@ -3,7 +3,7 @@
 //! A dead process leaves group members and transactions that would time out after up to a minute. Ordinary requests end
 //! them at once instead. Advancing the cluster's clock would also expire those of healthy instances.
 
-use super::{Shared, State, connection, faults::MessageKey, now};
+use super::{Problem, Shared, State, connection, faults::MessageKey, now};
 use crate::{
     gateway::{Exit, HostCommand, ProcessSignal},
     journal::EntryKind,
@@ -128,9 +128,13 @@ fn on_exit(shared: &Shared, state: &mut State, instance: usize, exit: Exit) -> b
         _ if state.began_at.is_none() && shared.service.clients > 1 => state.give_up(format!(
             "{name} {exit} before it read its input: give each its own ports and files, by $GREGOR_INSTANCE"
         )),
-        _ if state.began_at.is_none() => state.give_up(format!("{name} {exit} before it read its input")),
+        _ if state.began_at.is_none() => {
+            state.give_up_for(Problem::unexplained(format!("{name} {exit} before it read its input")))
+        }
         Exit::Code(0) => {}
-        _ if !state.journal.has_had_fault() => state.give_up(format!("{name} {exit} without any fault")),
+        _ if !state.journal.has_had_fault() => {
+            state.give_up_for(Problem::unexplained(format!("{name} {exit} without any fault")))
+        }
         _ => {}
     }
     was_stopped

@@ -1,7 +1,7 @@
 //! Leads a service through a run: prepares the cluster, waits until the service reads its input, follows its progress,
 //! and judges it once it has come to rest.
 
-use super::{Shared, State, connection, feeder, http_input, now, share_groups, submitter};
+use super::{Problem, Shared, State, connection, feeder, http_input, now, share_groups, submitter};
 use crate::{
     explanation::{Evidence, output_paragraph},
     gateway::TOOLS,
@@ -15,7 +15,7 @@ use protocol::wording::counted_as;
 use runtime::{task, time};
 use scenario::{EFFECTS, OutputCounts, WEBHOOK};
 use sim::{
-    external::{ServiceProgress, ServiceSummary, UNUSABLE},
+    external::{Diagnosis, ServiceProgress, ServiceSummary, ServiceWarning, UNUSABLE, WarningKind},
     run::{FailureKind, RecordTimes, RunFailure, ServiceResult},
 };
 use std::{sync::Arc, time::Duration};
@@ -38,15 +38,14 @@ pub async fn run(shared: Arc<Shared>) {
         task::spawn("http-ports", http_input::watch_ports(shared.clone()));
         task::spawn("submitter", submitter::run(shared.clone()));
     }
-    let result = runtime::select! {
-        (why, output) = shared.until(|state| state.unavailable.clone()) => unusable(why, &output),
-        (why, output) = shared.until(|state| state.problem.clone()) => match shared.state.lock().journal.has_had_fault() {
-            true => failed(FailureKind::Service, "unfinished", why, &output),
-            false => unusable(why, &output),
-        },
-        result = Box::pin(lead(&shared, &cluster)) => result,
+    let (result, reported) = runtime::select! {
+        problem = shared.until(|state| state.unavailable.clone()) => (unusable(problem), None),
+        problem = shared.until(|state| state.problem.clone()) => (given_up(&shared, problem.clone()), problem.obstacle),
+        result = Box::pin(lead(&shared, &cluster)) => (result, None),
     };
-    shared.update(|state| state.result = Some(state.obstacles.explain(result, &shared.scenario, &state.journal)));
+    shared.update(|state| {
+        state.result = Some(state.obstacles.explain(result, reported.as_ref(), &shared.scenario, &state.journal));
+    });
     shared.report(ServiceProgress::Ended);
     // The gateway must go on pacing the simulation until the run has taken the result.
     std::future::pending().await
@@ -60,14 +59,20 @@ async fn load_coordinators(cluster: &Cluster) {
     admin.describe_transactions(&names).await;
 }
 
-fn unusable(why: String, output: &str) -> ServiceResult {
-    failed(FailureKind::Scenario, UNUSABLE, why, output)
+/// Returns the result of a run that a problem has ended. After a fault, the problem is a failure of the service.
+fn given_up(shared: &Shared, problem: Problem) -> ServiceResult {
+    let has_had_fault = shared.state.lock().journal.has_had_fault();
+    if has_had_fault { failed(FailureKind::Service, "unfinished", problem) } else { unusable(problem) }
 }
 
-fn failed(kind: FailureKind, name: &str, what: String, output: &str) -> ServiceResult {
-    let explanation = output_paragraph("Command output".into(), output).into_iter().collect();
+fn unusable(problem: Problem) -> ServiceResult {
+    failed(FailureKind::Scenario, UNUSABLE, problem)
+}
+
+fn failed(kind: FailureKind, name: &str, Problem { what, output, diagnosis, .. }: Problem) -> ServiceResult {
+    let explanation = output_paragraph("Command output".into(), &output).into_iter().collect();
     let failure = RunFailure { kind, name: name.into(), what, ..RunFailure::default() };
-    let summary = ServiceSummary { explanation, ..ServiceSummary::default() };
+    let summary = ServiceSummary { explanation, diagnosis, ..ServiceSummary::default() };
     ServiceResult { failure: Some(failure), summary, ..ServiceResult::default() }
 }
 
@@ -75,22 +80,24 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
     if !shared.service.setup.is_empty()
         && let Err((why, output)) = shared.run_tool("setup", &shared.service.setup, String::new()).await
     {
-        return unusable(why, &output);
+        return unusable(Problem::of_command(why, output));
     }
     if let Some(why) = shared.why_state_is_stale().await {
-        return unusable(why, "");
+        return unusable(Problem::stated(why));
     }
     shared.update(|state| state.is_set_up = true);
     let limit = shared.scenario.start_timeout();
     let deadline = now() + limit;
     while !shared.state.lock().journal.is_ready(now()) {
         if now() > deadline {
-            return unusable(crate::obstacle::why_not_ready(&shared.state.lock().journal, limit), "");
+            let (missing, advice) = crate::obstacle::why_not_ready(&shared.state.lock().journal);
+            let what = format!("{missing} within {} s: {advice}", limit.as_secs_f64());
+            return unusable(Problem { diagnosis: Diagnosis::StartTimeout(missing), ..Problem::stated(what) });
         }
         shared.pause().await;
     }
     if !shared.service.group_properties.is_empty() && !shared.state.lock().journal.is_shared() {
-        return unusable("it reads its input in no share group: remove --group-config".into(), "");
+        return unusable(Problem::stated("it reads its input in no share group: remove --group-config"));
     }
     shared.report(ServiceProgress::Busy);
     shared.until(|state| state.began_at).await;
@@ -223,7 +230,7 @@ impl Shared {
         let journal = &state.journal;
         let scenario = &self.scenario;
         if let Some(why) = self.why_database_is_unused(state).filter(|_| !journal.has_had_fault()) {
-            return unusable(why, "");
+            return unusable(Problem::stated(why));
         }
         let mut counts = comparison.counts.iter().flat_map(|(topic, counts)| counts.keys().map(move |id| (topic, id)));
         let is_new =
@@ -232,10 +239,9 @@ impl Shared {
                 _ => false,
             };
         if let Some((_, id)) = counts.find(is_new) {
-            return unusable(
-                format!("its record {id} is not in the run without faults: let it send the lines of $GREGOR_INPUT"),
-                "",
-            );
+            let why =
+                format!("its record {id} is not in the run without faults: let it send the lines of $GREGOR_INPUT");
+            return unusable(Problem::stated(why));
         }
         if journal.reads_file() && !observation.is_partial {
             // Without offsets, nothing tells a record that the service has dropped from one that it still has.
@@ -244,7 +250,7 @@ impl Shared {
         let is_at_rest = is_at_rest || (journal.reads_file() && !comparison.lost.is_empty());
         let is_measured = self.service.expected.is_none() && is_at_rest && observation.tool_failure.is_none();
         if let Some(topic) = comparison.empty_output(&self.service).filter(|_| is_measured) {
-            return unusable(self.why_empty(state, observation, topic), "");
+            return unusable(self.why_empty(state, observation, topic));
         }
         let inputs = comparison.fates(journal, observation);
         let unrecovered = journal
@@ -282,6 +288,7 @@ impl Shared {
             steps_without_effect: state.steps_without_effect(),
             summary: ServiceSummary {
                 explanation: paragraphs,
+                diagnosis: if breach == Some(Breach::Stalled) { Diagnosis::Unknown } else { Diagnosis::Stated },
                 warnings: if breach.is_none() { self.warnings(&evidence) } else { Vec::new() },
                 profile: state.traffic.profile(journal),
                 wait_seconds: journal.wait_needed(&self.service.output).as_secs_f64(),
@@ -297,7 +304,7 @@ impl Shared {
         }
     }
 
-    fn why_empty(&self, state: &State, observation: &Observation, empty: &str) -> String {
+    fn why_empty(&self, state: &State, observation: &Observation, empty: &str) -> Problem {
         let outputs =
             || observation.outputs.iter().filter(|output| self.service.destination_of(&output.topic) == empty);
         let has_other = observation.outputs.iter().any(|output| !output.ids.is_empty());
@@ -307,7 +314,8 @@ impl Shared {
             .filter(|(_, it)| it.api.key == protocol::api::PRODUCE)
             .flat_map(|(_, it)| &it.parts);
         let written: SortedSet<&str> = parts.map(|part| &*part.tp.topic).collect();
-        match written.into_iter().find(|topic| !self.service.output.iter().any(|output| output == topic)) {
+        let unjudged = written.into_iter().find(|topic| !self.service.output.iter().any(|output| output == topic));
+        let why: String = match unjudged {
             _ if empty == EFFECTS && outputs().next().is_some() => {
                 "no line of --effects has the id of an input: print the ids, or judge an aggregate with --check".into()
             }
@@ -319,7 +327,9 @@ impl Shared {
                  and give it input that it accepts (--value or --samples)".into()
             }
             Some(topic) => format!("it writes the ids of its input to '{topic}': write --output-topic {topic}"),
-            None if state.journal.instances.values().all(|status| !status.has_connected) => "it has no output".into(),
+            None if state.journal.instances.values().all(|status| !status.has_connected) => {
+                return Problem::unexplained("it has no output");
+            }
             None if has_other && empty == EFFECTS => {
                 "--effects prints nothing: check the command, or raise --settles-within".into()
             }
@@ -336,10 +346,11 @@ impl Shared {
                 "no output in '{empty}' has the id of an input: put {{id}} in a field that it passes on (--value or \
                  --id-field)"
             ),
-        }
+        };
+        Problem::stated(why)
     }
 
-    fn warnings(&self, Evidence { comparison, journal, observation, .. }: &Evidence<'_>) -> Vec<String> {
+    fn warnings(&self, Evidence { comparison, journal, observation, .. }: &Evidence<'_>) -> Vec<ServiceWarning> {
         let records = |count: usize| counted_as(count, "record was", "records were");
         let has_own_records = comparison.counts.values().flatten().any(|(id, _)| input::is_made_up(id));
         let retried = inputs_in(&comparison.retried);
@@ -352,34 +363,51 @@ impl Shared {
         let [rejected, exhausted] = [Fate::Rejected, Fate::Exhausted].map(dropped);
         let has_lost_lock = journal.exchanges().any(|(_, it)| it.error == Some(ErrorCode::InvalidRecordState));
         let all = [
-            (retried > 0, format!("{} duplicated without redelivery", records(retried))),
-            (diverted > 0, format!("{} written to a dead-letter topic instead of the usual one", records(diverted))),
-            (rejected > 0, format!("{} rejected, without a dead letter", records(rejected))),
-            (exhausted > 0, format!("{} dropped at the delivery limit, without a dead letter", records(exhausted))),
+            (retried > 0, WarningKind::Retried, format!("{} duplicated without redelivery", records(retried))),
+            (
+                diverted > 0,
+                WarningKind::Diverted,
+                format!("{} written to a dead-letter topic instead of the usual one", records(diverted)),
+            ),
+            (rejected > 0, WarningKind::Rejected, format!("{} rejected, without a dead letter", records(rejected))),
+            (
+                exhausted > 0,
+                WarningKind::Exhausted,
+                format!("{} dropped at the delivery limit, without a dead letter", records(exhausted)),
+            ),
             (
                 has_lost_lock && !journal.has_had_fault(),
+                WarningKind::LocksExpired,
                 "locks expired without a fault: write --group-config share.record.lock.duration.ms=30000".into(),
             ),
             (
                 journal.restarted_at.is_some(),
+                WarningKind::Restarted,
                 "the service neither made progress nor exited after its error, so gregor restarted it".into(),
             ),
             (
                 observation.has_opaque_output,
+                WarningKind::OpaqueOutput,
                 "some outputs seem to have a schema that $SCHEMA_REGISTRY_URL lacks: only ids in their bytes count"
                     .into(),
             ),
             (
                 journal.refusing_instances().next().is_some(),
+                WarningKind::RecoveryUnproven,
                 "a fault met the last requests, so no input was left to show that the service recovers".into(),
             ),
-            (ordered && has_own_records, "the order of records without ids is not checked".into()),
+            (
+                ordered && has_own_records,
+                WarningKind::OrderWithoutIds,
+                "the order of records without ids is not checked".into(),
+            ),
             (
                 ordered && oracle::spreads_keys(journal, &observation.outputs),
+                WarningKind::KeySpread,
                 "the outputs of one key are in several partitions, and their order is checked only within each".into(),
             ),
         ];
-        all.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
+        all.into_iter().filter_map(|(applies, kind, text)| applies.then_some(ServiceWarning { kind, text })).collect()
     }
 }
 

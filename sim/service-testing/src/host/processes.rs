@@ -2,7 +2,7 @@
 //!
 //! An instance is a process with all that it starts, as a container is. When its first process ends, so do the others.
 
-use super::{CUT, LOOPBACK, output::OutputTail, run_number::RunNumber, tls};
+use super::{CUT, LOOPBACK, START_MARK, output::OutputTail, run_number::RunNumber, tls};
 use crate::{
     gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult},
     password::Password,
@@ -195,7 +195,7 @@ impl Processes {
         let tail = &self.output[instance];
         let start = *self.state.lock().starts.entry(instance).and_modify(|count| *count += 1).or_insert(1);
         if start > 1 {
-            tail.mark(&format!("--- start {start} ---"));
+            tail.mark(&format!("{START_MARK}{start} ---"));
         }
         let writer = tail.pipe()?;
         let stdin = self.input.as_ref().map(File::open).transpose()?.map_or(Stdio::null(), Stdio::from);

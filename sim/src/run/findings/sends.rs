@@ -1,7 +1,7 @@
 //! Pure. Explains the sends that have failed.
 
 use super::{Explainer, Finding};
-use crate::{recording::causes::FailedSend, time::SimTime};
+use crate::{event::RejectionCause, recording::causes::FailedSend, time::SimTime};
 use client::producer::UnreachableLeader;
 use history::outcomes::{Measurements, OutcomeName};
 use protocol::wording::{counted, counted_as};
@@ -18,8 +18,8 @@ impl Explainer<'_> {
         let ((first, partition, error), (last, ..)) = all.first().zip(all.last())?;
         let records = counted_as(all.len(), "record was", "records were");
         let summary = format!("{records} rejected as too large, {}.", self.period(*first, *last));
-        let mut cause = format!("The first, for {partition}, was {}.", error.trim_end_matches('.'));
-        match self.own_size_limit(error) {
+        let mut cause = format!("The first, for {partition}, was {}.", error.message.trim_end_matches('.'));
+        match self.own_size_limit(error.cause) {
             Some(limit) => cause += &format!(" The producer itself refused it, because of {limit}."),
             None => cause += " The leader refused it.",
         }
@@ -30,15 +30,15 @@ impl Explainer<'_> {
         Some(Finding { partition: partition.clone(), ..finding })
     }
 
-    /// Returns the producer's setting whose value an error quotes, as `KEY=VALUE`.
-    fn own_size_limit(&self, error: &str) -> Option<String> {
+    /// Returns the producer's setting that a record has exceeded, as `KEY=VALUE`.
+    fn own_size_limit(&self, cause: RejectionCause) -> Option<String> {
         for workload in self.scenario.workloads.iter().filter(|workload| workload.kind.produces()) {
             let options = workload.options(self.scenario.cluster.defaults);
             let producer = options.producer();
             for (setting, limit) in
                 [("max.request.size", producer.request_bytes), ("buffer.memory", producer.buffer_bytes)]
             {
-                if error.ends_with(&format!("bytes is larger than {limit}")) {
+                if cause == RejectionCause::OverProducerLimit(limit) {
                     return Some(options.describe(setting));
                 }
             }
@@ -70,19 +70,19 @@ impl Explainer<'_> {
             None if self.is_client_killed(send.at) => {
                 return "The producer's process was killed while they waited in its buffer, or for a response.".into();
             }
-            Some(error) if error.contains("the producer's buffer") => {
+            Some(error) if error.cause == RejectionCause::BufferFull => {
                 let mut limits = options.describe("buffer.memory");
                 if producer.buffer_records_max.is_some() {
                     limits = format!("{} and {limits}", options.describe("buffer.records"));
                 }
                 return format!("The producer's buffer was full. It is limited by {limits}.");
             }
-            Some(error) => sentences.push(format!("The first was {}.", error.trim_end_matches('.'))),
+            Some(error) => sentences.push(format!("The first was {}.", error.message.trim_end_matches('.'))),
             None => sentences.push("The producer gave up the first without knowing whether it was written.".into()),
         }
 
         if let Some((at, code)) = send.last_produce_error
-            && send.error.as_ref().is_none_or(|error| !error.contains(code.name()))
+            && send.error.as_ref().is_none_or(|error| error.cause != RejectionCause::Code(code))
         {
             sentences.push(format!("The last error from a broker was {}, at {}.", code.name(), self.time(at)));
         }

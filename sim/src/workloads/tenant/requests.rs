@@ -3,7 +3,7 @@
 use super::{Tenant, pick, wire, wire::ResponseValue};
 use crate::{
     access::requests::{FETCH, FOLLOWER_FETCH, TenantApi},
-    event::{ClientEvent, NamedPartition, RecordTag, TenantReply, TenantRequest},
+    event::{ClientEvent, NamedPartition, RecordTag, RejectionCause, TenantReply, TenantRequest},
 };
 use client::Connection;
 use protocol::{
@@ -104,7 +104,8 @@ impl Tenant {
                 ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(result.base_offset)), safe: true }
             }
             Some(result) if reply(result.error_code) == TenantReply::Denied => {
-                ClientEvent::SendRejected { to, tag, error: ErrorCode::from_wire(result.error_code).to_string() }
+                let code = ErrorCode::from_wire(result.error_code);
+                ClientEvent::SendRejected { to, tag, cause: RejectionCause::Code(code), error: code.to_string() }
             }
             Some(_) | None => ClientEvent::SendUnknown { to, tag },
         });

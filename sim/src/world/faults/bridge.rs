@@ -9,7 +9,7 @@ pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let others: Vec<i32> = cluster.nodes().into_iter().filter(|id| *id != node).collect();
     if others.len() < 2 {
-        return Err("there are fewer than three nodes");
+        return Err("there are fewer than three nodes".into());
     }
     // Alternate the nodes, so that both halves get brokers and dedicated controllers.
     let odd = others.iter().step_by(2);

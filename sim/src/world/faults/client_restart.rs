@@ -16,7 +16,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let client = target.node;
     if !cluster.terminate_client(client) {
-        return Err("the client is paused or not running");
+        return Err("the client is paused or not running".into());
     }
 
     let killed_at = clock::now() + GRACE_PERIOD;

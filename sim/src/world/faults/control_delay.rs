@@ -14,7 +14,7 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let delay_ms = target.magnitude();
     let controllers = cluster.dedicated_controllers();
     if controllers.is_empty() || controllers.contains(&node) {
-        return Err("it needs a broker and dedicated controllers");
+        return Err("it needs a broker and dedicated controllers".into());
     }
     let links: Vec<_> = controllers.into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
     for (from, to) in &links {

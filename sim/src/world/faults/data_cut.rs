@@ -12,7 +12,7 @@ pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let brokers = cluster.brokers();
     if cluster.dedicated_controllers().is_empty() || !brokers.contains(&node) {
-        return Err("it needs a broker and dedicated controllers");
+        return Err("it needs a broker and dedicated controllers".into());
     }
     let others = brokers.into_iter().filter(|other| *other != node);
     let cuts = others.flat_map(|other| [(node, other), (other, node)]).collect();

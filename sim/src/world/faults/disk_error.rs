@@ -30,7 +30,7 @@ pub(super) fn fail_operations(
     description: String,
 ) -> BeginResult {
     if selector == DiskSelector::LastDirectory && cluster.log_directories(node) < 2 {
-        return Err("the node has fewer than two log directories");
+        return Err("the node has fewer than two log directories".into());
     }
     cluster.start_disk_errors(node, selector, faults, false)?;
     Ok(Fault::on_node(node, description).healed_by(move |cluster| cluster.stop_disk_errors(node, faults)))

@@ -3,7 +3,7 @@
 
 use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
 use crate::event::Impairment;
-use crate::world::{OVER_BUDGET, SimCluster};
+use crate::world::{SimCluster, SkipReason};
 
 /// The `disks-swapped` fault. The swap happens at its end, after both brokers have stopped.
 pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 4_000 };
@@ -16,11 +16,11 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let node = target.node;
     let peer = target.peer_among(&brokers);
     if node == peer || ![node, peer].iter().all(|id| cluster.log_directories(*id) > 0 && cluster.is_up(*id)) {
-        return Err("it needs two running brokers");
+        return Err("it needs two running brokers".into());
     }
     // The simulator counts an exit caused by the wrong disks as an unclean shutdown.
     if !cluster.may_crash(node, false) || !cluster.may_crash(peer, false) {
-        return Err(OVER_BUDGET);
+        return Err(SkipReason::OverBudget);
     }
     cluster.stop(node);
     cluster.stop(peer);
@@ -44,7 +44,7 @@ fn end(cluster: &mut SimCluster, both: [i32; 2], ticks: &mut u32) -> EndResult {
                     cluster.start(id);
                 }
             }
-            return EndResult::Incomplete("another step restarted a broker or emptied its disk");
+            return EndResult::Incomplete("another step restarted a broker or emptied its disk".into());
         }
     }
     *ticks += 1;

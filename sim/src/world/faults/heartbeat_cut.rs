@@ -12,7 +12,7 @@ pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     let controllers = cluster.dedicated_controllers();
     if controllers.is_empty() || controllers.contains(&node) {
-        return Err("it needs a broker and dedicated controllers");
+        return Err("it needs a broker and dedicated controllers".into());
     }
     let cuts = controllers.into_iter().map(|controller| (node, controller)).collect();
     Ok(Fault::on_node(node, format!("cut {node} to the controllers, one way")).blocking(cluster, cuts))

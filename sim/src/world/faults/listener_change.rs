@@ -13,7 +13,7 @@ pub const INJECTOR: Injector = Injector { begin, strength: Some((10, 500)), max_
 
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     if !cluster.listener_stages.is_empty() {
-        return Err("the listener has been changed already");
+        return Err("the listener has been changed already".into());
     }
     let brokers = cluster.brokers();
     let nodes = cluster.nodes();

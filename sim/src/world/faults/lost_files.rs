@@ -14,6 +14,6 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let description = format!("kill {node}, and corrupt {affected} of its indexes, snapshots and checkpoints");
     Ok(Fault::on_node(node, description).ended_by(move |cluster| {
         cluster.start(node);
-        if affected == 0 { EndResult::Incomplete("`pick` selected no file") } else { EndResult::Done }
+        if affected == 0 { EndResult::Incomplete("`pick` selected no file".into()) } else { EndResult::Done }
     }))
 }

@@ -4,7 +4,7 @@
 //! shutdown.
 
 use super::{BeginResult, EndResult, Fault, Injector};
-use crate::world::SimCluster;
+use crate::world::{SimCluster, SkipReason};
 use runtime::simulation::disk::SimDisk;
 
 /// Replaces the data disks with empty ones.
@@ -74,7 +74,7 @@ pub const CORRUPT_FILES: Injector = Injector {
     begin: |cluster, target| {
         let pick = target.magnitude();
         let corrupt = move |cluster: &mut SimCluster, id| {
-            cluster.corrupt_files(id, pick).then_some(()).ok_or("`pick` selected no file")
+            cluster.corrupt_files(id, pick).then_some(()).ok_or(SkipReason::Impossible("`pick` selected no file"))
         };
         Maintenance { is_killed: pick % 2 == 1, ..Maintenance::new(target.node, corrupt) }.begin(cluster)
     },
@@ -93,7 +93,7 @@ enum Backup {
 }
 
 /// A maintenance step, which runs while the node is down.
-type Work = dyn Fn(&mut SimCluster, i32) -> Result<(), &'static str>;
+type Work = dyn Fn(&mut SimCluster, i32) -> Result<(), SkipReason>;
 
 struct Maintenance {
     node: i32,
@@ -106,7 +106,7 @@ struct Maintenance {
 }
 
 impl Maintenance {
-    fn new(node: i32, work: impl Fn(&mut SimCluster, i32) -> Result<(), &'static str> + 'static) -> Self {
+    fn new(node: i32, work: impl Fn(&mut SimCluster, i32) -> Result<(), SkipReason> + 'static) -> Self {
         Self {
             node,
             work: Box::new(work),
@@ -117,7 +117,7 @@ impl Maintenance {
         }
     }
 
-    fn copy(&mut self, cluster: &mut SimCluster) -> Result<(), &'static str> {
+    fn copy(&mut self, cluster: &mut SimCluster) -> Result<(), SkipReason> {
         match &mut self.backup {
             Backup::None if self.is_killed => {
                 self.is_stopped = true;
@@ -150,7 +150,7 @@ impl Maintenance {
             return cluster.stop_within_budget(self.node).map_or_else(EndResult::Incomplete, |()| EndResult::Pending);
         }
         if cluster.is_up(self.node) {
-            return EndResult::Incomplete("another step restarted the node");
+            return EndResult::Incomplete("another step restarted the node".into());
         }
         if cluster.is_stopping(self.node) {
             self.ticks_left = self.ticks_left.saturating_sub(1);

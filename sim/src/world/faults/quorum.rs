@@ -63,7 +63,11 @@ fn remove_voter(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<
     Ok(fault.ended_by(move |cluster| {
         cluster.want_vote(node, true);
         let is_voter = cluster.ledger().quorum.leaving_voters().contains(&BrokerId(node));
-        if is_voter { EndResult::Incomplete("the quorum had not removed the voter yet") } else { EndResult::Done }
+        if is_voter {
+            EndResult::Incomplete("the quorum had not removed the voter yet".into())
+        } else {
+            EndResult::Done
+        }
     }))
 }
 

@@ -1,7 +1,10 @@
 //! Carries out a [`RollingRestart`] in the simulated cluster.
 
 use super::{BeginResult, EndResult, Fault, FaultTarget, Injector};
-use crate::{event::Impairment, world::SimCluster};
+use crate::{
+    event::Impairment,
+    world::{SimCluster, SkipReason},
+};
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::simulation::now_ns;
 use scenario::rolling_restart::{GAVE_UP, RollAction, RolledNode, RollingRestart};
@@ -29,7 +32,7 @@ fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {
     let mut nodes = target.take_nodes();
     nodes.retain(|id| !cluster.is_lost(*id));
     if nodes.is_empty() {
-        return Err("its nodes are lost");
+        return Err("its nodes are lost".into());
     }
     let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let fault = Fault::new(Impairment::Nodes(nodes.clone()), format!("restart {} in turn", names.join(", ")));
@@ -41,7 +44,9 @@ pub(super) fn advance(
     cluster: &mut SimCluster,
     reconfigure: fn(&mut SimCluster, i32),
 ) -> EndResult {
-    let Some(id) = roll.node() else { return roll.result().map_or_else(EndResult::Incomplete, |()| EndResult::Done) };
+    let Some(id) = roll.node() else {
+        return roll.result().map_err(SkipReason::Impossible).map_or_else(EndResult::Incomplete, |()| EndResult::Done);
+    };
     let node = match id {
         _ if cluster.is_lost(id) => RolledNode::Gone,
         _ if roll.is_rejoining() && has_rejoined(cluster, id) => RolledNode::Rejoined,
@@ -57,7 +62,7 @@ pub(super) fn advance(
         // The process has exited, so this call only reports the stop.
         RollAction::ReportStop if node == RolledNode::Down => _ = cluster.crash(id, false),
         RollAction::Start => cluster.start(id),
-        RollAction::GiveUp => return EndResult::Incomplete(GAVE_UP),
+        RollAction::GiveUp => return EndResult::Incomplete(GAVE_UP.into()),
         RollAction::Wait | RollAction::ReportStop => {}
     }
     EndResult::Pending

@@ -191,7 +191,8 @@ fn write_outage_spans_failed_sends_but_not_idle_time() {
 
 #[test]
 fn write_outage_ends_with_failed_send_when_producer_is_replaced() {
-    let fenced = ClientEvent::SendRejected { to: orders(), tag: tag(1), error: "INVALID_PRODUCER_EPOCH".into() };
+    let cause = crate::event::RejectionCause::Code(protocol::error_code::ErrorCode::InvalidProducerEpoch);
+    let fenced = ClientEvent::SendRejected { to: orders(), tag: tag(1), cause, error: "INVALID_PRODUCER_EPOCH".into() };
     let history = History::default().write(&[None]).send(9_000, 1, None).at(10_000, &fenced).init();
     let history = history.act(0, TransactionAction::Aborted);
     assert_eq!(history.send(90_000, 2, None).acknowledge(90_500, 2).finish().write_outage_ms, Some(1_000));

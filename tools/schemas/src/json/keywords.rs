@@ -25,6 +25,9 @@ const BOUNDS: &[(&str, &str, &str, &str)] = &[
     ("array", "maxContains", "MAX_CONTAINS_ADDED", "MAX_CONTAINS_DECREASED"),
     ("array", "uniqueItems", "UNIQUE_ITEMS_ADDED", "UNIQUE_ITEMS_ADDED"),
 ];
+/// The keywords of [`BOUNDS`] that a higher value tightens.
+const LOWER_BOUNDS: [&str; 6] =
+    ["minLength", "minimum", "exclusiveMinimum", "minProperties", "minItems", "minContains"];
 
 fn bounds(type_name: &str, reader: &Node, writer: &Node) -> Reasons {
     let mut reasons = Reasons::default();
@@ -33,7 +36,7 @@ fn bounds(type_name: &str, reader: &Node, writer: &Node) -> Reasons {
         let written = writer.get(keyword);
         let holds = match read.as_number().zip(written.as_number()) {
             Some((read, written)) if keyword == "multipleOf" => numbers::is_multiple(written, read),
-            Some((read, written)) if tightened.ends_with("INCREASED") => numbers::compare(read, written).is_le(),
+            Some((read, written)) if LOWER_BOUNDS.contains(&keyword) => numbers::compare(read, written).is_le(),
             Some((read, written)) => numbers::compare(read, written).is_ge(),
             None => read == written || read == false,
         };

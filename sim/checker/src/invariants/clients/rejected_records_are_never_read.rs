@@ -35,7 +35,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_rejected_record_is_read() {
-        let rejected = || ClientEvent::SendRejected { to: named_partition(), tag: tag(1), error: "too large".into() };
+        let cause = crate::event::RejectionCause::BufferFull;
+        let rejected = || ClientEvent::SendRejected { to: named_partition(), tag: tag(1), cause, error: String::new() };
         assert_eq!(Fixture::new(INVARIANT).client(rejected()).polled(2, 5, 0).verdict, Ok(()));
         assert_violation(
             Fixture::new(INVARIANT).client(rejected()).polled(1, 5, 0).verdict,

@@ -174,9 +174,7 @@ impl ChangesHaveCauses {
         match observed.event {
             AnyEvent::Exchange(exchange) => self.on_exchange(ledger, exchange),
             AnyEvent::Tenant(_) => self.has_tenants = true,
-            AnyEvent::Simulator(ClusterEvent::Operation { what }) => {
-                self.is_ending |= what.starts_with("kill ") || what.starts_with("stop ")
-            }
+            AnyEvent::Simulator(ClusterEvent::Operation(action)) => self.is_ending |= action.ends_run(),
             AnyEvent::Controller(ControllerEvent::BrokerDead { broker_id, .. }) => {
                 self.suspected.insert(*broker_id);
                 return (!self.may_fence(ledger, *broker_id)).then(|| format!("broker {broker_id} is fenced"));
@@ -212,6 +210,7 @@ impl Check for ChangesHaveCauses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::OperatorAction;
     use crate::invariants::fixture::{Fixture, assert_violation, epoch, in_sync, named_partition, orders, tag};
 
     fn cluster() -> Fixture {
@@ -226,6 +225,15 @@ mod tests {
         assert_violation(cluster().record(in_sync(&[1, 2])).verdict, "the controller removes broker 3 from the ISR");
         let crashed = cluster().inject(ClusterEvent::Crashed { broker: 3, power: false });
         assert_eq!(crashed.record(in_sync(&[1, 2])).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_allows_smaller_isr_after_end_of_run_but_not_after_other_operation() {
+        let after = |action| cluster().inject(ClusterEvent::Operation(action)).record(in_sync(&[1, 2])).verdict;
+        assert_eq!(after(OperatorAction::KillSpareNode(3)), Ok(()));
+        assert_eq!(after(OperatorAction::StopAllNodes), Ok(()));
+        let other = OperatorAction::Other { verb: "stop", object: "a reassignment".into() };
+        assert_violation(after(other), "the controller removes broker 3 from the ISR");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Pure. Routes the simulator's own events: faults, operator actions, and the starts and stops of nodes.
 
 use crate::{
-    event::{Budget, ClusterEvent, DiskChange},
+    event::{Budget, ClusterEvent, DiskChange, OperatorAction},
     ledger::{Ledger, clocks::ClockSetting},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -39,10 +39,8 @@ impl Ledger {
                 self.corruption.disks_lost(BrokerId(*broker));
             }
             ClusterEvent::DiskChanged { broker, change } => self.disk_changed(BrokerId(*broker), change),
-            ClusterEvent::Operation { what } => {
-                if let Ok(AdminOperation::ElectUncleanly(name)) = AdminOperation::parse(what)
-                    && let Some(tp) = self.metadata.resolve_name(&name)
-                {
+            ClusterEvent::Operation(OperatorAction::Admin(AdminOperation::ElectUncleanly(name))) => {
+                if let Some(tp) = self.metadata.resolve_name(name) {
                     self.guarantees.request_unclean_election(tp, self.now);
                 }
             }
@@ -53,7 +51,8 @@ impl Ledger {
             ClusterEvent::Corrupted { broker, partition, offset } => {
                 self.corruption.corrupt_batch(BrokerId(*broker), *partition, *offset);
             }
-            ClusterEvent::FutureLog { .. }
+            ClusterEvent::Operation(_)
+            | ClusterEvent::FutureLog { .. }
             | ClusterEvent::JoinedSecondQuorum { .. }
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }

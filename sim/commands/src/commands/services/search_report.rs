@@ -7,7 +7,7 @@ use crate::commands::{
 };
 use cli::output::CliError;
 use collections::SortedMap;
-use protocol::wording::counted_as;
+use protocol::wording::{counted_as, uncapitalized};
 use service_testing::{
     jobs::{filtered_inputs, is_unusable},
     place,
@@ -195,8 +195,7 @@ pub fn finish(
     if let Some(run) = search.runs.iter().find(|run| is_unusable(&run.done.outcome)) {
         batch.print_result("", &document)?;
         let details = results::service_explanation(run.done.outcome.service.as_ref(), "");
-        let message =
-            format!("{}\n{details}", run.done.outcome.verdict().replacen("The", "the", 1).trim_end_matches('.'));
+        let message = format!("{}\n{details}", uncapitalized(&run.done.outcome.verdict()).trim_end_matches('.'));
         return Err(CliError::usage(message.trim_end()));
     }
     if let Some(paragraph) = search.first_output.take() {

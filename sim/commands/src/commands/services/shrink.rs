@@ -65,7 +65,7 @@ fn explain(error: MinimizationError) -> CliError {
         ),
         MinimizationError::FailsWithoutFaults(outcome) => CliError::usage(format!(
             "not minimized: even without faults, {}",
-            results::verdict(&outcome).replacen("The", "the", 1)
+            protocol::wording::uncapitalized(&results::verdict(&outcome))
         )),
         MinimizationError::Batch(error) => cli_error(error),
     }
