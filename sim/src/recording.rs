@@ -16,7 +16,7 @@ pub mod timeline;
 
 use crate::{
     event::{
-        ClusterEvent,
+        ClusterEvent, Impairment,
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
@@ -33,6 +33,7 @@ use runtime::{
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use storage::event::LogEvent;
 
 /// The node id of entries that belong to neither a node nor a client: faults, operations and the verdict.
 pub const SIMULATOR: i32 = 0;
@@ -75,6 +76,9 @@ pub enum RecordedEvent {
         id: u32,
         /// The kind of fault.
         fault: String,
+        /// The API whose messages it delays, if it concerns only one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        api: Option<String>,
         /// A description of the fault and its target.
         description: String,
         /// The affected nodes.
@@ -128,6 +132,9 @@ pub enum RecordedEvent {
         /// Whether the event is important enough for the event log.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         notable: bool,
+        /// The end of the replica's log after an append or a truncation.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        log_end_offset: Option<i64>,
     },
     /// A node wrote a log line.
     Log {
@@ -150,6 +157,13 @@ pub enum RecordedEvent {
         /// A description of the violation.
         message: String,
     },
+}
+
+impl RecordedEvent {
+    /// Creates an event that the event log shows.
+    fn notable(event: &str, partition: Option<String>, description: String) -> Self {
+        Self::Observed { event: event.to_owned(), partition, description, notable: true, log_end_offset: None }
+    }
 }
 
 /// How a process started or stopped.
@@ -306,10 +320,15 @@ impl Recording {
                     (None, AnyEvent::ShareClient(event)) => event.action.partition().map(|tp| tp.to_string()),
                     (None, _) => None,
                 };
+                let log_end_offset = match event {
+                    AnyEvent::Log(LogEvent::Appended { last_offset, .. }) => Some(last_offset.0 + 1),
+                    AnyEvent::Log(LogEvent::Truncated { to, .. }) => Some(to.0),
+                    _ => None,
+                };
                 let event = text.event.to_owned();
                 let description = text.what;
                 let notable = text.notable;
-                self.add(at, node, RecordedEvent::Observed { event, partition, description, notable });
+                self.add(at, node, RecordedEvent::Observed { event, partition, description, notable, log_end_offset });
             }
         }
         if let Some((_, record, _)) = ledger.metadata.new_record.as_ref().filter(|_| applied) {
@@ -322,25 +341,27 @@ impl Recording {
             ClusterEvent::Built { .. } | ClusterEvent::ClockSet { .. } | ClusterEvent::Stalled { .. } => {}
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
                 let nodes = impairs.hosts();
-                self.add(
-                    at,
-                    SIMULATOR,
-                    RecordedEvent::Fault { id: *id, fault: kind.name().into(), description: what.clone(), nodes },
-                );
+                let api = match impairs {
+                    Impairment::Messages(_, key) => protocol::api::find(*key).map(|api| api.name.to_owned()),
+                    _ => None,
+                };
+                let fault = kind.name().into();
+                self.add(at, SIMULATOR, RecordedEvent::Fault { id: *id, fault, api, description: what.clone(), nodes });
             }
             ClusterEvent::FaultEnded { id, kind } => {
                 self.add(at, SIMULATOR, RecordedEvent::FaultEnd { id: *id, fault: kind.name().into() });
             }
-            ClusterEvent::Operation { what } => {
-                let description = format!("admin operation: {what}");
-                let event = "operation".to_owned();
-                self.add(at, SIMULATOR, RecordedEvent::Observed { event, partition: None, description, notable: true });
+            ClusterEvent::Operation(action) => {
+                self.add(
+                    at,
+                    SIMULATOR,
+                    RecordedEvent::notable("operation", None, format!("admin operation: {action}")),
+                );
             }
             ClusterEvent::Corrupted { broker, partition, offset } => {
                 let description = format!("the batch at offset {offset} is corrupted on disk");
                 let partition = Some(self.name(*partition, ledger));
-                let event = "corrupted".to_owned();
-                self.add(at, *broker, RecordedEvent::Observed { event, partition, description, notable: true });
+                self.add(at, *broker, RecordedEvent::notable("corrupted", partition, description));
             }
             ClusterEvent::Crashed { broker, power } => {
                 let state = if *power { ProcessState::LostPower } else { ProcessState::Killed };
@@ -348,18 +369,13 @@ impl Recording {
             }
             ClusterEvent::DiskReplaced { broker } => {
                 let description = "loses its data disk and gets an empty one".to_owned();
-                let event = "disk-replaced".to_owned();
-                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
+                self.add(at, *broker, RecordedEvent::notable("disk-replaced", None, description));
             }
             ClusterEvent::DiskChanged { broker, change } => {
-                let event = "disk-changed".to_owned();
-                let description = change.to_string();
-                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
+                self.add(at, *broker, RecordedEvent::notable("disk-changed", None, change.to_string()));
             }
             ClusterEvent::NodeLost { broker } => {
-                let event = "node-lost".to_owned();
-                let description = "is permanently lost".to_owned();
-                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
+                self.add(at, *broker, RecordedEvent::notable("node-lost", None, "is permanently lost".into()));
             }
             ClusterEvent::Exited { broker, .. } => {
                 self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Exited });
@@ -382,13 +398,7 @@ impl Recording {
     /// Records a newly committed metadata record, if it changes a partition or the fencing of a broker.
     fn record(&mut self, at: SimTime, record: &Record, ledger: &Ledger) {
         let mut fenced = |broker_id: &BrokerId, event: &str, text: &str| {
-            let what = RecordedEvent::Observed {
-                event: event.into(),
-                partition: None,
-                description: text.into(),
-                notable: true,
-            };
-            self.add(at, broker_id.0, what);
+            self.add(at, broker_id.0, RecordedEvent::notable(event, None, text.into()));
         };
         match record {
             Record::FenceBroker { broker_id, .. } => fenced(broker_id, "fenced", "is fenced"),
@@ -435,12 +445,7 @@ mod tests {
             bytes: 90,
             arrives,
         };
-        let described = RecordedEvent::Observed {
-            event: "diverged".into(),
-            partition: None,
-            description: "truncates".into(),
-            notable: true,
-        };
+        let described = RecordedEvent::notable("diverged", None, "truncates".into());
         for what in [
             message(Some(SimTime::from_nanos(7))),
             message(None),

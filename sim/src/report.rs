@@ -14,7 +14,7 @@ use crate::{
     invariants, mutants,
     recording::{RecordedEvent, RecordingEntry, RunPhase},
     report::summary::RunSummary,
-    run::{Finding, RunFailure, RunOutcome},
+    run::{Finding, RunFailure, RunOutcome, guarantee_note},
     time::SimTime,
 };
 use collections::{SortedMap, SortedSet};
@@ -66,7 +66,7 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "mutant": mutant.as_deref().map(|name| json!({ "name": name, "about": describe_mutant(name) })),
         "cluster": format!("{}; {}", scenario.cluster.describe(), scenario.cluster.describe_defaults()),
         "topics": topics,
-        "verdict": outcome.verdict(),
+        "headline": outcome.headline(),
         "failure": outcome.failure.as_ref().map(failure),
         "outcomes": outcomes(scenario, outcome),
         "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),
@@ -119,7 +119,7 @@ fn failure(RunFailure { kind, name, what, at_seconds, .. }: &RunFailure) -> Valu
     let invariant = invariants::all().into_iter().find(|invariant| invariant.name == name.as_str());
     let guarantee = invariant.map(|invariant| invariant.description);
     // The page shows the guarantee separately.
-    let what = guarantee.and_then(|text| what.strip_suffix(&format!(" (invariant: {text})"))).unwrap_or(what);
+    let what = guarantee.and_then(|text| what.strip_suffix(&guarantee_note(text))).unwrap_or(what);
     json!({ "kind": kind, "name": name, "what": what, "at": micros(*at_seconds), "guarantee": guarantee })
 }
 
@@ -137,7 +137,9 @@ fn outcomes(scenario: &Scenario, outcome: &RunOutcome) -> Vec<Value> {
         json!({
             "name": name,
             "value": outcome.outcomes.get(name).map(|value| name.format(value)),
+            "is_zero": !name.is_time() && outcome.outcomes.get(name) == Some(0),
             "expected": expected.map(|bounds| bounds.describe(name)),
+            "is_exact": !name.is_time() && expected.is_some_and(|bounds| bounds.min == bounds.max),
             "missed": outcome.missed.iter().any(|missed| missed.name == name),
         })
     };
@@ -149,7 +151,8 @@ fn host(scenario: &Scenario, id: i32, fetches: bool) -> Value {
     let cluster = &scenario.cluster;
     let lane = |kind: &str, name: String, details: Vec<Option<String>>| {
         let details: Vec<String> = details.into_iter().flatten().collect();
-        json!({ "id": id, "kind": kind, "name": name, "detail": details.join(", ") })
+        let is_broker = id <= cluster.brokers;
+        json!({ "id": id, "kind": kind, "name": name, "detail": details.join(", "), "is_broker": is_broker })
     };
     if id < FIRST_CLIENT {
         let rack = cluster.rack_of(id).map(|rack| format!("rack {rack}"));
@@ -198,9 +201,10 @@ fn timeline(scenario: &Scenario, entries: &[RecordingEntry], setup_micros: i64) 
                 });
                 messages.push(json!([at, node, to, index, version, u8::from(*request), bytes, arrives.map(clock)]));
             }
-            RecordedEvent::Fault { id, fault, description, nodes } => {
-                let fault =
-                    json!({ "kind": fault, "description": description, "nodes": nodes, "from": at, "to": null });
+            RecordedEvent::Fault { id, fault, api, description, nodes } => {
+                let fault = json!({
+                    "kind": fault, "api": api, "description": description, "nodes": nodes, "from": at, "to": null,
+                });
                 faults.insert(*id, fault);
             }
             RecordedEvent::FaultEnd { id, .. } => {
@@ -215,8 +219,8 @@ fn timeline(scenario: &Scenario, entries: &[RecordingEntry], setup_micros: i64) 
             RecordedEvent::HighWatermark { partition, high_watermark, log_end_offset, .. } => {
                 watermarks.entry(partition).or_default().push(json!([at, node, high_watermark, log_end_offset]));
             }
-            RecordedEvent::Observed { event, partition, description, notable } => {
-                events.push(json!([at, node, event, partition, description, u8::from(*notable)]));
+            RecordedEvent::Observed { event, partition, description, notable, log_end_offset } => {
+                events.push(json!([at, node, event, partition, description, u8::from(*notable), log_end_offset]));
             }
             RecordedEvent::Log { level, target, message } => logs.push(json!([at, node, level, target, message])),
             RecordedEvent::Phase { phase } => phases.push(json!([at, phase_label(*phase)])),
@@ -274,7 +278,13 @@ mod tests {
 
     #[test]
     fn timeline_counts_from_end_of_setup_and_includes_fault_end_and_message_arrival() {
-        let fault = RecordedEvent::Fault { id: 4, fault: "kill".into(), description: "kill 1".into(), nodes: vec![1] };
+        let fault = RecordedEvent::Fault {
+            id: 4,
+            fault: "kill".into(),
+            api: None,
+            description: "kill 1".into(),
+            nodes: vec![1],
+        };
         let message = |arrives| RecordedEvent::Message {
             to: 2,
             api: "Fetch".into(),
@@ -313,7 +323,10 @@ mod tests {
         let outcome =
             RunOutcome { outcomes, missed: scenario().missed_expectations(&outcomes), ..RunOutcome::default() };
         let data = data(&RunSummary::default(), &scenario(), &outcome);
-        assert_eq!(data["outcomes"][1], json!({ "name": "lost", "value": "271", "expected": "0", "missed": true }));
+        let lost = json!({
+            "name": "lost", "value": "271", "is_zero": false, "expected": "0", "is_exact": true, "missed": true,
+        });
+        assert_eq!(data["outcomes"][1], lost);
         assert_eq!(data["topics"]["orders"][0], "acks=1");
     }
 

@@ -136,8 +136,13 @@ mod tests {
 
     fn event(at_ms: u64, node: i32, partition: Option<&str>, text: &str) -> RecordingEntry {
         let partition = partition.map(str::to_owned);
-        let what =
-            RecordedEvent::Observed { event: "observed".into(), partition, description: text.into(), notable: true };
+        let what = RecordedEvent::Observed {
+            event: "observed".into(),
+            partition,
+            description: text.into(),
+            notable: true,
+            log_end_offset: None,
+        };
         RecordingEntry { at: SimTime::from_millis(at_ms), node, what }
     }
 
@@ -148,8 +153,13 @@ mod tests {
             what: RecordedEvent::Process { state: ProcessState::Started },
         };
         let nodes = vec![1, 2];
-        let fault =
-            RecordedEvent::Fault { id: 1, fault: "partition".into(), description: "cut 1 from 2".into(), nodes };
+        let fault = RecordedEvent::Fault {
+            id: 1,
+            fault: "partition".into(),
+            api: None,
+            description: "cut 1 from 2".into(),
+            nodes,
+        };
         let killed = RecordedEvent::Process { state: ProcessState::Killed };
         let partition = "orders-0".into();
         let isr = vec![1, 2];

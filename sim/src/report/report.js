@@ -6,7 +6,7 @@ const recording = new Recording(run.timeline);
 const byId = (id) => document.getElementById(id);
 const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 const sentence = (text) => (/^[a-z]+ /.test(text) ? capitalized(text) : text) + (text.endsWith(".") ? "" : ".");
-const isOutage = (finding) => finding.outcome.endsWith("_outage");
+const isOutage = (finding) => ["write_outage", "read_outage"].includes(finding.outcome);
 const isMissed = (finding) => run.outcomes.some((outcome) => outcome.name === finding.outcome && outcome.missed);
 const isViolation = run.failure?.kind === "violation";
 
@@ -82,7 +82,7 @@ function renderVerdict() {
   const withoutFailure = run.doubts.length ? "inconclusive" : "passed";
   byId("verdict").classList.add(failure?.kind ?? withoutFailure);
   byId("status").textContent = statuses[failure?.kind] ?? capitalized(withoutFailure);
-  let headline = capitalized(run.verdict.replace(/^(Passed|Inconclusive): /, "")).replace(/^Gregor/, "gregor");
+  let headline = failure || !run.doubts.length ? run.headline : capitalized(run.headline);
   const rows = headFindings.map((finding, index) => findingRow(index ? "Also" : "What happened", finding));
   if (isViolation) {
     const subject = mutant ? "With an injected bug, gregor" : "gregor has a bug: it";
@@ -106,16 +106,16 @@ function renderVerdict() {
 
 function renderOutcomes() {
   const label = ({ name }) => (name === "failed" ? "failed sends" : name.replaceAll("_", " "));
-  const isZero = (outcome) => outcome.value === "0" && !outcome.missed && outcome.name !== "lost";
+  const isZero = (outcome) => outcome.is_zero && !outcome.missed && outcome.name !== "lost";
   const isShown = (outcome) => (outcome.value !== null && !isZero(outcome)) || outcome.missed;
   for (const outcome of run.outcomes.filter(isShown)) {
-    const { value, expected, missed } = outcome;
+    const { value, expected, missed, is_zero, is_exact } = outcome;
     // After a violation, the run does not compare its outcomes.
     const state = missed ? "missed" : expected && !isViolation ? "met" : "";
     const mark = { missed: "✗ ", met: "✓ ", "": "" }[state];
-    const note = expected ? mark + (/^\d+$/.test(expected) ? `expected ${expected}` : expected) : "no limit";
+    const note = expected ? mark + (is_exact ? `expected ${expected}` : expected) : "no limit";
     const parts = [element("span", "", capitalized(label(outcome))), element("b", "", value ?? "–")];
-    const classes = `outcome ${state} ${value === "0" && !missed ? "zero" : ""}`;
+    const classes = `outcome ${state} ${is_zero && !missed ? "zero" : ""}`;
     byId("outcomes").append(element("div", classes, ...parts, element("small", "", note)));
   }
   const list = (lead, outcomes) => (outcomes.length ? `${lead}: ${outcomes.map(label).join(", ")}. ` : "");

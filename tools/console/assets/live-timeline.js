@@ -79,7 +79,7 @@ class LiveTimeline extends Timeline {
   // The log has all partitions that are drawn, so each of their entries names its partition.
   logEntries() {
     const named = (it) => (it.partition ? { ...it, partition: null, text: `${it.partition}: ${it.text}` } : it);
-    const entries = super.logEntries().filter((entry) => entry.text !== "started");
+    const entries = super.logEntries().filter((entry) => entry.state !== "started");
     return entries.map(named).slice(-Timeline.LOG_ROWS);
   }
 
@@ -112,7 +112,8 @@ class LiveTimeline extends Timeline {
       if (state.isr.length < largest) plot.box(bar, top + 20, 2, plot.colours["fault-fill"]);
       const who = state.leader === null ? "no leader" : recording.nameOf(state.leader);
       const [epoch, isr] = [`epoch ${rows[index][3]}`, `ISR ${state.isr.join(",") || "empty"}`];
-      const texts = [`${who} · ${epoch} · ${isr}`, `${who} · ${isr}`, who, who.replace(/^\D+/, "")];
+      const id = recording.hostOf(state.leader)?.node_id ?? "";
+      const texts = [`${who} · ${epoch} · ${isr}`, `${who} · ${isr}`, who, `${id}`];
       plot.label(texts.find((text) => plot.measure(text) + 12 < span.width) ?? "", span.left + 6, top + 11);
       plot.hint(span, top, 22, state.from, `${partition}: ${state.text}`);
     });

@@ -32,10 +32,12 @@ function startSearch() {
   };
   markOutcomes();
   let shownNotices = "";
+  let found = "";
   events.onmessage = ({ data }) => {
     const event = JSON.parse(data);
     addRecords(list, event.hits, Number(results.dataset.limit));
     status.textContent = event.status;
+    found = event.found;
     if (part("progress")) part("progress").value = event.progress ?? 0;
     if (event.notices !== shownNotices) notices.replaceChildren(fragment((shownNotices = event.notices)));
     if (!event.done) return;
@@ -44,7 +46,7 @@ function startSearch() {
     if (part("#looser")) part("#looser").hidden = list.childElementCount > 0;
   };
   events.onerror = () => end("failed", `The connection to the console was lost. ${status.textContent}`);
-  part("#stop").onclick = () => end("stopped", status.textContent.replace(/^(\w+:|Starting…)/, "Stopped:"));
+  part("#stop").onclick = () => end("stopped", `Stopped: ${found}`);
   list.addEventListener("toggle", ({ target }) => loadDetails(target), true);
   list.addEventListener("click", ({ target }) => target.dataset.view && showView(target));
 }

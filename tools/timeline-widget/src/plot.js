@@ -38,6 +38,7 @@ class Recording {
     "restart": "stopped", "isolate": "isolated", "disk-replaced": "down, data disk lost",
     "client-cut": "cut off from the clients",
   };
+  static HELD_MESSAGES = { "hold-requests": "requests", "hold-answers": "answers" };
 
   constructor(data) {
     Object.assign(this, data);
@@ -50,6 +51,10 @@ class Recording {
     this.faults = this.faults.map((fault) => ({ ...fault, to: fault.to ?? this.end, label: this.describe(fault) }));
   }
 
+  hostOf(id) {
+    return this.hosts.find((host) => host.id === id);
+  }
+
   nameOf(id) {
     return this.names.get(id) ?? "cluster";
   }
@@ -59,13 +64,13 @@ class Recording {
     return colours[Math.max(0, this.nodes.indexOf(id)) % colours.length];
   }
 
-  describe({ kind, description, nodes }) {
+  describe({ kind, api, description, nodes }) {
     const ids = nodes.filter((id) => this.nodes.includes(id));
-    const held = /^hold (\w+) (requests|answers) of \d+ for/.exec(description);
-    const words = held ? `with delayed ${held[1]} ${held[2]}` : Recording.FAULT_WORDS[kind];
+    const held = api && Recording.HELD_MESSAGES[kind];
+    const words = held ? `with delayed ${api} ${held}` : Recording.FAULT_WORDS[kind];
     if (!words || !ids.length) return description;
     if (ids.length === 1) return `${this.nameOf(ids[0])} ${words}`;
-    const areBrokers = ids.every((id) => this.nameOf(id).startsWith("broker"));
+    const areBrokers = ids.every((id) => this.hostOf(id).is_broker);
     return `${areBrokers ? "brokers" : "nodes"} ${ids.join(", ")} ${words}`;
   }
 
@@ -88,10 +93,8 @@ class Recording {
   // high watermark changes, so the log's own events fill in what it appends and truncates in between.
   offsetsOf(partition, id) {
     const changes = (this.watermarks[partition] ?? []).filter((sample) => sample[1] === id);
-    for (const [at, node, kind, name, text] of this.events) {
-      if (node !== id || name !== partition || !["log-appended", "log-truncated"].includes(kind)) continue;
-      const offset = / to (\d+)/.exec(text);
-      if (offset) changes.push([at, id, null, Number(offset[1]) + (kind === "log-appended" ? 1 : 0)]);
+    for (const [at, node, , name, , , logEnd] of this.events) {
+      if (node === id && name === partition && Number.isInteger(logEnd)) changes.push([at, id, null, logEnd]);
     }
     let watermark = 0;
     const complete = ([at, , mark, end]) => [at, id, (watermark = mark ?? Math.min(watermark, end)), end];

@@ -329,7 +329,7 @@ class Timeline {
     const line = ([at, id, level, target, text]) => ({ at, id, text: `${level} ${target}: ${text}`, kind: "log" });
     return [
       ...recording.faults.flatMap(faults),
-      ...recording.processes.map(([at, id, state]) => notable(at, id, state.replace("-", " "))),
+      ...recording.processes.map(([at, id, state]) => notable(at, id, state.replace("-", " "), { state })),
       ...recording.partitions.flatMap(states),
       ...recording.events.map(event),
       ...recording.logs.map(line),

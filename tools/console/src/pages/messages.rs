@@ -237,6 +237,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
         let data = json!({
             "hits": hits, "progress": scan.progress(), "done": next.is_none(), "full": ranking.is_full(),
             "status": status(query, &scan, ranking.count(), next.is_none().then(|| started_at.elapsed())),
+            "found": found(query, &scan, ranking.count()),
             "notices": html! { @for notice in scan.notices.lines() { div.notice.bad { (notice) } } }.0,
         });
         if chunks.send(Ok(event(&data).into())).await.is_err() || next.is_none() {
@@ -247,20 +248,30 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     }
 }
 
+/// Says what a search has found so far. The page keeps this when the user stops the search.
+fn found(query: &SearchQuery, scan: &Scan, count: usize) -> String {
+    let scanned = scan.records as usize;
+    match (query.start, &query.filter) {
+        (ScanStart::Live, _) => format!("{} since the start", counted(scanned, "new record")),
+        (_, None) => counted(count, "record"),
+        (_, Some(_)) => format!("{} in {} ({})", number(count), counted(scanned, "record"), format::bytes(scan.bytes)),
+    }
+}
+
 /// Describes a search, which has ended if it is known how long it `took`.
 fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>) -> String {
     let records = counted(count, "record");
     let is_full = count >= query.limit;
-    let searched = format!("{} ({})", counted(scan.records as usize, "record"), format::bytes(scan.bytes));
+    let found = found(query, scan, count);
     let end = if query.start == ScanStart::Newest { "newest" } else { "first" };
     match (query.start, &query.filter, took) {
-        (ScanStart::Live, ..) => format!("Live: {} since the start", counted(scan.records as usize, "new record")),
-        (_, None, None) => format!("Reading: {records}"),
+        (ScanStart::Live, ..) => format!("Live: {found}"),
+        (_, None, None) => format!("Reading: {found}"),
         (_, None, Some(_)) if is_full => format!("The {end} {records}"),
         (_, None, Some(_)) => records,
-        (_, Some(_), None) => format!("Searching: {} in {searched}", number(count)),
+        (_, Some(_), None) => format!("Searching: {found}"),
         (_, Some(_), Some(_)) if is_full => format!("The {end} {records} that match"),
-        (_, Some(_), Some(took)) => format!("Found {} in {searched}, in {}", number(count), format::duration(took)),
+        (_, Some(_), Some(took)) => format!("Found {found}, in {}", format::duration(took)),
     }
 }
 

@@ -46,7 +46,10 @@ fn lane(node: i32) -> i64 {
 fn host(node: &NodeStatus) -> Value {
     let voter = (node.is_broker && node.is_voter).then(|| "voter".to_owned());
     let details = Vec::from_iter(voter.into_iter().chain(node.rack.as_ref().map(|rack| format!("rack {rack}"))));
-    json!({"id": lane(node.id), "kind": "node", "name": node.name(), "detail": details.join(", ")})
+    json!({
+        "id": lane(node.id), "kind": "node", "name": node.name(), "detail": details.join(", "),
+        "node_id": node.id, "is_broker": node.is_broker,
+    })
 }
 
 fn micros(millis: i64) -> i64 {

@@ -88,8 +88,15 @@ fn topic_row(name: &str, topic: &TopicStatus) -> Markup {
     }
 }
 
+/// A tab that has the frame of its topic around it. The other tabs lead to pages of their own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TopicTab {
+    Partitions,
+    Configuration,
+}
+
 /// Returns the page of a topic around the content of one of its tabs.
-fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> Markup) -> Html<String> {
+fn frame(visit: &Visit, tab: TopicTab, content: impl FnOnce(&str, &TopicStatus) -> Markup) -> Html<String> {
     let name = visit.given.text("name");
     let back = html! { a href="/topics" { "All topics" } };
     let topic = match visit.cluster.topic(name) {
@@ -113,10 +120,10 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
         }
     };
     let tabs = [
-        ("Partitions", topic_url(name)),
-        ("Configuration", url("/topic/configuration", &[("name", name)])),
-        ("Messages", url("/messages", &[("topic", name)])),
-        ("Timeline", url("/timeline", &[("partition", &format!("{name}-0"))])),
+        ("Partitions", topic_url(name), tab == TopicTab::Partitions),
+        ("Configuration", url("/topic/configuration", &[("name", name)]), tab == TopicTab::Configuration),
+        ("Messages", url("/messages", &[("topic", name)]), false),
+        ("Timeline", url("/timeline", &[("partition", &format!("{name}-0"))]), false),
     ];
     let remote_bytes =
         topic.partitions.iter().filter_map(|partition| partition.remote_bytes).reduce(u64::saturating_add);
@@ -134,7 +141,9 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
             (tile("Records per second", &format::rate(topic.rate), Tone::Neutral, html! { "produced" }))
         }
         nav.tabs aria-label="This topic" {
-            @for (label, target) in tabs { a href=(target) aria-current=[(label == tab).then_some("page")] { (label) } }
+            @for (label, target, is_current) in tabs {
+                a href=(target) aria-current=[is_current.then_some("page")] { (label) }
+            }
         }
         (content(name, topic))
     };
@@ -142,7 +151,7 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
 }
 
 pub(crate) async fn partitions(visit: Visit) -> Html<String> {
-    frame(&visit, "Partitions", |name, topic| {
+    frame(&visit, TopicTab::Partitions, |name, topic| {
         let (rows, pager) = Listing::new("/topic", &visit.given, "").page(&topic.partitions);
         let headings = html! {
             th { "Partition" }
@@ -239,7 +248,7 @@ fn consumers(visit: &Visit, topic: &str) -> Markup {
 
 pub(crate) async fn configuration(visit: Visit) -> Html<String> {
     let entries = Box::pin(configs::describe(&visit.console.brokers, &visit.cluster, visit.given.text("name"))).await;
-    frame(&visit, "Configuration", |name, _| match &entries {
+    frame(&visit, TopicTab::Configuration, |name, _| match &entries {
         Ok(entries) => {
             let headings = html! {
                 th { "Key" } th { "Value" } th.optional { "Set on" } th { span.spoken { "Action" } }

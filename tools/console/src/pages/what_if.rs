@@ -72,7 +72,8 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
 /// Shows the command that simulates such a failure on a cluster of this shape.
 fn cost(cluster: &ClusterSnapshot, is_rack: bool, racks: usize) -> Markup {
     let count = |has_role: fn(&NodeStatus) -> bool| cluster.nodes.values().filter(|node| has_role(node)).count();
-    let shape = [("brokers", count(|it| it.is_broker)), ("controllers", count(|it| it.is_voter)), ("racks", racks)];
+    let shape =
+        [("brokers", count(|it| it.is_broker)), ("controllers", count(|it| it.is_voter)), ("rack-count", racks)];
     let options = shape.iter().filter(|(_, count)| *count > 0).map(|(name, count)| format!(" --{name} {count}"));
     let defaults = if cluster.local.is_some() { " --defaults gregor" } else { "" };
     html! {
@@ -96,6 +97,7 @@ pub(crate) fn summary(impact: &FailureImpact) -> Markup {
         (PartitionEffect::NewLeader, "warning", "would be unavailable until another replica takes over."),
         (PartitionEffect::SmallerIsr, "good", "would lose a follower, and stay available."),
     ];
+    let is_unavailable = |effect| matches!(effect, PartitionEffect::Offline | PartitionEffect::BelowMinIsr);
     html! {
         ul.findings {
             @if impact.voters == 0 {
@@ -115,7 +117,7 @@ pub(crate) fn summary(impact: &FailureImpact) -> Markup {
                 @if let count @ 1.. = impact.count(effect) {
                     li class=(class) {
                         b { (counted(count, "partition")) } " " (text)
-                        @if class == "bad" { small { (examples(impact, effect)) } }
+                        @if is_unavailable(effect) { small { (examples(impact, effect)) } }
                     }
                 }
             }

@@ -1,5 +1,7 @@
 //! The parts that several pages and dialogs have.
 
+pub(crate) use protocol::wording::capitalized;
+
 use super::format::counted;
 use crate::{
     history::TimeSeries,
@@ -48,11 +50,6 @@ pub(crate) fn partition_badge(state: PartitionState) -> Markup {
         PartitionState::BelowMinIsr => badge(Tone::Bad, "Below min ISR"),
         PartitionState::Offline => badge(Tone::Bad, "Offline"),
     }
-}
-
-pub(crate) fn capitalized(text: &str) -> String {
-    let mut symbols = text.chars();
-    symbols.next().into_iter().flat_map(char::to_uppercase).chain(symbols).collect()
 }
 
 /// Shows a message of the command line as a sentence, with code where it has backticks. A name keeps its case.
