@@ -127,8 +127,8 @@ simulator: ## Build the optimised simulator, at target/gregor-sim
 scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder
 	$(GREGOR) sim selftest scenarios $(if $(ONLY),scenarios/$(ONLY)) --twice
 
-sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 run in 20; SEEDS=2000, FIRST_SEED=hex
-	target/gregor-sim sim selftest sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice-every 20 $(ARGS)
+sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 run in 20; SEEDS=2000, FIRST_SEED=1
+	target/gregor-sim sim selftest sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--first-seed $(FIRST_SEED)) --twice-every 20 $(ARGS)
 
 mutants: build ## Show which invariant catches each deliberate bug, and after how many seeds
 	$(GREGOR) sim selftest mutants $(ARGS)

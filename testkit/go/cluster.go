@@ -62,7 +62,7 @@ func (o Options) arguments() []string {
 
 func (o Options) overrides() (options []string) {
 	for key, value := range o.Properties {
-		options = append(options, "-o"+key+"="+value)
+		options = append(options, "--override="+key+"="+value)
 	}
 	slices.Sort(options)
 	return options

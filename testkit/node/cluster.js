@@ -118,7 +118,7 @@ async function attach(address, { nodes, racks = [], tls, sasl, advertisedHost: h
 function clusterFor(options) {
   const { nodes, racks = [], properties = {}, tls, sasl, advertisedHost, advertisedPort } = options
   const address = process.env.GREGOR_HTTP
-  const overrides = Object.keys(properties).sort().flatMap(key => ['-o', `${key}=${properties[key]}`])
+  const overrides = Object.keys(properties).sort().flatMap(key => ['--override', `${key}=${properties[key]}`])
   const args = ['test', '--serve', '-n', String(nodes ?? 3), ...overrides]
   if (racks.length > 0) args.push('--racks', racks.join(','))
   if (tls) args.push('--tls')

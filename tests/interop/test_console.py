@@ -442,7 +442,7 @@ def test_console_marks_aborted_and_open_records_and_shows_reassignment(start, vi
     expect(console.main).to_contain_text("no authorizer")
 
     produce(cluster.bootstrap, "orders", [{"value": "x" * 400_000}] * 40)
-    command = [cluster.gregor, "topic", "alter", "orders", "-r", "3", "--throttle", "1"]
+    command = [cluster.gregor, "topic", "alter", "orders", "-r", "3", "--throttle", "1", "--execute"]
     moving = subprocess.Popen(command)
     console.section("Overview")
     reassignments = console.main.get_by_role("group", name="Reassignments")
@@ -509,7 +509,7 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
         cluster("topic", "create", topic, "-p", 1)
         cluster("produce", topic, input=f"in {topic}\n")
     for topic, operation in ("orders", "Read"), ("listed", "Describe"):
-        cluster("acl", "add", "alice", operation.lower(), f"topic:{topic}")
+        cluster("acl", "create", "alice", operation.lower(), f"topic:{topic}")
     [alice] = cluster.directory.glob("*/alice.properties")
     url = serve("--command-config", alice)
     for address in cluster.url, url:
@@ -540,7 +540,7 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
     administrator = visit(cluster.url)
     administrator.section("Topics")
     expect(administrator.row("secret")).to_be_visible()
-    cluster("acl", "add", "bob", "read", f"group:{HOSTILE}", "--prefixed", "--deny")
+    cluster("acl", "create", "bob", "read", f"group:{HOSTILE}", "--prefixed", "--deny")
     administrator.section("ACLs")
     expect(administrator.row("Deny")).to_contain_text(f"Group with the prefix {HOSTILE}")
     administrator.audit("acls")

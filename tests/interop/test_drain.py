@@ -240,7 +240,7 @@ def test_dead_broker_is_not_reported_empty_when_acls_hide_topic(gregor, work, po
         return subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=120)
 
     assert run_with("client", "topic", "create", "hidden", "-p", 3, "-r", 2).returncode == 0
-    assert run_with("client", "acl", "add", "alice", "all", "cluster").returncode == 0
+    assert run_with("client", "acl", "create", "alice", "all", "cluster").returncode == 0
     cluster.control("stop", 3)
     for arguments in ["drain", 3, "--execute"], ["unregister", 3]:
         result = run_with("alice", "broker", *arguments)

@@ -181,7 +181,7 @@ def test_release_loses_no_record_in_rolling_update(kubelet, work, check):
     with check("a user needs ACLs"):
         first.shell("gregor topic create orders --partitions 6")
         assert "orders" not in client.shell("gregor topic list")
-        first.shell("gregor acl add shop.eu-1 write topic:orders; gregor acl add shop.eu-1 read topic:orders")
+        first.shell("gregor acl create shop.eu-1 write topic:orders; gregor acl create shop.eu-1 read topic:orders")
 
     with check("the external listener, the schema registry and the console serve"):
         assert "gregor-2-external" in first.shell(f"gregor broker list --bootstrap gregor-1-external.{DOMAIN}:9094")

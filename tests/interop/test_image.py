@@ -298,7 +298,7 @@ def test_zookeeper_broker_enforces_acls_and_keeps_others_from_its_controller(ima
     address = re.search(r"127.0.0.1:\d+", first.shell("netstat -ltn"))[0]
     outsider = first.execute("kafka-metadata-quorum", "--bootstrap-controller", address, "describe", "--status")
     assert outsider.returncode == 1 and "SASL" in outsider.stderr
-    first.shell("gregor topic create open; gregor topic create closed; gregor acl add bob read topic:closed")
+    first.shell("gregor topic create open; gregor topic create closed; gregor acl create bob read topic:closed")
     first.shell("kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:bob --cluster")
     first.stop()
     second = start(service)

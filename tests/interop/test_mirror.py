@@ -216,7 +216,7 @@ def test_records_and_groups_keep_their_offsets_while_both_sides_are_killed(kafka
     kafka.create_topic("orders", 2)
     kafka.create_topic("state", 2, COMPACTED)
     # The target does not compact, so that it shows everything that was copied.
-    copier = mirror("run", "--topic", ".*", "--replicas", "3", "--config", "min.compaction.lag.ms=86400000")
+    copier = mirror("run", "--topic", ".*", "--replicas", "3", "--topic-config", "min.compaction.lag.ms=86400000")
     promotion = mirror("promote", "--topic", ".*")
 
     with transactions(kafka.bootstrap) as writer:

@@ -252,7 +252,7 @@ def test_action_compares_with_base_of_merge_and_updates_its_comment(tmp_path):
     git("update-ref", "HEAD", git("commit-tree", "-m", "merge", "-p", base, "-p", head, tree))
 
     step = ACTION["runs"]["steps"][-1]
-    given = {"CHECK": "kafka\n--racks '3'", "COMMENT": "true", "BASE": stale, "HEAD": head, "PULL_REQUEST": "7"}
+    given = {"CHECK": "kafka\n--rack-count '3'", "COMMENT": "true", "BASE": stale, "HEAD": head, "PULL_REQUEST": "7"}
     given = {f"GREGOR_{name}": value for name, value in given.items()}
     assert given.keys() <= step["env"].keys()
     runner = {"GITHUB_ACTION_PATH": ROOT, "GITHUB_STEP_SUMMARY": summary, "GITHUB_REPOSITORY": "a/b"}
@@ -263,5 +263,5 @@ def test_action_compares_with_base_of_merge_and_updates_its_comment(tmp_path):
         assert subprocess.run([step["shell"], "-ec", step["run"]], env=environment, cwd=tmp_path).returncode == 1
         check, search, write = calls.read_text().splitlines()[-3:]
         marker, report = (tmp_path / "body").read_text().splitlines()
-        assert check.startswith(f"sim check kafka --racks 3 --baseline-ref {base} ")
+        assert check.startswith(f"sim check kafka --rack-count 3 --baseline-ref {base} ")
         assert marker in search and request in write and report in summary.read_text()

@@ -208,8 +208,9 @@ def test_static_quorum_becomes_dynamic_and_replaces_its_leader(nodes):
     for node in 1, 2, 3, BROKERS[0]:
         nodes.launch(node, voters=(1, 2, 3))
     nodes.topic("create", "kept")
+    assert "add --execute" in nodes.quorum("upgrade").stderr
     assert "the quorum is static" in nodes.quorum("remove", 1).stderr
-    nodes.change("upgrade")
+    nodes.change("upgrade", "--execute")
     nodes.launch(4, "--no-initial-controllers")
     nodes.change("add", 4)
     old = nodes.leader()

@@ -415,7 +415,7 @@ def test_options_are_checked_under_gregor_test(start_pytest, gregor):
 
         def test(gregor):
             gregor.add_broker(rack="b")
-            with pytest.warns(match="pass `-o num.partitions=7` to `gregor test`"):
+            with pytest.warns(match="pass `--override num.partitions=7` to `gregor test`"):
                 gregor_testkit.start(1, racks=["a"], sasl="scram", properties={"num.partitions": 7})
             with pytest.raises(gregor_testkit.GregorError, match="pass `-n 2 --racks b --tls --sasl plain` to"):
                 gregor_testkit.start(2, racks=["b"], tls=True, sasl="plain")

@@ -85,7 +85,7 @@ def check_used_cluster(example, gregor, check, failing):
         with check("a long wait for the cluster is explained"):
             assert lock.fileno() == -1, output
         with check("properties that have no effect cause a warning"):
-            assert re.search("pass `-o ?num.partitions=7` to `gregor test`", output), output
+            assert re.search("pass `--override[ =]num.partitions=7` to `gregor test`", output), output
         with check("a test sees no earlier requests"):
             assert "requests: 0" in output, output
         with check("a fault that predates a test is reported as such"):

@@ -326,10 +326,11 @@ def test_https_store_is_used_only_once_its_ca_is_trusted(gregor, minio, require,
         start_cluster(gregor, cluster.directory, port, minio)
         orders.await_offloaded()
         orders.assert_librdkafka_reads()
-        assert "orders" in run(gregor, "topic", "-b", cluster.bootstrap, "restore", "--from", minio.url)
+        assert "orders" in run(gregor, "topic", "-b", cluster.bootstrap, "restore", "--store", minio.url)
 
     with check("the certificate must have the endpoint's name"):
-        restore = [gregor, "topic", "-b", cluster.bootstrap, "restore", "--from", minio.url.replace("127.0.0.1", "localhost")]
+        store = minio.url.replace("127.0.0.1", "localhost")
+        restore = [gregor, "topic", "-b", cluster.bootstrap, "restore", "--store", store]
         assert 'not valid for name "localhost"' in subprocess.run(restore, capture_output=True, text=True, timeout=60).stderr
 
 
@@ -341,9 +342,9 @@ def test_topic_is_restored_after_all_nodes_were_deleted(cluster, minio, work, po
     cluster.control("purge")
 
     orders.cluster = start_cluster(cluster.gregor, work / "second", port, minio)
-    restore = [cluster.gregor, "topic", "-b", orders.cluster.bootstrap, "restore", "orders", "--from", minio.url]
+    restore = [cluster.gregor, "topic", "-b", orders.cluster.bootstrap, "restore", "orders", "--store", minio.url]
     assert "a cluster has used it" in subprocess.run(restore, capture_output=True, text=True, timeout=60).stderr
-    orders.command("restore", "--from", minio.url, "-r", 3, "--force")
+    orders.command("restore", "--store", minio.url, "-r", 3, "--force")
     orders.write(3)
     assert orders.await_offloaded() > end
     orders.assert_librdkafka_reads()

@@ -87,18 +87,18 @@ pub enum SimCommand {
 #[derive(clap::Args)]
 pub struct SingleRunArgs {
     source: String,
-    #[arg(long, value_parser = hexadecimal)]
+    #[arg(long, value_parser = seed_number)]
     seed: u64,
     #[arg(long, value_parser = mutants_or_report)]
     mutant: Option<String>,
     #[arg(long)]
     canary: Option<String>,
     #[arg(long)]
-    keep: bool,
+    trace: bool,
     #[arg(long)]
     record: bool,
-    #[arg(long)]
-    folder: Option<PathBuf>,
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
     /// Keep the last lines of a service in this file while it runs
     #[arg(long)]
     output_file: Option<PathBuf>,
@@ -108,16 +108,14 @@ pub struct SingleRunArgs {
     watch_stdin: bool,
 }
 
-/// Parses a seed in hexadecimal. It must fit into an integer of TOML, which is signed.
-fn hexadecimal(text: &str) -> Result<u64, String> {
-    let seed = i64::from_str_radix(text.trim_start_matches("0x"), 16).ok().and_then(|seed| u64::try_from(seed).ok());
-    seed.ok_or_else(|| format!("write a hexadecimal number up to {:x}", i64::MAX))
-}
-
-/// Parses a seed as a scenario file states it: in decimal, or in hexadecimal after `0x`.
+/// Parses a seed as a scenario file states it: in decimal, or in hexadecimal after `0x`. It must fit into an integer of
+/// TOML, which is signed.
 fn seed_number(text: &str) -> Result<u64, String> {
-    let decimal = || text.parse::<i64>().ok().and_then(|seed| u64::try_from(seed).ok());
-    let seed = if text.starts_with("0x") { hexadecimal(text).ok() } else { decimal() };
+    let number = match text.strip_prefix("0x") {
+        Some(digits) => i64::from_str_radix(digits, 16),
+        None => text.parse(),
+    };
+    let seed = number.ok().and_then(|number| u64::try_from(number).ok());
     seed.ok_or_else(|| "write a number, such as 7 or 0x5b".into())
 }
 
@@ -173,22 +171,22 @@ impl SingleRunArgs {
             exit_when_stdin_closes()?;
         }
         let job = SimJob { source: self.source, seed: self.seed, mutant: self.mutant };
-        let keep = self.keep.then_some(0..u64::MAX);
-        let record = self.record || self.folder.is_some();
+        let keep = self.trace.then_some(0..u64::MAX);
+        let record = self.record || self.out.is_some();
         let options = RunOptions { keep, record, canary: self.canary, ..RunOptions::default() };
         let variant = driver::variant(&job).map_err(CliError::usage)?;
         let mut outcome = if variant.scenario.service().is_some() {
             service_testing::jobs::run_here(
                 &job,
                 variant,
-                self.folder.as_deref(),
+                self.out.as_deref(),
                 self.record,
                 self.output_file.as_deref(),
             )
             .map_err(cli_error)?
         } else {
             let outcome = driver::run_in_process(&job, &variant.scenario, options);
-            if let Some(path) = &self.folder {
+            if let Some(path) = &self.out {
                 folder::record(path, &folder::portable_source(&job), (&job, &variant), &outcome).map_err(cli_error)?;
             }
             outcome

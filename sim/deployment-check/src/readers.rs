@@ -205,7 +205,7 @@ pub(crate) fn read(
         return Err(closest.map_or(Origin::default().error(nothing), Refusal::error));
     }
     if let Some(profile) = options.profiles.iter().find(|profile| !findings.profiles.contains(*profile)) {
-        return Err(Origin::default().error(format!("no file has the profile '{profile}': correct --profile")));
+        return Err(Origin::default().error(format!("no file has the profile '{profile}': correct --active-profiles")));
     }
 
     let is_created = findings.clusters.iter().any(|cluster| cluster.is_selected(options))

@@ -40,7 +40,7 @@ impl ClusterOptions<'_> {
     fn arguments(&self) -> Vec<String> {
         let mut arguments = vec!["test".into(), "--serve".into(), format!("-n{}", self.nodes.unwrap_or(3))];
         arguments.extend((!self.racks.is_empty()).then(|| format!("--racks={}", self.racks.join(","))));
-        arguments.extend(self.properties.iter().map(|(key, value)| format!("-o{key}={value}")));
+        arguments.extend(self.properties.iter().map(|(key, value)| format!("--override={key}={value}")));
         arguments.extend(self.tls.then(|| "--tls".into()));
         arguments.extend(self.sasl.map(|mechanism| format!("--sasl={mechanism}")));
         arguments.extend(self.advertised_host.map(|host| format!("--advertised-host={host}")));
@@ -166,7 +166,7 @@ fn attach(url: &str, options: &ClusterOptions) -> Result<Cluster, String> {
     if !unmet.is_empty() {
         return Err(format!("the cluster in GREGOR_HTTP contradicts the options: {}", advice(&unmet)));
     }
-    let overrides = Vec::from_iter(options.properties.iter().map(|(key, value)| format!("-o {key}={value}")));
+    let overrides = Vec::from_iter(options.properties.iter().map(|(key, value)| format!("--override {key}={value}")));
     if !overrides.is_empty() && WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(overrides.clone()) {
         notify(&format!("properties do not change the cluster in GREGOR_HTTP: {}", advice(&overrides)));
     }

@@ -111,7 +111,7 @@ impl Program {
     pub fn print_warnings(&self, properties: &Path) -> Result<()> {
         let Self::Gregor(file) = self else { return Ok(()) };
         let mut command = Command::new(file);
-        command.args(["config", "show", "--config"]).arg(properties).stdout(Stdio::null());
+        command.args(["config", "preview", "--config"]).arg(properties).stdout(Stdio::null());
         ensure!(command.status()?.success(), "gregor refuses the properties: correct --override");
         Ok(())
     }

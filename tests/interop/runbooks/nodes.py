@@ -60,7 +60,7 @@ class Kafka:
     properties = {}
 
     def __init__(self, jars):
-        self.cluster_run_options = ["--kafka", jars]
+        self.cluster_run_options = ["--kafka-home", jars]
 
     def command(self, script):
         return [KAFKA_TOOL, KAFKA_CLASSES[script]]

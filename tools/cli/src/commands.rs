@@ -54,11 +54,12 @@ pub use test::TestArgs;
 #[command(after_help = "Examples:\n  gregor\n  gregor --tls --sasl scram\n  gregor cluster start -n 3\n  gregor sim \
          run leader-power-loss")]
 struct Cli {
-    /// Log filter, such as `info` or `gregor_broker=debug,info` (default: the GREGOR_LOG environment variable)
-    #[arg(long, global = true, value_name = "FILTER")]
+    /// Log filter, such as gregor_broker=debug,info (default: $GREGOR_LOG)
+    #[arg(long, global = true, help_heading = help::GLOBAL_OPTIONS, value_name = "FILTER")]
     log: Option<String>,
-    /// Log output format
-    #[arg(long, global = true, value_enum, env = logging::FORMAT_VARIABLE, value_name = "FORMAT", hide_env_values = true)]
+    /// Log format
+    #[arg(long, global = true, help_heading = help::GLOBAL_OPTIONS, value_enum, value_name = "FORMAT")]
+    #[arg(env = logging::FORMAT_VARIABLE, hide_env_values = true)]
     log_format: Option<LogFormat>,
     #[command(flatten)]
     security: SecurityArgs,
@@ -165,8 +166,9 @@ fn version(program: &Program) -> String {
 }
 
 /// Returns the definition of the program's command line.
-fn definition(program: &Program) -> clap::Command {
-    program.define_simulator_commands(help::with_headings(Cli::command(), &HEADINGS).version(version(program)))
+pub fn definition(program: &Program) -> clap::Command {
+    let gregor = help::with_headings(Cli::command().version(version(program)), &HEADINGS);
+    help::with_inherited_options_last(program.define_simulator_commands(gregor))
 }
 
 impl Cli {

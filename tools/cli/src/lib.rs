@@ -25,7 +25,7 @@ mod share_reader;
 mod simulator;
 mod transaction_hints;
 
-pub use commands::{ADMIN_TIMEOUT, BootstrapArgs, TestArgs};
+pub use commands::{ADMIN_TIMEOUT, BootstrapArgs, TestArgs, definition};
 pub use kafka_tools::parse_reassignment;
 pub use session::{Dependency, Session};
 pub use simulator::SimulatorCommands;

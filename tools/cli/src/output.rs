@@ -54,6 +54,11 @@ impl<E: std::error::Error + 'static> From<E> for CliError {
     }
 }
 
+/// Says on standard error that the command has only printed its plan.
+pub(crate) fn advise_execute() {
+    crate::logging::announce(tracing::Level::INFO, "nothing was changed: add --execute to apply the plan");
+}
+
 /// The exit code that a shell reports for a process killed by `SIGPIPE`: 128 plus the signal number.
 const SIGPIPE_EXIT_CODE: i32 = 141;
 

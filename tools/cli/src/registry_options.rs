@@ -1,6 +1,6 @@
 //! Which schema registry a command uses for the records of its cluster.
 
-use crate::{client_config, output::CliError, session::ClusterTarget};
+use crate::{client_config, help::CONNECTION_OPTIONS, output::CliError, session::ClusterTarget};
 use administration::{
     health::{AddressOrigin, loopback_port},
     schema_registry::{RegistryClient, RegistryLocation},
@@ -13,7 +13,7 @@ use supervisor::LocalCluster;
 pub struct RegistryOption {
     /// Schema registry for Avro, Protobuf and JSON Schema (default: schema.registry.url in --command-config,
     /// SCHEMA_REGISTRY_URL, the cluster's own if it is on this host)
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", help_heading = CONNECTION_OPTIONS)]
     schema_registry: Option<String>,
 }
 

@@ -65,12 +65,14 @@ impl Program {
             };
             with(simulator, command)
         };
-        gregor.mut_subcommand("sim", |sim| define(sim, |simulator, sim| simulator.define_sim(sim))).mut_subcommand(
-            "cluster",
-            |cluster| {
-                cluster.mut_subcommand("run", |run| define(run, |simulator, run| simulator.define_cluster_run(run)))
-            },
-        )
+        // The help of `sim` is rendered as it is defined, which is before clap passes the global options down.
+        let global_options: Vec<Arg> =
+            gregor.get_arguments().filter(|option| option.is_global_set()).cloned().collect();
+        let gregor = gregor
+            .mut_subcommand("sim", |sim| define(sim.args(global_options), |simulator, sim| simulator.define_sim(sim)));
+        gregor.mut_subcommand("cluster", |cluster| {
+            cluster.mut_subcommand("run", |run| define(run, |simulator, run| simulator.define_cluster_run(run)))
+        })
     }
 
     /// Returns the simulator's commands. A program without them replaces its process with `gregor-sim` instead.

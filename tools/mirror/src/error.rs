@@ -55,7 +55,9 @@ pub enum StopReason {
     #[error("offset {0} of the mirror does not come from the source: {advice}", advice = START_AGAIN)]
     ForeignBatch(Offset),
     /// The source has a corrupt batch, or one in a format from before Kafka 0.11.
-    #[error("the source has a batch that cannot be copied ({0}): delete the mirror, and start after it with --since")]
+    #[error(
+        "the source has a batch that cannot be copied ({0}): delete the mirror, and start after it with --from-time"
+    )]
     Unreadable(BatchError),
     /// A cluster has returned an error that a retry does not end.
     #[error("{0} refuses: {1}")]

@@ -46,7 +46,7 @@ impl KafkaInstallation {
             return Err(SupervisorError::invalid(
                 "kafka",
                 format!(
-                    "{} has no kafka_2.13-VERSION.jar: give --kafka the directory of an unpacked Kafka distribution",
+                    "{} has no kafka_2.13-VERSION.jar: give --kafka-home an unpacked Kafka distribution",
                     jars.display()
                 ),
             ));

@@ -51,7 +51,7 @@ the runs.
 With a baseline or a rehearsal, only what gets worse is a FAIL.
 
 Examples:
-  gregor sim check server.properties --brokers 6 --racks 3
+  gregor sim check server.properties --brokers 6 --rack-count 3
   gregor sim check k8s/kafka src/main/resources/application.yml
   gregor sim check compose.yaml producer.properties --library librdkafka
   gregor sim check -b kafka-1:9092 --command-config admin.properties
@@ -73,8 +73,6 @@ pub struct CheckArgs {
     #[arg(value_name = "INPUT")]
     inputs: Vec<String>,
     #[command(flatten)]
-    connection: BootstrapArgs,
-    #[command(flatten)]
     input_options: InputOptions,
     /// Version of Apache Kafka, such as 3.9 (default: that of the input, otherwise 4.4)
     #[arg(long, value_name = "VERSION", conflicts_with = "defaults")]
@@ -89,34 +87,34 @@ pub struct CheckArgs {
     #[arg(long, value_name = "FILE")]
     consumer_config: Option<String>,
     /// Number of brokers (default: the file's voters if they are also brokers, otherwise 3)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=99))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=99))]
     brokers: Option<i32>,
     /// Number of controllers (default: the file's voters, otherwise 3)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=9))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=9))]
     controllers: Option<i32>,
     /// Number of racks or zones (default: 3 if the file sets broker.rack, otherwise none)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..=i64::from(RACKS_MAX)))]
-    racks: Option<i32>,
-    /// Zones of the dedicated controllers, in the order of their ids (default: the input's, otherwise spread evenly)
-    #[arg(long, value_name = "ZONE,..", value_delimiter = ',')]
-    controller_zones: Vec<String>,
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(0..=i64::from(RACKS_MAX)))]
+    rack_count: Option<i32>,
+    /// Racks of the dedicated controllers, in the order of their ids (default: the input's, otherwise spread evenly)
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
+    controller_racks: Vec<String>,
     /// Replication factor of the topics that state none (default: the cluster's default.replication.factor)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=99))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=99))]
     replicas: Option<i32>,
     /// Number of partitions of the topics that state none (default: the cluster's num.partitions)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=1000))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=1000))]
     partitions: Option<i32>,
     /// Whose timeouts and elections apply where the input sets nothing (default: kafka, unless -b finds gregor)
     #[arg(long, value_enum)]
     defaults: Option<Product>,
     /// The longest outage that the failure of one node or zone may cause (default: 45s)
-    #[arg(long, value_name = "TIME", value_parser = TimeSpan::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = TimeSpan::parse)]
     max_outage: Option<TimeSpan>,
     /// Waive a doubt that you have looked into, until its value changes (repeatable)
     #[arg(long, num_args = 2, value_names = ["ID[=VALUE]", "REASON"])]
     accept: Vec<String>,
     /// Run each failure with this many seeds, and show the worst outcomes
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     seeds: u64,
     /// Also run the incidents that Kafka's defaults have, and try changes for every cost; this is several times slower
     #[arg(long)]
@@ -134,7 +132,7 @@ pub struct CheckArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "change")]
     export: Option<PathBuf>,
     /// Number of runs at a time (default: the number of CPU cores)
-    #[arg(long, short, value_name = "N")]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
     /// List the keys that have no effect on a run and why, the static results of every node, and what is not modelled
     #[arg(long, short)]
@@ -148,6 +146,8 @@ pub struct CheckArgs {
     rehearsal: RehearsalArgs,
     #[command(flatten)]
     page: PageArgs,
+    #[command(flatten)]
+    connection: BootstrapArgs,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -163,8 +163,8 @@ struct InputOptions {
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
     /// The active profiles of Spring and Compose (default: each of Spring's profiles in turn)
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    profile: Vec<String>,
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
+    active_profiles: Vec<String>,
     /// The client library that reads the clients' properties files, such as java or librdkafka
     #[arg(long, value_name = "NAME")]
     library: Option<String>,
@@ -209,10 +209,10 @@ impl CheckArgs {
 
     /// Reads the files and the running cluster.
     fn read(&self, terminal: &Terminal) -> Result<CheckInput, CliError> {
-        let InputOptions { cluster, profile, library, var } = &self.input_options;
+        let InputOptions { cluster, active_profiles, library, var } = &self.input_options;
         let options = ReadOptions {
             cluster: cluster.clone(),
-            profiles: profile.clone(),
+            profiles: active_profiles.clone(),
             library: library.clone(),
             variables: var.iter().cloned().collect(),
         };
@@ -244,11 +244,11 @@ impl CheckArgs {
     }
 
     fn options(&self) -> Result<CheckOptions, CliError> {
-        let Self { brokers, controllers, racks, replicas, partitions, .. } = *self;
+        let Self { brokers, controllers, rack_count, replicas, partitions, .. } = *self;
         let library = self.input_options.library.as_deref().map(str::parse::<Library>);
         Ok(CheckOptions {
-            shape: StatedShape { brokers, controllers, racks, replicas, partitions },
-            controller_zones: self.controller_zones.clone(),
+            shape: StatedShape { brokers, controllers, racks: rack_count, replicas, partitions },
+            controller_zones: self.controller_racks.clone(),
             defaults: self.defaults.map(|product| match product {
                 Product::Gregor => Defaults::Gregor,
                 Product::Kafka => Defaults::Kafka,
@@ -262,7 +262,7 @@ impl CheckArgs {
     }
 
     fn change(&self) -> Result<Option<ChangeRequest>, CliError> {
-        match self.baseline.source()? {
+        match self.baseline.source() {
             Some(source) => Ok(Some(ChangeRequest::FromBaseline(source))),
             None => Ok(self.rehearsal.operation()?.map(ChangeRequest::Operation)),
         }

@@ -26,7 +26,7 @@ const REGRESSIONS: &str = "scenarios/regressions";
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim pin gregor-runs/orders-sweep-7 --name slow-failover\n  gregor sim pin \
-                        shrunk.toml --name late-joiner --dir tests/scenarios"
+                        shrunk.toml --name late-joiner --out tests/scenarios"
 )]
 pub struct PinArgs {
     #[command(flatten)]
@@ -35,8 +35,8 @@ pub struct PinArgs {
     #[arg(long, value_parser = file_stem)]
     name: String,
     /// Directory of the new file (default: scenarios, or scenarios/regressions in gregor's source tree)
-    #[arg(long)]
-    dir: Option<PathBuf>,
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
     /// Replace the file if it exists
     #[arg(long)]
     force: bool,
@@ -47,15 +47,15 @@ fn file_stem(text: &str) -> Result<String, String> {
     let is_valid = !stem.is_empty() && !stem.starts_with('.') && !stem.contains('/');
     is_valid
         .then(|| stem.to_owned())
-        .ok_or_else(|| "write a name such as slow-failover; --dir sets the directory".into())
+        .ok_or_else(|| "write a name such as slow-failover; --out sets the directory".into())
 }
 
 impl PinArgs {
     /// Repeats the run, saves its scenario, and says whether that passes. A run with a mutant must catch it.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let is_builtin =
-            self.dir.is_none() && Path::new(REGRESSIONS).is_dir() && Path::new("sim/program/build.rs").is_file();
-        let parent = self.dir.unwrap_or_else(|| if is_builtin { REGRESSIONS } else { SCENARIOS }.into());
+            self.out.is_none() && Path::new(REGRESSIONS).is_dir() && Path::new("sim/program/build.rs").is_file();
+        let parent = self.out.unwrap_or_else(|| if is_builtin { REGRESSIONS } else { SCENARIOS }.into());
         let path = parent.join(format!("{}.toml", self.name));
         if path.exists() && !self.force {
             let message = format!("{} exists: write another --name, or --force to replace it", path.display());

@@ -25,17 +25,17 @@ pub struct SimRunArgs {
     /// incidents. In a directory, hidden files, run directories, target and node_modules are left out
     #[arg(value_name = "SCENARIO", required = true)]
     names: Vec<String>,
-    /// Run each scenario with seeds 1 to SEEDS instead of its own seeds
-    #[arg(long, value_parser = seed_count)]
+    /// Run each scenario with seeds 1 to COUNT instead of its own seeds
+    #[arg(long, value_name = "COUNT", value_parser = seed_count)]
     seeds: Option<u64>,
     /// Run each scenario with a service this many times, and print how often it fails
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     repeat: Option<u16>,
     /// Do not run a failed scenario again to find the changes of configuration that help
     #[arg(long)]
     no_advice: bool,
     /// Number of parallel processes (default: the number of CPU cores). Runs with a service always take turns
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
     /// List the keys of properties files that have no effect on a run, and why
     #[arg(long, short)]

@@ -26,16 +26,16 @@ pub struct SweepArgs {
     #[arg(value_name = "SCENARIO", required = true)]
     names: Vec<String>,
     /// Number of seeds to run (default: 20, or unlimited with --for)
-    #[arg(long, value_parser = seed_count)]
+    #[arg(long, value_name = "COUNT", value_parser = seed_count)]
     seeds: Option<u64>,
     /// Time limit (default: none). Exit with code 7 if it expires before all --seeds have run
-    #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = TimeSpan::parse)]
     time_limit: Option<TimeSpan>,
     /// First seed
     #[arg(long, value_name = "SEED", default_value = "1", value_parser = seed_number)]
-    from: u64,
+    first_seed: u64,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
     /// List the keys of properties files that have no effect on a run, and why
     #[arg(long, short)]
@@ -56,8 +56,8 @@ impl SweepArgs {
             ..BatchSpec::new(BatchCommand::Sweep, &selection.scenarios, self.jobs)
         };
 
-        let end = count.map_or(u64::MAX, |count| self.from + count);
-        let jobs = (self.from..end)
+        let end = count.map_or(u64::MAX, |count| self.first_seed + count);
+        let jobs = (self.first_seed..end)
             .flat_map(move |seed| sources.clone().into_iter().map(move |source| SimJob { source, seed, mutant: None }));
         self.batch.run_jobs(&spec, jobs, Vec::new()).map(ExitCode::from)
     }

@@ -44,7 +44,7 @@ pub(super) fn complete(
         return Err(misuse("the input says how many controllers there are: remove --controllers"));
     } else if let Some(count) = stated.racks {
         if deployment.brokers().any(|node| node.zone.is_some()) {
-            return Err(misuse("the input says which zones there are: remove --racks"));
+            return Err(misuse("the input says which zones there are: remove --rack-count"));
         }
         spread_brokers(deployment, count)?;
     }
@@ -105,7 +105,7 @@ fn infer_nodes(
     }
     if stated.brokers.is_none() {
         let sentence = "The input does not count its nodes.";
-        assumptions.push(Assumption::unless(&["--brokers", "--racks"], sentence));
+        assumptions.push(Assumption::unless(&["--brokers", "--rack-count"], sentence));
     }
     Ok(())
 }
@@ -131,7 +131,7 @@ fn add_controllers(deployment: &mut Deployment, count: i32) {
 
 fn spread_brokers(deployment: &mut Deployment, zones: i32) -> Result<(), ScenarioError> {
     if zones as usize > deployment.brokers().count() {
-        return Err(misuse(format!("{zones} racks need {zones} brokers: lower --racks")));
+        return Err(misuse(format!("{zones} racks need {zones} brokers: lower --rack-count")));
     }
     if zones > 1 {
         let names = ('a'..='z').take(zones as usize).cycle();
@@ -153,7 +153,7 @@ fn place_controllers(
     if !stated.is_empty() {
         if stated.len() != dedicated.len() {
             let count = dedicated.len();
-            return Err(misuse(format!("there are {count} dedicated controllers: give --controller-zones as many")));
+            return Err(misuse(format!("there are {count} dedicated controllers: give --controller-racks as many")));
         }
         for (node, zone) in dedicated.into_iter().zip(stated) {
             node.zone = Some(Setting::stated(zone.clone(), Origin::default()));
@@ -167,13 +167,13 @@ fn place_controllers(
     }
     if deployment.zookeeper.is_some() {
         let sentence = "ZooKeeper survives the loss of any zone.";
-        assumptions.push(Assumption::unless(&["--controller-zones"], sentence));
+        assumptions.push(Assumption::unless(&["--controller-racks"], sentence));
         return Ok(());
     }
     for (node, zone) in dedicated.into_iter().zip(zones.iter().cycle()) {
         node.zone = Some(Setting::assumed(zone.clone(), &Origin::default()));
     }
     let sentence = "The controllers are spread evenly over the zones.";
-    assumptions.push(Assumption::unless(&["--controller-zones"], sentence));
+    assumptions.push(Assumption::unless(&["--controller-racks"], sentence));
     Ok(())
 }

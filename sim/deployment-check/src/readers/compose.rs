@@ -123,7 +123,9 @@ fn clusters(project: &Project<'_>, context: &Context<'_>) -> Result<Vec<FoundClu
             }
             for KafkaService { service, .. } in &inactive {
                 let profile = &service.profiles[0];
-                deployment.assumptions.push(format!("{} does not run without --profile {profile}.", service.name));
+                deployment
+                    .assumptions
+                    .push(format!("{} does not run without --active-profiles {profile}.", service.name));
             }
         }
         let NodeSource { name, origin, .. } = members[0].clone();

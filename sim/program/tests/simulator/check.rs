@@ -52,7 +52,7 @@ fn check_gives_same_answer_for_one_partition_of_each_kind_as_for_all() {
     let server = "default.replication.factor=3\nmin.insync.replicas=2";
     fs::write(folder.path().join("server.properties"), server).unwrap();
     let results = |option: &str| {
-        let shape = "--brokers 6 --racks 2 --partitions 12";
+        let shape = "--brokers 6 --rack-count 2 --partitions 12";
         let arguments =
             format!("check server.properties {shape} --only long-pause,zone-outage --no-advice -o json{option}");
         let report: Value = serde_json::from_str(&sim(folder.path(), &arguments, 1).0).unwrap();
@@ -117,7 +117,6 @@ fn gate_fails_for_known_incident_and_shorter_retention_and_passes_their_cure() {
         assert!(report.contains(evidence), "{evidence}: {report}");
     }
     sim(folder.path(), &format!("check old.properties --baseline new.properties {options}"), 0);
-    assert!(sim(folder.path(), "check old.properties --save scenarios", 2).1.contains("use --baseline"));
 }
 
 #[test]

@@ -162,7 +162,7 @@ fn shrunk_and_pinned_failure_passes_after_either_fix_to_the_properties_file() {
     project.write("config/producer.properties", "acks=all\n");
     project.write("ci/night.toml", LAGGING_FOLLOWER);
     project.sim("run ci/night.toml --no-advice", 1);
-    project.sim("shrink gregor-runs/night-1 --out found/small/shrunk.toml", 0);
+    project.sim("shrink gregor-runs/night-1 --out-file found/small/shrunk.toml", 0);
     project.sim("pin found/small/shrunk.toml --name small", 0);
     project.sim("pin gregor-runs/night-1 --name whole", 0);
     assert_eq!(project.sim("run scenarios --no-advice", 1).0.matches("misses an expectation: lost").count(), 2);
@@ -231,7 +231,7 @@ fn mistakes_exit_with_code_2_and_one_line() {
         ("run typo", "typo/orders.toml:3: unknown key 'duraton'"),
         ("run isr", "there is no scenario in isr"),
         ("run --junit ci/orders.toml outcomes/lost", "ci/orders.toml is a scenario"),
-        ("shrink ci/orders.toml --out typo/orders.toml", "typo/orders.toml exists"),
+        ("shrink ci/orders.toml --out-file typo/orders.toml", "typo/orders.toml exists"),
         ("run empty", "there is no scenario in empty"),
         ("sweep nowhere.toml", "nowhere.toml does not exist"),
         ("sweep pipeline.toml", "write `gregor sim service pipeline.toml`"),

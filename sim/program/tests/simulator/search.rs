@@ -53,12 +53,12 @@ fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
     let rest = "duration = '1s'\n[[topic]]\nname = 'orders'\n[[workload]]\nkind = 'produce'\ntopic = 'orders'\n";
     let scenario = format!("title = 'No leader steps down'\n{pins}\n{rest}");
     std::fs::write(path, &scenario).unwrap();
-    let out = gregor(&["sim", "selftest", "repin", path, "--from", "2", "--seeds", "2"]);
+    let out = gregor(&["sim", "selftest", "repin", path, "--first-seed", "2", "--seeds", "2"]);
     let output = text(&out.stdout);
     assert_eq!(out.status.code(), Some(1), "{output}");
     assert!(output.contains("1 ok, 0 repinned, 1 not repaired"), "{output}");
     assert!(output.contains("none of 3 seeds catches ack-after-stepdown"), "{output}");
-    assert!(output.contains("pinned.toml --from 4"), "{output}");
+    assert!(output.contains("pinned.toml --first-seed 4"), "{output}");
     assert_eq!(std::fs::read_to_string(path).unwrap(), scenario);
 
     let checked = gregor(&["sim", "selftest", "pins", path]);

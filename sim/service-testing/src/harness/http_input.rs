@@ -110,10 +110,10 @@ fn why_refused(id: &str, request: &HttpRequest, outcome: &HttpOutcome) -> String
     };
     let advice = match status {
         300..=399 => "only a 2xx acknowledges an input, so write the final URL in --input-url",
-        401 | 403 => "give it credentials, such as --header 'Authorization: Bearer TOKEN'",
+        401 | 403 => "give it credentials, such as --input-header 'Authorization: Bearer TOKEN'",
         404 | 405 => "check the path and the method in --input-url",
         409 => "put {id} in each field that must be unique, and reset its state with --setup",
-        415 => "write --header 'Content-Type: TYPE'",
+        415 => "write --input-header 'Content-Type: TYPE'",
         _ => "give it input that it accepts (--value or --samples)",
     };
     let words = Vec::from_iter(detail.split_whitespace()).join(" ");

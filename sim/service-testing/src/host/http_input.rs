@@ -109,7 +109,7 @@ fn send(address: &str, request: HttpRequest) -> Result<HttpOutcome, String> {
     for (name, value) in &request.headers {
         builder = builder.header(name, value);
     }
-    let invalid = |error| format!("its input is no valid request ({error}): check --input-url and --header");
+    let invalid = |error| format!("its input is no valid request ({error}): check --input-url and --input-header");
     let agent = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).build().new_agent();
     let result = match request.method.as_str() {
         "GET" | "DELETE" => agent.run(builder.body(()).map_err(invalid)?),

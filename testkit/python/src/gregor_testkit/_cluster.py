@@ -102,7 +102,7 @@ def start(
     Under `gregor test -- COMMAND`, which sets GREGOR_HTTP, it returns that cluster instead. It then fails if the
     cluster contradicts an argument, and warns that `properties` have no effect.
     """
-    overrides = [word for key, value in (properties or {}).items() for word in ("-o", f"{key}={_text(value)}")]
+    overrides = [word for key, value in (properties or {}).items() for word in ("--override", f"{key}={_text(value)}")]
     if url := os.environ.get("GREGOR_HTTP"):
         cluster = Cluster(url)
         address = _unmet_address(cluster, advertised_host, advertised_port)

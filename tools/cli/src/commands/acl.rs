@@ -1,4 +1,4 @@
-//! `gregor acl`: adds, lists and removes ACLs, and explains which rule decides a request.
+//! `gregor acl`: creates, lists and deletes ACLs, and explains which rule decides a request.
 
 use super::BootstrapArgs;
 use crate::{
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use socket_server::authorizer::{Authorizer, Principal, Requester, Resource, Verdict, remedy};
 use std::{net::IpAddr, process::ExitCode, time::Duration};
 
-/// How long `add` and `remove` wait for all brokers to apply the change.
+/// How long `create` and `delete` wait for all brokers to apply the change.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The broker keys that [`Authorizer::new`] reads.
 const AUTHORIZER_KEYS: [&str; 3] = [
@@ -33,9 +33,9 @@ const AUTHORIZER_KEYS: [&str; 3] = [
 ];
 const HEADINGS: [&str; 7] = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE TYPE", "NAME", "PATTERN", "HOST"];
 
-/// Add, list and remove ACLs, and explain why a request is allowed or denied
+/// Create, list and delete ACLs, and explain why a request is allowed or denied
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  gregor acl add alice read,write topic:orders\n  gregor acl add alice read \
+#[command(after_help = "Examples:\n  gregor acl create alice read,write topic:orders\n  gregor acl create alice read \
          group:billing- --prefixed\n  gregor acl list --user alice\n  gregor acl explain alice write topic:orders")]
 pub struct AclArgs {
     #[command(flatten)]
@@ -49,8 +49,8 @@ pub struct AclArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Add ACLs, and wait until the brokers apply them
-    Add(BindingArgs),
+    /// Create ACLs, and wait until the brokers apply them
+    Create(BindingArgs),
     /// List ACLs
     List {
         /// Only the ACLs that apply to this user, including those for every user
@@ -60,8 +60,8 @@ enum Command {
         #[arg(long, value_parser = NamedResource::parse)]
         resource: Option<NamedResource>,
     },
-    /// Remove the ACLs that `add` creates from the same arguments
-    Remove(BindingArgs),
+    /// Delete the ACLs that `create` makes from the same arguments
+    Delete(BindingArgs),
     /// Show which rule allows or denies an operation; exit with 1 if it is denied
     Explain(ExplainArgs),
 }
@@ -83,7 +83,7 @@ struct BindingArgs {
     #[arg(long)]
     deny: bool,
     /// Apply only to clients with this IP address
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "IP")]
     host: Option<IpAddr>,
 }
 
@@ -98,7 +98,7 @@ struct ExplainArgs {
     #[arg(value_parser = NamedResource::parse)]
     resource: NamedResource,
     /// The client's IP address; without it, only the ACLs for every host apply
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "IP")]
     host: Option<IpAddr>,
     /// The broker whose configuration and ACLs decide (default: the one with the lowest ID)
     #[arg(long, value_name = "ID")]
@@ -175,12 +175,12 @@ impl BindingArgs {
 }
 
 impl AclArgs {
-    /// Runs the selected `gregor acl` subcommand. `add` and `remove` print the ACLs that they changed.
+    /// Runs the selected `gregor acl` subcommand. `create` and `delete` print the ACLs that they changed.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let dependency = match &self.command {
             Command::List { .. } | Command::Explain(_) => Dependency::Brokers,
             // A usage error is reported even without a cluster.
-            Command::Add(arguments) | Command::Remove(arguments) => {
+            Command::Create(arguments) | Command::Delete(arguments) => {
                 arguments.bindings().map(|_| Dependency::Controller)?
             }
         };
@@ -204,13 +204,13 @@ impl Command {
                 }
                 acls
             }
-            Self::Add(arguments) => {
+            Self::Create(arguments) => {
                 let acls = arguments.bindings()?;
                 admin.create_acls(&acls).await?;
                 wait_for_brokers(admin, &arguments.resource, |found| acls.iter().all(|it| found.contains(it))).await;
                 acls.into_iter().collect()
             }
-            Self::Remove(arguments) => {
+            Self::Delete(arguments) => {
                 let filters: Vec<AclFilter> = arguments.bindings()?.iter().map(exact_filter).collect();
                 let acls = admin.delete_acls(&filters).await?;
                 if acls.is_empty() {

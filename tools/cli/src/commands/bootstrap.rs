@@ -3,6 +3,7 @@
 use super::profile;
 use crate::{
     client_config,
+    help::CONNECTION_OPTIONS,
     output::CliError,
     properties,
     session::{AddressOrigin, ClusterTarget, Session},
@@ -32,14 +33,15 @@ pub struct BootstrapArgs {
     /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, the local cluster in the directory
     /// GREGOR_CLUSTER_DIR, the current profile, the cluster in gregor-data/cluster here or above, localhost:9092)
     #[arg(long, short, env = OWN_VARIABLE, value_name = "HOST:PORT,..", global = true)]
-    #[arg(visible_alias = "bootstrap-server", alias = "bootstrap-servers")]
+    #[arg(visible_alias = "bootstrap-server", alias = "bootstrap-servers", help_heading = CONNECTION_OPTIONS)]
     pub(super) bootstrap: Option<String>,
     /// Properties file of a Kafka client, with security.protocol and the ssl.* and sasl.* keys
     /// (default: GREGOR_COMMAND_CONFIG, or the file of the current profile or the local cluster)
-    #[arg(long, value_name = "FILE", global = true)]
+    #[arg(long, value_name = "FILE", global = true, help_heading = CONNECTION_OPTIONS)]
     pub(super) command_config: Option<PathBuf>,
     /// Keep trying for this long, such as 30s, instead of failing when the cluster is down or the topic is missing
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, global = true)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, global = true)]
+    #[arg(help_heading = CONNECTION_OPTIONS)]
     wait: Option<Duration>,
 }
 

@@ -50,29 +50,16 @@ enum Command {
         #[arg(long)]
         rebalance: bool,
         #[command(flatten)]
-        plan: PlanArgs,
+        options: MoveArgs,
     },
     /// Spread replicas and leaders evenly over brokers and racks; prints the plan, and applies it only with --execute
-    Rebalance(PlanArgs),
+    Rebalance(MoveArgs),
     /// Remove brokers that are drained and stopped from the cluster
     Unregister {
         /// Ids of the brokers
         #[arg(required = true, value_name = "ID", value_delimiter = ',')]
         brokers: Vec<i32>,
     },
-}
-
-// Not a doc comment, which clap would show as the description of each command that has these options.
-#[derive(clap::Args)]
-struct PlanArgs {
-    /// Print each move, and change nothing (the default)
-    #[arg(long, conflicts_with = "execute")]
-    dry_run: bool,
-    /// Move the replicas, and wait until that is done; after an interruption, run the command again
-    #[arg(long)]
-    execute: bool,
-    #[command(flatten)]
-    options: MoveArgs,
 }
 
 impl BrokerArgs {
@@ -88,11 +75,11 @@ impl BrokerArgs {
 
 impl Command {
     async fn run(self, session: &Session, format: OutputFormat) -> Result<(), CliError> {
-        let (drained, scope, plan) = match self {
+        let (drained, scope, options) = match self {
             Self::List => return session.watch(Dependency::Brokers, list(session, format)).await,
-            Self::Drain { brokers, rebalance: true, plan } => (brokers, PlanScope::All, plan),
-            Self::Drain { brokers, rebalance: false, plan } => (brokers, PlanScope::Drained, plan),
-            Self::Rebalance(plan) => (Vec::new(), PlanScope::All, plan),
+            Self::Drain { brokers, rebalance: true, options } => (brokers, PlanScope::All, options),
+            Self::Drain { brokers, rebalance: false, options } => (brokers, PlanScope::Drained, options),
+            Self::Rebalance(options) => (Vec::new(), PlanScope::All, options),
             Self::Unregister { brokers } => {
                 let survey = moves::survey(session).await?;
                 let brokers = brokers.into_iter().map(BrokerId).collect();
@@ -100,7 +87,7 @@ impl Command {
             }
         };
         let goal = PlacementGoal::Spread { drained: drained.into_iter().map(BrokerId).collect(), scope };
-        plan.options.pursue(&goal, session, plan.dry_run || !plan.execute, format).await
+        options.pursue(&goal, session, format).await
     }
 }
 

@@ -48,7 +48,7 @@ enum Command {
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
         /// Print the status repeatedly at this interval, until interrupted
-        #[arg(short, long, value_parser = metadata::config::duration::parse, value_name = "TIME", num_args = 0..=1, default_missing_value = "1s")]
+        #[arg(short, long, value_parser = metadata::config::duration::parse, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1s")]
         watch: Option<Duration>,
     },
     /// Print the logs of the nodes, merged by time

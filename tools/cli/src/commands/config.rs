@@ -19,7 +19,7 @@ use std::{path::PathBuf, process::ExitCode};
 /// Show and change topic, broker and group configuration, and inspect a node's properties
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor config set min.insync.replicas=2 retention.ms=3600000 --topic orders\n  gregor config show --effective --config server.properties"
+    after_help = "Examples:\n  gregor config set min.insync.replicas=2 retention.ms=3600000 --topic orders\n  gregor config preview --all --config server.properties"
 )]
 pub struct ConfigArgs {
     #[command(flatten)]
@@ -68,9 +68,9 @@ enum Command {
     },
     /// Show the configuration that a node would start with: each key, its value and its origin
     #[command(
-        after_help = "Examples:\n  gregor config show --config server.properties\n  gregor config show --effective --dynamic --config server.properties -b localhost:9092"
+        after_help = "Examples:\n  gregor config preview --config server.properties\n  gregor config preview --all --dynamic --config server.properties -b localhost:9092"
     )]
-    Show {
+    Preview {
         /// Path to the node's properties file
         #[arg(long, short, value_name = "FILE")]
         config: PathBuf,
@@ -79,9 +79,9 @@ enum Command {
         overrides: Vec<String>,
         /// Include the keys that are not set, with their defaults
         #[arg(long)]
-        effective: bool,
+        all: bool,
         /// Show only the keys that are set but have no effect in gregor
-        #[arg(long, conflicts_with = "effective")]
+        #[arg(long, conflicts_with = "all")]
         ignored: bool,
         /// Also fetch the dynamic configs from the running node
         #[arg(long)]
@@ -94,10 +94,10 @@ enum Command {
 #[group(required = true, multiple = false)]
 struct ConfigResourceArgs {
     /// Use the configuration of this topic
-    #[arg(long, value_name = "NAME")]
+    #[arg(long)]
     topic: Option<String>,
     /// Use the configuration of this group, which need not exist yet
-    #[arg(long, value_name = "NAME")]
+    #[arg(long)]
     group: Option<String>,
     /// Use the configuration of this broker
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
@@ -139,7 +139,7 @@ impl ConfigArgs {
             Command::Delete { keys, target } => {
                 change(target, keys.into_iter().map(|key| (key, AlterConfigOp::Delete)).collect())?;
             }
-            Command::Show { config, overrides, effective, ignored, dynamic } => {
+            Command::Preview { config, overrides, all, ignored, dynamic } => {
                 let properties = server::load(Some(&config), &overrides)?;
                 let dynamic_configs = match dynamic {
                     true => {
@@ -148,8 +148,7 @@ impl ConfigArgs {
                     false => SortedMap::new(),
                 };
                 warn_about_unused(&properties);
-                let rows =
-                    if ignored { ignored_rows(&properties) } else { rows(&properties, &dynamic_configs, effective) };
+                let rows = if ignored { ignored_rows(&properties) } else { rows(&properties, &dynamic_configs, all) };
                 output::print_rows(self.output, &["KEY", "VALUE", "ORIGIN"], &rows)?;
             }
         }
@@ -282,11 +281,11 @@ async fn dynamic_configs(session: &Session, properties: &Properties) -> Result<S
     Ok(entries.into_iter().filter_map(dynamic).collect())
 }
 
-/// Returns a row for each key that is set, and with `effective` also for every other broker key that is not internal.
-fn rows(properties: &Properties, dynamic_configs: &SortedMap<String, String>, effective: bool) -> Vec<Vec<String>> {
+/// Returns a row for each key that is set, and with `all` also for every other broker key that is not internal.
+fn rows(properties: &Properties, dynamic_configs: &SortedMap<String, String>, all: bool) -> Vec<Vec<String>> {
     let configured = properties.iter().map(|(name, _)| name).chain(dynamic_configs.keys().map(String::as_str));
     let mut names: SortedSet<&str> = configured.collect();
-    if effective {
+    if all {
         names.extend(keys::all(ConfigScope::Broker).filter(|key| !key.internal).map(|key| key.name));
     }
     names.into_iter().map(|name| row(properties, dynamic_configs, name)).collect()

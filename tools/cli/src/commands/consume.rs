@@ -58,7 +58,7 @@ pub struct ConsumeArgs {
     #[arg(long, short)]
     partition: Option<i32>,
     /// Join this consumer group: resume from its committed offsets, and commit the records that are printed
-    #[arg(long, short, value_name = "NAME", conflicts_with_all = ["partition", "exit"])]
+    #[arg(long, short, conflicts_with_all = ["partition", "exit"])]
     group: Option<String>,
     /// Group protocol (group.protocol); use the same one for all members of a group
     #[arg(long, value_enum, default_value = "classic", requires = "group")]
@@ -66,7 +66,7 @@ pub struct ConsumeArgs {
     /// Join this share group, whose members divide the records among them, and acknowledge those that are printed
     ///
     /// A new group reads only the records that follow its first fetch, unless it has share.auto.offset.reset=earliest.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "GROUP")]
     #[arg(conflicts_with_all = ["group", "protocol", "partition", "exit", "from_offset", "from_time", "grep"])]
     share_group: Option<String>,
     /// What to report to the share group for each printed record

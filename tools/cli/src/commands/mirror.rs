@@ -28,7 +28,7 @@ const SYNC_PERIOD: Duration = Duration::from_secs(5);
 /// The cluster of --from is the source, and is only read. The target is the cluster of --bootstrap, and must be gregor.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --since 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*'\n  gregor mirror promote --from kafka:9092 --topic '.*'"
+    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --from-time 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*'\n  gregor mirror promote --from kafka:9092 --topic '.*'"
 )]
 pub struct MirrorArgs {
     #[command(flatten)]
@@ -82,13 +82,13 @@ struct SelectionArgs {
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
     /// Regular expression for whole topic names; can be repeated. A topic that starts with _ needs one that does too
-    #[arg(long = "topic", value_name = "PATTERN", required = true)]
+    #[arg(long = "topic", value_name = "REGEX", required = true)]
     topics: Vec<String>,
     /// Regular expression for topics to leave out; can be repeated
-    #[arg(long, value_name = "PATTERN")]
+    #[arg(long, value_name = "REGEX")]
     exclude: Vec<String>,
     /// Regular expression for the consumer groups; can be repeated (default: none for copy, otherwise all)
-    #[arg(long, alias = "group", value_name = "PATTERN")]
+    #[arg(long, value_name = "REGEX")]
     groups: Vec<String>,
     /// Add all ACLs of the source to the target
     #[arg(long, conflicts_with = "prefix")]
@@ -99,7 +99,7 @@ struct SelectionArgs {
     /// Go on with a compacted topic although its mirror may keep keys that the source has deleted
     #[arg(long)]
     accept_missed_tombstones: bool,
-    /// Promote a mirror although it lacks the source's oldest records, as after --since or with a shorter retention
+    /// Promote a mirror although it lacks the source's oldest records, as after --from-time or with a shorter retention
     #[arg(long)]
     accept_later_start: bool,
 }
@@ -109,13 +109,13 @@ struct SelectionArgs {
 struct CreationArgs {
     /// Start at this time or age, such as 2026-11-29T08:30 or 2h (default: the first record)
     #[arg(long, value_name = "TIME", value_parser = times::parse)]
-    since: Option<WallMillis>,
+    from_time: Option<WallMillis>,
     /// Replication factor of new topics (default: the source's, as far as the target has brokers)
-    #[arg(long, short, value_parser = clap::value_parser!(i16).range(1..))]
+    #[arg(long, short, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// Set a config of new topics instead of the source's; can be repeated
-    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
-    configs: Vec<(String, String)>,
+    #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = pair)]
+    topic_configs: Vec<(String, String)>,
 }
 
 impl SelectionArgs {
@@ -174,8 +174,8 @@ impl SelectionArgs {
 
 impl CreationArgs {
     fn apply(self, options: MirrorOptions) -> MirrorOptions {
-        let configs = self.configs.into_iter().collect();
-        MirrorOptions { since: self.since, replicas: self.replicas, configs, ..options }
+        let configs = self.topic_configs.into_iter().collect();
+        MirrorOptions { since: self.from_time, replicas: self.replicas, configs, ..options }
     }
 }
 

@@ -5,7 +5,7 @@ mod report;
 
 use crate::{
     logging::announce,
-    output::{CliError, OutputFormat},
+    output::{self, CliError, OutputFormat},
     session::{Dependency, Session},
 };
 use administration::{
@@ -26,6 +26,9 @@ const BRIEF_COPY_BYTES: u64 = 1 << 20;
 // Not a doc comment, which clap would show as the description of each command that has these options.
 #[derive(clap::Args)]
 pub struct MoveArgs {
+    /// Move the replicas, and wait until that is done; after an interruption, run the command again
+    #[arg(long)]
+    execute: bool,
     /// Bytes per second that each broker may send and receive for the moves, such as 50MB, or none (default: the rate
     /// of an interrupted run, or none)
     #[arg(long, value_name = "RATE", value_parser = placement::parse_rate)]
@@ -52,14 +55,9 @@ pub async fn survey(session: &Session) -> Result<PlacementSurvey, CliError> {
 }
 
 impl MoveArgs {
-    /// Prints the plan for a goal and, unless this is a dry run, carries it out.
-    pub async fn pursue(
-        &self,
-        goal: &PlacementGoal,
-        session: &Session,
-        is_dry_run: bool,
-        format: OutputFormat,
-    ) -> Result<(), CliError> {
+    /// Prints the plan for a goal and, with `--execute`, carries it out.
+    pub async fn pursue(&self, goal: &PlacementGoal, session: &Session, format: OutputFormat) -> Result<(), CliError> {
+        let is_dry_run = !self.execute;
         let survey = &survey(session).await?;
         goal.drained().into_iter().try_for_each(|id| survey.require_broker(id))?;
         let moves = survey.plan(goal)?;
@@ -82,9 +80,7 @@ impl MoveArgs {
         preview.warn();
         if is_dry_run {
             if !moves.is_empty() {
-                let advice =
-                    if matches!(goal, PlacementGoal::Spread { .. }) { "add --execute" } else { "omit --dry-run" };
-                announce(tracing::Level::INFO, &format!("nothing was changed: {advice} to apply the plan"));
+                output::advise_execute();
             }
             return Ok(());
         }

@@ -2,6 +2,7 @@
 
 use super::{ADMIN_TIMEOUT, BootstrapArgs, bootstrap};
 use crate::{
+    help::CONNECTION_OPTIONS,
     output::{self, CliError, OutputFormat, comma_list},
     session::{Dependency, WaitNotice},
 };
@@ -29,7 +30,7 @@ pub struct QuorumArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
     /// Controllers to connect to, instead of brokers
-    #[arg(long, value_name = "HOST:PORT,..", global = true)]
+    #[arg(long, value_name = "HOST:PORT,..", global = true, help_heading = CONNECTION_OPTIONS)]
     bootstrap_controller: Option<String>,
     /// Output format
     #[arg(long, short, value_enum, default_value = "table", global = true)]
@@ -60,8 +61,12 @@ enum Command {
     /// Make a static quorum dynamic (kraft.version 1), so that its voters can change
     ///
     /// Every controller must be running. Older builds cannot join the cluster afterwards.
-    #[command(after_help = "Examples:\n  gregor quorum upgrade")]
-    Upgrade,
+    #[command(after_help = "Examples:\n  gregor quorum upgrade --execute")]
+    Upgrade {
+        /// Make the change, which cannot be undone; without this, the command only prints the quorum
+        #[arg(long)]
+        execute: bool,
+    },
 }
 
 impl QuorumArgs {
@@ -91,7 +96,14 @@ impl Command {
             Self::Describe => Ok(admin.describe_quorum().await?),
             Self::Add { id } => add(admin, node_id(id)).await,
             Self::Remove { id } => remove(admin, node_id(id)).await,
-            Self::Upgrade => {
+            Self::Upgrade { execute: false } => {
+                let quorum = admin.describe_quorum().await?;
+                if !is_dynamic(&quorum) {
+                    output::advise_execute();
+                }
+                Ok(quorum)
+            }
+            Self::Upgrade { execute: true } => {
                 admin.upgrade_features(&[(KRAFT_VERSION, 1)], false).await?;
                 let obstacle = "a controller has not caught up: the quorum becomes dynamic when all have";
                 wait_for(admin, ADMIN_TIMEOUT, obstacle, is_dynamic).await

@@ -57,7 +57,7 @@ enum Command {
 #[group(required = true)]
 struct QuotaEntityArgs {
     /// For this user
-    #[arg(long, value_name = "NAME", value_parser = user_name, conflicts_with = "user_defaults")]
+    #[arg(long, value_parser = user_name, conflicts_with = "user_defaults")]
     user: Option<String>,
     /// For each user without a quota of its own
     #[arg(long)]
@@ -69,7 +69,7 @@ struct QuotaEntityArgs {
     #[arg(long)]
     client_defaults: bool,
     /// For this IP address
-    #[arg(long, value_name = "ADDRESS", value_parser = address, conflicts_with = "ip_defaults")]
+    #[arg(long, value_name = "IP", value_parser = address, conflicts_with = "ip_defaults")]
     ip: Option<String>,
     /// For each IP address without a quota of its own
     #[arg(long)]

@@ -24,7 +24,7 @@ use std::process::ExitCode;
 /// List, throttle and cancel the partition reassignments in progress
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor topic reassign orders --partition 0 --to 3,1\n  gregor reassignment list\n  gregor reassignment throttle 50MB\n  gregor reassignment cancel orders:0"
+    after_help = "Examples:\n  gregor topic reassign orders --partition 0 --to 3,1 --execute\n  gregor reassignment list\n  gregor reassignment throttle 50MB\n  gregor reassignment cancel orders:0"
 )]
 pub struct ReassignmentArgs {
     #[command(flatten)]

@@ -22,7 +22,7 @@ use std::{
 /// List, show, register, check, compare and delete schemas
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor schema list\n  gregor schema register orders-value order.avsc\n  gregor schema check orders-value proto/shop/order.proto -I proto\n  gregor schema show orders-value --version 1\n  gregor schema diff orders-value\n  gregor schema delete orders-value --version 2"
+    after_help = "Examples:\n  gregor schema list\n  gregor schema register orders-value order.avsc\n  gregor schema check orders-value proto/shop/order.proto -I proto\n  gregor schema show orders-value --schema-version 1\n  gregor schema diff orders-value\n  gregor schema delete orders-value --schema-version 2"
 )]
 #[command(mut_arg("schema_registry", |option| option.global(true)))]
 pub struct SchemaArgs {
@@ -50,10 +50,10 @@ enum Command {
         #[arg(required_unless_present = "id")]
         subject: Option<String>,
         /// Version to print (default: the latest)
-        #[arg(long)]
-        version: Option<i32>,
+        #[arg(long, value_name = "VERSION")]
+        schema_version: Option<i32>,
         /// Print the schema with this id instead
-        #[arg(long, conflicts_with_all = ["subject", "version"])]
+        #[arg(long, conflicts_with_all = ["subject", "schema_version"])]
         id: Option<i32>,
     },
     /// Add a file as the next version of a subject, after the files that it imports
@@ -66,18 +66,18 @@ enum Command {
         subject: String,
         /// Old version (default: the one before the new version)
         #[arg(long, value_name = "VERSION")]
-        from: Option<i32>,
+        from_version: Option<i32>,
         /// New version (default: the latest)
         #[arg(long, value_name = "VERSION")]
-        to: Option<i32>,
+        to_version: Option<i32>,
     },
     /// Delete a subject or one of its versions; existing records stay readable
     Delete {
         /// Subject, such as orders-value
         subject: String,
         /// Version to delete (default: all)
-        #[arg(long)]
-        version: Option<i32>,
+        #[arg(long, value_name = "VERSION")]
+        schema_version: Option<i32>,
         /// Also remove the schema itself, so that its records can no longer be decoded
         #[arg(long)]
         permanent: bool,
@@ -131,27 +131,27 @@ impl Command {
                 list(&versions, format)
             }
             Self::Show { id: Some(id), .. } => show(&registry.by_id(id)?, format),
-            Self::Show { subject, version, id: None } => {
+            Self::Show { subject, schema_version, id: None } => {
                 let subject = subject.expect("clap requires a subject or an id");
-                show(&registry.version(&subject, version)?, format)
+                show(&registry.version(&subject, schema_version)?, format)
             }
             Self::Register(file) => {
                 let registrations = file.load(registry)?.register(registry)?;
                 output::print_changes(format, registrations.iter().map(|done| Ok((done.to_string(), json!(done)))))
             }
             Self::Check(file) => check(registry, &file, format),
-            Self::Diff { subject, from, to } => {
-                let changes = VersionDiff::fetch(registry, &subject, from, to)?;
+            Self::Diff { subject, from_version, to_version } => {
+                let changes = VersionDiff::fetch(registry, &subject, from_version, to_version)?;
                 if format == OutputFormat::Json {
                     return output::print_json(&changes);
                 }
                 print!("{}", changes.diff);
                 Ok(())
             }
-            Self::Delete { subject, version, permanent } => {
-                let deleted = registry.delete(&subject, version, permanent)?;
+            Self::Delete { subject, schema_version, permanent } => {
+                let deleted = registry.delete(&subject, schema_version, permanent)?;
                 let manner = if permanent { " permanently" } else { "; its records stay readable" };
-                let object = json!({ "subject": subject, "version": version, "permanent": permanent });
+                let object = json!({ "subject": subject, "version": schema_version, "permanent": permanent });
                 output::print_changes(format, [Ok((format!("deleted {deleted}{manner}"), object))])
             }
         }

@@ -23,14 +23,14 @@ use supervisor::schema_registry::{listen, port_warning};
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor schema-registry -b localhost:9092\n  gregor schema-registry -b kafka:9092 \
-         --bind 0.0.0.0 --password-file registry.password"
+         --listen-address 0.0.0.0 --password-file registry.password"
 )]
 pub struct SchemaRegistryArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
     /// IP address to listen on; 0.0.0.0 in a container
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
-    bind: IpAddr,
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    listen_address: IpAddr,
     /// Port to listen on; 0 for any
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
@@ -45,9 +45,9 @@ impl SchemaRegistryArgs {
         let client = self.bootstrap.target()?.options;
         let given = self.password_file.as_deref().map(read_password).transpose()?;
         block_on_real(async {
-            let address = SocketAddr::new(self.bind, self.port).to_string();
+            let address = SocketAddr::new(self.listen_address, self.port).to_string();
             let listener = Listener::bind(&address).await.map_err(|error| {
-                CliError::new(supervisor::cannot_listen(&address, &error, "write another --port or --bind"))
+                CliError::new(supervisor::cannot_listen(&address, &error, "write another --port or --listen-address"))
             })?;
             let signals = TerminationSignals::install()?;
             let (_trigger, stop) = shutdown();
@@ -58,7 +58,7 @@ impl SchemaRegistryArgs {
                 Some((_, address)) => println!("{URL_VARIABLE}=http://{address}"),
                 None => println!("{URL_VARIABLE}={url}"),
             }
-            if password.is_none() && !self.bind.is_loopback() {
+            if password.is_none() && !self.listen_address.is_loopback() {
                 eprintln!("warning: any host that reaches this port can change the schemas: see --password-file");
             }
             eprintln!("press Ctrl-C to stop");

@@ -44,7 +44,7 @@ const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Run a node from a server.properties file
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor server --config server.properties\n  gregor server --config server.properties -o log.retention.hours=1\n  gregor server --container"
+    after_help = "Examples:\n  gregor server --config server.properties\n  gregor server --config server.properties --override log.retention.hours=1\n  gregor server --container"
 )]
 pub struct ServerArgs {
     /// Path to a Kafka-style server.properties file
@@ -56,7 +56,7 @@ pub struct ServerArgs {
     #[arg(long, conflicts_with = "config")]
     pub container: bool,
     /// Override a property from the file; can be repeated
-    #[arg(long = "override", short = 'o', value_name = "KEY=VALUE")]
+    #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
 }
 

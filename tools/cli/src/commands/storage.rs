@@ -16,7 +16,7 @@ use storage::directory::MetaProperties;
 /// Generate cluster IDs, and format and inspect log directories
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor storage random-uuid\n  gregor storage info -c server.properties\n  gregor storage format -t $(gregor storage random-uuid) -c server.properties"
+    after_help = "Examples:\n  gregor storage random-uuid\n  gregor storage describe -c server.properties\n  gregor storage format -t $(gregor storage random-uuid) -c server.properties"
 )]
 pub struct StorageArgs {
     #[command(subcommand)]
@@ -30,7 +30,7 @@ enum Command {
     /// Format a node's log directories by writing meta.properties into each
     Format(FormatArgs),
     /// Show a node's log directories and the cluster that each is formatted for
-    Info {
+    Describe {
         /// Path to the node's properties file
         #[arg(long, short, value_name = "FILE")]
         config: PathBuf,
@@ -52,25 +52,25 @@ struct FormatArgs {
     #[arg(long, short, value_name = "FILE")]
     config: PathBuf,
     /// Skip the directories that are already formatted
-    #[arg(long, short = 'g')]
+    #[arg(long)]
     ignore_formatted: bool,
     /// A user for a new cluster, as 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'; give it to every controller
-    #[arg(long, short = 'S', value_name = "USER")]
+    #[arg(long, value_name = "USER")]
     add_scram: Vec<String>,
     /// Found a dynamic quorum with this controller as its only voter
-    #[arg(long, short, group = "quorum")]
+    #[arg(long, group = "quorum")]
     standalone: bool,
     /// Found a dynamic quorum with these voters; give each of them the same list
-    #[arg(long, short = 'I', value_name = "ID@HOST:PORT:DIRECTORY_ID,..", group = "quorum")]
+    #[arg(long, value_name = "ID@HOST:PORT:DIRECTORY_ID,..", group = "quorum")]
     initial_controllers: Option<String>,
     /// Join a dynamic quorum that other controllers found
-    #[arg(long, short = 'N', group = "quorum")]
+    #[arg(long, group = "quorum")]
     no_initial_controllers: bool,
     /// Start a new cluster with the transaction.version and share.version of this Kafka release, such as 3.9
-    #[arg(long, short, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION")]
     release_version: Option<String>,
     /// Start a new cluster with this level of a feature, such as transaction.version=1
-    #[arg(long, short, value_name = "NAME=LEVEL")]
+    #[arg(long, value_name = "NAME=LEVEL")]
     feature: Vec<String>,
 }
 
@@ -107,7 +107,7 @@ pub fn read_directories(node: &Node) -> Result<Vec<(PathBuf, Option<MetaProperti
 }
 
 /// Prints a row for each directory. Returns whether all of them are formatted.
-fn info(config: &Path, output: OutputFormat) -> Result<bool, CliError> {
+fn describe(config: &Path, output: OutputFormat) -> Result<bool, CliError> {
     let directories = read_directories(&node_process::configure(&super::server::load(Some(config), &[])?)?)?;
     let row = |(directory, meta): &(PathBuf, Option<MetaProperties>)| {
         let meta = meta.as_ref();
@@ -129,7 +129,7 @@ impl StorageArgs {
         match self.command {
             Command::RandomUuid => println!("{}", random_cluster_id()),
             Command::Format(arguments) => arguments.run()?,
-            Command::Info { config, output } => return Ok(ExitCode::from(u8::from(!info(&config, output)?))),
+            Command::Describe { config, output } => return Ok(ExitCode::from(u8::from(!describe(&config, output)?))),
         }
         Ok(ExitCode::SUCCESS)
     }

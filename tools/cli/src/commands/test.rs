@@ -47,15 +47,14 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor test -- pytest -q\n  gregor test --tls --sasl scram -- gregor acl list\n  gregor test \
-         --scenario failover.toml -- mvn test\n  gregor test -n 1 -o num.partitions=3 -- sh -c 'gregor topic create \
-         orders && gregor topic describe orders'",
-    mut_arg("overrides", |overrides| overrides.short('o'))
+         --scenario failover.toml -- mvn test\n  gregor test -n 1 --override num.partitions=3 -- sh -c 'gregor topic \
+         create orders && gregor topic describe orders'"
 )]
 pub struct TestArgs {
     #[command(flatten)]
     shape: ShapeArgs,
     /// Take the cluster and the topics from a scenario, and play its timeline while the command runs
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "controllers", "racks", "no_faults", "serve"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["brokers", "controllers", "racks", "no_faults", "serve"])]
     scenario: Option<String>,
     /// Connect clients to the nodes directly, without the proxy that request faults and network faults need
     #[arg(long)]

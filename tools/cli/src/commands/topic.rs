@@ -32,7 +32,7 @@ use std::process::ExitCode;
 /// Create, list, describe, alter and delete topics, move their partitions and elect their leaders
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic alter orders --replicas 3 --throttle 50MB\n  gregor topic reassign orders --partition 0 --to 3,1,2\n  gregor topic elect orders\n  gregor topic repair orders\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
+    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic alter orders --replicas 3 --throttle 50MB --execute\n  gregor topic reassign orders --partition 0 --to 3,1,2 --execute\n  gregor topic elect orders\n  gregor topic repair orders\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
 )]
 pub struct TopicArgs {
     #[command(flatten)]
@@ -51,10 +51,11 @@ enum Command {
         /// Topic name
         name: String,
         /// Number of partitions; -1 uses the broker's num.partitions
-        #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
+        #[arg(long, short, value_name = "COUNT", default_value_t = -1, allow_negative_numbers = true)]
         partitions: i32,
         /// Replication factor; -1 uses the broker's default.replication.factor
-        #[arg(long, short, alias = "replication-factor", default_value_t = -1, allow_negative_numbers = true)]
+        #[arg(long, short, alias = "replication-factor", value_name = "COUNT")]
+        #[arg(default_value_t = -1, allow_negative_numbers = true)]
         replicas: i16,
         /// Set a topic config; can be repeated
         #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
@@ -77,19 +78,18 @@ enum Command {
         /// Topic name
         name: String,
         /// New total number of partitions; existing records stay in their partitions
-        #[arg(long, short, group = "change")]
-        #[arg(conflicts_with_all = ["dry_run", "throttle", "concurrency", "interrupt_writes"])]
+        #[arg(long, short, value_name = "COUNT", group = "change")]
+        #[arg(conflicts_with_all = ["execute", "throttle", "concurrency", "interrupt_writes"])]
         partitions: Option<i32>,
-        /// New replication factor; spreads the replicas over the racks, and waits until they are in sync
-        #[arg(long, short, alias = "replication-factor", group = "change")]
+        /// New replication factor; prints a plan that spreads the replicas over the racks, and applies it only with
+        /// --execute
+        #[arg(long, short, alias = "replication-factor", value_name = "COUNT", group = "change")]
         replicas: Option<usize>,
-        /// Print the new replicas of each partition, and change nothing
-        #[arg(long)]
-        dry_run: bool,
         #[command(flatten)]
         options: MoveArgs,
     },
-    /// Move a partition to other brokers, or change its preferred leader, and wait until that is done
+    /// Move a partition to other brokers, or change its preferred leader; prints the plan, and applies it only with
+    /// --execute
     Reassign {
         /// Topic name
         name: String,
@@ -99,9 +99,6 @@ enum Command {
         /// All its new replicas, preferred leader first
         #[arg(long, required = true, value_name = "ID,..", value_delimiter = ',')]
         to: Vec<i32>,
-        /// Print the move, and change nothing
-        #[arg(long)]
-        dry_run: bool,
         #[command(flatten)]
         options: MoveArgs,
     },
@@ -194,16 +191,16 @@ impl Command {
             }
             Self::List { internal } => list(admin, internal, format).await,
             Self::Describe { names } => describe(session, &names, format).await,
-            Self::Alter { name, partitions: None, replicas, dry_run, options } => {
+            Self::Alter { name, partitions: None, replicas, options } => {
                 session.watch(Dependency::Brokers, session.require_topic(&name, None)).await?;
                 let goal = PlacementGoal::Factor(name, replicas.expect("the group requires one of the two options"));
-                Box::pin(options.pursue(&goal, session, dry_run, format)).await
+                Box::pin(options.pursue(&goal, session, format)).await
             }
-            Self::Reassign { name, partition, to, dry_run, options } => {
+            Self::Reassign { name, partition, to, options } => {
                 let tp = PartitionName::new(&name, PartitionIndex(partition));
                 session.watch(Dependency::Brokers, session.require_topic(&name, Some(tp.partition))).await?;
                 let goal = PlacementGoal::Replicas(tp, to.into_iter().map(BrokerId).collect());
-                Box::pin(options.pursue(&goal, session, dry_run, format)).await
+                Box::pin(options.pursue(&goal, session, format)).await
             }
             Self::Alter { name, partitions: Some(partitions), .. } => {
                 session.require_topic(&name, None).await?;

@@ -60,16 +60,16 @@ pub struct VerifyArgs {
     #[arg(long)]
     keep: bool,
     /// Number of partitions
-    #[arg(long, short, default_value_t = 6, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, short, value_name = "COUNT", default_value_t = 6, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
     /// Replication factor; -1 uses the broker's default
-    #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
+    #[arg(long, short, value_name = "COUNT", default_value_t = -1, allow_negative_numbers = true)]
     replicas: i16,
     /// Set a config of the topics, such as remote.storage.enable=true; can be repeated
     #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = super::topic::pair)]
     topic_configs: Vec<(String, String)>,
     /// How long to produce
-    #[arg(long = "for", default_value = "30s", value_parser = duration::parse, value_name = "TIME")]
+    #[arg(long = "for", default_value = "30s", value_parser = duration::parse, value_name = "DURATION")]
     length: Duration,
     /// Records per second
     #[arg(long, default_value_t = 5_000)]

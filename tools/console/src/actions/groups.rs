@@ -84,7 +84,7 @@ fn parse(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, Str
         "shift" => number("shift").map(|shift| (ResetTarget::Shift(shift), format!("--shift-by={shift}")))?,
         "time" => {
             let at = times::parse(given.text("time"))?;
-            (ResetTarget::Time(at), format!("--to-datetime={}", time::format_wall(at.0)))
+            (ResetTarget::Time(at), format!("--to-time={}", time::format_wall(at.0)))
         }
         other => return Err(format!("invalid target '{other}': write earliest, latest, offset, shift or time")),
     };

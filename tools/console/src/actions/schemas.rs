@@ -199,7 +199,7 @@ impl Action for Delete {
     fn command(&self, console: &Console) -> String {
         let mut options = Vec::from_iter(console.options.registry_argument());
         if let Some(number) = self.version {
-            options.push(format!("--version={number}"));
+            options.push(format!("--schema-version={number}"));
         }
         if self.is_permanent {
             options.push("--permanent".to_owned());

@@ -34,14 +34,19 @@ fn replication_factor_follows_racks_and_respects_min_isr() {
         shows(&nodes, "config describe --topic orders", &format!("min.insync.replicas {count}"));
     };
     set_min_isr(3);
-    assert_fails_with(&nodes, "gregor topic alter orders -r 4", "write a number from 1 to 3");
-    assert!(ok(&nodes, "gregor topic alter orders -r 3 --dry-run").contains("1 replica to copy"));
-    assert_fails_with(&nodes, "gregor topic alter orders -r 3", "writes with acks=all would fail");
-    ok(&nodes, "gregor topic alter orders -r 3 --interrupt-writes");
+    assert_fails_with(&nodes, "gregor topic alter orders -r 4 --execute", "write a number from 1 to 3");
+    assert!(ok(&nodes, "gregor topic alter orders -r 3").contains("1 replica to copy"));
+    shows(&nodes, "topic list", "orders 1 2 0 0");
+    assert_fails_with(&nodes, "gregor topic alter orders -r 3 --execute", "writes with acks=all would fail");
+    ok(&nodes, "gregor topic alter orders -r 3 --interrupt-writes --execute");
     shows(&nodes, "topic list", "orders 1 3 0 0");
-    assert_fails_with(&nodes, "gregor topic alter orders -r 2 --interrupt-writes", "which 2 replicas cannot meet");
+    assert_fails_with(
+        &nodes,
+        "gregor topic alter orders -r 2 --interrupt-writes --execute",
+        "which 2 replicas cannot meet",
+    );
     set_min_isr(2);
-    assert!(ok(&nodes, "gregor topic alter orders -r 2").contains("will fail whenever one replica is down"));
+    assert!(ok(&nodes, "gregor topic alter orders -r 2 --execute").contains("will fail whenever one replica is down"));
     shows(&nodes, "topic describe orders", " 1,3 1,3");
     shows(&nodes, "broker list", " b up ");
     ok(&nodes, "gregor consume orders --from-beginning -n 40 | cmp - records");
@@ -54,7 +59,7 @@ fn topic_with_one_replica_accepts_writes_while_it_grows() {
     shows(&nodes, "topic list", "single 1 1 0 0");
     ok(&nodes, "gregor produce single < records");
     for (intervention, row) in [("cancel", "single 1 1 0 0"), ("throttle none", "single 1 3 0 0")] {
-        let mut command = shell(&nodes, "exec gregor topic alter single -r 3 --throttle 1 2>&1");
+        let mut command = shell(&nodes, "exec gregor topic alter single -r 3 --throttle 1 --execute 2>&1");
         let mut growing = Process(command.stdout(Stdio::null()).spawn().unwrap());
         shows(&nodes, "topic list", "single 1 3 1 0");
         ok(&nodes, "echo more | gregor produce single");
@@ -68,7 +73,7 @@ fn topic_with_one_replica_accepts_writes_while_it_grows() {
 #[test]
 fn reassignment_is_listed_cancelled_and_throttled_while_its_command_waits() {
     let nodes = cluster_with_orders("reassign");
-    let reassign = "exec gregor topic reassign orders -p 0 --to";
+    let reassign = "exec gregor topic reassign orders -p 0 --execute --to";
     for (to, error) in [("3", "has 2 replicas"), ("3,3", "different brokers"), ("3,9", "there is no broker 9")] {
         assert_fails_with(&nodes, &format!("{reassign} {to}"), error);
     }
@@ -79,7 +84,7 @@ fn reassignment_is_listed_cancelled_and_throttled_while_its_command_waits() {
         let mut command = shell(&nodes, &format!("{reassign} 3,1 --throttle 1 2>&1"));
         let mut moving = Process(command.stdout(Stdio::piped()).spawn().unwrap());
         shows(&nodes, "reassignment list", "orders 0 1,2 3,1 3 ");
-        assert_fails_with(&nodes, "gregor topic alter orders -r 1", "is being reassigned");
+        assert_fails_with(&nodes, "gregor topic alter orders -r 1 --execute", "is being reassigned");
         assert_fails_with(&nodes, "gregor reassignment cancel order", "order is not being reassigned");
         ok(&nodes, &format!("gregor reassignment {intervention}"));
         assert_eq!(lines_of(moving.0.stdout.take().unwrap()).last().unwrap(), last_line);

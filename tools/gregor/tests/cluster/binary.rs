@@ -64,7 +64,7 @@ fn invalid_command_prints_one_line_error() {
         (&["sim", "replay", "nonsense"], "is not a run"),
         (&["sim", "run", "no-such-scenario"], "there is no scenario"),
         (&["cluster", "--dir", "nowhere", "status"], "there is no cluster in nowhere"),
-        (&["cluster", "--dir", "nowhere", "upgrade", "--dry-run"], "there is no cluster in nowhere"),
+        (&["cluster", "--dir", "nowhere", "upgrade"], "there is no cluster in nowhere"),
         (&["produce", "orders", "--acks", "2"], "invalid --acks value '2': expected 0, 1 or all"),
     ] {
         let out = gregor(arguments);
@@ -127,21 +127,21 @@ fn properties_file(folder: &TestDir, extra: &str) -> String {
     path
 }
 
-fn config_show(file: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Output {
+fn config_preview(file: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
-    command.args(["config", "show", "--config", file]).args(arguments).env_clear();
+    command.args(["config", "preview", "--config", file]).args(arguments).env_clear();
     command.envs(environment.iter().copied()).output().expect("the binary runs")
 }
 
 #[test]
-fn config_show_prints_value_and_origin_of_each_key() {
+fn config_preview_prints_value_and_origin_of_each_key() {
     let folder = TestDir::new();
     let file = properties_file(
         &folder,
         "num.partitions=3\nssl.key.password=secret\nlistener.name.a.ssl.keystore.key=secret\n",
     );
     let environment = [("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_MESSAGE_MAX_BYTES", "5000"), ("KAFKA_OPTS", "-Xmx1g")];
-    let out = config_show(&file, &["--effective", "-o", "json", "--override", "message.max.bytes=6000"], &environment);
+    let out = config_preview(&file, &["--all", "-o", "json", "--override", "message.max.bytes=6000"], &environment);
     assert!(out.status.success(), "{}", text(&out.stderr));
     let rows: serde_json::Value = serde_json::from_slice(&out.stdout).expect("the output is one JSON document");
     let rows = rows.as_array().expect("the document is a list");
@@ -156,14 +156,14 @@ fn config_show_prints_value_and_origin_of_each_key() {
     assert_eq!(origin_of("num.io.threads"), "8 Kafka's default");
     assert_eq!(origin_of("ssl.key.password"), "[hidden] file");
     assert_eq!(origin_of("listener.name.a.ssl.keystore.key"), "[hidden] file");
-    let only_given = text(&config_show(&file, &[], &[]).stdout);
+    let only_given = text(&config_preview(&file, &[], &[]).stdout);
     assert!(only_given.contains("num.partitions") && !only_given.contains("num.io.threads"), "{only_given}");
 }
 
 #[test]
-fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
+fn config_preview_suggests_key_for_typo_and_names_key_of_invalid_value() {
     let folder = TestDir::new();
-    let typo = config_show(&properties_file(&folder, "log.retenton.ms=1\n"), &[], &[]);
+    let typo = config_preview(&properties_file(&folder, "log.retenton.ms=1\n"), &[], &[]);
     assert!(typo.status.success(), "{}", text(&typo.stderr));
     assert!(text(&typo.stderr).contains("log.retenton.ms: did you mean log.retention.ms?"), "{}", text(&typo.stderr));
     for (extra, environment, expected) in [
@@ -171,7 +171,7 @@ fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
         ("super.users=${env:USERS}\n", &[][..], "config.providers does not list env"),
         ("", &[("KAFKA_LOG_SEGMENT_BYTES", "few")][..], "log.segment.bytes"),
     ] {
-        let rejected = config_show(&properties_file(&folder, extra), &[], environment);
+        let rejected = config_preview(&properties_file(&folder, extra), &[], environment);
         let output = text(&rejected.stderr);
         assert!(!rejected.status.success() && output.contains(expected), "{output}");
         assert_eq!(output.trim_end().lines().count(), 1, "{output}");
@@ -208,7 +208,7 @@ fn warnings_name_variable_when_config_is_from_environment() {
     server.args(["server", "--config", &file]).env_clear().envs(environment);
     let logged = text(&server.output().expect("the binary runs").stderr);
     assert!(logged.contains("KAFKA_BACKGROUND_THREADS"), "{logged}");
-    for warnings in [logged, text(&config_show(&file, &[], &environment).stderr)] {
+    for warnings in [logged, text(&config_preview(&file, &[], &environment).stderr)] {
         for name in ["KAFKA_KRAFT_MODE", "KAFKA_NUM_PARTITIONS", "GREGOR_LOG_DIRS", "KAFKA_LOG_DIRS"] {
             assert!(warnings.contains(name), "{name}: {warnings}");
         }
@@ -276,7 +276,9 @@ fn storage_format_writes_nothing_when_validation_fails() {
         let properties = format!("process.roles=controller\nnode.id={node_id}\n{listeners}\nlog.dirs={directories}\n");
         std::fs::write(folder.path("server.properties"), properties).expect("the file is written");
         let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
-        command.args(["storage", "format", "-g", "-t", cluster_id, "-c", "server.properties"]).current_dir(&folder.0);
+        command
+            .args(["storage", "format", "--ignore-formatted", "-t", cluster_id, "-c", "server.properties"])
+            .current_dir(&folder.0);
         command.output().expect("the binary runs").status.success()
     };
     let is_formatted = |directory: &str| folder.0.path().join(directory).join("meta.properties").exists();
@@ -364,13 +366,13 @@ fn compose_files_set_only_effective_configs() {
         for (name, variables) in services {
             let pairs: Vec<(&str, &str)> =
                 variables.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-            let out = config_show(&file, &["-o", "json"], &pairs);
+            let out = config_preview(&file, &["-o", "json"], &pairs);
             assert_eq!((text(&out.stderr).as_str(), out.status.code()), ("", Some(0)), "{compose} {name}");
             let rows: serde_json::Value = serde_json::from_slice(&out.stdout).expect("JSON");
             let config_count = variables.iter().filter(|(key, _)| key.starts_with("KAFKA_")).count();
             assert_eq!(rows.as_array().map(Vec::len), Some(config_count), "{compose} {name}");
             assert!(config_count >= 9, "{compose} {name}: {variables:?}");
-            let ignored = self::config_show(&file, &["--ignored", "-o", "json"], &pairs);
+            let ignored = self::config_preview(&file, &["--ignored", "-o", "json"], &pairs);
             assert_eq!(text(&ignored.stdout).trim(), "[]", "{compose} {name}");
         }
     }

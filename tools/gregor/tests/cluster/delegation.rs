@@ -21,9 +21,15 @@ fn help_completion_and_man_pages_cover_commands_of_simulator() {
         let (code, out, error) = run(Command::new(PROGRAM).args(arguments.split(' ')));
         assert!(code == Some(0) && out.contains(expected), "{arguments}: {out}{error}");
     }
+    for shell in ["bash", "zsh", "fish"] {
+        let (code, script, error) = run(Command::new(PROGRAM).args(["completion", shell]));
+        assert!(code == Some(0) && script.contains("rolling-restart"), "{shell}: {error}");
+        assert!(!script.contains("selftest") && !script.contains("watchdog"), "{shell} offers a hidden command");
+    }
     let pages = tempfile::tempdir().unwrap();
     let (_, _, error) = run(Command::new(PROGRAM).arg("man").arg(pages.path()));
     assert!(pages.path().join("gregor-sim-sweep.1").is_file(), "{error}");
+    assert!(!pages.path().join("gregor-sim-selftest.1").exists());
 }
 
 #[test]

@@ -246,7 +246,7 @@ fn commands_print_numbers_seek_send_headers_and_clean_up() {
     assert_eq!(run(&format!("topic describe -o json -b PLAINTEXT://localhost:{}", nodes.base_port)).json(0), described);
     assert_eq!(run("cluster status -o json").json(0)["partitions"], described);
     assert_eq!(run("doctor -o json").json(0)["addresses"][0]["broker"], 1);
-    assert!(run("cluster upgrade --dry-run -o json").json(0)[0]["from"].is_u64());
+    assert!(run("cluster upgrade -o json").json(0)[0]["from"].is_u64());
 
     run("produce orders -H trace=1=2 -H empty=").prints(0, "");
     let record = run("consume orders --from-offset 2 -n 1 -o json").json(0);

@@ -83,7 +83,7 @@ impl Member {
     pub fn join_with(nodes: &TestCluster, topic: &str, option: &str, group: &str) -> Self {
         let mut command = nodes.gregor(&["consume", topic, option, group]);
         let member = Self(command.stdout(Stdio::null()).spawn().expect("the binary runs"));
-        let state = || nodes.json(&format!("group describe {group} --state"))[0]["state"].clone();
+        let state = || nodes.json(&format!("group describe {group} --overview"))[0]["state"].clone();
         assert!((0..POLLS_MAX).any(|_| state() == "Stable"), "no member joined {group}");
         member
     }
@@ -195,7 +195,7 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     assert_eq!(json!([lags[0]["current_offset"], lags[0]["lag"], lags[1]["lag"]]), json!([null, ends[0] - 3, 0]));
 
     assert_eq!(nodes.reset("g", "--topic orders --to-latest"), json!(ends));
-    assert_eq!(nodes.reset("g", "--all-topics --to-datetime 5h"), json!([3, 0]));
+    assert_eq!(nodes.reset("g", "--all-topics --to-time 5h"), json!([3, 0]));
     assert_eq!(nodes.reset("g", "--all-topics --to-earliest"), json!([3, 0]));
     assert_eq!(nodes.reset("g", "--all-topics --shift-by 2"), json!([5, 2]));
     assert_eq!(nodes.reset("g", "--all-topics --to-offset 4"), json!([4, 4]));
@@ -208,7 +208,7 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     assert_eq!(far[0]["remark"], "1000 is above the log end offset");
     let low = nodes.json("group reset-offsets g --topic orders:0 --to-offset 1");
     assert_eq!((&low[0]["new_offset"], &low[0]["remark"]), (&json!(3), &json!("1 is below the log start offset")));
-    let late = nodes.json("group reset-offsets g --topic orders:1 --to-datetime 2100-01-01T00:00:00.000");
+    let late = nodes.json("group reset-offsets g --topic orders:1 --to-time 2100-01-01T00:00:00.000");
     assert_eq!(late[0]["new_offset"], json!(ends[1]));
     let remark = late[0]["remark"].as_str().expect("the remark is a string");
     assert!(remark.contains("no record at or after that time"), "{late}");

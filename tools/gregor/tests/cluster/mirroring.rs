@@ -37,7 +37,7 @@ fn copy_keeps_offsets_of_records_and_groups() {
     assert!(target.error_line(&format!("mirror run {selection}")).contains("already has a topic orders"));
     assert!(target.error_line(&format!("mirror promote {selection}")).contains("has no mirror"));
 
-    let empty_slice = target.json(&format!("{copy} --since 2200-01-01 --prefix later-"));
+    let empty_slice = target.json(&format!("{copy} --from-time 2200-01-01 --prefix later-"));
     assert_eq!(empty_slice, json!([{"topic": "later-orders", "partition": 0, "start": 3, "end": 3}]));
 }
 
@@ -75,9 +75,9 @@ fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
     let source = TestCluster::start_with("mirror-secured-source", 1, &["--tls", "--sasl", "scram"]);
     let target = TestCluster::start_with("mirror-secured-target", 1, &["--tls", "--sasl", "scram"]);
     ok(&source, &format!("gregor topic create orders -p 1 {AS_ADMIN} && echo a | gregor produce orders {AS_ADMIN}"));
-    ok(&source, &format!("gregor acl add bob read topic:orders {AS_ADMIN}"));
+    ok(&source, &format!("gregor acl create bob read topic:orders {AS_ADMIN}"));
     for operation in ["create", "read", "delete", "alter-configs", "write"] {
-        ok(&target, &format!("gregor acl add alice {operation} topic:orders {AS_ADMIN}"));
+        ok(&target, &format!("gregor acl create alice {operation} topic:orders {AS_ADMIN}"));
     }
     wait_for(&target, &format!("gregor acl list --user alice {AS_ADMIN}"), "WRITE");
 
@@ -91,7 +91,7 @@ fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
     assert!(errors.contains("has stopped: the target refuses"), "{errors}");
     let consume = format!("gregor consume orders --from-beginning --exit {AS_ADMIN} 2>/dev/null");
     assert_eq!(ok(&target, &consume), "");
-    ok(&target, &format!("gregor acl add alice alter topic:orders {AS_ADMIN} && {as_alice}"));
+    ok(&target, &format!("gregor acl create alice alter topic:orders {AS_ADMIN} && {as_alice}"));
     assert_eq!(ok(&target, &consume), "a\n");
 
     ok(&source, &format!("gregor topic create payments -p 1 {AS_ADMIN}"));

@@ -122,12 +122,12 @@ fn secured_cluster_replicates_and_keeps_its_users_across_restart() {
     let restarted = ["stop 3", "start -n 3"].map(cluster).concat();
     // Without a profile, a command finds the local cluster and its credentials.
     ok(&nodes, "XDG_CONFIG_HOME=none GREGOR_CLUSTER_DIR=. gregor doctor --wait 60s");
-    let output = restarted + &["status", "upgrade --dry-run"].map(cluster).concat();
+    let output = restarted + &["status", "upgrade"].map(cluster).concat();
     assert!(output.contains("kgo.DialTLS()") && !output.contains(&password), "{output}");
     assert_eq!(fs::read_to_string(nodes.folder.join("security/admin.password")).unwrap(), password);
     assert_fails_with(&nodes, "gregor cluster --dir . start --sasl plain", "other --tls or --sasl options");
 
-    ok(&nodes, "gregor acl add alice read topic:orders && gregor install-tools bin");
+    ok(&nodes, "gregor acl create alice read topic:orders && gregor install-tools bin");
     let (mut alice, mut lines) = consumer(&nodes, "security/alice.properties");
     assert!(lines.by_ref().take(30).eq(records.lines()));
     let configs = "bin/kafka-configs.sh --bootstrap-server $SERVER --command-config security/client.properties";
@@ -185,7 +185,7 @@ fn trust_that_dynamic_config_has_revoked_does_not_return_with_restart() {
     ok(&nodes, "gregor storage format -t AAAAAAAAAAAAAAAAAAAAAQ -c server");
 
     // After a crash, the next registration waits for the old session to expire.
-    let server = "exec gregor server -c server -o broker.session.timeout.ms=1000";
+    let server = "exec gregor server -c server --override broker.session.timeout.ms=1000";
     let start = |log: Stdio| Process(shell(&nodes, server).stderr(log).spawn().expect("the server starts"));
     let list = |user: &str| format!("gregor topic list -b $SERVER --command-config {user}");
     let set = |key: &str| format!("gregor config set -b $SERVER --command-config node --broker 1 listener.name.{key}");

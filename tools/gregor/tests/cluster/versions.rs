@@ -40,7 +40,7 @@ fn node_serves_and_upgrades_archived_data_directory() {
         for from in [level, METADATA_VERSION_RANGE.max] {
             cluster(&nodes, &["restart", "1"]);
             assert_eq!(read_orders(&nodes), "one\ntwo\nthree\nfour\n");
-            let table = cluster(&nodes, &["upgrade"]);
+            let table = cluster(&nodes, &["upgrade", "--execute"]);
             assert!(table.contains(&format!("metadata.version     {from} ")), "{table}");
             assert!(table.contains("transaction.version  "), "{table}");
         }

@@ -20,25 +20,16 @@ pub struct BaselineArgs {
     /// Fail only if something is worse than with the same files in this Git branch or commit
     #[arg(long, value_name = "REF", group = "change", conflicts_with = "bootstrap")]
     baseline_ref: Option<String>,
-    /// Only there to be refused with the name of the right option
-    #[arg(long, hide = true, value_name = "DIR")]
-    save: Option<String>,
 }
 
 impl BaselineArgs {
     /// Returns the baseline that the options ask for, if any.
-    pub fn source(&self) -> Result<Option<BaselineSource>, CliError> {
-        if self.save.is_some() {
-            return Err(CliError::usage(
-                "a check saves no scenarios: to fail when a change makes anything worse, use --baseline OLD or \
-                 --baseline-ref main",
-            ));
-        }
-        Ok(match &self.baseline_ref {
+    pub fn source(&self) -> Option<BaselineSource> {
+        match &self.baseline_ref {
             Some(name) => Some(BaselineSource::Revision(name.clone())),
             None if self.baseline.is_empty() => None,
             None => Some(BaselineSource::Paths(self.baseline.clone())),
-        })
+        }
     }
 }
 
@@ -58,11 +49,12 @@ pub struct RehearsalArgs {
     /// Rehearse a rolling restart of the members of this consumer group
     #[arg(long, value_name = "GROUP", group = "change")]
     deploy: Option<String>,
-    /// Number of members of that group
-    #[arg(long, value_name = "N", default_value_t = 3, requires = "deploy", value_parser = clap::value_parser!(u16).range(1..=20))]
-    members: u16,
+    /// Number of instances of the application, each a member of that group
+    #[arg(long, value_name = "COUNT", default_value_t = 3, requires = "deploy")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=20))]
+    instances: u16,
     /// Time from the shutdown of a member until its next process starts
-    #[arg(long, value_name = "TIME", default_value = "10s", requires = "deploy", value_parser = parse_downtime)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", requires = "deploy", value_parser = parse_downtime)]
     downtime: TimeSpan,
 }
 
@@ -77,9 +69,10 @@ fn parse_downtime(text: &str) -> Result<TimeSpan, String> {
 impl RehearsalArgs {
     /// Returns the operation that the options ask for, if any.
     pub fn operation(&self) -> Result<Option<PlannedOperation>, CliError> {
-        let Self { throttle, members, downtime, .. } = *self;
+        let Self { throttle, instances, downtime, .. } = *self;
         if let Some(group) = &self.deploy {
-            return Ok(Some(PlannedOperation::Rollout(GroupRollout { group: group.clone(), members, downtime })));
+            let rollout = GroupRollout { group: group.clone(), members: instances, downtime };
+            return Ok(Some(PlannedOperation::Rollout(rollout)));
         }
         Ok(match &self.reassignment {
             Some(path) => Some(PlannedOperation::Reassignment { targets: read_reassignment(path)?, throttle }),

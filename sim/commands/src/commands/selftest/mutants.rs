@@ -22,15 +22,15 @@ const CANARIES: &str = "canaries";
 /// The arguments of `gregor sim selftest mutants`.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  make mutants\n  gregor sim selftest mutants canaries\n  gregor sim selftest \
-                        mutants ack-after-stepdown --rate 200")]
+                        mutants ack-after-stepdown --seeds 200")]
 pub struct MutantsArgs {
     /// Names of mutants or canaries, or `canaries` for all canaries (default: all mutants and canaries)
     names: Vec<String>,
     /// Run exactly this many seeds for each mutant, and report how many of them catch it
-    #[arg(long, value_name = "SEEDS")]
-    rate: Option<u64>,
+    #[arg(long, value_name = "COUNT")]
+    seeds: Option<u64>,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
@@ -46,7 +46,7 @@ impl MutantsArgs {
         let mut rows = Vec::new();
         for mutant in &mutants {
             let execute = |plan| runner::execute(mutant.name, plan);
-            let test = selftest::test_mutant(mutant, self.rate, parallel, &execute).map_err(cli_error)?;
+            let test = selftest::test_mutant(mutant, self.seeds, parallel, &execute).map_err(cli_error)?;
             let row = self.mutant_row(mutant, &test);
             eprintln!("{}", row[..5].join("  "));
             missed += usize::from(!matches!(test.verdict, MutantVerdict::Caught(..)));
@@ -89,7 +89,7 @@ impl MutantsArgs {
         };
         let origin = |job: &SimJob| if job.source == SWARM { job.seed.to_string() } else { job.source.clone() };
         let seeds = job.map_or_else(|| format!("> {}", test.seeds), origin);
-        let rate = self.rate.map_or(String::new(), |total| format!("{} of {total}", test.catching_seeds));
+        let rate = self.seeds.map_or(String::new(), |total| format!("{} of {total}", test.catching_seeds));
         let replay = job.map_or(String::new(), |job| ReplayToken::of(job).to_string());
         vec![mutant.name.into(), result.into(), failure.into(), seeds, rate, test.diverged.to_string(), replay]
     }

@@ -17,7 +17,7 @@ pub struct PinsArgs {
     #[arg(value_name = "SCENARIO")]
     names: Vec<String>,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
 }
 

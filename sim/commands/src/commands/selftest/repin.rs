@@ -1,7 +1,7 @@
 //! `gregor sim selftest repin`: finds new seeds for the scenarios that no longer catch their pinned mutants.
 
 use crate::{
-    commands::{hexadecimal, parallel},
+    commands::{parallel, seed_number},
     progress::Progress,
 };
 use cli::output::CliError;
@@ -25,22 +25,22 @@ const SCENARIOS: &str = "scenarios";
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor sim selftest repin\n  gregor sim selftest repin regressions --for 5m\n  gregor \
-                  sim selftest repin my.toml --from 3e9 --seeds 10000"
+                  sim selftest repin my.toml --first-seed 1001 --seeds 10000"
 )]
 pub struct RepinArgs {
     /// Scenarios or scenario groups in the directory `scenarios`, or scenario files (default: the whole directory)
     names: Vec<String>,
     /// Maximum number of new seeds to try for each stale pin
-    #[arg(long, default_value_t = 1_000)]
+    #[arg(long, value_name = "COUNT", default_value_t = 1_000)]
     seeds: u64,
-    /// First new seed, in hexadecimal
-    #[arg(long, default_value = "1", value_parser = hexadecimal)]
-    from: u64,
+    /// First new seed
+    #[arg(long, value_name = "SEED", default_value = "1", value_parser = seed_number)]
+    first_seed: u64,
     /// Time limit, after which no new seed is tried
-    #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = TimeSpan::parse)]
     time_limit: Option<TimeSpan>,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
 }
 
@@ -53,7 +53,7 @@ impl RepinArgs {
             if !file.variants[0].scenario.pins.is_empty() {
                 let scenario = file.into_single().map_err(|error| CliError::usage(format!("{path}: {error}")))?;
                 let source = folder::relative(Path::new(&path)).to_string_lossy().into_owned();
-                scheduler.add(&source, &scenario, self.from..self.from.saturating_add(self.seeds));
+                scheduler.add(&source, &scenario, self.first_seed..self.first_seed.saturating_add(self.seeds));
             }
         }
         let scheduler = Rc::new(RefCell::new(scheduler));
@@ -143,7 +143,7 @@ fn print_summary(pins: &[PinSearch]) -> ExitCode {
     }
     for PinSearch { source, mutant, runs, diverged_runs, untried, .. } in with(None) {
         println!("\nSTALE {source}: none of {runs} seeds catches {mutant}, which changed a value in {diverged_runs}");
-        println!("     search on:   gregor sim selftest repin {source} --from {:x}", untried.start);
+        println!("     search on:   gregor sim selftest repin {source} --first-seed {}", untried.start);
         println!("     or replace:  gregor sim selftest sweep --mutant {mutant} --for 5m, then shrink and pin it");
     }
     if left == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -24,8 +24,8 @@ pub struct ScenariosArgs {
     /// Built-in scenarios, groups of them such as isr, files or directories (default: all built-in scenarios)
     #[arg(value_name = "SCENARIO")]
     names: Vec<String>,
-    /// Run each scenario with seeds 1 to SEEDS instead of its own seeds
-    #[arg(long, value_parser = seed_count)]
+    /// Run each scenario with seeds 1 to COUNT instead of its own seeds
+    #[arg(long, value_name = "COUNT", value_parser = seed_count)]
     seeds: Option<u64>,
     /// Check determinism: execute each run twice in different process environments, and compare the trace hashes. With a
     /// service, the second execution is a replay
@@ -38,7 +38,7 @@ pub struct ScenariosArgs {
     #[arg(long)]
     bisect: bool,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
     /// List the keys of properties files that have no effect on a run, and why
     #[arg(long, short)]

@@ -1,7 +1,7 @@
 //! `gregor sim selftest score`: measures how many mutants the random search catches within a fixed CPU time.
 
 use crate::{
-    commands::{cli_error, hexadecimal, parallel, runner},
+    commands::{cli_error, parallel, runner, seed_number},
     progress::Progress,
 };
 use cli::output::{self, CliError, OutputFormat};
@@ -33,19 +33,19 @@ pub struct ScoreArgs {
     #[arg(default_value = HELD_OUT)]
     mutants: String,
     /// The CPU time for all runs together
-    #[arg(long, value_name = "TIME", default_value = "20m", value_parser = TimeSpan::parse)]
+    #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = TimeSpan::parse)]
     cpu: TimeSpan,
     /// Fail if the search catches less than this percentage of the mutants
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=100))]
     min: u8,
-    /// First seed, in hexadecimal
-    #[arg(long, default_value = "1", value_parser = hexadecimal)]
-    from: u64,
+    /// First seed
+    #[arg(long, value_name = "SEED", default_value = "1", value_parser = seed_number)]
+    first_seed: u64,
     /// Instead, draw the benchmark's mutants again, and print them for sim/src/mutants/benchmark.toml
-    #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "from", "output"])]
+    #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "first_seed", "output"])]
     draw: bool,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
@@ -66,7 +66,7 @@ impl ScoreArgs {
             let seconds = board.cpu_seconds;
             progress.set(format!("{left} mutants left after {seconds:.0} of {} CPU seconds", self.cpu.0.as_secs()));
         };
-        let board = Scoreboard::new(names, self.from, self.cpu.0);
+        let board = Scoreboard::new(names, self.first_seed, self.cpu.0);
         let board = block_on_real(board.run(parallel(self.jobs), &show))?;
         drop(progress);
         self.print(&board)?;

@@ -3,7 +3,7 @@
 use crate::commands::{
     batch::{BatchArgs, BatchSpec},
     batch_report::BatchCommand,
-    hexadecimal, seed_count,
+    seed_count, seed_number,
 };
 use cli::output::CliError;
 use runtime::time;
@@ -23,14 +23,14 @@ const DEFAULT_SEEDS: u64 = 100;
                         selftest sweep --seeds 8000 --shard 3/8")]
 pub struct GeneratedSweepArgs {
     /// Number of seeds to run (default: 100, or unlimited with --for)
-    #[arg(long, value_parser = seed_count)]
+    #[arg(long, value_name = "COUNT", value_parser = seed_count)]
     seeds: Option<u64>,
     /// Time limit (default: none). Exit with code 7 if it expires before all --seeds have run
-    #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = TimeSpan::parse)]
     time_limit: Option<TimeSpan>,
-    /// First seed, in hexadecimal as in a replay token
-    #[arg(long, value_name = "SEED", default_value = "1", value_parser = hexadecimal)]
-    from: u64,
+    /// First seed; write 0x before the seed of a replay token
+    #[arg(long, value_name = "SEED", default_value = "1", value_parser = seed_number)]
+    first_seed: u64,
     /// Run only shard K of N of the seeds, such as 3/8
     #[arg(long, value_name = "K/N", default_value = "1/1", value_parser = Shard::parse)]
     shard: Shard,
@@ -40,14 +40,14 @@ pub struct GeneratedSweepArgs {
     /// Check determinism: execute each run twice in different process environments, and compare the trace hashes
     #[arg(long)]
     twice: bool,
-    /// Like --twice, for only one run in N
-    #[arg(long, value_name = "N", conflicts_with = "twice", value_parser = seed_count)]
+    /// Like --twice, for only one run in COUNT
+    #[arg(long, value_name = "COUNT", conflicts_with = "twice", value_parser = seed_count)]
     twice_every: Option<u64>,
     /// Print the trace hash of every run
     #[arg(long)]
     hashes: bool,
     /// Number of parallel processes (default: the number of CPU cores)
-    #[arg(long, short)]
+    #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
     #[command(flatten)]
     batch: BatchArgs,
@@ -56,9 +56,9 @@ pub struct GeneratedSweepArgs {
 impl GeneratedSweepArgs {
     /// Runs the sweep, and returns its exit code.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let Self { seeds, time_limit, from, shard, mutant, twice, twice_every, hashes, jobs, batch } = self;
+        let Self { seeds, time_limit, first_seed, shard, mutant, twice, twice_every, hashes, jobs, batch } = self;
         let count = seeds.or(time_limit.is_none().then_some(DEFAULT_SEEDS));
-        let end = count.unwrap_or(u64::MAX - from);
+        let end = count.unwrap_or(u64::MAX - first_seed);
         let indexes = (0..end).filter(move |index| shard.contains(*index));
         let total = count.map(|_| indexes.clone().count());
         if total == Some(0) {
@@ -73,7 +73,7 @@ impl GeneratedSweepArgs {
             checks_coverage: mutant.is_none(),
             ..BatchSpec::new(BatchCommand::SelftestSweep, &[], jobs)
         };
-        let job = move |index: u64| SimJob { source: SWARM.into(), seed: from + index, mutant: mutant.clone() };
+        let job = move |index: u64| SimJob { source: SWARM.into(), seed: first_seed + index, mutant: mutant.clone() };
         batch.run_jobs(&spec, indexes.map(job), Vec::new()).map(ExitCode::from)
     }
 }

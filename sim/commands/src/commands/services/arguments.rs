@@ -78,12 +78,12 @@ pub struct ServiceArgs {
     /// Number of instances; from 2, the search includes rebalances
     ///
     /// It then includes zombies too. Each instance gets $GREGOR_INSTANCE
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=8))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=8))]
     instances: Option<i32>,
     /// Also listen on this port, for a service with a fixed Kafka address
     ///
     /// It is a port of localhost. Runs then do not overlap
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "PORT")]
     port: Option<u16>,
     /// The service connects with TLS, and trusts $GREGOR_CA_FILE
     ///
@@ -96,7 +96,7 @@ pub struct ServiceArgs {
     #[arg(long, help_heading = INPUT, value_name = "COMMAND", conflicts_with = "input_topic")]
     input_command: Option<String>,
     /// Number of records of each input (default: 12 for each partition, or one for each sample if that is more)
-    #[arg(long, help_heading = INPUT, value_name = "N")]
+    #[arg(long, help_heading = INPUT, value_name = "COUNT")]
     records: Option<u64>,
     /// File with your own input, one value in each line
     #[arg(long, help_heading = INPUT, value_name = "FILE", conflicts_with = "value")]
@@ -111,7 +111,7 @@ pub struct ServiceArgs {
     #[arg(long, help_heading = INPUT, value_name = "TEMPLATE", requires = "input_topic", conflicts_with = "key_field")]
     key: Option<String>,
     /// Header of each input record or request; its value is written like --value (repeatable)
-    #[arg(long, help_heading = INPUT, value_name = "NAME: VALUE")]
+    #[arg(long = "input-header", help_heading = INPUT, value_name = "NAME: VALUE")]
     header: Vec<String>,
     /// How each value is serialized: text (the default), int, long, double, or hex for raw bytes
     #[arg(long, help_heading = INPUT, value_name = "FORMAT", value_parser = record_format)]
@@ -121,10 +121,10 @@ pub struct ServiceArgs {
     key_format: Option<RecordFormat>,
     /// Write the JSON values with this schema: an .avsc, .proto or .json file, or FILE.proto#MESSAGE. Without --value
     /// or --samples, each string gets the record's id. The service's registry is at $SCHEMA_REGISTRY_URL
-    #[arg(long, help_heading = INPUT, value_name = "FILE", requires = "input_topic")]
+    #[arg(long, help_heading = INPUT, value_name = "SCHEMA", requires = "input_topic")]
     value_schema: Option<String>,
     /// Write the keys with this schema
-    #[arg(long, help_heading = INPUT, value_name = "FILE", requires = "input_topic")]
+    #[arg(long, help_heading = INPUT, value_name = "SCHEMA", requires = "input_topic")]
     key_schema: Option<String>,
 
     /// Topic for the records that the service cannot process. It may stay empty, and a record that a fault sends
@@ -132,7 +132,7 @@ pub struct ServiceArgs {
     #[arg(long, help_heading = OUTPUT, value_name = "TOPIC")]
     dead_letter_topic: Vec<String>,
     /// Also serve the webhook on this port of localhost; runs then do not overlap. Implies --webhook
-    #[arg(long, help_heading = OUTPUT, value_name = "N")]
+    #[arg(long, help_heading = OUTPUT, value_name = "PORT")]
     webhook_port: Option<u16>,
     /// Body of the webhook's successful responses (default: {}). Implies --webhook
     #[arg(long, help_heading = OUTPUT, value_name = "BODY")]
@@ -145,23 +145,23 @@ pub struct ServiceArgs {
     no_retry_duplicates: bool,
     /// How long an output may follow the commit of its input (default: 12s, or twice the longest such time without
     /// faults). The service has stalled after this time without progress, or after 35s if that is longer
-    #[arg(long, help_heading = OUTPUT, value_name = "TIME", value_parser = TimeSpan::parse)]
+    #[arg(long, help_heading = OUTPUT, value_name = "DURATION", value_parser = TimeSpan::parse)]
     settles_within: Option<TimeSpan>,
 
     /// Further topic to create, which the service both writes and reads, such as one for retries (repeatable)
     #[arg(long, help_heading = KAFKA, value_name = "TOPIC")]
     topic: Vec<String>,
     /// Number of partitions of each topic (default: 2, or one for each instance)
-    #[arg(long, help_heading = KAFKA, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=100))]
+    #[arg(long, help_heading = KAFKA, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=100))]
     partitions: Option<i32>,
     /// The service logs in with SASL; PLAIN and OAUTHBEARER accept any credentials
-    #[arg(long, help_heading = KAFKA)]
+    #[arg(long = "allow-sasl", help_heading = KAFKA)]
     sasl: bool,
-    /// The service logs in as this SCRAM user (repeatable); implies --sasl
-    #[arg(long, help_heading = KAFKA, value_name = "NAME:PASSWORD")]
+    /// The service logs in as this SCRAM user (repeatable); implies --allow-sasl
+    #[arg(long = "scram-user", help_heading = KAFKA, value_name = "NAME:PASSWORD")]
     user: Vec<String>,
     /// How long the service may take to start and to fetch its input (default: 30s)
-    #[arg(long, help_heading = KAFKA, value_name = "TIME", value_parser = TimeSpan::parse)]
+    #[arg(long, help_heading = KAFKA, value_name = "DURATION", value_parser = TimeSpan::parse)]
     start_timeout: Option<TimeSpan>,
     /// The service's groups already have offsets, at the start of the input, as after an earlier deployment
     #[arg(long, help_heading = KAFKA)]

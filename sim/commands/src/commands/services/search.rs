@@ -47,19 +47,19 @@ pub struct ServiceSearchArgs {
     /// Time limit of the search, such as 20m
     ///
     /// Exit with code 7 if it expires before the service has had each kind of fault, or before all --seeds have run
-    #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = TimeSpan::parse)]
     time_limit: Option<TimeSpan>,
     /// Number of random combinations of faults, which follow the single faults (default: 20, or unlimited with --for)
-    #[arg(long, help_heading = SEARCH, value_parser = seed_count)]
+    #[arg(long, help_heading = SEARCH, value_name = "COUNT", value_parser = seed_count)]
     seeds: Option<u64>,
     /// Seed of the first combination
     #[arg(long, help_heading = SEARCH, value_name = "SEED", default_value = "1", value_parser = seed_number)]
-    from: u64,
+    first_seed: u64,
     /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
     #[arg(long, help_heading = SEARCH)]
     aborted_input: bool,
     /// How long each API fails in its outage; choose more than the service retries (default: 45s for Produce, else 15s)
-    #[arg(long, help_heading = SEARCH, value_name = "TIME", value_parser = outage)]
+    #[arg(long, help_heading = SEARCH, value_name = "DURATION", value_parser = outage)]
     outage: Option<TimeSpan>,
     /// Go on after the first failure
     #[arg(long, help_heading = SEARCH)]
@@ -68,7 +68,7 @@ pub struct ServiceSearchArgs {
     #[arg(long, help_heading = SEARCH)]
     keep_runs: bool,
     /// Number of parallel runs (default: as many as the host has room for)
-    #[arg(long, short, help_heading = SEARCH)]
+    #[arg(long, short, help_heading = SEARCH, value_name = "COUNT")]
     jobs: Option<usize>,
     /// With a scenario, list the keys of properties files that have no effect on a run, and why
     #[arg(long, short, help_heading = SEARCH, conflicts_with = "command")]
@@ -156,7 +156,8 @@ impl ServiceSearchArgs {
     fn search(&self, name: &str, scenario: Scenario) -> Result<u8, CliError> {
         let batch = &self.batch;
         let options = self.options(&scenario)?;
-        let limits = SearchLimits { from: self.from, seeds: self.seeds, time: self.time_limit.map(|limit| limit.0) };
+        let limits =
+            SearchLimits { from: self.first_seed, seeds: self.seeds, time: self.time_limit.map(|limit| limit.0) };
         let files = batch.open_files()?;
 
         let started_at = time::now();

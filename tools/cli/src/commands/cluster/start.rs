@@ -18,7 +18,7 @@ use supervisor::{
     DirectoryOrigin, LocalCluster, PortChoice, SecurityFlags, detached,
 };
 
-const NODES_DEFAULT: i32 = 3;
+const BROKERS_DEFAULT: i32 = 3;
 /// The ends of the keys whose value is a file. The name of a listener may come before them.
 const FILE_KEYS: [&str; 3] = ["ssl.keystore.location", "ssl.truststore.location", security::JAAS_FILE];
 
@@ -26,8 +26,8 @@ const FILE_KEYS: [&str; 3] = ["ssl.keystore.location", "ssl.truststore.location"
 #[derive(clap::Args)]
 pub struct ShapeArgs {
     /// Number of brokers (default: 3)
-    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=9))]
-    nodes: Option<i32>,
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..=9))]
+    brokers: Option<i32>,
     /// Number of dedicated controllers (1, 3 or 5); without it, every node is both a broker and a controller
     #[arg(long, value_name = "COUNT", value_parser = quorum)]
     controllers: Option<i32>,
@@ -76,7 +76,7 @@ impl ShapeArgs {
     /// # Errors
     /// A property is invalid.
     pub fn plan(&self, defaults: &[(&str, &str)], ports: PortChoice, has_proxy: bool) -> Result<ClusterPlan, CliError> {
-        let brokers = self.nodes.unwrap_or(NODES_DEFAULT);
+        let brokers = self.brokers.unwrap_or(BROKERS_DEFAULT);
         let controllers = self.controllers.unwrap_or(brokers);
         let combined = self.controllers.is_none();
         let mut spec = ClusterSpec { brokers, controllers, combined, racks: self.racks.clone(), ..Default::default() };
@@ -147,7 +147,7 @@ impl ShapeArgs {
         let shape = cluster.shape();
         let security = self.security.flags();
         let racks = ClusterSpec { racks: self.racks.clone(), ..ClusterSpec::default() };
-        let (has, option) = if self.nodes.is_some_and(|count| count != shape.brokers) {
+        let (has, option) = if self.brokers.is_some_and(|count| count != shape.brokers) {
             (format!("of {} brokers", shape.brokers), "-n")
         } else if self.controllers.is_some_and(|count| shape.combined || count != shape.controllers) {
             let dedicated = if shape.combined { 0 } else { shape.controllers };

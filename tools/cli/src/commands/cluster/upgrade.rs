@@ -14,24 +14,25 @@ use std::path::Path;
 
 /// The arguments of `gregor cluster upgrade`.
 #[derive(clap::Args)]
-#[command(after_help = "Older builds cannot join the cluster afterwards. With --dir, the command upgrades that local \
-         cluster and ignores GREGOR_BOOTSTRAP and --command-config.\n\nExamples:\n  gregor cluster upgrade \
-         --dry-run\n  gregor cluster upgrade --bootstrap broker-1:9092")]
+#[command(after_help = "Without --execute, the command only checks that every node supports the levels. Older builds \
+         cannot join the cluster after an upgrade. With --dir, the command upgrades that local cluster and ignores \
+         GREGOR_BOOTSTRAP and --command-config.\n\nExamples:\n  gregor cluster upgrade\n  gregor cluster upgrade \
+         --bootstrap broker-1:9092 --execute")]
 pub struct UpgradeArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
     /// Target metadata.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = metadata::image::METADATA_VERSION_RANGE.max)]
-    to: i16,
+    metadata_version: i16,
     /// Target transaction.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = TransactionVersion::LATEST.level())]
     transaction_version: i16,
     /// Target share.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = SHARE_VERSION_MAX)]
     share_version: i16,
-    /// Only check that every node supports the levels
+    /// Finalize the levels, which cannot be undone
     #[arg(long)]
-    dry_run: bool,
+    execute: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -50,22 +51,29 @@ impl UpgradeArgs {
 
     async fn upgrade(&self, admin: &Admin) -> Result<(), CliError> {
         let targets = [
-            (METADATA_VERSION, self.to),
+            (METADATA_VERSION, self.metadata_version),
             (TRANSACTION_VERSION, self.transaction_version),
             (SHARE_VERSION, self.share_version),
         ];
         let mut rows = Vec::new();
+        let mut has_change = false;
         for (feature, to) in targets {
             let from = admin.finalized_level(feature).await?;
-            let result = match (from == to, self.dry_run) {
+            has_change |= from != to;
+            let result = match (from == to, self.execute) {
                 (true, _) => "unchanged",
-                (false, true) => "can be finalized",
-                (false, false) => "finalized",
+                (false, false) => "can be finalized",
+                (false, true) => "finalized",
             };
             rows.push(vec![Value::from(feature), from.into(), to.into(), result.into()]);
         }
-        admin.upgrade_features(&targets, self.dry_run).await?;
-        output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &rows)
+        admin.upgrade_features(&targets, !self.execute).await?;
+
+        output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &rows)?;
+        if has_change && !self.execute {
+            output::advise_execute();
+        }
+        Ok(())
     }
 }
 

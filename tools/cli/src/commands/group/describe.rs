@@ -31,10 +31,12 @@ use std::time::Duration;
 ///
 /// For a streams group, the partitions are the inputs of its tasks, and a line says why it is not ready.
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor \
+#[command(
+    after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --overview\n  gregor \
          group describe billing --members -o json\n\n  Export the committed offsets for reset-offsets \
          --from-file:\n  gregor group describe billing -o json | jq -r '.[] | select(.current_offset) | [.topic, \
-         .partition, .current_offset] | @csv'")]
+         .partition, .current_offset] | @csv'"
+)]
 pub struct DescribeGroupsArgs {
     /// Groups to describe
     #[arg(required_unless_present = "all")]
@@ -43,13 +45,13 @@ pub struct DescribeGroupsArgs {
     #[arg(long, conflicts_with = "names")]
     all: bool,
     /// Show the members and their assigned partitions
-    #[arg(long, conflicts_with = "state")]
+    #[arg(long, conflicts_with = "overview")]
     members: bool,
     /// Show the group's state and coordinator
     #[arg(long)]
-    state: bool,
+    overview: bool,
     /// Show the active and standby tasks of each member of a streams group
-    #[arg(long, conflicts_with_all = ["members", "state"])]
+    #[arg(long, conflicts_with_all = ["members", "overview"])]
     tasks: bool,
 }
 
@@ -74,7 +76,7 @@ impl DescribeGroupsArgs {
         }
         // If every lookup failed, do not print an empty table.
         if !described.is_empty() || failures.is_empty() {
-            match (self.members, self.state) {
+            match (self.members, self.overview) {
                 (true, _) => print_members(&described, format)?,
                 (_, true) => print_states(groups, &described, format).await?,
                 _ if self.tasks => print_tasks(&described, format)?,

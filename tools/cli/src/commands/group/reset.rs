@@ -21,7 +21,7 @@ use std::path::PathBuf;
 /// For a share group, this sets the start offsets. Every record from there on is delivered again, even an accepted one.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor group reset-offsets billing --all-topics --to-earliest\n  gregor group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute\n  gregor group reset-offsets billing --topic orders --to-datetime 2026-11-29T08:30:00.000 --execute\n  gregor group reset-offsets billing --from-file offsets.csv --execute"
+    after_help = "Examples:\n  gregor group reset-offsets billing --all-topics --to-earliest\n  gregor group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute\n  gregor group reset-offsets billing --topic orders --to-time 2026-11-29T08:30:00.000 --execute\n  gregor group reset-offsets billing --from-file offsets.csv --execute"
 )]
 pub struct ResetOffsetsArgs {
     /// Group ID
@@ -33,9 +33,6 @@ pub struct ResetOffsetsArgs {
     /// Create a share group instead of a consumer group, if the group does not exist
     #[arg(long)]
     share: bool,
-    /// Print the plan without applying it (the default)
-    #[arg(long, conflicts_with = "execute")]
-    dry_run: bool,
     /// Apply the new offsets
     #[arg(long)]
     execute: bool,
@@ -69,8 +66,9 @@ struct ResetTargetArgs {
     shift_by: Option<i64>,
     /// Reset to the first record at or after this time: 2026-11-29T08:30 (UTC unless it ends in an offset such as
     /// +01:00), or an age such as 10m
-    #[arg(long, visible_alias = "by-duration", value_name = "TIME", value_parser = administration::times::parse)]
-    to_datetime: Option<WallMillis>,
+    #[arg(long, value_name = "TIME", value_parser = administration::times::parse)]
+    #[arg(visible_aliases = ["to-datetime", "by-duration"])]
+    to_time: Option<WallMillis>,
     /// Commit the current offsets again, which extends their retention; partitions without one get the latest offset
     #[arg(long)]
     to_current: bool,
@@ -82,7 +80,7 @@ struct ResetTargetArgs {
 
 impl ResetTargetArgs {
     fn resolve(self, group: &str) -> Result<ResetTarget, CliError> {
-        let ResetTargetArgs { to_latest, to_offset, shift_by, to_datetime, to_current, from_file, .. } = self;
+        let ResetTargetArgs { to_latest, to_offset, shift_by, to_time, to_current, from_file, .. } = self;
         if let Some(file) = from_file {
             let text = crate::properties::read_text(&file)?;
             let plan =
@@ -92,7 +90,7 @@ impl ResetTargetArgs {
             }
             return Ok(ResetTarget::Plan(plan));
         }
-        Ok(match (to_offset, shift_by, to_datetime) {
+        Ok(match (to_offset, shift_by, to_time) {
             (Some(offset), ..) => ResetTarget::Offset(Offset(offset)),
             (_, Some(by), _) => ResetTarget::Shift(by),
             (.., Some(at)) => ResetTarget::Time(at),
@@ -141,7 +139,7 @@ impl ResetOffsetsArgs {
         let rows: Vec<Vec<Value>> = plan.iter().map(|reset| row(&self.group, reset)).collect();
         output::print_rows(format, &["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "REMARK"], &rows)?;
         if !self.execute {
-            eprintln!("dry run: no offsets were changed; add --execute to apply this plan");
+            output::advise_execute();
         }
         Ok(())
     }

@@ -38,12 +38,13 @@ pub(super) struct RestoreArgs {
     name: Option<String>,
     /// The object store, as in the brokers' remote.log.storage.url
     #[arg(long, value_name = "URL")]
-    from: String,
+    store: String,
     /// The folder to restore, from that list; the topic may then get another name
     #[arg(long, requires = "name")]
     folder: Option<String>,
     /// Replication factor; -1 uses the broker's default.replication.factor
-    #[arg(long, short, alias = "replication-factor", default_value_t = -1, allow_negative_numbers = true)]
+    #[arg(long, short, alias = "replication-factor", value_name = "COUNT")]
+    #[arg(default_value_t = -1, allow_negative_numbers = true)]
     replicas: i16,
     /// Override a topic config, such as a retention.ms that the records have exceeded by now; can be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
@@ -77,7 +78,7 @@ struct StoredTopic {
 impl RestoreArgs {
     pub(super) async fn run(self, session: &Session, format: OutputFormat) -> Result<(), CliError> {
         let store =
-            ObjectStore::open(&self.from).map_err(|error| CliError::usage(format!("invalid --from: {error}")))?;
+            ObjectStore::open(&self.store).map_err(|error| CliError::usage(format!("invalid --store: {error}")))?;
         let mut topics = Vec::new();
         let mut failure = None;
         for folder in list_folders(&store).await? {
@@ -123,7 +124,7 @@ impl RestoreArgs {
         time::timeout(CLAIM_TIMEOUT, wait_for_claims(&store, source)).await.map_err(|_| {
             CliError::new(format!(
                 "topic {name} exists, but its leaders have not taken the records over: see `gregor doctor`; if their \
-                 remote.log.storage.url is not the store of --from, restart them with that, and the restore goes on"
+                 remote.log.storage.url differs from --store, restart them with that, and the restore goes on"
             ))
         })??;
         let text = format!("restored topic {name} with {}", counted(stored.partition_count, "partition"));

@@ -52,7 +52,8 @@ pub struct TransactionVerifyArgs {
     #[arg(long)]
     pub transactions: bool,
     /// Number of transactional producers, which share the rate
-    #[arg(long, default_value_t = 4, requires = "transactions", value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(long, value_name = "COUNT", default_value_t = 4, requires = "transactions")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=256))]
     producers: u32,
     /// Highest transaction protocol to use; 1 is that of librdkafka and of Java clients before 4.0
     #[arg(

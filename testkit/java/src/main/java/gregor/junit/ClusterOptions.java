@@ -34,7 +34,7 @@ public final class ClusterOptions {
 
     /** Sets a property of every node. */
     public ClusterOptions property(String key, Object value) {
-        return with("-o", key + "=" + value);
+        return with("--override", key + "=" + value);
     }
 
     /** Makes clients use TLS. */
@@ -95,7 +95,7 @@ public final class ClusterOptions {
         if (!unmet.isEmpty()) {
             throw new GregorException("the cluster in GREGOR_HTTP contradicts the options: " + advice(unmet), 0);
         }
-        List<String> properties = values("-o").map(property -> "-o " + property).toList();
+        List<String> properties = values("--override").map(property -> "--override " + property).toList();
         if (!properties.isEmpty()) {
             System.err.println("gregor: properties do not change the cluster in GREGOR_HTTP: " + advice(properties));
         }

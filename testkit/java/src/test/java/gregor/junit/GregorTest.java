@@ -96,7 +96,7 @@ class GregorTest {
         Thread other = new Thread(() -> assertThrows(GregorException.class, () -> new Lease(gregor, Duration.ZERO)));
         try {
             Gregor.attach(gregor.environment().get("GREGOR_HTTP"), ClusterOptions.defaults().property("a", 1));
-            assertTrue(lines.readLine().contains("pass `-o a=1` to `gregor test`"));
+            assertTrue(lines.readLine().contains("pass `--override a=1` to `gregor test`"));
             other.start();
             assertTrue(lines.readLine().contains("waiting for another test"));
         } finally {
