@@ -4,6 +4,8 @@
 mod cluster_run;
 mod commands;
 mod progress;
+#[cfg(test)]
+mod tests;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use cli::{Program, SimulatorCommands, TestArgs, output::CliError};
