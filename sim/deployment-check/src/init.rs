@@ -3,7 +3,7 @@
 //! The scenario is an example, or has the nodes and topics of a running cluster, reduced as for a check.
 
 mod scenario_text;
-mod starter;
+pub(crate) mod starter;
 
 use crate::{
     inputs::{RunningCluster, read_paths},

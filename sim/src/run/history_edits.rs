@@ -103,7 +103,7 @@ fn clean_history(scenario: &str) -> History {
             simulation::subscribe(Box::new(move |envelope, event| {
                 history.lock().extend(to_entry(&nodes, envelope, event))
             }));
-            play(scenario, super::RunOptions::default(), None, None, Arc::default())
+            play(scenario, super::RunOptions::default(), None, Arc::default())
         }
     });
     let outcome = run.result.expect("the run ends");

@@ -9,7 +9,7 @@ use scenario::{ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec, Workload
 
 /// A first scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct StarterScenario {
+pub(crate) struct StarterScenario {
     /// The commented file, which passes as it is.
     pub text: String,
     /// What the file models, in one line.

@@ -11,7 +11,7 @@ use scenario::TopicSpec;
 const PARTITIONS_MAX: usize = 3;
 
 /// Returns a commented scenario without addresses or credentials, unless no topic can be written.
-pub(super) fn for_deployment(plan: &CheckPlan) -> Option<StarterScenario> {
+pub(crate) fn for_deployment(plan: &CheckPlan) -> Option<StarterScenario> {
     let mut names = SortedSet::new();
     let mut subjects = Vec::from_iter(&plan.subjects);
     subjects.retain(|subject| names.insert(subject.template.topics[0].name.clone()));

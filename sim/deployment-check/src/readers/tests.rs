@@ -1,6 +1,7 @@
 //! Tests of the readers, from the text of files to a deployment.
 
 use crate::{
+    init::starter,
     model::{Basis, ClientRole, Deployment, Settings},
     plan::{CheckOptions, CheckPlan},
     readers::{FileRole, InputFile, ReadOptions, Reading, read},
@@ -396,7 +397,7 @@ fn starter_scenario_has_zones_and_one_topic_of_each_class() {
         text +=
             &format!("metadata: {{ name: t{index} }}\nspec: {{ config: {{ flush.messages: {} }} }}\n", 1 + index % 5);
     }
-    let starter = plan_of("k.yaml", &text).starter().unwrap();
+    let starter = starter::for_deployment(&plan_of("k.yaml", &text)).unwrap();
     assert!(!starter.text.contains("hunter2"), "{}", starter.text);
 
     let scenario = scenario::Scenario::parse(&starter.text).unwrap();
