@@ -37,11 +37,10 @@ impl Mutant {
     /// Returns whether a run of this scenario can execute the mutated code.
     pub fn is_reachable_in(&self, scenario: &scenario::Scenario) -> bool {
         (scenario.has_transactions() || !self.needs_transactions())
-            && (scenario.workloads.iter().any(|it| it.kind == scenario::WorkloadKind::Share)
-                || !self.needs_share_group())
-            && (scenario.has_workload(&[scenario::WorkloadKind::Streams]) || !self.needs_streams_group())
+            && (scenario.has_share_groups() || !self.needs_share_group())
+            && (scenario.has_internal_workload(&[scenario::InternalKind::Streams]) || !self.needs_streams_group())
             && (scenario.cluster.secured || !self.needs_security())
-            && (scenario.has_workload(&[scenario::WorkloadKind::Mirror]) || !self.needs_mirror())
+            && (scenario.has_internal_workload(&[scenario::InternalKind::Mirror]) || !self.needs_mirror())
             && (scenario.has_tiered_topic() || !self.needs_tiered_topic())
     }
 

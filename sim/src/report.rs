@@ -98,7 +98,7 @@ fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
         let value = configs.get(name).or(server.get(name));
         format!("{name}={}", value.map_or(default, String::as_str))
     };
-    let producers = scenario.workloads.iter().filter(|load| load.kind.produces() && load.topic == topic.name);
+    let producers = scenario.workloads.iter().filter(|load| load.kind().produces() && load.topic() == topic.name);
     let producers = producers.filter(|_| scenario.service().is_none());
     let acks: SortedSet<String> =
         producers.map(|load| load.options(scenario.cluster.defaults).describe("acks")).collect();
@@ -164,11 +164,11 @@ fn host(scenario: &Scenario, id: i32, fetches: bool) -> Value {
     }
     let number = (id - FIRST_CLIENT) as usize;
     let Some(index) = number.checked_sub(1) else { return lane("tool", "topic creation".into(), Vec::new()) };
-    let Some(role) = scenario.clients().nth(index).map(|load| load.kind.role()) else {
+    let Some(role) = scenario.clients().nth(index).map(|load| load.kind().role()) else {
         let reader = if scenario.service().is_some() { "output reader" } else { "final read" };
         return lane("tool", if fetches { reader } else { "operator" }.into(), Vec::new());
     };
-    let ordinal = scenario.clients().take(number).filter(|load| load.kind.role() == role).count();
+    let ordinal = scenario.clients().take(number).filter(|load| load.kind().role() == role).count();
     // Faults and selectors count through all clients.
     lane("client", format!("{role} {ordinal}"), vec![scenario.service().is_none().then(|| format!("client {number}"))])
 }

@@ -28,7 +28,10 @@ use runtime::{
     sync::{self, Lock, LockRank, Shutdown, ShutdownTrigger, oneshot},
     time,
 };
-use scenario::{AdminOperation, ClientOptions, Scenario, TopicSpec, Workload, WorkloadKind};
+use scenario::{
+    AdminOperation, ClientOptions, InternalKind, InternalWorkload, Scenario, ShareWorkload, TopicSpec, Workload,
+    WorkloadKind,
+};
 use std::{
     net::IpAddr,
     sync::{
@@ -158,8 +161,8 @@ impl RunningClients {
     /// Returns the cell for the number of a client's current process, and keeps it if the client must make progress.
     fn track(&mut self, workload: &Workload, is_rival: bool) -> Arc<AtomicU32> {
         let current = Arc::new(AtomicU32::new(0));
-        let entry = (current.clone(), workload.topic.clone());
-        match workload.kind {
+        let entry = (current.clone(), workload.topic().to_owned());
+        match workload.kind() {
             WorkloadKind::Produce if workload.is_endless() => self.writers.push(entry),
             WorkloadKind::Transact if workload.is_endless() && !is_rival => self.transactors.push(entry),
             WorkloadKind::Consume if !workload.is_slow() => self.readers.push(entry),
@@ -260,46 +263,32 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     let mut progresses = SortedMap::new();
     let mut positions = 0..;
     for (index, workload) in scenario.workloads.iter().enumerate() {
-        let is_admin = workload.kind.is_operator()
-            || matches!(
-                workload.kind,
-                WorkloadKind::Raw | WorkloadKind::Lookup | WorkloadKind::Describe | WorkloadKind::Mirror
-            );
+        let is_admin = matches!(workload, Workload::Internal(internal) if internal.kind != InternalKind::Reread);
         let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });
         let mut cluster = login::options(hosts.bootstrap(), user);
-        let progress = progresses.entry((workload.group(), &workload.topic));
+        let progress = progresses.entry((workload.group(), workload.topic()));
         let progress = progress.or_insert_with(|| member::new_progress(scenario, workload, cluster.clone()));
         // A member's second client, which only looks up partitions, would confuse the checks of its metadata.
-        cluster.connection.is_observed = !matches!(
-            workload.kind,
-            WorkloadKind::Raw
-                | WorkloadKind::Lookup
-                | WorkloadKind::Describe
-                | WorkloadKind::InvalidAdmin
-                | WorkloadKind::Tenant
-                | WorkloadKind::Zombie
-                | WorkloadKind::Impostor
-                | WorkloadKind::Streams
-                | WorkloadKind::Resend
-                | WorkloadKind::Mirror
-        );
-        if !workload.bootstrap.is_empty() {
+        cluster.connection.is_observed = is_observed(workload);
+        if !workload.settings().bootstrap.is_empty() {
             let addresses = hosts.bootstrap();
-            cluster.bootstrap = workload.bootstrap.iter().map(|id| addresses[*id as usize - 1].clone()).collect();
+            cluster.bootstrap =
+                workload.settings().bootstrap.iter().map(|id| addresses[*id as usize - 1].clone()).collect();
         }
-        if workload.quotas.are_set() {
+        if workload.settings().quotas.are_set() {
             cluster.connection.client_id = fixed_quotas::client_id(index);
         }
         if member::is_steady(workload) {
             running.steady_groups.push(progress.clone());
         }
-        for (client, position) in (0..workload.clients).zip(&mut positions) {
+        for (client, position) in (0..workload.clients()).zip(&mut positions) {
             // Clients with one transactional id could fence each other for ever, so only the first outlasts the faults.
-            let is_rival = workload.transactions.shares_id && client > 0;
-            let (stopping, completions) = match workload.kind {
-                WorkloadKind::Group | WorkloadKind::Share | WorkloadKind::Consume | WorkloadKind::Mirror => {
-                    (&writes_done, &mut running.members)
-                }
+            let is_rival = workload.transactions().is_some_and(|transactions| transactions.shares_id) && client > 0;
+            let (stopping, completions) = match workload.kind() {
+                WorkloadKind::Group
+                | WorkloadKind::Share
+                | WorkloadKind::Consume
+                | WorkloadKind::Internal(InternalKind::Mirror) => (&writes_done, &mut running.members),
                 WorkloadKind::Pipeline => {
                     let stage = running.pipelines.entry(pipelines_before(scenario, workload));
                     let ((_, input_done), members) = stage.or_insert_with(|| (sync::shutdown(), Vec::new()));
@@ -328,14 +317,24 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     running
 }
 
+/// Returns whether the invariants see the requests of a workload's clients.
+fn is_observed(workload: &Workload) -> bool {
+    use InternalKind::{Describe, Impostor, InvalidAdmin, Lookup, Mirror, Raw, Resend, Streams, Tenant, Zombie};
+    let Workload::Internal(internal) = workload else { return true };
+    !matches!(
+        internal.kind,
+        Raw | Lookup | Describe | InvalidAdmin | Tenant | Zombie | Impostor | Streams | Resend | Mirror
+    )
+}
+
 /// Returns the length of the longest chain of pipelines that writes a workload's input.
 fn pipelines_before(scenario: &Scenario, workload: &Workload) -> usize {
-    let pipelines = || scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Pipeline);
-    let upstream = |inputs: &Vec<&String>| {
-        let feeding = pipelines().filter(|load| load.transactions.topics.iter().any(|output| inputs.contains(&output)));
-        Some(feeding.map(|load| &load.topic).collect::<Vec<_>>()).filter(|inputs| !inputs.is_empty())
+    let pipelines = || scenario.workloads.iter().filter(|load| load.kind() == WorkloadKind::Pipeline);
+    let upstream = |inputs: &Vec<&str>| {
+        let feeding = pipelines().filter(|load| load.topics().skip(1).any(|output| inputs.contains(&output)));
+        Some(feeding.map(Workload::topic).collect::<Vec<_>>()).filter(|inputs| !inputs.is_empty())
     };
-    std::iter::successors(upstream(&vec![&workload.topic]), upstream).take(pipelines().count()).count()
+    std::iter::successors(upstream(&vec![workload.topic()]), upstream).take(pipelines().count()).count()
 }
 
 /// The workload and shared state with which each process of a client starts.
@@ -377,16 +376,17 @@ impl ClientSpec {
     ) -> Self {
         let workload = &scenario.workloads[index];
         let mut options = workload.options(scenario.cluster.defaults);
-        if scenario.grows(&workload.topic) {
+        if scenario.grows(workload.topic()) {
             options = options.for_growing_topic();
         }
         // Client 0 creates the topics.
-        let tenants = (1..).zip(scenario.clients()).filter(|(_, workload)| workload.kind == WorkloadKind::Tenant);
+        let tenant = WorkloadKind::Internal(InternalKind::Tenant);
+        let tenants = (1..).zip(scenario.clients()).filter(|(_, workload)| workload.kind() == tenant);
         Self {
             workload: workload.clone(),
             group: options.group(&workload.group(), position as i32 + 1),
             options,
-            topic: setup::resolved(scenario, scenario.topic(&workload.topic).expect("the scenario was validated")),
+            topic: setup::resolved(scenario, scenario.topic(workload.topic()).expect("the scenario was validated")),
             transactional: transactions::TransactionalClient::new(scenario, index, client),
             progress,
             brokers: scenario.cluster.brokers,
@@ -416,7 +416,7 @@ impl ClientSpec {
         let done = Arc::new(Lock::new(LockRank::ClientOperations, Some(done)));
         let departure = self.departure(current.clone(), done.clone());
         let termination = self.signals.termination.clone();
-        let mut client = WorkloadClient::new(!self.workload.kind.is_operator(), self.pending.clone(), move || {
+        let mut client = WorkloadClient::new(!self.workload.kind().is_operator(), self.pending.clone(), move || {
             let spec = self.clone();
             let done = done.clone();
             let cluster = cluster.clone();
@@ -424,9 +424,9 @@ impl ClientSpec {
             current.store(number, Ordering::Relaxed);
             spec.first_process.get_or_init(|| number);
             Box::pin(async move {
-                let starts_at_beginning = spec.workload.kind != WorkloadKind::Group
+                let starts_at_beginning = spec.workload.kind() != WorkloadKind::Group
                     || spec.options.consumer().auto_offset_reset == Some(OffsetResetStrategy::Earliest);
-                let topic = spec.workload.topic.clone();
+                let topic = spec.workload.topic().to_owned();
                 spec.emit_reader(ReaderAction::Started { process: number, topic, starts_at_beginning });
                 if !member::is_steady(&spec.workload) && !spec.signals.begun.is_requested() {
                     spec.signals.begun.requested().await;
@@ -447,7 +447,7 @@ impl ClientSpec {
 
     /// Returns the application that the client belongs to, if that must process every record of its topic.
     fn application(&self) -> Option<Application> {
-        match self.workload.kind {
+        match self.workload.kind() {
             WorkloadKind::Consume => self.first_process.get().copied().map(Application::Standalone),
             kind => kind.joins_group().then(|| Application::Group(self.workload.group())),
         }
@@ -461,10 +461,11 @@ impl ClientSpec {
 
     /// Returns how the run goes on without this client, or `None` if the client must undo its changes at the end.
     fn departure(&self, current: Arc<AtomicU32>, done: Arc<Lock<Option<oneshot::Sender<()>>>>) -> Option<Departure> {
-        let duty = match self.workload.kind {
-            WorkloadKind::Recreate | WorkloadKind::Throttle | WorkloadKind::Acls | WorkloadKind::Quotas => return None,
-            kind if kind.joins_group() => Some(Duty::Join(self.workload.group(), self.workload.topic.clone())),
-            WorkloadKind::Produce => Some(Duty::Write(self.workload.topic.clone())),
+        use InternalKind::{Acls, Quotas, Recreate, Throttle};
+        let duty = match self.workload.kind() {
+            WorkloadKind::Internal(Recreate | Throttle | Acls | Quotas) => return None,
+            kind if kind.joins_group() => Some(Duty::Join(self.workload.group(), self.workload.topic().to_owned())),
+            WorkloadKind::Produce => Some(Duty::Write(self.workload.topic().to_owned())),
             _ => None,
         };
         let spec = self.clone();
@@ -480,42 +481,51 @@ impl ClientSpec {
     /// Runs the workload. `number` is the process's unique writer or reader id.
     async fn run(&self, options: ClusterOptions, number: u32) {
         let cluster = Cluster::new(options.clone());
-        let Self { workload, topic, tenants, .. } = self;
+        match &self.workload {
+            Workload::Produce(producers) => produce::run(cluster, self, producers, number).await,
+            Workload::Consume(consumers) => consume::run(cluster, self, consumers, number).await,
+            Workload::Group(members) => member::run(cluster, self, members, number).await,
+            Workload::Share(members) => Box::pin(share::run(cluster, options, self, members, number)).await,
+            Workload::Transact(producers) => {
+                Box::pin(transactions::run_transact(cluster, self, producers, number)).await
+            }
+            Workload::Pipeline(pipeline) => Box::pin(transactions::run_pipeline(cluster, self, pipeline, number)).await,
+            Workload::Service(_) => unreachable!("a service starts its own clients"),
+            Workload::Internal(internal) => self.run_internal(cluster, options, internal, number).await,
+        }
+    }
+
+    async fn run_internal(&self, cluster: Cluster, options: ClusterOptions, workload: &InternalWorkload, number: u32) {
+        let Self { topic, tenants, .. } = self;
         let partitions = topic.partitions;
         let stopping = self.signals.stopping.clone();
         match workload.kind {
-            WorkloadKind::Produce => produce::run(cluster, self, number).await,
-            WorkloadKind::Recreate => recreate::run(cluster, self).await,
-            WorkloadKind::Consume => consume::run(cluster, self, number).await,
-            WorkloadKind::Group => member::run(cluster, self, number).await,
-            WorkloadKind::Share => Box::pin(share::run(cluster, options, self, number)).await,
-            WorkloadKind::Transact | WorkloadKind::Pipeline => Box::pin(transactions::run(cluster, self, number)).await,
-            WorkloadKind::Zombie => Box::pin(zombie::run(cluster, self)).await,
-            WorkloadKind::Commit => Box::pin(commit::run(cluster, self, number)).await,
-            WorkloadKind::Impostor => Box::pin(impostor::run(cluster, self, number)).await,
-            WorkloadKind::Streams => Box::pin(streams::run(cluster, options, self, number)).await,
-            WorkloadKind::Inspect => Box::pin(inspect::run(cluster, self)).await,
-            WorkloadKind::Minimal => Box::pin(minimal::run(cluster, self, number)).await,
-            WorkloadKind::Lookup => Box::pin(lookup::run(cluster, self)).await,
-            WorkloadKind::Describe => Box::pin(describe::run(cluster, self)).await,
-            WorkloadKind::Reread => reread::run(cluster, self, number).await,
-            WorkloadKind::Resend => Box::pin(resend::run(cluster, options, self)).await,
-            WorkloadKind::Mirror => Box::pin(mirroring::run(cluster, options, self)).await,
-            WorkloadKind::Raw => raw::run(cluster, workload, partitions, tenants.is_some(), stopping).await,
-            WorkloadKind::Tenant => {
+            InternalKind::Recreate => recreate::run(cluster, self, workload).await,
+            InternalKind::Zombie => Box::pin(zombie::run(cluster, self)).await,
+            InternalKind::Commit => Box::pin(commit::run(cluster, self, number)).await,
+            InternalKind::Impostor => Box::pin(impostor::run(cluster, self, number)).await,
+            InternalKind::Streams => Box::pin(streams::run(cluster, options, self, workload, number)).await,
+            InternalKind::Inspect => Box::pin(inspect::run(cluster, self)).await,
+            InternalKind::Minimal => Box::pin(minimal::run(cluster, self, number)).await,
+            InternalKind::Lookup => Box::pin(lookup::run(cluster, self)).await,
+            InternalKind::Describe => Box::pin(describe::run(cluster, self)).await,
+            InternalKind::Reread => reread::run(cluster, self, number).await,
+            InternalKind::Resend => Box::pin(resend::run(cluster, options, self)).await,
+            InternalKind::Mirror => Box::pin(mirroring::run(cluster, options, self)).await,
+            InternalKind::Raw => raw::run(cluster, workload, partitions, tenants.is_some(), stopping).await,
+            InternalKind::Tenant => {
                 Box::pin(tenant::run(cluster, workload, partitions, number, stopping, self.pending.clone())).await
             }
-            WorkloadKind::Acls => {
+            InternalKind::Acls => {
                 acls::run(cluster, &topic.name, tenants.as_deref().unwrap_or_default(), stopping).await
             }
-            WorkloadKind::Service => unreachable!("a service starts its own clients"),
-            WorkloadKind::InvalidAdmin => Box::pin(invalid_admin::run(cluster, self)).await,
-            WorkloadKind::Quotas => quotas::run(cluster, workload, stopping).await,
-            WorkloadKind::Reassign
-            | WorkloadKind::Reconfigure
-            | WorkloadKind::DeleteRecords
-            | WorkloadKind::Grow
-            | WorkloadKind::Throttle => operate::run(cluster, workload.kind, topic, self.brokers, stopping).await,
+            InternalKind::InvalidAdmin => Box::pin(invalid_admin::run(cluster, self)).await,
+            InternalKind::Quotas => quotas::run(cluster, workload, stopping).await,
+            InternalKind::Reassign
+            | InternalKind::Reconfigure
+            | InternalKind::DeleteRecords
+            | InternalKind::Grow
+            | InternalKind::Throttle => operate::run(cluster, workload.kind, topic, self.brokers, stopping).await,
         }
     }
 

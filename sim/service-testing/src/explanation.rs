@@ -17,7 +17,7 @@ use causes::Cause;
 use collections::SortedSet;
 use history::outcomes::{Fate, OutcomeName, Tally};
 use protocol::wording::{counted_as, plural};
-use scenario::{EFFECTS, WEBHOOK, Workload};
+use scenario::{EFFECTS, ServiceWorkload, WEBHOOK};
 use sim::{
     external::{Paragraph, ParagraphKind},
     run::Finding,
@@ -29,7 +29,7 @@ const IDS_MAX: usize = 4;
 
 /// What a run has shown.
 pub struct Evidence<'a> {
-    pub service: &'a Workload,
+    pub service: &'a ServiceWorkload,
     pub journal: &'a Journal,
     pub observation: &'a Observation,
     pub comparison: &'a Comparison,

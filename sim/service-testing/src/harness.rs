@@ -41,7 +41,7 @@ use runtime::{
     sync::{AsyncMutex, Lock, LockRank, Notify, mpsc, watch},
     task, time,
 };
-use scenario::{Scenario, Workload, WorkloadKind, condition::Measure};
+use scenario::{Scenario, ServiceWorkload, Workload, condition::Measure};
 use sim::{
     external::{ExternalService, ServiceProgress, StartedFault},
     run::{ServiceHarness, ServiceResult},
@@ -59,7 +59,7 @@ pub struct Harness(Arc<Shared>);
 
 struct Shared {
     scenario: Scenario,
-    service: Workload,
+    service: ServiceWorkload,
     /// The port of each broker, for the tools and for each instance.
     ports: Vec<Vec<u16>>,
     commands: mpsc::UnboundedSender<HostCommand>,
@@ -158,7 +158,7 @@ impl Harness {
         state.journal.instances = (TOOLS + 1..ports.len()).map(|instance| (instance, Default::default())).collect();
         state.journal.takes_submissions = service.takes_submissions();
         state.journal.ids = input::generate(scenario).concat().into_iter().map(|record| record.id).collect();
-        for load in scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Produce) {
+        for load in scenario.produce_workloads() {
             let indexes = 0..scenario.topic(&load.topic).expect("the scenario was validated").partitions;
             let partitions = indexes.map(|index| PartitionName::new(&load.topic, PartitionIndex(index)));
             state.journal.partitions.extend(partitions.map(|tp| (tp, Default::default())));
@@ -195,14 +195,18 @@ impl ServiceHarness for Harness {
         self.0.state.lock().bootstrap = hosts.bootstrap();
         let mut inputs = input::generate(&self.0.scenario).into_iter();
         for load in &self.0.scenario.workloads {
-            if load.kind == WorkloadKind::Service {
-                for instance in 1..=load.clients as usize {
-                    self.run(hosts, move |shared| instance::run(shared, instance));
+            match load {
+                Workload::Service(service) => {
+                    for instance in 1..=service.clients as usize {
+                        self.run(hosts, move |shared| instance::run(shared, instance));
+                    }
                 }
-            } else {
-                let load = load.clone();
-                let records: Vec<InputRecord> = inputs.next().unwrap_or_default();
-                self.run(hosts, move |shared| feeder::run(shared, load.clone(), records.clone()));
+                Workload::Produce(producer) => {
+                    let producer = producer.clone();
+                    let records: Vec<InputRecord> = inputs.next().unwrap_or_default();
+                    self.run(hosts, move |shared| feeder::run(shared, producer.clone(), records.clone()));
+                }
+                _ => unreachable!("a service has only producers beside it"),
             }
         }
         self.run(hosts, observer::run);

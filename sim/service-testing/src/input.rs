@@ -9,7 +9,7 @@ pub use formats::serialize;
 use crate::record_schemas;
 use collections::SortedSet;
 use protocol::record_batch::{RecordHeader, murmur2, partition_for_key};
-use scenario::{RecordFormat, Scenario, Workload, json_pointer};
+use scenario::{InputValues, ProduceWorkload, RecordFormat, Scenario, ServiceWorkload, TopicInput, json_pointer};
 use serde_json::Value;
 
 /// The header in which each input has its id.
@@ -48,45 +48,78 @@ pub fn id(number: u32) -> String {
     format!("{PREFIX}{number:0DIGITS$}")
 }
 
-/// Returns the workloads that describe input, with the number of each one's first record.
-fn sources(scenario: &Scenario) -> impl Iterator<Item = (Workload, u32)> {
-    scenario.workloads.iter().filter(|load| load.describes_input()).scan(1, |next, load| {
-        let first = *next;
-        *next += load.input_records() as u32;
+/// One input of a service: a topic, or else its file, its requests or its input command.
+struct Source<'a> {
+    /// Empty unless it is a topic.
+    topic: &'a str,
+    partitions: i32,
+    records: u32,
+    keys: u32,
+    input: InputValues,
+    topic_input: TopicInput,
+    /// The service, if it reads no topic.
+    service: Option<&'a ServiceWorkload>,
+}
+
+impl<'a> Source<'a> {
+    fn of_topic(scenario: &Scenario, producer: &'a ProduceWorkload) -> Self {
         // The host refuses a scenario whose schema gives no value.
-        let value = load.value.clone().or_else(|| record_schemas::default_value(load).ok()?);
-        Some((Workload { value, ..load.clone() }, first))
-    })
+        let value = producer.input.value.clone().or_else(|| record_schemas::default_value(producer).ok()?);
+        Self {
+            topic: &producer.topic,
+            partitions: scenario.topic(&producer.topic).map_or(1, |topic| topic.partitions),
+            records: producer.input_records() as u32,
+            keys: producer.traffic.keys.unwrap_or(0),
+            input: InputValues { value, ..producer.input.clone() },
+            topic_input: producer.topic_input.clone(),
+            service: None,
+        }
+    }
+
+    fn without_topic(service: &'a ServiceWorkload) -> Self {
+        Self {
+            topic: "",
+            partitions: 1,
+            records: service.input_records() as u32,
+            keys: 0,
+            input: service.input.clone(),
+            topic_input: TopicInput::default(),
+            service: Some(service),
+        }
+    }
+
+    /// Returns its first `count` records. The id of the first has the number `first`.
+    fn generate(&self, count: u32, first: u32) -> Vec<InputRecord> {
+        let keys = keys(self.keys.min(count), self.partitions, self.topic_input.key_format);
+        (0..count).map(|index| record(self, (index, first + index), &keys)).collect()
+    }
+}
+
+fn sources(scenario: &Scenario) -> impl Iterator<Item = Source<'_>> {
+    let of_topics = scenario.produce_workloads().map(|producer| Source::of_topic(scenario, producer));
+    of_topics.chain(scenario.service().filter(|service| service.topic.is_empty()).map(Source::without_topic))
 }
 
 /// Returns the records of each workload that describes input, in the order in which they are sent.
 pub fn generate(scenario: &Scenario) -> Vec<Vec<InputRecord>> {
-    let of_source = |(load, first): (Workload, u32)| {
-        let partitions = partitions(scenario, &load);
-        let count = load.input_records() as u32;
-        let keys = keys(load.keys.unwrap_or(0).min(count), partitions, load.key_format);
-        (0..count).map(|index| record(&load, (index, first + index), &keys, partitions)).collect()
-    };
-    sources(scenario).map(of_source).collect()
+    let mut all = Vec::new();
+    let mut first = 1;
+    for source in sources(scenario) {
+        all.push(source.generate(source.records, first));
+        first += source.records;
+    }
+    all
 }
 
 /// Returns a record for each partition of the input topics, to be written in a transaction that is aborted. `earlier`
 /// such records exist.
 pub fn to_abort(scenario: &Scenario, earlier: u32) -> Vec<InputRecord> {
     let mut records = Vec::new();
-    for (load, _) in sources(scenario) {
-        let partitions = partitions(scenario, &load);
-        let keys = keys(load.keys.unwrap_or(0).min(partitions as u32), partitions, load.key_format);
-        for index in 0..partitions as u32 {
-            let number = ABORTED_BASE + earlier + records.len() as u32 + 1;
-            records.push(record(&load, (index, number), &keys, partitions));
-        }
+    for source in sources(scenario) {
+        let first = ABORTED_BASE + earlier + records.len() as u32 + 1;
+        records.extend(source.generate(source.partitions as u32, first));
     }
     records
-}
-
-fn partitions(scenario: &Scenario, load: &Workload) -> i32 {
-    scenario.topic(&load.topic).map_or(1, |topic| topic.partitions)
 }
 
 /// Returns the partition that Kafka's default partitioner chooses.
@@ -109,38 +142,39 @@ fn keys(count: u32, partitions: i32, format: RecordFormat) -> Vec<String> {
     (0..count).map(&mut next).collect()
 }
 
-fn record(load: &Workload, (index, number): (u32, u32), keys: &[String], partitions: i32) -> InputRecord {
+fn record(source: &Source<'_>, (index, number): (u32, u32), keys: &[String]) -> InputRecord {
+    let Source { input, topic_input, partitions, service, .. } = source;
     let in_turn = |all: &[String]| all.get(index as usize % all.len().max(1)).cloned();
-    let default = if load.value_format.is_numeric() { "{number}" } else { "{id}" };
-    let template = load.value.clone().or_else(|| in_turn(&load.values)).unwrap_or_else(|| default.into());
-    let mut value = formats::expand(&template, number, load.value_format);
+    let default = if input.value_format.is_numeric() { "{number}" } else { "{id}" };
+    let template = input.value.clone().or_else(|| in_turn(&input.values)).unwrap_or_else(|| default.into());
+    let mut value = formats::expand(&template, number, input.value_format);
     let mut json: Value = serde_json::from_str(&value).unwrap_or_default();
-    if let Some(field) = load.id_field.as_ref().and_then(|name| json.pointer_mut(&json_pointer(name))) {
+    if let Some(field) = input.id_field.as_ref().and_then(|name| json.pointer_mut(&json_pointer(name))) {
         *field = formats::id_like(field, number);
         value = json.to_string();
     }
 
-    let field = load.key_field.as_ref().and_then(|name| json.pointer(&json_pointer(name)));
-    let key = match (field, &load.key) {
+    let field = topic_input.key_field.as_ref().and_then(|name| json.pointer(&json_pointer(name)));
+    let key = match (field, &topic_input.key) {
         (Some(Value::String(text)), _) => Some(text.clone()),
         (Some(field), _) => Some(field.to_string()),
-        (None, Some(template)) => Some(formats::expand(template, number, load.key_format)),
+        (None, Some(template)) => Some(formats::expand(template, number, topic_input.key_format)),
         (None, None) => in_turn(keys),
     };
-    let by_key = key.as_ref().map(|key| partition_of(key, load.key_format, partitions));
+    let by_key = key.as_ref().map(|key| partition_of(key, topic_input.key_format, *partitions));
 
     let as_text = |template: &str| formats::expand(template, number, RecordFormat::Text);
     InputRecord {
         id: id(number),
-        topic: load.topic.clone(),
+        topic: source.topic.to_owned(),
         partition: by_key.unwrap_or(index as i32 % partitions),
         key,
         value,
-        key_format: load.key_format,
-        value_format: load.value_format,
-        command: load.input_command.iter().map(|word| as_text(word)).collect(),
-        path: load.http_input().map(|url| format!("/{}", as_text(url.path))),
-        headers: load.header_templates().map(|(name, template)| (name.to_owned(), as_text(template))).collect(),
+        key_format: topic_input.key_format,
+        value_format: input.value_format,
+        command: service.iter().flat_map(|service| &service.input_command).map(|word| as_text(word)).collect(),
+        path: service.and_then(ServiceWorkload::http_input).map(|url| format!("/{}", as_text(url.path))),
+        headers: input.header_templates().map(|(name, template)| (name.to_owned(), as_text(template))).collect(),
     }
 }
 
@@ -236,11 +270,15 @@ pub fn name_of_value(value: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scenario::{TopicSpec, WorkloadKind};
+    use scenario::{TopicSpec, Workload};
 
-    fn generated(load: Workload) -> Vec<InputRecord> {
-        generate(&Scenario { topics: vec![TopicSpec::new("in", 3)], workloads: vec![load], ..Scenario::default() })
-            .remove(0)
+    fn generated(load: ProduceWorkload) -> Vec<InputRecord> {
+        generate(&Scenario {
+            topics: vec![TopicSpec::new("in", 3)],
+            workloads: vec![Workload::Produce(load)],
+            ..Scenario::default()
+        })
+        .remove(0)
     }
 
     #[test]
@@ -267,9 +305,9 @@ mod tests {
 
     #[test]
     fn keys_spread_evenly_and_agree_with_default_partitioner() {
-        for (index, record) in
-            generated(Workload { keys: Some(3), ..Workload::new(WorkloadKind::Produce, "in") }).iter().enumerate()
-        {
+        let mut load = ProduceWorkload::new("in");
+        load.traffic.keys = Some(3);
+        for (index, record) in generated(load).iter().enumerate() {
             let by_key = partition_for_key(record.key.as_ref().unwrap().as_bytes(), 3).0;
             assert_eq!((record.partition, by_key), (index as i32 % 3, index as i32 % 3));
         }
@@ -277,12 +315,12 @@ mod tests {
 
     #[test]
     fn id_field_keeps_its_json_type() {
-        let records = generated(Workload {
-            values: vec![r#"{"order":{"id":5},"user":"ann"}"#.into(), r#"{"order":{"id":"x"},"user":7}"#.into()],
-            id_field: Some("order.id".into()),
-            key_field: Some("user".into()),
-            ..Workload::new(WorkloadKind::Produce, "in")
-        });
+        let mut load = ProduceWorkload::new("in");
+        load.input.values =
+            vec![r#"{"order":{"id":5},"user":"ann"}"#.into(), r#"{"order":{"id":"x"},"user":7}"#.into()];
+        load.input.id_field = Some("order.id".into());
+        load.topic_input.key_field = Some("user".into());
+        let records = generated(load);
         let got: Vec<_> = records.iter().map(|record| (record.key.as_deref().unwrap(), &*record.value)).collect();
         let first = r#"{"order":{"id":1977000001},"user":"ann"}"#;
         let second = r#"{"order":{"id":"gr-000002"},"user":7}"#;

@@ -12,7 +12,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use history::outcomes::{Fate, OutcomeName, Outcomes, Tally};
-use scenario::{OutputCounts, Scenario, Workload};
+use scenario::{OutputCounts, Scenario, ServiceWorkload};
 use sim::external::OutputFields;
 use std::time::Duration;
 
@@ -228,7 +228,7 @@ impl Comparison {
 
     fn compare_counts(
         &mut self,
-        (service, journal): (&Workload, &Journal),
+        (service, journal): (&ServiceWorkload, &Journal),
         (topic, expected): (&String, &OutputCounts),
         observation: &Observation,
     ) {
@@ -301,7 +301,7 @@ impl Comparison {
     }
 
     /// Keeps an acknowledged input without any output from passing as filtered.
-    fn find_dropped_submissions(&mut self, service: &Workload, journal: &Journal, observation: &Observation) {
+    fn find_dropped_submissions(&mut self, service: &ServiceWorkload, journal: &Journal, observation: &Observation) {
         let Some(topic) = self.counts.keys().find(|topic| !service.dead_letter.contains(topic)) else { return };
         if observation.is_partial || observation.are_effects_unknown {
             return;
@@ -432,7 +432,7 @@ impl Comparison {
     }
 
     /// Returns a place that should have outputs, and has none with an id.
-    pub fn empty_output(&self, service: &Workload) -> Option<&String> {
+    pub fn empty_output(&self, service: &ServiceWorkload) -> Option<&String> {
         let empty = self.counts.iter().filter(|(_, counts)| counts.is_empty()).map(|(topic, _)| topic);
         empty.into_iter().find(|topic| !service.dead_letter.contains(topic))
     }

@@ -7,7 +7,7 @@ use crate::input::{self, InputRecord};
 use administration::schema_registry::{Decoding, RecordPart, SchemaChoice, SchemaEncoder, SchemaId};
 use collections::{SortedMap, SortedSet};
 use protocol::record_batch::RecordHeader;
-use scenario::{Scenario, SchemaFile, Workload};
+use scenario::{InputValues, ProduceWorkload, Scenario, SchemaFile, TopicInput};
 use schemas::{Format, Reference, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -31,8 +31,9 @@ fn parse(file: &SchemaFile) -> Result<Schema, String> {
 /// Returns the schemas of the input by subject, once it is certain that every input record matches them.
 pub fn input_schemas(scenario: &Scenario) -> Result<SortedMap<String, Schema>, String> {
     let mut all = SortedMap::new();
-    for load in &scenario.workloads {
-        for (part, file) in [(RecordPart::Key, &load.key_schema), (RecordPart::Value, &load.value_schema)] {
+    for load in scenario.produce_workloads() {
+        let TopicInput { key_schema, value_schema, .. } = &load.topic_input;
+        for (part, file) in [(RecordPart::Key, key_schema), (RecordPart::Value, value_schema)] {
             if let Some(file) = file {
                 all.insert(part.subject(&load.topic), parse(file)?);
             }
@@ -46,9 +47,10 @@ pub fn input_schemas(scenario: &Scenario) -> Result<SortedMap<String, Schema>, S
 }
 
 /// Returns the template for an input that has a schema but no values: an example with the id in each free string.
-pub fn default_value(load: &Workload) -> Result<Option<String>, String> {
+pub fn default_value(load: &ProduceWorkload) -> Result<Option<String>, String> {
     const ADVICE: &str = "write --value with {id} or {number} in a field, or --samples";
-    let Some(file) = load.value_schema.as_ref().filter(|_| load.value.is_none() && load.values.is_empty()) else {
+    let InputValues { value, values, .. } = &load.input;
+    let Some(file) = load.topic_input.value_schema.as_ref().filter(|_| value.is_none() && values.is_empty()) else {
         return Ok(None);
     };
     let mut example =
@@ -157,13 +159,17 @@ impl RunSchemas {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scenario::{TopicSpec, WorkloadKind};
+    use scenario::{TopicSpec, Workload};
 
     fn scenario(schema: &str, value: Option<&str>) -> Scenario {
-        let value_schema = Some(SchemaFile::Inline { name: "in.avsc".into(), text: schema.into() });
-        let load =
-            Workload { value_schema, value: value.map(Into::into), ..Workload::new(WorkloadKind::Produce, "in") };
-        Scenario { topics: vec![TopicSpec::new("in", 1)], workloads: vec![load], ..Scenario::default() }
+        let mut load = ProduceWorkload::new("in");
+        load.topic_input.value_schema = Some(SchemaFile::Inline { name: "in.avsc".into(), text: schema.into() });
+        load.input.value = value.map(Into::into);
+        Scenario {
+            topics: vec![TopicSpec::new("in", 1)],
+            workloads: vec![Workload::Produce(load)],
+            ..Scenario::default()
+        }
     }
 
     /// Returns the schemas of a run whose input is numbers, as a replay learns them.

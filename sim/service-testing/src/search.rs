@@ -15,8 +15,8 @@ use protocol::{
     ids::PartitionIndex,
 };
 use scenario::{
-    Budget, CallApi, CountedCalls, DeliverySemantics, Generated, InjectedError, NodeSelector, Peer, Scenario, StepApi,
-    TimeSpan, TimelineStep, Workload, WorkloadKind, api_name,
+    Budget, CallApi, CountedCalls, DeliverySemantics, Generated, InjectedError, NodeSelector, Peer, Scenario,
+    ServiceWorkload, StepApi, TimeSpan, TimelineStep, Workload, api_name,
     condition::{Measure, StepCondition},
     fault::FaultKind,
 };
@@ -174,7 +174,7 @@ pub struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    fn service(&self) -> &Workload {
+    fn service(&self) -> &ServiceWorkload {
         self.base.service().expect("the scenario has a service")
     }
 
@@ -491,11 +491,11 @@ impl Planner<'_> {
         plan.scenario.generated = Some(Generated { budget: Budget::Within });
         let rate_per_s = (self.base.input_count() as u32).div_ceil(3);
         for load in &mut plan.scenario.workloads {
-            match load.kind {
-                WorkloadKind::Service => load.waits_for_timeouts |= has_kill && seed.is_multiple_of(8),
-                _ if draws.chance("paced", 0, 35) => {
-                    load.lockstep = false;
-                    load.rate_per_s = rate_per_s;
+            match load {
+                Workload::Service(service) => service.waits_for_timeouts |= has_kill && seed.is_multiple_of(8),
+                Workload::Produce(producer) if draws.chance("paced", 0, 35) => {
+                    producer.topic_input.lockstep = false;
+                    producer.traffic.rate_per_s = rate_per_s;
                 }
                 _ => {}
             }
@@ -606,7 +606,7 @@ mod tests {
     fn each_operation_of_database_gets_valid_plans_with_names_of_their_own() {
         use sim::external::{CallEffect, CallProfile};
         let mut base = base(1);
-        base.workloads[1].databases = vec!["localhost:5432".into(), "localhost:27017".into()];
+        base.service_mut().unwrap().databases = vec!["localhost:5432".into(), "localhost:27017".into()];
         let call = |api: &str, effect, sent, answered| CallProfile {
             api: api.parse().unwrap(),
             effect,
@@ -661,7 +661,7 @@ mod tests {
     fn records_are_refused_at_each_write_for_each_output_and_in_an_outage() {
         let mut base = base(1);
         let profile = profile(&[("Produce", 6)]);
-        base.workloads[1].output.push("audit".into());
+        base.service_mut().unwrap().output.push("audit".into());
         let mut plans = planner(&base, &profile).requests(0);
         plans.retain(|plan| plan.scenario.timeline[0].error_code() == Some(ErrorCode::InvalidRecord));
         let expected = [

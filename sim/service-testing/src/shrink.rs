@@ -1,7 +1,7 @@
 //! Pure. Proposes smaller scenarios for a service that fails, and ones in which its failure may repeat more often.
 
 use crate::search::Planner;
-use scenario::{OutputCounts, Scenario, TimelineStep, WorkloadKind, condition::Measure, fault::FaultKind};
+use scenario::{OutputCounts, ProduceWorkload, Scenario, TimelineStep, Workload, condition::Measure, fault::FaultKind};
 use sim::external::ServiceProfile;
 
 /// An input is not shortened below this, because later requests must still exist.
@@ -52,7 +52,7 @@ pub fn smaller(base: &Scenario) -> Vec<Scenario> {
 
 fn halve_input(scenario: &mut Scenario) {
     let count = scenario.input_count() as u64;
-    let mut inputs = scenario.workloads.iter_mut().filter(|load| load.kind == WorkloadKind::Produce);
+    let mut inputs = scenario.workloads.iter_mut().filter_map(Workload::traffic_mut);
     // The ids of a second input would shift.
     let (Some(input), None) = (inputs.next(), inputs.next()) else { return };
     let half = (count / 2).max(RECORDS_MIN);
@@ -72,9 +72,10 @@ fn halve_input(scenario: &mut Scenario) {
 /// the same kind of fault at another request.
 pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let in_lockstep = changed(base, |one| {
-        for input in one.workloads.iter_mut().filter(|load| load.kind == WorkloadKind::Produce) {
-            input.lockstep = true;
-            input.rate_per_s = scenario::Workload::new(input.kind, "").rate_per_s;
+        for workload in &mut one.workloads {
+            let Workload::Produce(input) = workload else { continue };
+            input.topic_input.lockstep = true;
+            input.traffic.rate_per_s = ProduceWorkload::new(&input.topic).traffic.rate_per_s;
         }
     });
     let steady = in_lockstep.as_ref().unwrap_or(base);

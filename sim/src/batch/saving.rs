@@ -102,7 +102,11 @@ pub async fn save(scenario: &Scenario, source: &Path, path: &Path, heading: &str
     let loaded = loading::load_file(&path.to_string_lossy()).and_then(|file| file.into_single());
     let loaded = loaded.map_err(|error| BatchError::Usage(format!("{} does not load: {error}", path.display())))?;
     let has_changed = loaded.cluster.properties != scenario.cluster.properties
-        || loaded.workloads.iter().zip(&scenario.workloads).any(|(now, then)| now.properties != then.properties);
+        || loaded
+            .workloads
+            .iter()
+            .zip(&scenario.workloads)
+            .any(|(now, then)| now.settings().properties != then.settings().properties);
     let copied = |file| {
         format!("{file} was not found, so the scenario has a copy that no fix reaches: repeat this in your project")
     };

@@ -19,7 +19,7 @@ use protocol::{
     ids::{BrokerId, TopicPartition},
 };
 use runtime::observe::Event;
-use scenario::Scenario;
+use scenario::{Scenario, Workload};
 use serde::{Deserialize, Serialize};
 use std::hash::{Hash, Hasher};
 use storage::event::LogEvent;
@@ -93,7 +93,10 @@ impl StateRecorder {
     pub fn new(scenario: &Scenario) -> Self {
         let mut recorder = Self { controllers: scenario.cluster.initial_voters(), ..Self::default() };
         for workload in &scenario.workloads {
-            recorder.feature(&format!("{:?}", workload.kind));
+            recorder.feature(&match workload {
+                Workload::Internal(internal) => format!("{:?}", internal.kind),
+                other => format!("{:?}", other.kind()),
+            });
         }
         recorder
     }

@@ -215,10 +215,10 @@ impl Runner {
         let mut partitions =
             ledger.metadata.image.topics().filter(|it| *it.name == *topic.name).flat_map(partitions_of);
         partitions.find(|(_, _, state)| state.leader.is_some() && state.isr.len() < state.replicas.len())?;
-        let writes = |load: &&Workload| load.kind.produces() && load.topic == topic.name;
+        let writes = |load: &&Workload| load.kind().produces() && load.topic() == topic.name;
         let bytes_per_s = |load: &Workload| {
-            let record = f64::from(load.record_bytes.unwrap_or(0)) + RECORD_OVERHEAD_BYTES;
-            f64::from(load.clients) * f64::from(load.rate_per_s) * record / f64::from(topic.partitions)
+            let record = f64::from(load.record_bytes().unwrap_or(0)) + RECORD_OVERHEAD_BYTES;
+            f64::from(load.clients()) * f64::from(load.rate_per_s().unwrap_or(0)) * record / f64::from(topic.partitions)
         };
         let written: f64 = self.scenario.workloads.iter().filter(writes).map(bytes_per_s).sum();
         let key = [broker_keys::REPLICA_FETCH_MAX_BYTES, broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES]
@@ -265,8 +265,9 @@ impl Runner {
                 .topic_by_name(&topic.name)
                 .is_some_and(|now| now.partitions().count() > topic.partitions as usize)
         });
-        let loads = grown.flat_map(|topic| self.scenario.workloads.iter().filter(|load| load.topic == topic.name));
-        let ages_ms = loads.filter_map(|load| load.properties.get("metadata.max.age.ms")?.trim().parse::<u32>().ok());
+        let loads = grown.flat_map(|topic| self.scenario.workloads.iter().filter(|load| load.topic() == topic.name));
+        let ages_ms =
+            loads.filter_map(|load| load.settings().properties.get("metadata.max.age.ms")?.trim().parse::<u32>().ok());
         Duration::from_millis(ages_ms.max().unwrap_or(0).into())
     }
 
@@ -292,7 +293,7 @@ impl Runner {
 
     /// Returns whether a writer's `record_bytes` have just been rejected, which is an outcome that a scenario asks for.
     fn has_oversized_records(&self, writer: u32) -> bool {
-        self.scenario.workloads.iter().any(|load| load.record_bytes.is_some())
+        self.scenario.workloads.iter().any(|load| load.record_bytes().is_some())
             && self.cluster.shared().borrow().liveness.oversized.contains(&writer)
     }
 
@@ -359,7 +360,7 @@ impl Runner {
         // After a data loss, a transaction may hold back `read_committed` consumers for ever.
         let may_hang = self.scenario.has_transactions() && !ledger.excuses().guarantees_transactions();
         let readers = readers.filter(|(reader, _)| !may_hang || !ledger.client_transactions.is_read_committed(*reader));
-        let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !self.is_recreated(topic));
+        let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !self.scenario.is_recreated(topic));
         for (reader, topic) in readers.filter(|(_, topic)| is_checked(topic)) {
             let progresses = |tp: TopicPartition| {
                 let end = written.get(&tp).copied().unwrap_or(Offset::ZERO);
@@ -374,7 +375,7 @@ impl Runner {
                 return Some(format!("consumer {reader} has read no new record from {name}"));
             }
         }
-        for load in self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group) {
+        for load in self.scenario.group_workloads() {
             let options = load.options(self.scenario.cluster.defaults).consumer();
             let is_held_back = may_hang && options.isolation_level == IsolationLevel::ReadCommitted;
             let may_lack_position = options.auto_offset_reset.is_none()
@@ -405,10 +406,6 @@ impl Runner {
         self.stalled_share_group(&is_written)
     }
 
-    fn is_recreated(&self, topic: &str) -> bool {
-        self.scenario.workloads.iter().any(|load| load.kind == WorkloadKind::Recreate && load.topic == topic)
-    }
-
     /// Describes a `transact` client, or a pipeline with new input, that has committed no new record. Transactions
     /// span topics and feed pipelines, so none is checked if one of the `invalid` writers is transactional.
     pub(super) fn stalled_transaction(
@@ -429,7 +426,7 @@ impl Runner {
             return Some(format!("producer {writer} has committed no new transaction"));
         }
         let written: Vec<&str> = writers.iter().chain(&transactors).map(|(_, topic)| *topic).collect();
-        let has_input = |load: &&Workload| load.kind == WorkloadKind::Pipeline && written.contains(&&*load.topic);
+        let has_input = |load: &&Workload| load.kind() == WorkloadKind::Pipeline && written.contains(&load.topic());
         let mut groups = self.scenario.workloads.iter().filter(has_input).map(Workload::group);
         let stalled = groups.find(|group| !shared.liveness.has_pipeline_committed(group))?;
         Some(format!("group {stalled} has committed no new transaction"))

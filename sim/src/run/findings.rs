@@ -274,7 +274,7 @@ impl Explainer<'_> {
         if affected.records[0].input.is_some() {
             return "The committed offsets of the pipeline's group were lost or had expired, so it processed the same input again.".into();
         }
-        let writers = self.scenario.workloads.iter().filter(|load| load.kind.produces());
+        let writers = self.scenario.workloads.iter().filter(|load| load.kind().produces());
         let mut options = writers.map(|load| load.options(self.scenario.cluster.defaults).producer());
         match options.all(|options| options.idempotent) {
             false => format!("{what} The producer is not idempotent."),
@@ -292,7 +292,7 @@ impl Explainer<'_> {
         if let Some(cause) = self.skipped_by_library(affected) {
             return cause;
         }
-        let mut groups = self.scenario.workloads.iter().filter(|load| *load.topic == *affected.name.topic);
+        let mut groups = self.scenario.group_workloads().filter(|load| *load.topic == *affected.name.topic);
         let cause = if groups.any(|load| load.delivers == DeliverySemantics::AtMostOnce) {
             "The members commit before they process."
         } else if !self.ledger.guarantees.is_durable(affected.tp) && affected.count > lost {
@@ -546,7 +546,7 @@ impl Explainer<'_> {
                 self.time(state.at)
             ));
         }
-        let mut writers = self.scenario.workloads.iter().filter(|load| load.kind.produces());
+        let mut writers = self.scenario.workloads.iter().filter(|load| load.kind().produces());
         let needs_isr =
             !is_write || writers.any(|load| load.options(self.scenario.cluster.defaults).producer().acks == Acks::All);
         if let Some((state, _)) = until_end(&|state| needs_isr && state.leader.is_some() && state.in_sync < min_isr) {

@@ -45,7 +45,7 @@ impl Runner {
     ) -> Option<String> {
         let (election, detection) = self.cluster.ledger().health.detection_times();
         // Clients with one transactional id may fence each other for ever.
-        let has_rivals = self.scenario.workloads.iter().any(|load| load.transactions.shares_id);
+        let has_rivals = self.scenario.workloads.iter().any(|load| load.transactions().is_some_and(|it| it.shares_id));
         let mut healed_at = clock::now();
         let mut all_unfenced_at = SimTime::START;
         let mut written = None;

@@ -34,7 +34,8 @@ impl Runner {
 
     fn lost_bootstrap(&self) -> Option<String> {
         for (number, workload) in (1..).zip(&self.scenario.workloads) {
-            if !workload.bootstrap.is_empty() && workload.bootstrap.iter().all(|id| self.cluster.is_lost(*id)) {
+            let bootstrap = &workload.settings().bootstrap;
+            if !bootstrap.is_empty() && bootstrap.iter().all(|id| self.cluster.is_lost(*id)) {
                 return Some(format!("all bootstrap brokers of workload {number} are lost: add others to 'bootstrap'"));
             }
         }

@@ -11,7 +11,7 @@ use protocol::{
     ids::TopicPartition,
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
 };
-use scenario::Workload;
+use scenario::ShareWorkload;
 use std::time::Duration;
 
 /// How long a group with lag may go without progress, in addition to its timeouts: half of its time to catch up.
@@ -33,10 +33,10 @@ impl Runner {
     pub(super) fn stalled_share_group(&self, is_written: &dyn Fn(&str) -> bool) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
-        let is_quick = |load: &Workload| {
+        let is_quick = |load: &ShareWorkload| {
             self.scenario
                 .share_workloads()
-                .all(|it| it.group() != load.group() || !it.is_slow() && !it.crashes_on_poison())
+                .all(|it| it.group() != load.group() || !it.is_slow() && !it.poison.crashes_members())
         };
         let checked = self.scenario.share_workloads().filter(|load| is_written(&load.topic) && is_quick(load));
         checked.filter(|load| self.must_serve(load)).find_map(|load| {
@@ -68,7 +68,7 @@ impl Runner {
 
     /// Returns whether the cluster has all that a share group needs. As in Kafka, it may wait for an operator if one of
     /// its partitions is offline, if its state is lost or is ahead of the log, or behind a transaction that hangs.
-    fn must_serve(&self, load: &Workload) -> bool {
+    fn must_serve(&self, load: &ShareWorkload) -> bool {
         let ledger = self.cluster.ledger();
         let group = load.group();
         let stores = [load.topic.as_str(), OFFSETS_TOPIC, SHARE_STATE_TOPIC];

@@ -42,7 +42,7 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
     if causes.partitions.values().flat_map(|partition| &partition.leaderships).any(|state| state.leader.is_none()) {
         situations.insert(Situation::Leaderless);
     }
-    let mut groups = scenario.workloads.iter().filter(|workload| workload.kind.joins_consumer_group());
+    let mut groups = scenario.workloads.iter().filter(|workload| workload.kind().joins_consumer_group());
     if groups.any(|workload| has_coordinator_failed(&workload.group(), causes, ledger)) {
         situations.insert(Situation::CoordinatorFailure);
     }
@@ -115,7 +115,7 @@ fn are_writes_interrupted(leaderships: &[Leadership], causes: &Causes) -> bool {
 }
 
 fn has_unsafe_retries(scenario: &Scenario, topic: &str) -> bool {
-    let mut of_topic = scenario.workloads.iter().filter(|workload| workload.topic == topic);
+    let mut of_topic = scenario.workloads.iter().filter(|workload| workload.topic() == topic);
     of_topic.any(|workload| workload.retries_without_idempotence(scenario.cluster.defaults))
 }
 
@@ -127,7 +127,7 @@ fn kills_client(fault: &FaultSpan, scenario: &Scenario, is_match: fn(&Workload) 
 
 fn has_weak_acks(scenario: &Scenario, topic: &str) -> bool {
     let mut producers =
-        scenario.workloads.iter().filter(|workload| workload.kind.produces() && *workload.topic == *topic);
+        scenario.workloads.iter().filter(|workload| workload.kind().produces() && *workload.topic() == *topic);
     producers.any(|workload| workload.options(scenario.cluster.defaults).producer().acks != Acks::All)
 }
 
@@ -142,8 +142,8 @@ fn has_coordinator_failed(group: &str, causes: &Causes, ledger: &Ledger) -> bool
 }
 
 fn has_too_few_replicas(scenario: &Scenario, ledger: &Ledger) -> bool {
-    for workload in scenario.workloads.iter().filter(|workload| workload.kind.produces()) {
-        let Some(topic) = ledger.metadata.image.topic_by_name(&workload.topic) else { continue };
+    for workload in scenario.workloads.iter().filter(|workload| workload.kind().produces()) {
+        let Some(topic) = ledger.metadata.image.topic_by_name(workload.topic()) else { continue };
         let Some(replicas) = topic.partitions().map(|(_, state)| state.replicas.len()).min() else { continue };
         let minimums = ledger.configs().all_topic_values(topic.id, topic_keys::MIN_INSYNC_REPLICAS);
 

@@ -247,7 +247,7 @@ impl Runner {
             return None;
         }
         let mut relevant = self.former_replicas.clone();
-        relevant.extend(scenario.workloads.iter().flat_map(|workload| &workload.bootstrap));
+        relevant.extend(scenario.workloads.iter().flat_map(|workload| &workload.settings().bootstrap));
         Some(Witness::begin(&self.cluster, kind, &fault.impairs, &relevant))
     }
 

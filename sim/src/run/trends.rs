@@ -6,7 +6,7 @@ use history::outcomes::{
     OutcomeName::{EndToEndLatency, Lag, WriteLatency},
 };
 use scenario::{
-    Defaults, Scenario, Workload, WorkloadKind,
+    Defaults, ProducerTraffic, Scenario, Workload, WorkloadKind,
     doubt::{AVAILABILITY, Doubt, SPEED},
     fault::FaultKind,
 };
@@ -38,7 +38,7 @@ impl Trends<'_> {
     pub fn doubts(&self, disk_usage: &[Series]) -> Vec<Doubt> {
         let scenario = self.scenario;
         let mut doubts = Vec::new();
-        let has_steady_load = scenario.workloads.iter().any(is_steady_writer);
+        let has_steady_load = scenario.workloads.iter().any(|workload| steady_traffic(workload).is_some());
         if !has_steady_load || scenario.cluster.defaults == Defaults::Short || scenario.service().is_some() {
             return doubts;
         }
@@ -76,19 +76,19 @@ impl Trends<'_> {
     /// Compares a reader's speed with its load. Unlike a measured trend, this also works in a run with faults.
     fn overload(&self, reader: &Workload) -> Option<String> {
         let scenario = self.scenario;
-        if scenario.grows(&reader.topic) {
+        if scenario.grows(reader.topic()) {
             return None;
         }
-        let is_peer = |other: &&Workload| other.kind == reader.kind && other.group() == reader.group();
-        let members: i32 = scenario.workloads.iter().filter(is_peer).map(|peer| peer.clients).sum();
-        let rates = partition_rates(scenario, &reader.topic)?;
+        let is_peer = |other: &&Workload| other.kind() == reader.kind() && other.group() == reader.group();
+        let members: i32 = scenario.workloads.iter().filter(is_peer).map(|peer| peer.clients()).sum();
+        let rates = partition_rates(scenario, reader.topic())?;
         let total: f64 = rates.iter().sum();
-        let load = match reader.kind {
+        let load = match reader.kind() {
             WorkloadKind::Group => busiest_member(&rates, members as usize),
             WorkloadKind::Share => total / f64::from(members),
             _ => total,
         };
-        let capacity = 1.0 / reader.processing_time.0.as_secs_f64();
+        let capacity = 1.0 / reader.processing_time().0.as_secs_f64();
 
         // A producer can stay below its rate, so the run must confirm the backlog.
         let backlog = (load - capacity) * scenario.duration.0.as_secs_f64();
@@ -99,10 +99,11 @@ impl Trends<'_> {
 
         let mut reason = format!(
             "a consumer of {} gets {load:.1} records/s, and processes only {capacity:.1} at {} each",
-            reader.topic, reader.processing_time
+            reader.topic(),
+            reader.processing_time()
         );
         let used = rates.iter().filter(|rate| **rate > 0.0).count();
-        if reader.kind == WorkloadKind::Group && used < members as usize {
+        if reader.kind() == WorkloadKind::Group && used < members as usize {
             reason += &format!(" (the partitions that get records occupy only {used} of the {members} members)");
         }
         Some(reason)
@@ -134,28 +135,30 @@ impl Trends<'_> {
 
     /// Returns a doubt if a hot key of a transactional client could overload a reader.
     fn unhashed_keys(&self) -> Option<Doubt> {
-        let workloads = &self.scenario.workloads;
-        let writer = workloads.iter().find(|writer| writer.is_transactional() && writer.keys.is_some())?;
-        let mut slow_groups = workloads.iter().filter(|reader| reader.kind == WorkloadKind::Group && reader.is_slow());
-        slow_groups.find(|reader| reader.clients > 1 && writer.topics().any(|topic| *topic == reader.topic))?;
+        let writer =
+            self.scenario.workloads.iter().find(|writer| writer.is_transactional() && writer.keys().is_some())?;
+        let mut slow_groups = self.scenario.group_workloads().filter(|members| members.is_slow());
+        slow_groups.find(|members| members.clients > 1 && writer.topics().any(|topic| topic == members.topic))?;
 
         let cause = "a transactional client of a run chooses partitions regardless of its keys, so none is hot";
         Some(Doubt::new("hot-keys", cause, "test the keys with kind = \"produce\"").about(&[Lag, EndToEndLatency]))
     }
 }
 
-fn is_steady_writer(workload: &Workload) -> bool {
-    matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Transact) && workload.records.is_none()
+/// Returns the traffic of producers that have no limit on their records.
+fn steady_traffic(workload: &Workload) -> Option<&ProducerTraffic> {
+    workload.traffic().filter(|traffic| traffic.records.is_none())
 }
 
 /// Returns the records per second that the partitions of a topic get, in ascending order.
 fn partition_rates(scenario: &Scenario, topic: &str) -> Option<Vec<f64>> {
     let partitions = scenario.topic(topic)?.partitions;
     let mut rates = vec![0.0; partitions as usize];
-    for writer in scenario.workloads.iter().filter(|writer| is_steady_writer(writer) && writer.topic == topic) {
-        let rate = f64::from(writer.rate_per_s) * f64::from(writer.clients);
-        let is_hashed = writer.kind == WorkloadKind::Produce && scenario.cluster.defaults != Defaults::Short;
-        if let Some(keys) = writer.keys.filter(|keys| is_hashed && *keys <= HASHED_KEYS_MAX) {
+    for writer in scenario.workloads.iter().filter(|writer| writer.topic() == topic) {
+        let Some(traffic) = steady_traffic(writer) else { continue };
+        let rate = f64::from(traffic.rate_per_s) * f64::from(writer.clients());
+        let is_hashed = writer.kind() == WorkloadKind::Produce && scenario.cluster.defaults != Defaults::Short;
+        if let Some(keys) = traffic.keys.filter(|keys| is_hashed && *keys <= HASHED_KEYS_MAX) {
             for key in 0..keys {
                 rates[partition_of_key(key, partitions).0 as usize] += rate / f64::from(keys);
             }

@@ -32,7 +32,9 @@ fn schedule(seed: u64, bystander: Option<fn() -> ClientProgram>) -> Vec<String> 
     scenario.timeline.retain(|step| step.when.is_none() && step.until.is_none() && step.operation.is_none());
     // A synchronous producer sends its next record when the response arrives, and that time can shift by nanoseconds.
     for load in &mut scenario.workloads {
-        load.waits = false;
+        if let scenario::Workload::Produce(producers) = load {
+            producers.waits = false;
+        }
     }
     let outcome = run(&scenario, seed, options);
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);

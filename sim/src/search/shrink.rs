@@ -8,8 +8,9 @@
 use crate::world::faults;
 use history::outcomes::OutcomeName;
 use scenario::{
-    Bounds, ClientSplit, ClusterSpec, MissedExpectation, NodeSelector, Scenario, TimeSpan, TimelineStep, Workload,
-    WorkloadKind, fault::FaultKind,
+    Bounds, ClientSplit, ClusterSpec, GroupWorkload, MissedExpectation, NodeSelector, PoisonRecords, ProduceWorkload,
+    ProducerTraffic, Scenario, ShareWorkload, TimeSpan, TimelineStep, TransactWorkload, Workload, WorkloadKind,
+    fault::FaultKind,
 };
 use std::time::Duration;
 
@@ -32,8 +33,9 @@ fn valid_candidates(pass: usize, base: &Scenario) -> Vec<Scenario> {
 /// user's configuration, and with another one it may have another cause.
 fn keeps_configuration(base: &Scenario, candidate: &Scenario) -> bool {
     let same_members = |new: &Workload| {
-        let is_same = |old: &Workload| (old.kind, &old.topic, old.clients) == (new.kind, &new.topic, new.clients);
-        new.kind == WorkloadKind::Produce || base.workloads.iter().any(is_same)
+        let is_same =
+            |old: &Workload| (old.kind(), old.topic(), old.clients()) == (new.kind(), new.topic(), new.clients());
+        new.kind() == WorkloadKind::Produce || base.workloads.iter().any(is_same)
     };
     base.cluster == candidate.cluster
         && candidate.topics.iter().all(|topic| base.topics.contains(topic))
@@ -150,45 +152,82 @@ fn fewer_clients(base: &Scenario) -> Vec<Scenario> {
         one.workloads.remove(at);
         candidates.push(one);
     }
-    let mut with = |at: usize, change: &dyn Fn(&mut Workload)| {
-        let mut one = base.clone();
-        change(&mut one.workloads[at]);
-        if one != *base {
-            candidates.push(one);
-        }
-    };
     for (at, workload) in base.workloads.iter().enumerate() {
-        with(at, &|workload| workload.clients = 1);
-        with(at, &|workload| workload.record_bytes = None);
-        with(at, &|workload| (workload.processing_time, workload.renews) = Default::default());
-        with(at, &|workload| (workload.poison, workload.on_poison) = Default::default());
-        let half = workload.poison.len() / 2;
-        with(at, &|workload| workload.poison.truncate(half.max(1)));
-        with(at, &|workload| drop(workload.poison.drain(..half)));
-        if base.stress && workload.kind == WorkloadKind::Share {
-            with(at, &|workload| workload.churn = false);
-            with(at, &|workload| workload.renews = false);
-            for key in workload.group_properties.keys() {
-                with(at, &|workload| drop(workload.group_properties.remove(key)));
-            }
-        }
-        if matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Transact) {
-            match workload.records {
-                None => {
-                    for most in RECORDS.iter() {
-                        with(at, &|workload| workload.records = Some(*most));
-                    }
-                }
-                Some(most) => {
-                    for fewer in [most / 2, most * 3 / 4, most - 1] {
-                        with(at, &|workload| workload.records = Some(fewer.max(1).min(most)));
-                    }
-                }
-            }
-            with(at, &|workload| workload.rate_per_s = (workload.rate_per_s / 2).max(1));
+        for smaller in smaller_workloads(workload, base.stress).into_iter().filter(|smaller| smaller != workload) {
+            let mut one = base.clone();
+            one.workloads[at] = smaller;
+            candidates.push(one);
         }
     }
     candidates
+}
+
+fn changed<T: Clone>(original: &T, change: impl FnOnce(&mut T)) -> T {
+    let mut copy = original.clone();
+    change(&mut copy);
+    copy
+}
+
+/// Returns the reductions of one workload. Some may equal it.
+fn smaller_workloads(workload: &Workload, has_stress: bool) -> Vec<Workload> {
+    let mut all = vec![changed(workload, |one| *one.clients_mut() = 1)];
+    match workload {
+        Workload::Produce(producers) => {
+            let with = |traffic| Workload::Produce(ProduceWorkload { traffic, ..producers.clone() });
+            all.extend(less_traffic(&producers.traffic).into_iter().map(with));
+        }
+        Workload::Transact(producers) => {
+            let with = |traffic| Workload::Transact(TransactWorkload { traffic, ..producers.clone() });
+            all.extend(less_traffic(&producers.traffic).into_iter().map(with));
+        }
+        Workload::Consume(consumers) => {
+            all.push(Workload::Consume(changed(consumers, |one| one.processing_time = TimeSpan::default())));
+        }
+        Workload::Group(members) => {
+            all.push(Workload::Group(changed(members, |one| one.processing_time = TimeSpan::default())));
+            let with = |poison| Workload::Group(GroupWorkload { poison, ..members.clone() });
+            all.extend(less_poison(&members.poison).map(with));
+        }
+        Workload::Share(members) => {
+            all.extend(simpler_share_groups(members, has_stress).into_iter().map(Workload::Share))
+        }
+        Workload::Pipeline(_) | Workload::Service(_) | Workload::Internal(_) => {}
+    }
+    all
+}
+
+fn less_traffic(traffic: &ProducerTraffic) -> Vec<ProducerTraffic> {
+    let limits = match traffic.records {
+        None => RECORDS.to_vec(),
+        Some(most) => [most / 2, most * 3 / 4, most - 1].map(|fewer| fewer.max(1).min(most)).to_vec(),
+    };
+    let mut all = vec![changed(traffic, |one| one.record_bytes = None)];
+    all.extend(limits.into_iter().map(|limit| changed(traffic, |one| one.records = Some(limit))));
+    all.push(changed(traffic, |one| one.rate_per_s = (one.rate_per_s / 2).max(1)));
+    all
+}
+
+/// Returns no poison, its first half and its second half.
+fn less_poison(poison: &PoisonRecords) -> [PoisonRecords; 3] {
+    let half = poison.records.len() / 2;
+    [
+        PoisonRecords::default(),
+        changed(poison, |one| one.records.truncate(half.max(1))),
+        changed(poison, |one| drop(one.records.drain(..half))),
+    ]
+}
+
+fn simpler_share_groups(members: &ShareWorkload, has_stress: bool) -> Vec<ShareWorkload> {
+    let mut all = vec![ShareWorkload { processing_time: TimeSpan::default(), renews: false, ..members.clone() }];
+    all.extend(less_poison(&members.poison).map(|poison| ShareWorkload { poison, ..members.clone() }));
+    if has_stress {
+        all.push(changed(members, |one| one.churn = false));
+        all.push(changed(members, |one| one.renews = false));
+        for key in members.group_properties.keys() {
+            all.push(changed(members, |one| drop(one.group_properties.remove(key))));
+        }
+    }
+    all
 }
 
 /// Reduces the number of topics, partitions and brokers, and resets configuration to its defaults.
@@ -204,7 +243,7 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
     for at in 1..base.topics.len() {
         with(&|one| {
             let removed = one.topics.remove(at).name;
-            one.workloads.retain(|workload| workload.topics().all(|topic| *topic != removed));
+            one.workloads.retain(|workload| workload.topics().all(|topic| topic != removed));
         });
     }
     with(&|one| one.cluster.properties.clear());
@@ -215,7 +254,7 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
     });
     with(&|one| {
         for workload in &mut one.workloads {
-            workload.keys = None;
+            workload.set_keys(None);
         }
     });
     with(&|one| {
@@ -352,7 +391,7 @@ mod tests {
         let fails = |one: &Scenario| faults_of(one).contains(&FaultKind::Loss) && !one.workloads.is_empty();
         let small = shrunk(busy.expect("some seed generates a matching scenario"), fails).best;
         assert_eq!((faults_of(&small), small.workloads.len()), (vec![FaultKind::Loss], 1));
-        assert_eq!((small.workloads[0].clients, small.topics.len(), small.cluster.brokers), (1, 1, 3));
+        assert_eq!((small.workloads[0].clients(), small.topics.len(), small.cluster.brokers), (1, 1, 3));
         assert!(
             small.cluster.properties.is_empty() && small.duration <= TimeSpan::millis(2_000),
             "{}",
@@ -406,7 +445,7 @@ mod tests {
         let text = "title = 't'\nduration = '9s'\ntopic = [{ name = 'a', partitions = 2 }]\nworkload = [\
             { kind = 'produce', topic = 'a', clients = 2 }, { kind = 'group', topic = 'a', clients = 2 }]";
         let small = shrunk(Scenario::parse(text).unwrap(), |one| one.workloads.len() == 2).best;
-        assert_eq!((small.workloads[0].clients, small.workloads[1].clients, small.topics[0].partitions), (1, 2, 2));
+        assert_eq!((small.workloads[0].clients(), small.workloads[1].clients(), small.topics[0].partitions), (1, 2, 2));
     }
 
     #[test]

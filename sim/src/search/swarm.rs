@@ -8,7 +8,7 @@
 use crate::world::faults;
 pub use draws::KeyedRng;
 use scenario::{
-    Budget, ClusterSpec, Defaults, Generated, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload, WorkloadKind,
+    Budget, ClusterSpec, Defaults, Generated, ProduceWorkload, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload,
     fault::{FaultKind, Parameter},
 };
 
@@ -104,12 +104,10 @@ fn base(draws: &KeyedRng) -> Scenario {
         min_insync_replicas: Some(brokers.min(min_isr)),
         ..TopicSpec::new(ORDERS, draws.between("partitions", 0, 1, 3) as i32)
     };
-    let producers = Workload {
-        clients: draws.between("clients", 0, 1, 2) as i32,
-        rate_per_s: draws.log_between("rate", 0, 4, 20) as u32,
-        waits: draws.chance("waits", 0, 40),
-        ..Workload::new(WorkloadKind::Produce, ORDERS)
-    };
+    let mut producers = ProduceWorkload::new(ORDERS);
+    producers.clients = draws.between("clients", 0, 1, 2) as i32;
+    producers.traffic.rate_per_s = draws.log_between("rate", 0, 4, 20) as u32;
+    producers.waits = draws.chance("waits", 0, 40);
     let budget = draws.weighted("budget", &[(13, Budget::Within), (2, Budget::Edge), (5, Budget::Beyond)]);
     Scenario {
         title: format!("swarm scenario for seed {seed:x}"),
@@ -119,7 +117,7 @@ fn base(draws: &KeyedRng) -> Scenario {
         generated: Some(Generated { budget }),
         cluster,
         topics: vec![topic],
-        workloads: vec![producers],
+        workloads: vec![Workload::Produce(producers)],
         ..Scenario::default()
     }
 }

@@ -36,7 +36,7 @@ const RETENTION: Duration = Duration::from_secs(86_400);
 const COMMITS_MAX: u64 = 8;
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
-    let topic = &spec.workload.topic;
+    let topic = &spec.topic.name;
     let group = GroupId(StrBytes::from_string(format!("committers-of-{topic}")));
     let mut coordinator = None;
     let mut commits_left = 0;

@@ -5,11 +5,12 @@ use super::{ClientSpec, on_poll_error, processing::RecordProcessor};
 use client::{PartitionName, cluster::Cluster, consumer::Consumer};
 use history::clients::{emit_positions, partitions_of};
 use runtime::time;
+use scenario::ConsumeWorkload;
 use std::time::Duration;
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
-pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ConsumeWorkload, reader: u32) {
     let consumer = Consumer::new(cluster.clone(), spec.consumer_options(reader, None));
     let mut assigned = Vec::<PartitionName>::new();
     let processor = RecordProcessor::new(spec, reader);
@@ -17,7 +18,7 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
         if spec.signals.termination.is_received() {
             return;
         }
-        let all = partitions_of(&cluster, &spec.workload.topic, spec.topic.partitions);
+        let all = partitions_of(&cluster, &workload.topic, spec.topic.partitions);
         if all.len() > assigned.len() {
             consumer.assign(all.iter().cloned());
             for partition in &all[assigned.len()..] {

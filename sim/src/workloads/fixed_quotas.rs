@@ -18,13 +18,13 @@ pub(super) fn client_id(index: usize) -> String {
 
 /// Returns the indexes of the workloads that have quotas.
 fn limited_workloads(scenario: &Scenario) -> Vec<usize> {
-    (0..scenario.workloads.len()).filter(|index| scenario.workloads[*index].quotas.are_set()).collect()
+    (0..scenario.workloads.len()).filter(|index| scenario.workloads[*index].settings().quotas.are_set()).collect()
 }
 
 /// Sets the quotas of all workloads.
 pub(super) async fn set(admin: &Admin, scenario: &Scenario) {
     for index in limited_workloads(scenario) {
-        alter(admin, index, scenario.workloads[index].quotas).await;
+        alter(admin, index, scenario.workloads[index].settings().quotas).await;
     }
 }
 

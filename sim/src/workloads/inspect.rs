@@ -37,7 +37,8 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec) {
 
 /// Waits for a random time, whose mean gives the workload's rate. Returns `false` if the client is to stop.
 pub(super) async fn keep_pace(spec: &ClientSpec) -> bool {
-    let pause_us = rand::range(0..2_000_000 / u64::from(spec.workload.rate_per_s));
+    let rate_per_s = spec.workload.rate_per_s().expect("an internal workload has a rate");
+    let pause_us = rand::range(0..2_000_000 / u64::from(rate_per_s));
     runtime::select! {
         () = spec.signals.stopping.requested() => false,
         () = time::sleep(Duration::from_micros(pause_us)) => true,

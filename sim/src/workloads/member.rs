@@ -28,7 +28,7 @@ use runtime::{
     sync::{Lock, LockRank, Shutdown},
     time,
 };
-use scenario::{DeliverySemantics, Scenario, Workload, WorkloadKind};
+use scenario::{DeliverySemantics, GroupWorkload, Scenario, Workload};
 use std::{
     sync::{
         Arc, OnceLock,
@@ -107,13 +107,17 @@ pub(super) type SharedProgress = Arc<GroupProgress>;
 
 /// Returns whether the workload's clients are group members that stay.
 pub(super) fn is_steady(workload: &Workload) -> bool {
-    matches!(workload.kind, WorkloadKind::Group | WorkloadKind::Share) && !workload.churn
+    match workload {
+        Workload::Group(members) => !members.churn,
+        Workload::Share(members) => !members.churn,
+        _ => false,
+    }
 }
 
 /// Returns the progress of a workload's group, which has not read anything yet.
 pub(super) fn new_progress(scenario: &Scenario, workload: &Workload, cluster: ClusterOptions) -> SharedProgress {
-    let topic = workload.topic.clone();
-    let is_member = |other: &&Workload| is_steady(other) && other.group() == workload.group() && other.topic == topic;
+    let topic = workload.topic().to_owned();
+    let is_member = |other: &&Workload| is_steady(other) && other.group() == workload.group() && other.topic() == topic;
     let size = scenario.clients().filter(is_member).count();
     let count = scenario.topic(&topic).map_or(0, |topic| topic.partitions);
     let uncommitted = (0..count).map(|index| PartitionName::new(&topic, PartitionIndex(index))).collect();
@@ -175,14 +179,14 @@ impl GroupProgress {
 pub(super) type SharedInstanceId = Arc<OnceLock<Option<InstanceId>>>;
 
 /// Runs one member after another until the run stops. `number` is the unique number of the process.
-pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
-    let group = spec.workload.group();
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &GroupWorkload, number: u32) {
+    let group = workload.group();
     let pending = &spec.pending;
     let mut incarnation = 0;
     let catch_up_deadline = Arc::new(OnceLock::new());
     // With churn, one in four clients is a static member.
     let name = || InstanceId::try_from(format!("instance-{number}").as_str()).expect("the instance id is valid");
-    let drawn = || (spec.workload.churn && rand::range(0..4) == 0).then(name);
+    let drawn = || (workload.churn && rand::range(0..4) == 0).then(name);
     let instance = spec.instance.get_or_init(|| spec.group.instance_id.clone().or_else(drawn)).clone();
     loop {
         let member = GroupMember {
@@ -191,8 +195,8 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
         };
         incarnation = (incarnation + 1) % ClientEvent::IDS_PER_MEMBER;
         pending.set_member(Some(&member));
-        let mut one = MemberProcess::new(&cluster, spec, member, instance.clone());
-        if spec.workload.crashes_on_poison() {
+        let mut one = MemberProcess::new(&cluster, spec, workload, member, instance.clone());
+        if workload.poison.crashes_members() {
             one.processor.share_deadline(Arc::clone(&catch_up_deadline));
         }
         let is_last = one.read(&spec.signals).await;
@@ -205,8 +209,8 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
 }
 
 /// Returns the protocol of a new member of the workload's group.
-pub(super) fn group_protocol(spec: &ClientSpec) -> GroupProtocol {
-    match spec.workload.mixed_protocols {
+pub(super) fn group_protocol(spec: &ClientSpec, mixes_protocols: bool) -> GroupProtocol {
+    match mixes_protocols {
         false => spec.group.protocol.clone(),
         true if rand::range(0..2) == 0 => GroupProtocol::Classic(spec.options.classic_protocol()),
         true => GroupProtocol::Consumer(ConsumerProtocol::default()),
@@ -239,16 +243,21 @@ struct EventEmitter {
 }
 
 impl MemberProcess {
-    fn new(cluster: &Cluster, spec: &ClientSpec, member: GroupMember, instance: Option<InstanceId>) -> Self {
-        let Workload { delivers, churn, .. } = spec.workload;
-        let workload = &spec.workload;
+    fn new(
+        cluster: &Cluster,
+        spec: &ClientSpec,
+        workload: &GroupWorkload,
+        member: GroupMember,
+        instance: Option<InstanceId>,
+    ) -> Self {
+        let GroupWorkload { delivers, churn, mixed_protocols, .. } = *workload;
         let preferred = match spec.group.auto_commit_interval {
             _ if churn => [CommitMode::Sync, CommitMode::Async, CommitMode::Auto][rand::range(0..3) as usize],
             Some(_) => CommitMode::Auto,
             None => CommitMode::Sync,
         };
         let commits = if delivers == DeliverySemantics::AtMostOnce { CommitMode::Sync } else { preferred };
-        let protocol = group_protocol(spec);
+        let protocol = group_protocol(spec, mixed_protocols);
         let is_classic = matches!(protocol, GroupProtocol::Classic(_));
         let is_static = churn && instance.is_some() && is_classic;
         let interval = spec.group.auto_commit_interval.unwrap_or(AUTO_COMMIT_INTERVAL);
@@ -273,7 +282,7 @@ impl MemberProcess {
         let process = (events.member.reader - ClientEvent::FIRST_MEMBER) / ClientEvent::IDS_PER_MEMBER;
         let is_restarted = spec.first_process.get() != Some(&process);
         let progress = spec.progress.clone();
-        let handler = Handler::new(spec);
+        let handler = Handler::new(spec, workload.poison.clone());
         let processor = RecordProcessor::new(spec, events.member.reader);
         Self {
             cluster: cluster.clone(),

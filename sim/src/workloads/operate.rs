@@ -15,7 +15,7 @@ use protocol::messages::{
     topic_name,
 };
 use runtime::{observe, rand, sync::Shutdown, time};
-use scenario::{AdminOperation, TopicSpec, WorkloadKind};
+use scenario::{AdminOperation, InternalKind, TopicSpec};
 use std::time::Duration;
 
 /// The pause between two operations, in milliseconds.
@@ -25,7 +25,7 @@ const ADDED_MAX: i32 = 4;
 /// The exclusive upper bound on how far one DeleteRecords request advances past the previous one, in records.
 const DELETE_STEP_MAX: u64 = 30;
 
-pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec, brokers: i32, stopping: Shutdown) {
+pub(super) async fn run(cluster: Cluster, kind: InternalKind, topic: &TopicSpec, brokers: i32, stopping: Shutdown) {
     let replicas = topic.replicas.expect("the replication factor was resolved") as usize;
     let mut deleted = vec![0i64; topic.partitions as usize];
     let mut partitions = topic.partitions;
@@ -37,17 +37,17 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
         let partition = PartitionIndex(rand::range(0..topic.partitions as u64) as i32);
         let name = PartitionName::new(&topic.name, partition);
         let operation = match kind {
-            WorkloadKind::Reassign => reassign_or_elect(name, replicas, brokers),
-            WorkloadKind::Throttle => {
+            InternalKind::Reassign => reassign_or_elect(name, replicas, brokers),
+            InternalKind::Throttle => {
                 let bytes_per_s = (rand::range(0..2) == 0).then(|| 1 << rand::range(8..16));
                 AdminOperation::Throttle(topic.name.clone(), bytes_per_s)
             }
-            WorkloadKind::Reconfigure => {
+            InternalKind::Reconfigure => {
                 let least = 1 + rand::range(0..replicas as u64);
                 AdminOperation::Set(topic.name.clone(), vec![("min.insync.replicas".into(), least.to_string())])
             }
-            WorkloadKind::Grow if partitions >= topic.partitions + ADDED_MAX => return,
-            WorkloadKind::Grow => {
+            InternalKind::Grow if partitions >= topic.partitions + ADDED_MAX => return,
+            InternalKind::Grow => {
                 partitions += 1;
                 if rand::range(0..2) == 0 {
                     grow_onto(&cluster, &topic.name, partitions, random_brokers(replicas, brokers)).await;
@@ -66,7 +66,7 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
         execute(&operation, &cluster).await.ok();
     }
     // Remove the throttle, so that it does not slow down replicas that are catching up.
-    while kind == WorkloadKind::Throttle
+    while kind == InternalKind::Throttle
         && execute(&AdminOperation::Throttle(topic.name.clone(), None), &cluster).await.is_err()
     {
         time::sleep(Duration::from_millis(200)).await;

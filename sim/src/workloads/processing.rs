@@ -25,7 +25,7 @@ pub(super) struct RecordProcessor {
 
 impl RecordProcessor {
     pub(super) fn new(spec: &ClientSpec, reader: u32) -> Self {
-        let processing_time = spec.workload.processing_time.0;
+        let processing_time = spec.workload.processing_time().0;
         let stopping = spec.signals.stopping.clone();
         Self { reader, processing_time, catch_up_timeout: spec.catch_up_timeout, stopping, gives_up_at: Arc::default() }
     }

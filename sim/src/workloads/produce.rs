@@ -11,24 +11,26 @@ use client::{
 use history::clients::{PendingOperations, emit_failure, tagged_record, with_topic_id};
 use protocol::ids::{PartitionIndex, WallMillis};
 use runtime::{observe, rand, task, time};
+use scenario::ProduceWorkload;
 use std::time::Duration;
 
 /// The number of different timestamps within a `timestamp_spread`.
 const TIMESTAMP_STEPS: u64 = 50;
 
 /// Runs the producer. `writer` is the writer id in the tags of its records.
-pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, writer: u32) {
-    let ClientSpec { workload, pending, .. } = spec;
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceWorkload, writer: u32) {
+    let pending = &spec.pending;
+    let traffic = &workload.traffic;
     let partitions = spec.topic.partitions;
     let stopping = &spec.signals.stopping;
     let options = spec.options.producer();
     let is_acks_all = options.acks == Acks::All;
     let safe = options.idempotent;
     let producer = Producer::new(cluster.clone(), options);
-    let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
+    let pause = Duration::from_nanos(1_000_000_000 / u64::from(traffic.rate_per_s.max(1)));
     let silence = workload.silence.0;
     let mut sends_since = time::now();
-    for operation in 0..workload.records.unwrap_or(u64::MAX) {
+    for operation in 0..traffic.records.unwrap_or(u64::MAX) {
         if !silence.is_zero() && time::now() >= sends_since + silence / 2 {
             time::timeout(silence, spec.signals.healed.requested()).await.ok();
             sends_since = time::now();
@@ -40,9 +42,9 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, writer: u32) {
         let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
         let partitions = partitions.max(known);
         let tag = RecordTag { writer, operation };
-        let keyed = workload.keys.map(|keys| RecordKey::from_tag(tag, keys));
+        let keyed = traffic.keys.map(|keys| RecordKey::from_tag(tag, keys));
         // After the timeline, the liveness check needs a new record in every partition.
-        let is_probing = workload.is_endless() && spec.signals.healed.is_requested();
+        let is_probing = spec.workload.is_endless() && spec.signals.healed.is_requested();
         let partition = match keyed {
             Some(keyed) if spec.hashes_keys && !is_probing => partition_of_key(keyed.key, partitions),
             _ => PartitionIndex((operation % partitions as u64) as i32),
@@ -50,7 +52,7 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, writer: u32) {
         let to = with_topic_id(&cluster, PartitionName::new(&workload.topic, partition));
         observe::emit(|| ClientEvent::SendInvoked { to: to.clone(), tag, safe, keyed });
         pending.send(tag, &to);
-        let mut record = tagged_record(tag, keyed, workload.record_bytes);
+        let mut record = tagged_record(tag, keyed, traffic.record_bytes);
         record.timestamp = draw_timestamp(workload.timestamp_spread.0);
         match producer.enqueue(&workload.topic, Some(partition), record).await {
             Ok(delivery) if workload.waits => await_outcome(to, tag, is_acks_all, delivery, pending.clone()).await,

@@ -7,7 +7,7 @@ use super::{ADMIN_TIMEOUT, LATE_REQUEST_MAX, tenant::pick};
 use crate::{
     access::APPLICATION,
     event::{ClusterEvent, OperatorAction},
-    scenario::Workload,
+    scenario::InternalWorkload,
 };
 use client::{admin::Admin, cluster::Cluster};
 use protocol::quota::{CLIENT_ID, QuotaKind, USER};
@@ -23,7 +23,7 @@ const KINDS: [QuotaKind; 2] = [QuotaKind::ProducerByteRate, QuotaKind::ConsumerB
 const ENTITIES: [&[(&str, Option<&str>)]; 2] =
     [&[(USER, Some(APPLICATION))], &[(USER, Some(APPLICATION)), (CLIENT_ID, None)]];
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, stopping: Shutdown) {
+pub(super) async fn run(cluster: Cluster, workload: &InternalWorkload, stopping: Shutdown) {
     let admin = Admin::new(cluster, ADMIN_TIMEOUT);
     loop {
         runtime::select! {

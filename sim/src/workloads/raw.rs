@@ -6,7 +6,7 @@ mod batches;
 use crate::{
     access::{ADMIN, PASSWORD},
     event::{BadBatch, ClientEvent, NamedPartition, RawReply, RawRequest},
-    scenario::Workload,
+    scenario::InternalWorkload,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use client::{PartitionName, cluster::Cluster};
@@ -52,7 +52,13 @@ const INTERNAL_TOPIC: &str = "__consumer_offsets";
 const CLIENT_ID: &str = "raw";
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, is_secured: bool, stopping: Shutdown) {
+pub(super) async fn run(
+    cluster: Cluster,
+    workload: &InternalWorkload,
+    partitions: i32,
+    is_secured: bool,
+    stopping: Shutdown,
+) {
     let raw = RawClient { cluster, is_secured };
     let mut connections = VecDeque::new();
     loop {

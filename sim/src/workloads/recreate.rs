@@ -11,6 +11,7 @@ use client::{
 };
 use protocol::ids::PartitionIndex;
 use runtime::time;
+use scenario::InternalWorkload;
 use std::time::Duration;
 
 /// How long the client produces to each incarnation of the topic.
@@ -21,8 +22,7 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// may still be in flight.
 const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(40);
 
-pub(super) async fn run(cluster: Cluster, spec: &ClientSpec) {
-    let workload = &spec.workload;
+pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &InternalWorkload) {
     let topic = &spec.topic;
     let stopping = &spec.signals.stopping;
     let admin = Admin::new(cluster.clone(), ADMIN_TIMEOUT);

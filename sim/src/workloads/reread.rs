@@ -12,13 +12,13 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, reader: u32) {
-    let workload = &spec.workload;
+    let topic = &spec.topic.name;
     let partitions = spec.topic.partitions;
     let stopping = &spec.signals.stopping;
     for pass in 1.. {
         // An operator may have added partitions.
-        let known = cluster.cached_topic(&workload.topic).map_or(0, |topic| topic.partitions.len() as i32);
-        let all = (0..partitions.max(known)).map(|at| PartitionName::new(&workload.topic, PartitionIndex(at)));
+        let known = cluster.cached_topic(topic).map_or(0, |topic| topic.partitions.len() as i32);
+        let all = (0..partitions.max(known)).map(|at| PartitionName::new(topic, PartitionIndex(at)));
         let all: Vec<PartitionName> = all.collect();
         let reader = reader + pass * ClientEvent::FIRST_REREADER;
         let consumer = Consumer::new(cluster.clone(), spec.consumer_options(reader, None));

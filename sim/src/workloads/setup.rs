@@ -107,7 +107,7 @@ pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), 
 }
 
 /// Sets the configs of a share group. A steady one also gets start offset 0, as if it had been running for a while.
-async fn create_share_group(admin: &Admin, scenario: &Scenario, workload: &Workload) -> Result<(), String> {
+async fn create_share_group(admin: &Admin, scenario: &Scenario, workload: &ShareWorkload) -> Result<(), String> {
     let group = workload.group();
     let topic = scenario.topic(&workload.topic).expect("the scenario was validated");
     let configs = Vec::from_iter(workload.group_properties.iter().map(|(key, value)| (key.clone(), value.clone())));

@@ -21,7 +21,7 @@ use runtime::{
     observe, rand,
     time::{self, Instant},
 };
-use scenario::PoisonHandling;
+use scenario::{PoisonHandling, ShareWorkload};
 use std::{ops::Range, time::Duration};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -49,22 +49,28 @@ enum Exit {
 }
 
 /// Runs one member after another until the run stops. `number` is the unique number of the process.
-pub(super) async fn run(mut cluster: Cluster, options: ClusterOptions, spec: &ClientSpec, number: u32) {
+pub(super) async fn run(
+    mut cluster: Cluster,
+    options: ClusterOptions,
+    spec: &ClientSpec,
+    workload: &ShareWorkload,
+    number: u32,
+) {
     let processor = RecordProcessor::new(spec, number);
     loop {
-        let member = ShareMember::new(cluster, spec, &processor);
+        let member = ShareMember::new(cluster, spec, workload, &processor);
         let exit = member.read(number).await;
         member.end(exit).await;
         if exit == Exit::Finish || spec.signals.termination.is_received() {
             return;
         }
-        time::sleep(if has_churn(spec) { drawn(REJOIN_DELAY_MS) } else { RESTART_DELAY }).await;
+        time::sleep(if has_churn(spec, workload) { drawn(REJOIN_DELAY_MS) } else { RESTART_DELAY }).await;
         cluster = Cluster::new(options.clone());
     }
 }
 
-fn has_churn(spec: &ClientSpec) -> bool {
-    spec.workload.churn && !spec.signals.healed.is_requested()
+fn has_churn(spec: &ClientSpec, workload: &ShareWorkload) -> bool {
+    workload.churn && !spec.signals.healed.is_requested()
 }
 
 fn drawn(millis: Range<u64>) -> Duration {
@@ -76,23 +82,29 @@ struct ShareMember<'a> {
     cluster: Cluster,
     consumer: ShareConsumer,
     spec: &'a ClientSpec,
+    workload: &'a ShareWorkload,
     processor: &'a RecordProcessor,
     is_explicit: bool,
 }
 
 impl<'a> ShareMember<'a> {
-    fn new(cluster: Cluster, spec: &'a ClientSpec, processor: &'a RecordProcessor) -> Self {
+    fn new(
+        cluster: Cluster,
+        spec: &'a ClientSpec,
+        workload: &'a ShareWorkload,
+        processor: &'a RecordProcessor,
+    ) -> Self {
         let group = spec.group.group_id.clone();
         let mut options = spec.options.share_consumer(&group);
-        if spec.workload.needs_explicit_acknowledgement() {
+        if workload.needs_explicit_acknowledgement() {
             options.acknowledgement_mode = AcknowledgementMode::Explicit;
         }
         let is_explicit = options.acknowledgement_mode == AcknowledgementMode::Explicit;
         let consumer = ShareConsumer::new(cluster.clone(), options);
         let member_id = consumer.member_id();
         consumer.on_acknowledgement(move |result| emit_share(&group, &member_id, completed(result)));
-        consumer.subscribe([spec.workload.topic.as_str()]);
-        Self { cluster, consumer, spec, processor, is_explicit }
+        consumer.subscribe([workload.topic.as_str()]);
+        Self { cluster, consumer, spec, workload, processor, is_explicit }
     }
 
     fn emit(&self, action: ShareAction) {
@@ -121,10 +133,10 @@ impl<'a> ShareMember<'a> {
             if !spec.signals.begun.is_requested() && !self.consumer.assignment().is_empty() {
                 spec.progress.share_member_assigned(number);
             }
-            if has_churn(spec) && time::now() >= leaves_at {
+            if has_churn(spec, self.workload) && time::now() >= leaves_at {
                 return if rand::range(0..CRASHES_EVERY) == 0 { Exit::Crash } else { Exit::Close };
             }
-            if has_churn(spec) && rand::range(0..STALL_EVERY) == 0 {
+            if has_churn(spec, self.workload) && rand::range(0..STALL_EVERY) == 0 {
                 time::sleep(drawn(STALL_MS)).await;
             }
             let is_stopping = spec.signals.stopping.is_requested();
@@ -167,7 +179,7 @@ impl<'a> ShareMember<'a> {
 
     /// Processes and acknowledges the records of one poll, unless the member must end first.
     async fn process(&self, records: &[ShareRecord]) -> Option<Exit> {
-        let workload = &self.spec.workload;
+        let workload = self.workload;
         let mut done_at = time::now();
         let mut renewed_at = time::now();
         for (index, record) in records.iter().enumerate() {
@@ -176,9 +188,9 @@ impl<'a> ShareMember<'a> {
                 return Some(Exit::Finish);
             }
             let delivery = self.delivery(record);
-            let is_poison = delivery.tag.is_some_and(|tag| workload.poison.contains(&tag.operation));
+            let is_poison = delivery.tag.is_some_and(|tag| workload.poison.records.contains(&tag.operation));
             self.emit(if is_poison { ShareAction::Failed(delivery) } else { ShareAction::Processed(delivery) });
-            match workload.on_poison {
+            match workload.poison.handling {
                 _ if !is_poison => self.acknowledge(record, AcknowledgeType::Accept),
                 PoisonHandling::Release => self.acknowledge(record, AcknowledgeType::Release),
                 PoisonHandling::Reject => self.acknowledge(record, AcknowledgeType::Reject),
@@ -197,7 +209,7 @@ impl<'a> ShareMember<'a> {
     /// Works on the first of the `held` records, and renews all whenever half of the lock duration has passed
     /// (KIP-1222). Returns `false` if the time to catch up ends first.
     async fn work_until(&self, done_at: Instant, held: &[ShareRecord], renewed_at: &mut Instant) -> bool {
-        let lock = self.consumer.acquisition_lock_timeout().filter(|_| self.spec.workload.renews);
+        let lock = self.consumer.acquisition_lock_timeout().filter(|_| self.workload.renews);
         while let Some(at) = lock.map(|lock| *renewed_at + lock / 2).filter(|at| *at < done_at) {
             if !self.processor.work_until(at).await {
                 return false;
@@ -221,7 +233,7 @@ impl<'a> ShareMember<'a> {
     fn finish(&self, measured: Option<MeasuredLag>) -> Exit {
         let MeasuredLag { lag, finished_below } = measured.unwrap_or_default();
         self.spec.emit_reader(ReaderAction::Reached(finished_below));
-        self.emit(ShareAction::Finished { topic: self.spec.workload.topic.clone(), lag });
+        self.emit(ShareAction::Finished { topic: self.workload.topic.clone(), lag });
         Exit::Finish
     }
 
@@ -258,7 +270,7 @@ struct MeasuredLag {
 async fn measure_lag(spec: &ClientSpec) -> Option<MeasuredLag> {
     let cluster = spec.progress.new_client();
     let group = spec.workload.group();
-    let topic = &spec.workload.topic;
+    let topic = spec.workload.topic();
     cluster.topic(topic, API_TIMEOUT).await.ok()?;
     let partitions = partitions_of(&cluster, topic, 0);
     let consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());

@@ -34,6 +34,7 @@ use protocol::{
     },
 };
 use runtime::rand;
+use scenario::InternalWorkload;
 use topology::{SHAPES, StreamsApplication};
 
 /// The timeout of a revocation, and the session timeout of a classic member.
@@ -80,11 +81,17 @@ struct Process<'a> {
     transactions: Option<OffsetTransactions>,
 }
 
-pub(super) async fn run(cluster: Cluster, mut options: ClusterOptions, spec: &ClientSpec, number: u32) {
+pub(super) async fn run(
+    cluster: Cluster,
+    mut options: ClusterOptions,
+    spec: &ClientSpec,
+    workload: &InternalWorkload,
+    number: u32,
+) {
     // The checker must see the deletion of a topic being requested.
     options.connection.is_observed = true;
     let mut process = Process {
-        application: StreamsApplication { id: spec.workload.streams_group(), source: &spec.topic },
+        application: StreamsApplication { id: workload.streams_group(), source: &spec.topic },
         admin: Admin::new(Cluster::new(options), TIMEOUT),
         number,
         directories: 0,

@@ -14,7 +14,7 @@ use crate::{
         requests::{FETCH, FOLLOWER_FETCH, PRODUCE, SESSION_FETCH, TENANT_APIS, TenantApi, TopicChoice},
     },
     event::{NamedPartition, TenantEvent, TenantReply, TenantRequest},
-    scenario::Workload,
+    scenario::InternalWorkload,
 };
 use client::{Connection, ConnectionOptions, PartitionName, cluster::Cluster};
 use collections::SortedMap;
@@ -56,7 +56,7 @@ struct Tenant {
 
 pub(super) async fn run(
     cluster: Cluster,
-    workload: &Workload,
+    workload: &InternalWorkload,
     partitions: i32,
     writer: u32,
     stopping: Shutdown,

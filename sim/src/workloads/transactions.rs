@@ -1,12 +1,12 @@
 //! Starts the [`transact`] and [`pipeline`] clients of a scenario.
 
-use super::{ClientSpec, Signals, member};
+use super::{ClientSpec, member};
 use client::{GroupOptions, ProducerOptions, cluster::Cluster};
 use history::clients::{
     TransactionOptions, TransactionalProducer, pipeline, pipeline::PipelineOptions, transact, transact::TransactOptions,
 };
 use protocol::transaction::TransactionVersion;
-use scenario::{Scenario, TransactionProtocol, Workload, WorkloadKind};
+use scenario::{PipelineWorkload, Scenario, TransactWorkload, TransactionProtocol, TransactionSpec, WorkloadKind};
 use std::time::Duration;
 
 /// The `max.block.ms`, after which the client calls an operation again.
@@ -24,7 +24,7 @@ pub(crate) const PIPELINE_STOP_TIMEOUT: Duration = Duration::from_secs(180);
 #[derive(Clone)]
 pub(super) struct TransactionalClient {
     transactional_id: String,
-    /// The name and initial partition count of each of [`Workload::topics`], except the recreated ones.
+    /// The name and initial partition count of each of [`scenario::Workload::topics`], except the recreated ones.
     topics: Vec<(String, i32)>,
     /// The further topics of a `transact` client that a `recreate` workload deletes.
     recreated_topics: Vec<(String, i32)>,
@@ -34,14 +34,12 @@ impl TransactionalClient {
     /// Describes a client of the workload with this index.
     pub(super) fn new(scenario: &Scenario, index: usize, client: i32) -> Self {
         let workload = &scenario.workloads[index];
-        let kind = if workload.kind == WorkloadKind::Pipeline { "pipeline" } else { "transact" };
-        let client = if workload.transactions.shares_id { 0 } else { client };
+        let kind = if workload.kind() == WorkloadKind::Pipeline { "pipeline" } else { "transact" };
+        let client =
+            if workload.transactions().is_some_and(|transactions| transactions.shares_id) { 0 } else { client };
         let topics = workload.topics().filter_map(|name| scenario.topic(name));
-        let is_recreated = |name: &String| {
-            let recreates = |load: &Workload| load.kind == WorkloadKind::Recreate && load.topic == *name;
-            workload.kind == WorkloadKind::Transact
-                && *name != workload.topic
-                && scenario.workloads.iter().any(recreates)
+        let is_recreated = |name: &str| {
+            workload.kind() == WorkloadKind::Transact && name != workload.topic() && scenario.is_recreated(name)
         };
         let (recreated_topics, topics) =
             topics.map(|topic| (topic.name.clone(), topic.partitions)).partition(|(name, _)| is_recreated(name));
@@ -49,15 +47,11 @@ impl TransactionalClient {
     }
 }
 
-/// Runs one process of a client. `writer` is the writer id in the tags of its records.
-pub(super) async fn run(cluster: Cluster, client: &ClientSpec, writer: u32) {
-    let mut this = client.transactional.clone();
-    let workload = &client.workload;
-    let Signals { healed, stopping, .. } = client.signals.clone();
-    let spec = &workload.transactions;
+/// Returns the producer of one process of a client. `writer` is the writer id in the tags of its records.
+fn new_producer(cluster: Cluster, client: &ClientSpec, spec: &TransactionSpec, writer: u32) -> TransactionalProducer {
     let options = TransactionOptions {
         producer: ProducerOptions {
-            transactional_id: Some(this.transactional_id),
+            transactional_id: Some(client.transactional.transactional_id.clone()),
             transaction_version_max: match spec.protocol {
                 TransactionProtocol::Automatic => TransactionVersion::LATEST,
                 TransactionProtocol::V1 => TransactionVersion::V1,
@@ -65,31 +59,40 @@ pub(super) async fn run(cluster: Cluster, client: &ClientSpec, writer: u32) {
             block_max: BLOCK_MAX,
             ..client.options.producer()
         },
-        keys: workload.keys,
-        record_bytes: workload.record_bytes,
+        keys: client.workload.keys(),
+        record_bytes: client.workload.record_bytes(),
         abort_percent: spec.abort_percent,
         pause_percent: spec.pause_percent,
     };
-    let producer = TransactionalProducer::new(cluster, writer, options, client.pending.clone(), healed);
-    if workload.kind == WorkloadKind::Transact {
-        let options = TransactOptions {
-            topics: this.topics,
-            recreated_topics: this.recreated_topics,
-            rate_per_s: workload.rate_per_s,
-            records: workload.records,
-            records_max: TRANSACT_RECORDS_MAX,
-            offsets_percent: spec.offsets_percent,
-            stop_timeout: TRANSACT_STOP_TIMEOUT,
-        };
-        transact::run(producer, options, stopping).await;
-        return;
-    }
+    TransactionalProducer::new(cluster, writer, options, client.pending.clone(), client.signals.healed.clone())
+}
+
+/// Runs one process of a `transact` client.
+pub(super) async fn run_transact(cluster: Cluster, client: &ClientSpec, workload: &TransactWorkload, writer: u32) {
+    let producer = new_producer(cluster, client, &workload.transactions, writer);
+    let options = TransactOptions {
+        topics: client.transactional.topics.clone(),
+        recreated_topics: client.transactional.recreated_topics.clone(),
+        rate_per_s: workload.traffic.rate_per_s,
+        records: workload.traffic.records,
+        records_max: TRANSACT_RECORDS_MAX,
+        offsets_percent: workload.transactions.offsets_percent,
+        stop_timeout: TRANSACT_STOP_TIMEOUT,
+    };
+    transact::run(producer, options, client.signals.stopping.clone()).await;
+}
+
+/// Runs one process of a pipeline's member.
+pub(super) async fn run_pipeline(cluster: Cluster, client: &ClientSpec, workload: &PipelineWorkload, writer: u32) {
+    let producer = new_producer(cluster, client, &workload.transactions, writer);
+    let protocol = member::group_protocol(client, workload.mixed_protocols);
+    let mut topics = client.transactional.topics.clone();
     let options = PipelineOptions {
-        group: GroupOptions { protocol: member::group_protocol(client), ..client.group.clone() },
-        input: this.topics.remove(0),
-        outputs: this.topics,
+        group: GroupOptions { protocol, ..client.group.clone() },
+        input: topics.remove(0),
+        outputs: topics,
         records_max: PIPELINE_RECORDS_MAX,
         stop_timeout: PIPELINE_STOP_TIMEOUT,
     };
-    pipeline::run(producer, options, stopping).await;
+    pipeline::run(producer, options, client.signals.stopping.clone()).await;
 }

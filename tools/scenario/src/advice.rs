@@ -126,11 +126,11 @@ fn producers_accept_their_records(scenario: &Scenario) -> bool {
     /// More than a batch adds to the value of its only record.
     const OVERHEAD_BYTES: u64 = 200;
 
-    let mut producers = scenario.workloads.iter().filter(|workload| workload.kind.produces());
+    let mut producers = scenario.workloads.iter().filter(|workload| workload.kind().produces());
     producers.all(|workload| {
         let options = workload.options(scenario.cluster.defaults);
         let limit: u64 = options.text("max.request.size").parse().unwrap_or(0);
-        workload.record_bytes.is_some_and(|bytes| u64::from(bytes) + OVERHEAD_BYTES <= limit)
+        workload.record_bytes().is_some_and(|bytes| u64::from(bytes) + OVERHEAD_BYTES <= limit)
     })
 }
 

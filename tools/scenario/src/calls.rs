@@ -2,7 +2,7 @@
 //! place of a Kafka API: `requests(Webhook) >= 2`, or `api = "Database INSERT orders"`.
 
 use crate::{
-    InjectedError, InvalidValue, StepApi, TimelineStep, Workload, as_text::serde_as_text, fault::FaultKind,
+    InjectedError, InvalidValue, ServiceWorkload, StepApi, TimelineStep, as_text::serde_as_text, fault::FaultKind,
     messages::STATUS_ADVICE,
 };
 use std::{fmt, str::FromStr};
@@ -14,7 +14,7 @@ pub enum Peer {
     Http,
     /// gregor's HTTP server, which the service calls.
     Webhook,
-    /// The server with this index in [`Workload::databases`].
+    /// The server with this index in [`ServiceWorkload::databases`].
     Database(usize),
 }
 
@@ -138,7 +138,7 @@ impl TimelineStep {
     }
 }
 
-impl Workload {
+impl ServiceWorkload {
     /// Returns whether gregor sees the calls between this service and a peer.
     pub fn has_peer(&self, peer: Peer) -> bool {
         match peer {

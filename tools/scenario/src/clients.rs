@@ -10,7 +10,7 @@ mod validation;
 pub use handling::{CommitUnit, RecordHandling};
 
 use crate::{
-    Defaults, Library, PropertyMap, Workload,
+    ClientSettings, Defaults, Library, PropertyMap, WorkloadKind,
     library::{
         profile::Behaviour,
         settings::{self, ClientRole, NamedAssignor},
@@ -74,11 +74,11 @@ pub struct ClientOptions {
 }
 
 impl ClientOptions {
-    pub(crate) fn new(workload: &Workload, defaults: Defaults) -> Self {
-        let library = workload.library();
-        let role = ClientRole::of(workload.kind.produces(), workload.kind.consumes());
+    pub(crate) fn new(written: &ClientSettings, kind: WorkloadKind, defaults: Defaults) -> Self {
+        let library = written.library();
+        let role = ClientRole::of(kind.produces(), kind.consumes());
         let mut stated = PropertyMap::new();
-        for (name, value) in workload.properties.iter() {
+        for (name, value) in written.properties.iter() {
             let Some(key) = library.profile().key(name) else { continue };
             let Ok(value) = key.read(name, value) else { continue };
             for setting in key.settings() {
@@ -87,7 +87,7 @@ impl ClientOptions {
         }
 
         let is_short = defaults == Defaults::Short && library == Library::Java;
-        Self { library, role, properties: workload.properties.clone(), stated, is_short }
+        Self { library, role, properties: written.properties.clone(), stated, is_short }
     }
 
     /// Returns the value of a setting, stated or by default.

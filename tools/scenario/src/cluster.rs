@@ -88,7 +88,8 @@ pub enum Defaults {
     Kafka,
     /// Those of `gregor server`, which fails over sooner.
     Gregor,
-    /// For gregor's own use: timeouts of a few seconds, small segments and small internal topics.
+    /// Timeouts of a few seconds, small segments and small internal topics.
+    #[schemars(extend("x-internal" = true))]
     Short,
 }
 
@@ -152,16 +153,18 @@ pub struct ClusterSpec {
     pub secured: bool,
     /// The lowest and the highest one-way network delay, in microseconds. The default is `[100, 1000]`.
     pub delay_us: (u64, u64),
-    /// For gregor's own use: makes some network links slower than others for the whole run. Each gets a random extra
-    /// one-way delay of up to this much. The default is none.
+    /// Makes some network links slower than others for the whole run. Each gets a random extra one-way delay of up to
+    /// this much. The default is none.
     #[serde(skip_serializing_if = "is_default")]
+    #[schemars(extend("x-internal" = true))]
     pub link_delay_max: TimeSpan,
     /// Server properties, which override those of `config`.
     #[serde(skip_serializing_if = "is_default")]
     pub properties: PropertyMap,
-    /// For gregor's own use: the simulator writes this when it saves a run. It copies the properties from the file that
-    /// `config` names into the saved scenario, and notes here where they came from.
+    /// The simulator writes this when it saves a run. It copies the properties from the file that `config` names into
+    /// the saved scenario, and notes here where they came from.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-internal" = true))]
     pub copied_from: Option<CopiedProperties>,
     /// Server properties of single nodes, by node id, such as `103 = { broker.rack = "c" }`.
     #[serde(skip_serializing_if = "SortedMap::is_empty")]

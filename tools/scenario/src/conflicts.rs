@@ -4,7 +4,9 @@
 //! for the refusal, so the scenario is rejected first, with both settings. What depends on the course of a run is in
 //! `sim/src/run/obstacles.rs`.
 
-use crate::{InvalidValue, Scenario, TimeSpan, Workload, WorkloadKind, library::settings::NamedAssignor};
+use crate::{
+    GroupWorkload, InvalidValue, Scenario, TimeSpan, Workload, WorkloadKind, library::settings::NamedAssignor,
+};
 use client::consumer::GroupProtocol;
 use metadata::config::broker_keys;
 use protocol::compression::Compression;
@@ -31,51 +33,53 @@ impl Scenario {
             return Ok(());
         }
         for (index, workload) in self.workloads.iter().enumerate() {
-            let checked = self.check_conflicts_of(workload, &self.workloads[..index]);
+            let checked = workload.check_conflicts(self, &self.workloads[..index]);
             checked.map_err(|invalid| invalid.within(index).within("workload"))?;
         }
         Ok(())
     }
+}
 
-    fn check_conflicts_of(&self, workload: &Workload, earlier: &[Workload]) -> Result<(), InvalidValue> {
-        self.check_record_keys(workload)?;
-        self.check_distance(workload)?;
-        if workload.kind.produces() {
-            self.check_producer_limits(workload)?;
-            self.check_decompressed_size(workload)?;
+impl Workload {
+    fn check_conflicts(&self, scenario: &Scenario, earlier: &[Workload]) -> Result<(), InvalidValue> {
+        self.check_record_keys(scenario)?;
+        self.check_distance(scenario)?;
+        if self.kind().produces() {
+            self.check_producer_limits(scenario)?;
+            self.check_decompressed_size(scenario)?;
         }
-        if workload.kind.joins_consumer_group() {
+        if self.kind().joins_consumer_group() {
             // Any broker can become the coordinator.
-            for broker in 1..=self.cluster.brokers {
-                self.check_admission(workload, broker)?;
+            for broker in 1..=scenario.cluster.brokers {
+                self.check_admission(scenario, broker)?;
             }
-            self.check_subscription(workload, earlier)?;
-            self.check_migration(workload, earlier)?;
-            self.check_instance_id(workload, earlier)?;
-            self.check_assignors(workload, earlier)?;
+            self.check_subscription(earlier)?;
+            self.check_migration(scenario, earlier)?;
+            self.check_instance_id(scenario, earlier)?;
+            self.check_assignors(scenario, earlier)?;
         }
         Ok(())
     }
 
-    fn protocol_of(&self, workload: &Workload) -> GroupProtocol {
-        workload.options(self.cluster.defaults).group("", 0).protocol
+    fn group_protocol(&self, scenario: &Scenario) -> GroupProtocol {
+        self.options(scenario.cluster.defaults).group("", 0).protocol
     }
 
     /// Returns `None` unless the members use the classic protocol.
-    fn assignors_of(&self, workload: &Workload) -> Option<Vec<NamedAssignor>> {
-        let is_classic = matches!(self.protocol_of(workload), GroupProtocol::Classic(_));
-        is_classic.then(|| workload.options(self.cluster.defaults).assignors())
+    fn classic_assignors(&self, scenario: &Scenario) -> Option<Vec<NamedAssignor>> {
+        let is_classic = matches!(self.group_protocol(scenario), GroupProtocol::Classic(_));
+        is_classic.then(|| self.options(scenario.cluster.defaults).assignors())
     }
 
     /// `LogValidator.validateKey`
-    fn check_record_keys(&self, workload: &Workload) -> Result<(), InvalidValue> {
-        let inputs = match workload.kind {
+    fn check_record_keys(&self, scenario: &Scenario) -> Result<(), InvalidValue> {
+        let inputs = match self.kind() {
             WorkloadKind::Produce | WorkloadKind::Transact => 0,
             WorkloadKind::Pipeline => 1,
             _ => return Ok(()),
         };
-        let mut written = workload.topics().skip(inputs);
-        if workload.keys.is_none() && written.any(|topic| self.removal_from(topic).compacts) {
+        let mut written = self.topics().skip(inputs);
+        if self.keys().is_none() && written.any(|topic| scenario.removal_from(topic).compacts) {
             let message = "a compacted topic rejects records without a key: write keys = 100";
             return Err(InvalidValue::at(&["topic"], message));
         }
@@ -83,20 +87,20 @@ impl Scenario {
     }
 
     /// Rejects a timeout within which no response can arrive from another rack.
-    fn check_distance(&self, workload: &Workload) -> Result<(), InvalidValue> {
-        let round_trip = 2 * self.cluster.rack_delay.0;
+    fn check_distance(&self, scenario: &Scenario) -> Result<(), InvalidValue> {
+        let round_trip = 2 * scenario.cluster.rack_delay.0;
         if round_trip.is_zero() {
             return Ok(());
         }
-        let options = workload.options(self.cluster.defaults);
+        let options = self.options(scenario.cluster.defaults);
         let connection = options.cluster(client::cluster::ClusterOptions::new([""])).connection;
         let mut timeouts = vec![
             ("the request timeout", connection.request_timeout),
             ("the connect timeout", connection.connect_timeout),
         ];
-        if workload.kind.joins_group() {
+        if self.kind().joins_group() {
             let key = broker_keys::OFFSETS_COMMIT_TIMEOUT_MS;
-            timeouts.push((key.name(), self.cluster.longest(key)));
+            timeouts.push((key.name(), scenario.cluster.longest(key)));
         }
 
         let Some((name, timeout)) = timeouts.into_iter().find(|(_, timeout)| *timeout <= round_trip) else {
@@ -110,8 +114,8 @@ impl Scenario {
         Err(InvalidValue::at(&["kind"], message))
     }
 
-    fn check_producer_limits(&self, workload: &Workload) -> Result<(), InvalidValue> {
-        let producer = workload.options(self.cluster.defaults).producer();
+    fn check_producer_limits(&self, scenario: &Scenario) -> Result<(), InvalidValue> {
+        let producer = self.options(scenario.cluster.defaults).producer();
         if producer.delivery_timeout <= producer.linger {
             let message = "records would time out while they linger: raise the delivery timeout above the linger time";
             return at_property("linger.ms", message.into());
@@ -122,9 +126,9 @@ impl Scenario {
             return at_property("max.request.size", message);
         }
 
-        let request_bytes = workload.record_bytes.unwrap_or(0) as usize + REQUEST_OVERHEAD_BYTES;
-        for broker in 1..=self.cluster.brokers {
-            let limit = self.cluster.value_on(broker, broker_keys::SOCKET_REQUEST_MAX_BYTES);
+        let request_bytes = self.record_bytes().unwrap_or(0) as usize + REQUEST_OVERHEAD_BYTES;
+        for broker in 1..=scenario.cluster.brokers {
+            let limit = scenario.cluster.value_on(broker, broker_keys::SOCKET_REQUEST_MAX_BYTES);
             if limit < request_bytes && request_bytes <= largest {
                 let message = format!(
                     "broker {broker} would close the connection at each record, because socket.request.max.bytes is \
@@ -132,8 +136,8 @@ impl Scenario {
                 );
                 return Err(InvalidValue::at(&["record_bytes"], message));
             }
-            let most = self.cluster.value_on(broker, broker_keys::TRANSACTION_MAX_TIMEOUT_MS);
-            if workload.is_transactional() && producer.transaction_timeout > most {
+            let most = scenario.cluster.value_on(broker, broker_keys::TRANSACTION_MAX_TIMEOUT_MS);
+            if self.is_transactional() && producer.transaction_timeout > most {
                 let message = format!(
                     "broker {broker} allows a transaction.timeout.ms of at most {}: lower it, or raise \
                      transaction.max.timeout.ms",
@@ -145,13 +149,13 @@ impl Scenario {
         Ok(())
     }
 
-    fn check_decompressed_size(&self, workload: &Workload) -> Result<(), InvalidValue> {
-        let Some(record_bytes) = workload.record_bytes else { return Ok(()) };
-        if workload.options(self.cluster.defaults).producer().compression == Compression::None {
+    fn check_decompressed_size(&self, scenario: &Scenario) -> Result<(), InvalidValue> {
+        let Some(record_bytes) = self.record_bytes() else { return Ok(()) };
+        if self.options(scenario.cluster.defaults).producer().compression == Compression::None {
             return Ok(());
         }
-        for (topic, limit) in self.topics.iter().zip(self.values_of("topic.max.decompressed.message.bytes")) {
-            let is_written = workload.topics().any(|name| *name == topic.name);
+        for (topic, limit) in scenario.topics.iter().zip(scenario.values_of("topic.max.decompressed.message.bytes")) {
+            let is_written = self.topics().any(|name| name == topic.name);
             if is_written && limit.trim().parse().is_ok_and(|limit: u32| limit <= record_bytes) {
                 let message = format!(
                     "'{}' would reject each record, because max.decompressed.message.bytes is {limit}: raise that, or \
@@ -165,8 +169,8 @@ impl Scenario {
     }
 
     /// Rejects a member that a coordinator refuses whatever its group is like (`GroupCoordinatorService`).
-    fn check_admission(&self, workload: &Workload, broker: i32) -> Result<(), InvalidValue> {
-        let cluster = &self.cluster;
+    fn check_admission(&self, scenario: &Scenario, broker: i32) -> Result<(), InvalidValue> {
+        let cluster = &scenario.cluster;
         if cluster.value_on(broker, broker_keys::OFFSET_METADATA_MAX_BYTES) < COMMIT_METADATA_BYTES {
             let message = format!(
                 "a run marks each commit with metadata: write an offset.metadata.max.bytes of at least {COMMIT_METADATA_BYTES}"
@@ -174,7 +178,7 @@ impl Scenario {
             return Err(InvalidValue::at(&["kind"], message));
         }
 
-        match self.protocol_of(workload) {
+        match self.group_protocol(scenario) {
             GroupProtocol::Classic(classic) => {
                 let least = cluster.value_on(broker, broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS).as_millis();
                 let most = cluster.value_on(broker, broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS).as_millis();
@@ -208,16 +212,16 @@ impl Scenario {
     }
 
     /// Rejects members that would not get the records of their topic.
-    fn check_subscription(&self, workload: &Workload, earlier: &[Workload]) -> Result<(), InvalidValue> {
-        let topic = &workload.topic;
-        if let Some(pattern) = &workload.pattern
+    fn check_subscription(&self, earlier: &[Workload]) -> Result<(), InvalidValue> {
+        let topic = self.topic();
+        if let Self::Group(GroupWorkload { pattern: Some(pattern), .. }) = self
             && regex::Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|whole| !whole.is_match(topic))
         {
             let message = format!("the pattern must match all of '{topic}': change it, or 'topic'");
             return Err(InvalidValue::at(&["pattern"], message));
         }
 
-        if fellows(workload, earlier).any(|other| other.topic == *topic && other.kind != workload.kind) {
+        if fellows(self, earlier).any(|other| other.topic() == topic && other.kind() != self.kind()) {
             let message = format!(
                 "a pipeline and a consumer would each get only a part of '{topic}': write different values of group.id"
             );
@@ -227,19 +231,19 @@ impl Scenario {
     }
 
     /// A classic group admits a member of the consumer protocol only if it may be upgraded (KIP-848).
-    fn check_migration(&self, workload: &Workload, earlier: &[Workload]) -> Result<(), InvalidValue> {
-        let is_classic = |member: &Workload| matches!(self.protocol_of(member), GroupProtocol::Classic(_));
-        if fellows(workload, earlier).all(|other| is_classic(other) == is_classic(workload)) {
+    fn check_migration(&self, scenario: &Scenario, earlier: &[Workload]) -> Result<(), InvalidValue> {
+        let is_classic = |member: &Workload| matches!(member.group_protocol(scenario), GroupProtocol::Classic(_));
+        if fellows(self, earlier).all(|other| is_classic(other) == is_classic(self)) {
             return Ok(());
         }
         let key = broker_keys::GROUP_CONSUMER_MIGRATION_POLICY;
-        for broker in 1..=self.cluster.brokers {
-            let policy = self.cluster.value_on(broker, key).to_lowercase();
+        for broker in 1..=scenario.cluster.brokers {
+            let policy = scenario.cluster.value_on(broker, key).to_lowercase();
             if policy == "disabled" || policy == "downgrade" {
                 let message = format!(
                     "the members of group {} use both group protocols, but {key} is {policy}: write 'bidirectional', \
                      or use one group.protocol",
-                    workload.group()
+                    self.group()
                 );
                 return at_property("group.protocol", message);
             }
@@ -248,37 +252,36 @@ impl Scenario {
     }
 
     /// A static member fences any other with its id (KIP-345). A placeholder stands for an id of each process's own.
-    fn check_instance_id(&self, workload: &Workload, earlier: &[Workload]) -> Result<(), InvalidValue> {
+    fn check_instance_id(&self, scenario: &Scenario, earlier: &[Workload]) -> Result<(), InvalidValue> {
         const INSTANCE_ID: &str = "group.instance.id";
-        let options = workload.options(self.cluster.defaults);
+        let options = self.options(scenario.cluster.defaults);
         let id = options.text(INSTANCE_ID);
         let is_taken =
-            fellows(workload, earlier).any(|other| other.options(self.cluster.defaults).text(INSTANCE_ID) == id);
+            fellows(self, earlier).any(|other| other.options(scenario.cluster.defaults).text(INSTANCE_ID) == id);
         if id.is_empty() || id.contains(['$', '{']) || !is_taken {
             return Ok(());
         }
 
         let message = format!(
             "two workloads of group {} have {}, so Kafka would fence one of them: give each its own",
-            workload.group(),
+            self.group(),
             options.describe(INSTANCE_ID)
         );
         at_property(options.key_name(INSTANCE_ID), message)
     }
 
     /// A member must offer an assignor that all others offer (`ClassicGroup.supportsProtocols`).
-    fn check_assignors(&self, workload: &Workload, earlier: &[Workload]) -> Result<(), InvalidValue> {
-        let Some(own) = self.assignors_of(workload) else { return Ok(()) };
+    fn check_assignors(&self, scenario: &Scenario, earlier: &[Workload]) -> Result<(), InvalidValue> {
+        let Some(own) = self.classic_assignors(scenario) else { return Ok(()) };
         let mut common = own.clone();
-        for other in earlier.iter().filter(|other| other.kind.joins_consumer_group()) {
-            let Some(theirs) = self.assignors_of(other) else { continue };
-            let is_fellow = other.group() == workload.group();
+        for other in earlier.iter().filter(|other| other.kind().joins_consumer_group()) {
+            let Some(theirs) = other.classic_assignors(scenario) else { continue };
+            let is_fellow = other.group() == self.group();
             // Such a file most likely describes one group in the middle of a migration. As two groups it would pass.
-            let is_ambiguous = workload.properties.contains_key(ASSIGNORS)
-                && other.group() == workload.default_group(1)
-                && workload.group() == workload.default_group(2);
-            let has_same_names =
-                workload.library().profile().assignor_names == other.library().profile().assignor_names;
+            let is_ambiguous = self.settings().properties.contains_key(ASSIGNORS)
+                && other.group() == self.default_group(1)
+                && self.group() == self.default_group(2);
+            let has_same_names = self.library().profile().assignor_names == other.library().profile().assignor_names;
             let is_one_group = is_fellow || (is_ambiguous && has_same_names);
             if !is_one_group {
                 continue;
@@ -291,7 +294,7 @@ impl Scenario {
                      INCONSISTENT_GROUP_PROTOCOL: give each library its own group, or stop one before the other starts",
                     other.library(),
                     names(&theirs),
-                    workload.library(),
+                    self.library(),
                     names(&own)
                 );
                 return Err(InvalidValue::at(&["library"], message));
@@ -316,7 +319,7 @@ impl Scenario {
 
 /// Returns those of `others` that join the consumer group of `workload`.
 fn fellows<'a>(workload: &'a Workload, others: &'a [Workload]) -> impl Iterator<Item = &'a Workload> {
-    others.iter().filter(|other| other.kind.joins_consumer_group() && other.group() == workload.group())
+    others.iter().filter(|other| other.kind().joins_consumer_group() && other.group() == workload.group())
 }
 
 #[cfg(test)]

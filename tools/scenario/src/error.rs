@@ -53,10 +53,7 @@ impl ScenarioError {
         };
         let message = match quoted[..] {
             [key, ref valid @ ..] if original.starts_with("unknown field") => {
-                match LIKELY_KEYS.iter().find(|(likely, _)| *likely == key) {
-                    Some((_, new)) => format!("'{key}' is not a key here: write {new}"),
-                    None => unknown("key", key, for_users(valid).iter().map(String::as_str)),
-                }
+                unknown_key(key, for_users(valid).iter().map(String::as_str))
             }
             [word, ref valid @ ..] if original.starts_with("unknown variant") => {
                 unknown("value", word, for_users(valid).iter().map(String::as_str))
@@ -118,8 +115,17 @@ fn child<'a, 'i>(value: &'a Spanned<DeValue<'i>>, key: &str) -> Option<&'a Spann
     }
 }
 
-fn line_of(text: &str, position: usize) -> usize {
+/// Returns the line of the byte at `position`, counted from 1.
+pub(crate) fn line_of(text: &str, position: usize) -> usize {
     1 + text.bytes().take(position).filter(|byte| *byte == b'\n').count()
+}
+
+/// Describes an unknown key, given the keys of its table.
+pub(crate) fn unknown_key<'a>(key: &str, valid: impl IntoIterator<Item = &'a str>) -> String {
+    match LIKELY_KEYS.iter().find(|(likely, _)| *likely == key) {
+        Some((_, new)) => format!("'{key}' is not a key here: write {new}"),
+        None => unknown("key", key, valid),
+    }
 }
 
 /// Describes an unknown word, with the nearest valid one or else with all of them.

@@ -7,7 +7,8 @@
 //! The resulting scenarios need no other file and hold no address or credential, so a copy of one replays anywhere.
 
 use crate::{
-    Defaults, InvalidValue, Library, Matrix, PropertyMap, Scenario, ScenarioError,
+    ClientSettings, Defaults, InvalidValue, Library, Matrix, PropertyMap, Scenario, ScenarioError, TopicInput,
+    Workload,
     error::unknown,
     ignored::{IgnoredProperties, NoEffect, SettingPath, settings_in},
     properties::PropertyOwner,
@@ -40,6 +41,7 @@ impl Default for FileContext<'_> {
 /// The properties that a loaded scenario has copied from a properties file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("x-internal" = true))]
 pub struct CopiedProperties {
     /// The path of the file, from the working directory of the run.
     pub path: String,
@@ -70,7 +72,8 @@ impl Scenario {
         let mut all = vec![PropertySources { path, owner, config, copied, properties }];
         for (index, workload) in self.workloads.iter_mut().enumerate() {
             let owner = workload.property_owner();
-            let crate::Workload { config, copied_from: copied, properties, .. } = workload;
+            let Some(settings) = workload.settings_mut() else { continue };
+            let ClientSettings { config, copied_from: copied, properties, .. } = settings;
             let path = vec!["workload".into(), index.to_string()];
             all.push(PropertySources { path, owner, config, copied, properties });
         }
@@ -131,6 +134,7 @@ impl ScenarioFile {
 /// # Errors
 /// Describes the first problem, with its file and line.
 pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, ScenarioError> {
+    crate::workload::keys::check(context.name, text)?;
     let unparsed = |error| ScenarioError::from_toml(context.name, text, &error);
     let mut scenario: Scenario = toml::from_str(text).map_err(unparsed)?;
     let written = settings_in(toml::from_str(text).map_err(unparsed)?).into_keys();
@@ -143,16 +147,7 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
         loader.merge(sources, &mut origins)?;
     }
     for (index, workload) in scenario.workloads.iter_mut().enumerate() {
-        if let Some(samples) = workload.samples.take().map(|path| (context.resolve)(&path)) {
-            let origin = Origin::Scenario(vec!["workload".into(), index.to_string(), "samples".into()]);
-            let lines = sample_lines(&samples, (context.read)(&samples));
-            workload.values.extend(lines.map_err(|message| loader.error(&origin, message))?);
-        }
-        for (key, schema) in [("key_schema", &mut workload.key_schema), ("value_schema", &mut workload.value_schema)] {
-            let origin = Origin::Scenario(vec!["workload".into(), index.to_string(), key.into()]);
-            let read = schema.take().map(|file| file.inline(|path| (context.read)(&(context.resolve)(path))));
-            *schema = read.transpose().map_err(|message| loader.error(&origin, message))?;
-        }
+        loader.read_input_files(index, workload)?;
     }
     let matrix = std::mem::take(&mut scenario.matrix);
     let combinations: Vec<_> = matrix.combinations().iter().map(|values| assignments(values)).collect();
@@ -247,6 +242,30 @@ impl Loader<'_> {
             }
         }
         *sources.copied = Some(CopiedProperties { path, keys: Vec::new() });
+        Ok(())
+    }
+
+    /// Replaces the paths in the description of a service's input with the contents of the files.
+    fn read_input_files(&self, index: usize, workload: &mut Workload) -> Result<(), ScenarioError> {
+        let FileContext { resolve, read, .. } = self.context;
+        let error_at = |key: &str, message| {
+            self.error(&Origin::Scenario(vec!["workload".into(), index.to_string(), key.into()]), message)
+        };
+        let (input, topic_input) = match workload {
+            Workload::Produce(producer) => (&mut producer.input, Some(&mut producer.topic_input)),
+            Workload::Service(service) => (&mut service.input, None),
+            _ => return Ok(()),
+        };
+        if let Some(path) = input.samples.take().map(|path| resolve(&path)) {
+            let lines = sample_lines(&path, read(&path));
+            input.values.extend(lines.map_err(|message| error_at("samples", message))?);
+        }
+
+        let Some(TopicInput { key_schema, value_schema, .. }) = topic_input else { return Ok(()) };
+        for (key, schema) in [("key_schema", key_schema), ("value_schema", value_schema)] {
+            let inlined = schema.take().map(|file| file.inline(|path| read(&resolve(path))));
+            *schema = inlined.transpose().map_err(|message| error_at(key, message))?;
+        }
         Ok(())
     }
 

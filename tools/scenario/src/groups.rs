@@ -2,36 +2,47 @@
 //!
 //! Each workload is an application, so two that read one topic are two groups, unless they have the same `group.id`.
 
-use crate::{Scenario, Workload, WorkloadKind};
+use crate::{ClientSettings, Scenario, Workload, WorkloadKind};
 
 const GROUP_ID: &str = "group.id";
 
-impl Workload {
+impl ClientSettings {
     /// Returns the `group.id` of the properties, under any name that the library has for it.
-    pub fn stated_group(&self) -> Option<&str> {
+    fn stated_group(&self) -> Option<&str> {
         let key = self.library().profile().key(GROUP_ID)?;
         key.names().find_map(|name| self.properties.get(name)).map(|id| id.trim())
     }
 
-    /// Returns the id of the group that the clients join.
-    pub fn group(&self) -> String {
+    /// Returns the id of the group that clients of this kind join to read a topic.
+    pub(crate) fn group(&self, kind: WorkloadKind, topic: &str) -> String {
         match self.stated_group() {
             Some(id) => id.to_owned(),
-            None => self.default_group(1),
+            None => default_group(kind, topic, 1),
         }
+    }
+}
+
+impl Workload {
+    /// Returns the id of the group that the clients join.
+    pub fn group(&self) -> String {
+        self.settings().group(self.kind(), self.topic())
     }
 
     /// Returns the id of the topic's first, second or later group without a `group.id`.
     pub(crate) fn default_group(&self, number: usize) -> String {
-        let role = match self.kind {
-            WorkloadKind::Pipeline => "pipeline",
-            WorkloadKind::Share => "workers",
-            _ => "readers",
-        };
-        match number {
-            1 => format!("{role}-of-{}", self.topic),
-            _ => format!("{role}-{number}-of-{}", self.topic),
-        }
+        default_group(self.kind(), self.topic(), number)
+    }
+}
+
+fn default_group(kind: WorkloadKind, topic: &str, number: usize) -> String {
+    let role = match kind {
+        WorkloadKind::Pipeline => "pipeline",
+        WorkloadKind::Share => "workers",
+        _ => "readers",
+    };
+    match number {
+        1 => format!("{role}-of-{topic}"),
+        _ => format!("{role}-{number}-of-{topic}"),
     }
 }
 
@@ -44,14 +55,14 @@ impl Scenario {
         }
         let mut defaults = Vec::new();
         for workload in &mut self.workloads {
-            if !workload.kind.joins_group() || workload.stated_group().is_some() {
+            if !workload.kind().joins_group() || workload.settings().stated_group().is_some() {
                 continue;
             }
             let default = workload.group();
             let earlier = defaults.iter().filter(|other| **other == default).count();
             if earlier > 0 {
                 let id = workload.default_group(earlier + 1);
-                workload.properties.set(GROUP_ID, id);
+                workload.settings_mut().expect("members have settings").properties.set(GROUP_ID, id);
             }
             defaults.push(default);
         }

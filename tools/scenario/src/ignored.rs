@@ -4,10 +4,12 @@
 //! overrides or disables it. A limit that a run merely does not reach, such as a long retention, does have an effect.
 
 use crate::{
-    Defaults, DeliverySemantics, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind,
+    Defaults, DeliverySemantics, ProduceWorkload, PropertyMap, Scenario, ServiceWorkload, TopicSpec, Workload,
+    WorkloadKind,
     cluster::{OPEN_PROPERTY, RACK_PROPERTY},
     doubt::{Doubt, server_keys},
     properties::{KeyUse, PropertyOwner, flatten, is_security_key},
+    schema,
 };
 use collections::{SortedMap, SortedSet};
 use metadata::config::keys::{self, ConfigScope};
@@ -51,6 +53,8 @@ impl NoEffect {
 }
 
 const REMOVE: &str = "remove it";
+/// The reason for a key or a property that only other kinds of workload have.
+pub(crate) const NOT_FOR_THIS_KIND: &str = "this kind of workload does not use it";
 
 /// Returns the reason and the advice of the first rule that applies.
 fn first_of<const N: usize>(rules: [(bool, &str, &'static str); N]) -> Option<NoEffect> {
@@ -169,7 +173,7 @@ pub(crate) fn never_used(owner: PropertyOwner, name: &str) -> Option<NoEffect> {
         KeyUse::Replaced if name.starts_with("zookeeper.") => "a run has KRaft",
         KeyUse::Replaced => "a run has its own hosts, ids, credentials and records",
         KeyUse::NotModelled => "a run does not model it",
-        KeyUse::OfOtherClient | KeyUse::NotForThisKind => "this kind of workload does not use it",
+        KeyUse::OfOtherClient | KeyUse::NotForThisKind => NOT_FOR_THIS_KIND,
         KeyUse::Unknown(_) if keys::find(ConfigScope::Group, name).is_some() => {
             return Some(NoEffect::new(
                 "it is a config of a group",
@@ -227,10 +231,10 @@ impl Scenario {
             }
             ["workload", at, "properties", _] => {
                 let workload = &mut self.workloads[at.parse::<usize>().ok()?];
-                Some((workload.property_owner(), &mut workload.properties))
+                Some((workload.property_owner(), &mut workload.settings_mut()?.properties))
             }
             ["workload", at, "group_properties", _] => {
-                Some((PropertyOwner::Group, &mut self.workloads[at.parse::<usize>().ok()?].group_properties))
+                Some((PropertyOwner::Group, self.workloads[at.parse::<usize>().ok()?].group_properties_mut()?))
             }
             _ => None,
         }
@@ -308,7 +312,7 @@ impl Scenario {
 
     /// Returns why a server property has no effect on any of these nodes.
     fn unused_on_nodes(&self, name: &str, nodes: &[i32]) -> Option<NoEffect> {
-        use WorkloadKind::{Consume, Group, Pipeline, Produce, Share, Transact};
+        use WorkloadKind::{Group, Pipeline, Share, Transact};
         let cluster = &self.cluster;
         let synonyms = keys::broker_key_synonyms(keys::find(ConfigScope::Broker, name)?.name);
         let is_set =
@@ -320,7 +324,7 @@ impl Scenario {
         let has_broker = nodes.iter().any(|id| *id <= cluster.brokers);
         let has_controller = nodes.iter().any(|id| cluster.initial_voters().contains(id));
         // Any other client may create topics, or log in.
-        let is_plain = |load: &Workload| matches!(load.kind, Produce | Consume | Group | Share | Transact | Pipeline);
+        let is_plain = |load: &Workload| !matches!(load, Workload::Service(_) | Workload::Internal(_));
         let knows_clients = !self.workloads.is_empty() && self.workloads.iter().all(is_plain);
         let is_only = |key: &str| knows_clients && name == key;
         let has_internal_topics = self.has_workload(&[Group, Share, Transact, Pipeline]);
@@ -400,6 +404,13 @@ impl Workload {
         let auto_commits = options.text("enable.auto.commit").eq_ignore_ascii_case("true");
         let is_interval = name == "auto.commit.interval.ms";
         let turns_auto_commit_on = name == "enable.auto.commit" && auto_commits;
+        let (commits_first, has_churn, mixes_protocols) = match self {
+            Self::Group(members) => {
+                (members.delivers == DeliverySemantics::AtMostOnce, members.churn, members.mixed_protocols)
+            }
+            Self::Pipeline(pipeline) => (false, false, pipeline.mixed_protocols),
+            _ => (false, false, false),
+        };
         first_of([
             (
                 name == "transaction.timeout.ms" && !self.is_transactional(),
@@ -408,84 +419,89 @@ impl Workload {
             ),
             (is_interval && !auto_commits, "enable.auto.commit is false", REMOVE),
             (
-                (is_interval || turns_auto_commit_on) && self.delivers == DeliverySemantics::AtMostOnce,
+                (is_interval || turns_auto_commit_on) && commits_first,
                 "an at-most-once member commits each poll itself",
                 REMOVE,
             ),
-            (name == "enable.auto.commit" && self.churn, "with 'churn', each member chooses how it commits", REMOVE),
+            (name == "enable.auto.commit" && has_churn, "with 'churn', each member chooses how it commits", REMOVE),
             (
-                matches!(name, "group.protocol" | "group.remote.assignor") && self.mixed_protocols,
+                matches!(name, "group.protocol" | "group.remote.assignor") && mixes_protocols,
                 "with 'mixed_protocols', each member chooses its protocol",
                 REMOVE,
             ),
         ])
     }
 
-    fn unused_key(&self, keys: &[&str], has_service: bool) -> Option<NoEffect> {
-        use WorkloadKind::{
-            Commit, Consume, Group, Inspect, Produce, Quotas, Recreate, Service, Share, Tenant, Transact,
-        };
-        let is = |kinds: &[WorkloadKind]| kinds.contains(&self.kind);
-        let is_input = has_service && self.describes_input();
-        let is_used = match keys {
-            ["rate_per_s"] => is(&[
-                Produce,
-                Transact,
-                Recreate,
-                Tenant,
-                Quotas,
-                Commit,
-                Inspect,
-                WorkloadKind::Lookup,
-                WorkloadKind::Describe,
-                WorkloadKind::InvalidAdmin,
-                WorkloadKind::Resend,
-                WorkloadKind::Minimal,
-                WorkloadKind::Impostor,
-                WorkloadKind::Streams,
-                WorkloadKind::Zombie,
-            ]),
-            ["waits" | "silence" | "timestamp_spread"] => is(&[Produce]),
-            ["records"] => is(&[Produce, Transact]) || is_input,
-            ["record_bytes"] => is(&[Produce, Transact]) && !is_input,
-            ["processing_time"] => is(&[Group, Share, Consume]),
-            ["library"] => self.kind.produces() || self.kind.consumes(),
-            ["poison" | "on_poison", ..] => is(&[Share, Group]),
-            ["renews", ..] => is(&[Share]),
-            ["group_properties", ..] => is(&[Share, Service]),
-            ["keys"] => is(&[Produce]) || self.is_transactional(),
-            ["delivers"] => is(&[Group, Service]),
-            ["bootstrap"] => !has_service,
-            ["quotas", "producer_byte_rate"] => self.kind.produces() && !has_service,
-            ["quotas", "consumer_byte_rate"] => self.kind.consumes(),
-            ["churn"] => is(&[Group, Share]),
-            ["pattern"] => is(&[Group]),
-            ["mixed_protocols"] => self.kind.joins_consumer_group(),
-            ["transactions", "offsets_percent" | "shares_id"] => is(&[Transact]),
-            ["transactions", _] => self.is_transactional(),
-            ["value" | "values" | "samples" | "id_field"] => is_input,
-            ["key" | "key_format"] => is_input && is(&[Produce]),
-            ["headers" | "value_format", ..] => is_input && (is(&[Produce]) || self.input_url.is_some()),
-            ["any_of" | "input_url" | "webhook" | "webhook_port" | "webhook_response", ..] => is(&[Service]),
-            ["key_field" | "lockstep" | "key_schema" | "value_schema", ..] => is_input && is(&[Produce]),
-            ["command" | "output" | "ordered" | "no_retry_duplicates" | "waits_for_timeouts"]
-            | ["port" | "tls" | "sasl" | "users" | "start_timeout" | "committed_offsets"]
-            | ["databases" | "input_command", ..]
-            | ["setup" | "effects" | "check" | "expected" | "distinct" | "dead_letter", ..] => is(&[Service]),
-            _ => true,
-        };
-        first_of([
-            (!is_used, "this kind of workload does not use it", REMOVE),
-            (keys == ["on_poison"] && self.poison.is_empty(), "no record is poison", "write poison = [5]"),
-            (keys == ["renews"] && !self.is_slow(), "the members take no time", "write 'processing_time'"),
+    /// Returns why the workload's other keys, or a service beside it, leave one of its keys without effect. `path` has
+    /// a second key inside a table such as `quotas`.
+    fn unused_key(&self, path: &[&str], has_service: bool) -> Option<NoEffect> {
+        let kind = self.kind();
+        let has_no_poison = self.poison().is_some_and(|poison| poison.records.is_empty());
+        let of_any_kind = first_of([
+            (path == ["quotas", "producer_byte_rate"] && !kind.produces(), "the clients do not produce", REMOVE),
+            (path == ["quotas", "consumer_byte_rate"] && !kind.consumes(), "the clients do not consume", REMOVE),
+            (path == ["on_poison"] && has_no_poison, "no record is poison", "write poison = [5]"),
             (
-                matches!(keys, ["group_properties", name] if name.starts_with("consumer.")),
+                matches!(path, ["group_properties", name] if name.starts_with("consumer.")),
                 "only a consumer group reads it",
                 REMOVE,
             ),
-            (keys == ["rate_per_s"] && self.lockstep, "'lockstep' sets the pace", REMOVE),
-            (keys == ["keys"] && self.key.is_some(), "'key' gives the keys", REMOVE),
-            (keys == ["keys"] && self.key_field.is_some(), "'key_field' gives the keys", REMOVE),
+        ]);
+
+        let key = *path.first()?;
+        of_any_kind.or_else(|| match self {
+            Self::Produce(producers) if has_service => producers.unused_by_input(key),
+            Self::Produce(_) => first_of([(
+                schema::is_input_value(key) || schema::is_topic_input(key),
+                "it describes the input of a service",
+                "remove it, or add a workload of kind \"service\"",
+            )]),
+            Self::Share(members) => first_of([(
+                key == "renews" && !members.is_slow(),
+                "the members take no time",
+                "write 'processing_time'",
+            )]),
+            Self::Pipeline(_) => first_of([(
+                matches!(path, ["transactions", "offsets_percent" | "shares_id"]),
+                NOT_FOR_THIS_KIND,
+                REMOVE,
+            )]),
+            Self::Service(service) => service.unused_key(key),
+            Self::Internal(internal) => first_of([
+                (key == "rate_per_s" && !internal.kind.keeps_pace(), NOT_FOR_THIS_KIND, REMOVE),
+                (key == "library" && !kind.produces() && !kind.consumes(), NOT_FOR_THIS_KIND, REMOVE),
+            ]),
+            Self::Consume(_) | Self::Group(_) | Self::Transact(_) => None,
+        })
+    }
+}
+
+impl ProduceWorkload {
+    /// Returns why a key has no effect on a workload that writes a service's input.
+    fn unused_by_input(&self, key: &str) -> Option<NoEffect> {
+        let input = &self.topic_input;
+        first_of([
+            (matches!(key, "record_bytes" | "bootstrap" | "quotas"), "the workload writes a service's input", REMOVE),
+            (key == "rate_per_s" && input.lockstep, "'lockstep' sets the pace", REMOVE),
+            (key == "keys" && input.key.is_some(), "'key' gives the keys", REMOVE),
+            (key == "keys" && input.key_field.is_some(), "'key_field' gives the keys", REMOVE),
+        ])
+    }
+}
+
+impl ServiceWorkload {
+    fn unused_key(&self, key: &str) -> Option<NoEffect> {
+        first_of([
+            (
+                (key == "records" || schema::is_input_value(key)) && !self.topic.is_empty(),
+                "the service reads a topic",
+                "write it in the \"produce\" workload of that topic",
+            ),
+            (
+                matches!(key, "headers" | "value_format") && self.input_url.is_none(),
+                "the input is neither in a topic nor in requests",
+                REMOVE,
+            ),
         ])
     }
 }

@@ -4,8 +4,9 @@
 //! `gregor cluster run` then play the same [`Scenario`]. The random search generates one from each seed, so that any
 //! failure can be saved and edited by hand.
 //!
-//! The documentation of each field is also its entry in the JSON Schema and in `docs/scenario-reference.md`. If it
-//! starts with "For gregor's own use: ", the entry is in `docs/scenario-internals.md`, and no message suggests it.
+//! The documentation of each field is also its entry in the JSON Schema and in `docs/scenario-reference.md`. With
+//! `#[schemars(extend("x-internal" = true))]`, the entry is in `docs/scenario-internals.md`, and no message suggests
+//! it.
 
 pub mod advice;
 mod as_text;
@@ -46,7 +47,6 @@ mod step;
 mod time_span;
 mod timeline;
 mod topic;
-mod transactions;
 mod verdict;
 mod version;
 mod workload;
@@ -67,18 +67,20 @@ pub use operation::{AdminOperation, DynamicConfigChange};
 pub use properties::PropertyMap;
 pub use quotas::ClientQuotas;
 pub use selector::{ClusterView, NodeSelector, PartitionView};
-pub use service::{
-    DistinctOutputs, EFFECTS, ErrorClaim, InputUrl, OutputCounts, RecordFormat, SchemaFile, WEBHOOK, json_pointer,
-};
-pub use shares::{DEAD_LETTER_TOPIC, PoisonHandling};
+pub use service::ErrorClaim;
+pub use shares::DEAD_LETTER_TOPIC;
 pub use step::{StepAction, StepFault};
 pub use time_span::TimeSpan;
 pub use timeline::{ClientSplit, DiskDelays, TimelineStep};
 pub use topic::TopicSpec;
-pub use transactions::{TransactionProtocol, TransactionSpec};
 pub use verdict::{FailureKind, RunEvidence, RunFailure};
 pub use version::KafkaVersion;
-pub use workload::{DeliverySemantics, Workload, WorkloadKind};
+pub use workload::{
+    ClientSettings, ConsumeWorkload, DeliverySemantics, DistinctOutputs, EFFECTS, GroupWorkload, InputUrl, InputValues,
+    InternalKind, InternalWorkload, OutputCounts, PipelineWorkload, PoisonHandling, PoisonRecords, ProduceWorkload,
+    ProducerTraffic, RecordFormat, SchemaFile, ServiceWorkload, ShareWorkload, TopicInput, TransactWorkload,
+    TransactionProtocol, TransactionSpec, WEBHOOK, Workload, WorkloadKind, json_pointer,
+};
 
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
@@ -98,41 +100,46 @@ pub struct Scenario {
     /// The seeds to run. Each seed gives other message delays and replica placements. The default is seed 1.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seeds: Vec<u64>,
-    /// For gregor's own use: the deliberate bugs (mutants) that this scenario must detect. `gregor sim selftest pins`
-    /// runs it with each of them switched on, and it must then fail.
+    /// The deliberate bugs (mutants) that this scenario must detect. `gregor sim selftest pins` runs it with each of
+    /// them switched on, and it must then fail.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-internal" = true))]
     pub pins: Vec<String>,
     /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read. With a
     /// service it is an upper bound: the timeline ends once no step is left that could happen.
     pub duration: TimeSpan,
-    /// For gregor's own use: makes the run harder. Nodes sometimes do what is legal but rare, such as answering a fetch
-    /// without waiting, and one more node is killed after the cluster has recovered. A simulated operator forces an
-    /// election for each partition that stays offline.
+    /// Makes the run harder. Nodes sometimes do what is legal but rare, such as answering a fetch without waiting, and
+    /// one more node is killed after the cluster has recovered. A simulated operator forces an election for each
+    /// partition that stays offline.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("x-internal" = true))]
     pub stress: bool,
-    /// For gregor's own use: checks that the cluster works while some nodes stay broken. After the timeline, the faults
-    /// that it should tolerate stay in place until every client has made progress.
+    /// Checks that the cluster works while some nodes stay broken. After the timeline, the faults that it should
+    /// tolerate stay in place until every client has made progress.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("x-internal" = true))]
     pub lasting_faults: bool,
-    /// For gregor's own use: how long the cluster runs on after all clients have stopped, so that their state expires.
+    /// How long the cluster runs on after all clients have stopped, so that their state expires.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("x-internal" = true))]
     pub final_idle_time: TimeSpan,
-    /// For gregor's own use: runs the scenario again with Kafka's defaults, and fails if gregor's defaults make clients
-    /// wait clearly longer.
+    /// Runs the scenario again with Kafka's defaults, and fails if gregor's defaults make clients wait clearly longer.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("x-internal" = true))]
     pub compare_outages: bool,
-    /// For gregor's own use: marks a random timeline from `gregor sim sweep`. The simulator may skip a step that is
-    /// impossible or exceeds the `budget`. The default expectations, such as that no record is duplicated, do not
-    /// apply.
+    /// Marks a random timeline from `gregor sim sweep`. The simulator may skip a step that is impossible or exceeds the
+    /// `budget`. The default expectations, such as that no record is duplicated, do not apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-internal" = true))]
     pub generated: Option<Generated>,
     /// The doubts that do not make a run inconclusive, each as `{ id = "..", value = "..", reason = ".." }`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accept: Vec<doubt::Waiver>,
-    /// For gregor's own use: the simulator writes this when it saves a run. It has the doubts about the inputs that the
-    /// saved scenario no longer contains, so that a replay has the same verdict.
+    /// The simulator writes this when it saves a run. It has the doubts about the inputs that the saved scenario no
+    /// longer contains, so that a replay has the same verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<serde_json::Value>")]
+    #[schemars(extend("x-internal" = true))]
     pub doubts: Vec<doubt::Doubt>,
     /// The nodes and their configuration.
     #[serde(default)]
@@ -141,9 +148,10 @@ pub struct Scenario {
     /// The topics, which are created after all brokers are up.
     #[serde(rename = "topic")]
     pub topics: Vec<TopicSpec>,
-    /// For gregor's own use: `__consumer_offsets`, if the run is to create it with given replicas and configs. Otherwise
-    /// the first group does.
+    /// `__consumer_offsets`, if the run is to create it with given replicas and configs. Otherwise the first group
+    /// does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-internal" = true))]
     pub offsets_topic: Option<TopicSpec>,
     /// The clients.
     #[serde(rename = "workload", default, skip_serializing_if = "Vec::is_empty")]
@@ -172,6 +180,7 @@ pub struct Scenario {
 /// How a generated timeline is limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("x-internal" = true))]
 pub struct Generated {
     /// Whether the faults must leave enough replicas intact for Kafka's durability guarantee.
     pub budget: Budget,
@@ -221,36 +230,51 @@ impl Scenario {
 
     /// Returns the workload of each client, in the order of the selector `client N`.
     pub fn clients(&self) -> impl Iterator<Item = &Workload> {
-        self.workloads.iter().flat_map(|workload| (0..workload.clients).map(move |_| workload))
+        self.workloads.iter().flat_map(|workload| (0..workload.clients()).map(move |_| workload))
     }
 
     /// Returns whether any workload is of one of these kinds.
     pub fn has_workload(&self, kinds: &[WorkloadKind]) -> bool {
-        self.workloads.iter().any(|workload| kinds.contains(&workload.kind))
+        self.workloads.iter().any(|workload| kinds.contains(&workload.kind()))
+    }
+
+    /// Returns whether any workload is of one of these kinds that test gregor itself.
+    pub fn has_internal_workload(&self, kinds: &[InternalKind]) -> bool {
+        kinds.iter().any(|kind| self.has_workload(&[WorkloadKind::Internal(*kind)]))
+    }
+
+    /// Returns whether any workload uses transactions.
+    pub fn has_transactions(&self) -> bool {
+        self.workloads.iter().any(Workload::is_transactional)
+    }
+
+    /// Returns whether a workload deletes this topic and creates it again.
+    pub fn is_recreated(&self, topic: &str) -> bool {
+        self.internal_workloads(InternalKind::Recreate).any(|recreating| recreating.topic == topic)
     }
 
     /// Returns the id of the first consumer group or share group.
     pub fn first_group(&self) -> Option<String> {
-        self.workloads.iter().find(|workload| workload.kind.joins_group()).map(Workload::group)
+        self.workloads.iter().find(|workload| workload.kind().joins_group()).map(Workload::group)
     }
 
     /// Returns the topics to which workloads or brokers write records without a tag.
     pub fn untagged_topics(&self) -> SortedSet<String> {
-        let writes =
-            |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Resend | WorkloadKind::Recreate);
-        self.workloads.iter().filter(writes).map(|load| load.topic.clone()).chain(self.dead_letter_topics()).collect()
+        let kinds = [InternalKind::Raw, InternalKind::Resend, InternalKind::Recreate];
+        let writers = kinds.into_iter().flat_map(|kind| self.internal_workloads(kind));
+        writers.map(|writer| writer.topic.clone()).chain(self.dead_letter_topics()).collect()
     }
 
     /// Returns whether an admin operation may change the replicas of a partition or its `min.insync.replicas`.
     pub fn changes_replicas(&self) -> bool {
-        use WorkloadKind::{Grow, Reassign, Reconfigure, Recreate};
-        self.has_workload(&[Grow, Reassign, Reconfigure, Recreate]) || self.operations().next().is_some()
+        use InternalKind::{Grow, Reassign, Reconfigure, Recreate};
+        self.has_internal_workload(&[Grow, Reassign, Reconfigure, Recreate]) || self.operations().next().is_some()
     }
 
     /// Returns whether a request may come to depend on any broker: it changes replicas, or creates the internal topics
     /// of a streams group.
     pub fn may_need_any_broker(&self) -> bool {
-        self.changes_replicas() || self.has_workload(&[WorkloadKind::Streams])
+        self.changes_replicas() || self.has_internal_workload(&[InternalKind::Streams])
     }
 
     /// Returns whether the metadata log never loses ACLs.
@@ -311,7 +335,7 @@ impl Scenario {
         }
         self.check_offsets_topic().map_err(|invalid| invalid.within("offsets_topic"))?;
         for (index, workload) in self.workloads.iter().enumerate() {
-            self.check_workload(workload).map_err(|invalid| invalid.within(index).within("workload"))?;
+            workload.check(self).map_err(|invalid| invalid.within(index).within("workload"))?;
         }
         self.check_conflicts()?;
         for (index, step) in self.timeline.iter().enumerate() {

@@ -1,9 +1,10 @@
 //! Pure. The `[matrix]` table, which turns one file into a scenario for each combination of values.
 
 use crate::{
-    Defaults, PoisonHandling, Scenario, TimeSpan,
+    ClientSettings, Defaults, PoisonHandling, Scenario, TimeSpan, Workload, WorkloadKind,
     clients::keys::ClientKeys,
     error::unknown,
+    ignored::{NOT_FOR_THIS_KIND, NoEffect},
     properties::{KeyUse, flatten},
     quantity::Scalar,
 };
@@ -68,6 +69,74 @@ fn number<T: FromStr>(key: &str, value: &str) -> Result<T, String> {
     value.parse().map_err(|_| format!("invalid {key} '{value}': write a whole number"))
 }
 
+fn boolean(value: &str) -> Result<bool, String> {
+    value.parse().map_err(|_| unknown("value", value, ["true", "false"]))
+}
+
+fn waits(workload: &mut Workload) -> Option<&mut bool> {
+    let Workload::Produce(producers) = workload else { return None };
+    Some(&mut producers.waits)
+}
+
+fn processing_time(workload: &mut Workload) -> Option<&mut TimeSpan> {
+    match workload {
+        Workload::Consume(consumers) => Some(&mut consumers.processing_time),
+        Workload::Group(members) => Some(&mut members.processing_time),
+        Workload::Share(members) => Some(&mut members.processing_time),
+        _ => None,
+    }
+}
+
+fn renews(workload: &mut Workload) -> Option<&mut bool> {
+    let Workload::Share(members) = workload else { return None };
+    Some(&mut members.renews)
+}
+
+fn on_poison(workload: &mut Workload) -> Option<&mut PoisonHandling> {
+    match workload {
+        Workload::Group(members) => Some(&mut members.poison.handling),
+        Workload::Share(members) => Some(&mut members.poison.handling),
+        _ => None,
+    }
+}
+
+/// Returns the workloads on which a key has an effect. If there are none it returns all, so that the key is set, and is
+/// rejected with the reason.
+fn preferring(all: Vec<&mut Workload>, has_effect: fn(&Workload) -> bool) -> impl Iterator<Item = &mut Workload> {
+    let has_any_effect = all.iter().any(|workload| has_effect(workload));
+    all.into_iter().filter(move |workload| !has_any_effect || has_effect(workload))
+}
+
+/// Gives a value to the field of each workload that has the matrix's `key`.
+fn set_all<T: Copy>(key: &str, fields: Vec<&mut T>, value: T) -> Result<(), String> {
+    if fields.is_empty() {
+        return Err(NoEffect::new(NOT_FOR_THIS_KIND, "remove it").message(key));
+    }
+    for field in fields {
+        *field = value;
+    }
+    Ok(())
+}
+
+/// Sets a property of producers or of consumers. It skips those whose library lacks the key, if another library has it.
+fn set_property(all: Vec<&mut ClientSettings>, produces: bool, name: &str, value: &str) -> Result<(), String> {
+    let key_use = |settings: &ClientSettings| {
+        ClientKeys { library: settings.library, produces, consumes: !produces, ignored: &[] }.classify(name)
+    };
+    let key_uses: Vec<KeyUse> = all.iter().map(|settings| key_use(settings)).collect();
+    let is_modelled = key_uses.contains(&KeyUse::Used);
+    if !is_modelled && key_uses.contains(&KeyUse::OfOtherClient) {
+        return Err(format!("'{name}' belongs to the other kind of client: change the prefix"));
+    }
+
+    for (settings, key_use) in all.into_iter().zip(key_uses) {
+        if !is_modelled || key_use == KeyUse::Used {
+            settings.set_property(name, value);
+        }
+    }
+    Ok(())
+}
+
 impl Scenario {
     /// Sets one key of a matrix.
     pub(crate) fn apply(&mut self, key: &str, value: &str) -> Result<(), String> {
@@ -106,11 +175,13 @@ impl Scenario {
             }
             ("topic", name) => self.apply_to_topics(name, value)?,
             ("group", name) => {
-                let mut groups =
-                    self.workloads.iter_mut().filter(|it| it.kind == crate::WorkloadKind::Share).peekable();
-                groups.peek().ok_or("the scenario has no share group: write the prefix 'server.' or 'consumer.'")?;
-                for workload in groups {
-                    workload.group_properties.set(name, value);
+                if !self.has_share_groups() {
+                    return Err("the scenario has no share group: write the prefix 'server.' or 'consumer.'".into());
+                }
+                for workload in &mut self.workloads {
+                    if let Workload::Share(members) = workload {
+                        members.group_properties.set(name, value);
+                    }
                 }
             }
             (role @ ("producer" | "consumer"), name) => self.apply_to_clients(key, role, name, value)?,
@@ -127,47 +198,37 @@ impl Scenario {
 
     fn apply_to_clients(&mut self, key: &str, role: &str, name: &str, value: &str) -> Result<(), String> {
         let produces = role == "producer";
-        // A key that no workload uses is set all the same, so that validation rejects it.
-        let uses_key = |workload: &crate::Workload| match name {
-            "renews" => workload.kind == crate::WorkloadKind::Share && workload.is_slow(),
-            "on_poison" => !workload.poison.is_empty(),
-            _ => true,
-        };
-        let is_used = self.workloads.iter().any(uses_key);
-        let has_role = |kind: crate::WorkloadKind| if produces { kind.produces() } else { kind.consumes() };
-        let key_use = |workload: &crate::Workload| {
-            ClientKeys { library: workload.library, produces, consumes: !produces, ignored: &[] }.classify(name)
-        };
-        let key_uses: Vec<KeyUse> = self.workloads.iter().filter(|load| has_role(load.kind)).map(key_use).collect();
-        let is_modelled = key_uses.contains(&KeyUse::Used);
-        if !is_modelled && key_uses.contains(&KeyUse::OfOtherClient) {
-            return Err(format!("'{name}' belongs to the other kind of client: change the prefix"));
+        let has_role = |kind: WorkloadKind| if produces { kind.produces() } else { kind.consumes() };
+        let clients: Vec<&mut Workload> = self.workloads.iter_mut().filter(|load| has_role(load.kind())).collect();
+        if clients.is_empty() {
+            return Err(format!("the scenario has no {role}: add a [[workload]]"));
         }
 
-        let mut clients = self.workloads.iter_mut().filter(|workload| has_role(workload.kind)).peekable();
-        clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
-        for workload in clients {
-            match (produces, name) {
-                (false, _) if is_used && !uses_key(workload) => {}
-                (true, "record_bytes") => workload.record_bytes = Some(number(key, value)?),
-                (true, "waits") => {
-                    workload.waits = value.parse().map_err(|_| unknown("value", value, ["true", "false"]))?;
-                }
-                (false, "processing_time") => workload.processing_time = TimeSpan::parse(value)?,
-                (false, "renews") => {
-                    workload.renews = value.parse().map_err(|_| unknown("value", value, ["true", "false"]))?;
-                }
-                (false, "on_poison") => {
-                    let parsed: Result<_, value::Error> = PoisonHandling::deserialize(value.into_deserializer());
-                    workload.on_poison = parsed.map_err(|_| unknown("value", value, ["release", "reject", "crash"]))?;
-                }
-                (_, "library") => workload.library = Some(value.parse()?),
-                // The key is for the workloads of another library.
-                _ if is_modelled && key_use(workload) != KeyUse::Used => {}
-                _ => workload.set_property(name, value),
+        match (produces, name) {
+            (true, "record_bytes") => {
+                let sizes = clients.into_iter().filter_map(|load| Some(&mut load.traffic_mut()?.record_bytes));
+                set_all(key, sizes.collect(), Some(number(key, value)?))
             }
+            (true, "waits") => set_all(key, clients.into_iter().filter_map(waits).collect(), boolean(value)?),
+            (false, "processing_time") => {
+                set_all(key, clients.into_iter().filter_map(processing_time).collect(), TimeSpan::parse(value)?)
+            }
+            (false, "renews") => {
+                let slow = preferring(clients, |load| load.kind() == WorkloadKind::Share && load.is_slow());
+                set_all(key, slow.filter_map(renews).collect(), boolean(value)?)
+            }
+            (false, "on_poison") => {
+                let parsed: Result<_, value::Error> = PoisonHandling::deserialize(value.into_deserializer());
+                let handling = parsed.map_err(|_| unknown("value", value, ["release", "reject", "crash"]))?;
+                let poisoned = preferring(clients, |load| load.poison().is_some_and(|it| !it.records.is_empty()));
+                set_all(key, poisoned.filter_map(on_poison).collect(), handling)
+            }
+            (_, "library") => {
+                let libraries = clients.into_iter().filter_map(|load| Some(&mut load.settings_mut()?.library));
+                set_all(key, libraries.collect(), Some(value.parse()?))
+            }
+            _ => set_property(clients.into_iter().filter_map(Workload::settings_mut).collect(), produces, name, value),
         }
-        Ok(())
     }
 
     fn apply_to_topics(&mut self, name: &str, value: &str) -> Result<(), String> {

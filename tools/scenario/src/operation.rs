@@ -1,7 +1,7 @@
 //! Pure. Admin operations in scenario syntax, such as `elect orders-0` or `reassign orders-0 to 1,2,4`.
 
 use crate::{
-    Scenario, WorkloadKind, as_text::serde_as_text, error::unknown, properties::PropertyOwner,
+    InternalKind, Scenario, as_text::serde_as_text, error::unknown, properties::PropertyOwner,
     selector::parse_partition,
 };
 use client::{PartitionName, admin::ConfigResource};
@@ -187,7 +187,7 @@ fn check_dynamic_key(resource: &ConfigResource, name: &str) -> Result<(), String
 
 impl Scenario {
     fn is_streams_group(&self, name: &str) -> bool {
-        self.workloads.iter().any(|load| load.kind == WorkloadKind::Streams && load.streams_group() == name)
+        self.internal_workloads(InternalKind::Streams).any(|load| load.streams_group() == name)
     }
 
     /// Returns the operations of the timeline, in the order of its steps.
@@ -209,7 +209,7 @@ impl Scenario {
             true => Ok(()),
             false => Err(format!("broker {id} does not exist: write an id from 1 to {}", self.cluster.brokers)),
         };
-        let groups = Vec::from_iter(self.workloads.iter().filter(|it| it.kind.joins_group()).map(|it| it.group()));
+        let groups = Vec::from_iter(self.workloads.iter().filter(|it| it.kind().joins_group()).map(|it| it.group()));
         match operation {
             AdminOperation::Elect(tp)
             | AdminOperation::ElectUncleanly(tp)

@@ -1,7 +1,7 @@
 //! Pure. Determines whether retention, compaction or DeleteRecords may remove records in a scenario without notice to its
 //! clients.
 
-use crate::{AdminOperation, Scenario, TopicSpec, WorkloadKind};
+use crate::{AdminOperation, InternalKind, Scenario, TopicSpec};
 use client::admin::ConfigResource;
 use history::outcomes::{RecordRemoval, TopicRemoval};
 use metadata::config::{broker_keys, topic_keys};
@@ -60,11 +60,11 @@ impl Scenario {
 
     /// Returns the most destructive kind of removal that can happen in a run.
     pub fn removal(&self) -> RecordRemoval {
-        let Self { cluster, topics, workloads, .. } = self;
+        let Self { cluster, topics, .. } = self;
         let per_node = cluster.node_properties.values().chain([&cluster.properties]);
         let configs = topics.iter().map(|topic| &topic.properties).chain(per_node).flat_map(|all| all.iter());
         let by_configs = configs.map(|(name, value)| removal_by(name, value));
-        let deletes = workloads.iter().any(|load| load.kind == WorkloadKind::DeleteRecords);
+        let deletes = self.has_internal_workload(&[InternalKind::DeleteRecords]);
         let by_workloads = deletes.then_some(RecordRemoval::Deletion);
         let by_operations = self.operations().map(|operation| match operation {
             AdminOperation::Delete(..) => RecordRemoval::Deletion,

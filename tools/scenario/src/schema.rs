@@ -1,7 +1,12 @@
 //! Pure. The JSON Schema of scenario files, which gives editors completion, and the reference pages made from it.
 //!
-//! A key or value whose description starts with `INTERNAL` exists to test gregor itself. It is valid in any scenario,
-//! but has its own page, and neither an editor nor a message suggests it.
+//! A key, a value or a whole type with `#[schemars(extend("x-internal" = true))]` exists to test gregor itself. It is
+//! valid in any scenario, but has its own page, and neither an editor nor a message suggests it.
+
+mod workloads;
+
+pub(crate) use workloads::{KindSchema, is_client_setting, is_input_value, is_topic_input, kinds};
+pub use workloads::{workload_has_key, workload_kinds};
 
 use crate::{
     Library, Scenario,
@@ -9,11 +14,15 @@ use crate::{
     library::settings::ClientRole,
 };
 use collections::SortedSet;
-use schemars::{Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
+use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
-use std::fmt::Write;
+use std::{fmt::Write, sync::LazyLock};
 
-const INTERNAL: &str = "For gregor's own use: ";
+/// The keyword that marks what is internal.
+const INTERNAL: &str = "x-internal";
+
+/// The schema with all keys and values.
+static SCHEMA: LazyLock<Value> = LazyLock::new(schema);
 
 /// Gives a map with string keys its schema.
 #[allow(clippy::disallowed_types, reason = "schemars knows only the standard library's maps")]
@@ -35,32 +44,40 @@ const TABLES: [(&str, &str); 10] = [
 
 pub(crate) fn fault_names(_: &mut SchemaGenerator) -> Schema {
     let one = |kind: FaultKind| {
-        let mark = if kind.spec().is_internal { INTERNAL } else { "" };
-        json_schema!({ "const": kind.name(), "description": format!("{mark}{}", kind.summary()) })
+        let mut value = json_schema!({ "const": kind.name(), "description": kind.summary() });
+        if kind.spec().is_internal {
+            value.insert(INTERNAL.into(), true.into());
+        }
+        value
     };
     json_schema!({ "oneOf": FaultKind::ALL.into_iter().map(one).collect::<Vec<_>>() })
 }
 
-/// Returns the schema with all keys and values.
 fn schema() -> Value {
-    let mut root = SchemaSettings::draft07().into_generator().into_root_schema_for::<Scenario>().to_value();
+    let mut root = workloads::schema_of::<Scenario>();
     let is_for_users =
         |parameter| FaultKind::for_users().any(|kind| kind.spec().parameter.is_some_and(|(it, _)| it == parameter));
     for parameter in fault::Parameter::ALL.into_iter().filter(|parameter| !is_for_users(*parameter)) {
         let key = &mut root["definitions"]["TimelineStep"]["properties"][parameter.key()];
-        key["description"] = format!("{INTERNAL}{}", description(key)).into();
+        key[INTERNAL] = true.into();
     }
     root
 }
 
 /// Replaces the internal keys and values with patterns, which accept them but do not offer them, and collects them.
 fn hide_internal(schema: &mut Value, hidden: &mut SortedSet<String>) {
+    if let Some(items) = schema.as_array_mut() {
+        for item in items {
+            hide_internal(item, hidden);
+        }
+    }
+    let is_internal_type = is_internal(schema);
     let Some(object) = schema.as_object_mut() else { return };
     for inner in object.values_mut() {
         hide_internal(inner, hidden);
     }
     if let Some(Value::Array(values)) = object.get_mut("oneOf") {
-        let internal = values.extract_if(.., |value| is_internal(value));
+        let internal = values.extract_if(.., |value| is_internal_type || is_internal(value));
         let names: Vec<String> = internal.filter_map(|value| value["const"].as_str().map(str::to_owned)).collect();
         let pattern = json!({ "type": "string", "pattern": format!("^({})$", names.join("|")) });
         if !names.is_empty() {
@@ -80,62 +97,104 @@ fn hide_internal(schema: &mut Value, hidden: &mut SortedSet<String>) {
 /// Returns the keys and values that no message suggests.
 pub(crate) fn internal_words() -> SortedSet<String> {
     let mut hidden = SortedSet::new();
-    hide_internal(&mut schema(), &mut hidden);
+    hide_internal(&mut SCHEMA.clone(), &mut hidden);
     hidden
 }
 
 /// Returns the JSON Schema (draft 7) of scenario files.
 pub fn json() -> String {
-    let mut root = schema();
+    let mut root = SCHEMA.clone();
     hide_internal(&mut root, &mut SortedSet::new());
     serde_json::to_string_pretty(&root).expect("a schema serializes to JSON") + "\n"
 }
 
 fn is_internal(schema: &Value) -> bool {
-    schema["description"].as_str().is_some_and(|text| text.starts_with(INTERNAL))
+    schema[INTERNAL] == true
 }
 
 fn description(schema: &Value) -> String {
     let text = schema["description"].as_str().unwrap_or_default();
-    let mut symbols = text.trim_start_matches(INTERNAL).chars().map(|symbol| if symbol == '\n' { ' ' } else { symbol });
+    let mut symbols = text.chars().map(|symbol| if symbol == '\n' { ' ' } else { symbol });
     symbols.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(symbols).collect()
 }
 
-/// Returns the values of a key that has a fixed set of them: the internal ones, or the others.
-fn choices<'a>(root: &'a Value, key: &'a Value, internal: bool) -> Vec<(&'a str, String)> {
-    let reference = key["$ref"].as_str().or(key["allOf"][0]["$ref"].as_str());
-    let target = reference.and_then(|reference| root.pointer(reference.trim_start_matches('#')));
-    let all = target.and_then(|target| target["oneOf"].as_array()).into_iter().flatten();
-    let selected = all.filter(|one| is_internal(one) == internal);
-    selected.filter_map(|one| Some((one["const"].as_str()?, description(one)))).collect()
+/// Returns the definition to which a schema refers, or else the schema itself.
+fn resolve(schema: &Value) -> &Value {
+    let reference = schema["$ref"].as_str().or(schema["allOf"][0]["$ref"].as_str());
+    reference.and_then(|reference| SCHEMA.pointer(reference.trim_start_matches('#'))).unwrap_or(schema)
 }
 
-/// Returns the name and the description of each kind of workload: the internal ones, or the others.
-pub fn workload_kinds(internal: bool) -> Vec<(String, String)> {
-    let root = schema();
-    let kinds = choices(&root, &root["definitions"]["Workload"]["properties"]["kind"], internal);
-    kinds.into_iter().map(|(name, about)| (name.to_owned(), about)).collect()
+/// Returns the name and the schema of each key of a table.
+fn keys_of(table: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    table["properties"].as_object().into_iter().flatten().map(|(name, key)| (name.as_str(), key))
+}
+
+fn requires(table: &Value, name: &str) -> bool {
+    table["required"].as_array().is_some_and(|all| all.iter().any(|required| required == name))
+}
+
+/// Returns the name and the schema of each value of a key whose type has a fixed set of them.
+fn values_of(key: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    resolve(key)["oneOf"].as_array().into_iter().flatten().filter_map(|value| Some((value["const"].as_str()?, value)))
+}
+
+/// Writes a section with those keys of a table that `has_row` accepts, and that belong on the page: the internal ones,
+/// or the others. It writes nothing if there are none.
+fn write_section(
+    page: &mut String,
+    heading: &str,
+    table: &Value,
+    has_row: fn(&str) -> bool,
+    internal: bool,
+) -> std::fmt::Result {
+    let is_on_page = |schema: &Value| (is_internal(table) || is_internal(schema)) == internal;
+    let mut rows = String::new();
+    for (name, key) in keys_of(table).filter(|(name, _)| has_row(name)) {
+        // The faults have a table of their own.
+        let values = values_of(key).filter(|(_, value)| name != "fault" && is_on_page(value));
+        let values: String = values.map(|(name, value)| format!("<br>`\"{name}\"`: {}", description(value))).collect();
+        if is_on_page(key) || (internal && !values.is_empty()) {
+            let required = if requires(table, name) { " Required." } else { "" };
+            writeln!(rows, "| `{name}` | {}{required}{values} |", description(key))?;
+        }
+    }
+    if rows.is_empty() {
+        return Ok(());
+    }
+    write!(page, "\n{heading}\n\n{}\n\n| Key | Meaning |\n|---|---|\n{rows}", description(table))
+}
+
+/// Writes the keys that most kinds of workload share, and then those of each kind.
+fn write_workloads(page: &mut String, internal: bool) -> std::fmt::Result {
+    let definitions = &SCHEMA["definitions"];
+    let for_users = || kinds().iter().filter(|kind| !kind.is_internal);
+    write!(page, "\n## `[[workload]]`\n\n{}\n", description(&definitions["Workload"]))?;
+    if internal {
+        let is_own = |key: &str| !is_client_setting(key);
+        write_section(page, "### The internal kinds", &definitions["InternalWorkload"], is_own, internal)?;
+    } else {
+        writeln!(page, "\n| Kind | Behaviour |\n|---|---|")?;
+        for KindSchema { name, about, .. } in for_users() {
+            writeln!(page, "| [`\"{name}\"`](#kind-{name}) | {about} |")?;
+        }
+    }
+
+    write_section(page, "### Every kind but `service`", &workloads::CLIENT_SETTINGS, |_| true, internal)?;
+    for kind in for_users() {
+        let is_own = |key: &str| key != "kind" && !is_client_setting(key);
+        write_section(page, &format!("### Kind `{}`", kind.name), kind.table, is_own, internal)?;
+    }
+    Ok(())
 }
 
 /// Writes the tables of keys and of faults: the internal ones, or the others.
 fn write_tables(page: &mut String, internal: bool) -> std::fmt::Result {
-    let root = schema();
-    let tables = TABLES.map(|(heading, name)| (heading, &root["definitions"][name]));
-    for (heading, table) in [("", &root)].into_iter().chain(tables) {
-        let is_internal_table = matches!(heading, "[generated]" | "copied_from");
-        let is_required = |name: &str| table["required"].as_array().is_some_and(|all| all.iter().any(|it| it == name));
-        let mut rows = String::new();
-        for (name, key) in table["properties"].as_object().into_iter().flatten() {
-            let required = if is_required(name) { " Required." } else { "" };
-            let values = choices(&root, key, internal && !is_internal_table);
-            if (is_internal_table || is_internal(key)) == internal || (internal && !values.is_empty()) {
-                let values = values.into_iter().map(|(value, about)| format!("<br>`\"{value}\"`: {about}"));
-                writeln!(rows, "| `{name}` | {}{required}{} |", description(key), values.collect::<String>())?;
-            }
-        }
-        if !rows.is_empty() {
-            let heading = if heading.is_empty() { "Top level".into() } else { format!("`{heading}`") };
-            write!(page, "\n## {heading}\n\n{}\n\n| Key | Meaning |\n|---|---|\n{rows}", description(table))?;
+    write_section(page, "## Top level", &SCHEMA, |_| true, internal)?;
+    for (heading, name) in TABLES {
+        if name == "Workload" {
+            write_workloads(page, internal)?;
+        } else {
+            write_section(page, &format!("## `{heading}`"), &SCHEMA["definitions"][name], |_| true, internal)?;
         }
     }
     let introduction = if internal { INTERNAL_FAULTS_INTRODUCTION } else { "" };

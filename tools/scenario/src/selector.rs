@@ -1,6 +1,6 @@
 //! Pure. Selectors, which name the nodes of a timeline step by id, by rack, or by their role when the step runs.
 
-use crate::{AdminOperation, ClusterSpec, Scenario, WorkloadKind, error::unknown, quantity::Scalar};
+use crate::{AdminOperation, ClusterSpec, InternalKind, Scenario, error::unknown, quantity::Scalar};
 use client::PartitionName;
 use metadata::config::broker_keys;
 use protocol::{
@@ -305,7 +305,7 @@ impl Scenario {
     /// Checks that a partition can exist in a run.
     pub(crate) fn check_partition(&self, tp: &PartitionName) -> Result<(), String> {
         let count = self.check_topic_name(&tp.topic)?;
-        let grows = self.has_workload(&[WorkloadKind::Grow])
+        let grows = self.has_internal_workload(&[InternalKind::Grow])
             || self.operations().any(|operation| matches!(operation, AdminOperation::Grow(..)));
         if tp.partition.0 < count || grows {
             return Ok(());

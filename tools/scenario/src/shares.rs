@@ -1,50 +1,15 @@
-//! Pure. The keys of a workload that concern share groups (KIP-932).
+//! Pure. The configs of the share groups of a scenario (KIP-932), and the records that groups cannot process.
 
-use crate::{InvalidValue, Scenario, Workload, WorkloadKind, properties::PropertyOwner};
+use crate::{Scenario, ShareWorkload, Workload, WorkloadKind, properties::PropertyOwner};
 use client::admin::ConfigResource;
 use metadata::config::{GroupKey, group_keys, share};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The group config that names the dead-letter topic (KIP-1191).
 pub const DEAD_LETTER_TOPIC: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name();
-pub(crate) const ACKNOWLEDGEMENT_MODE: &str = "share.acknowledgement.mode";
 const ISOLATION_LEVEL: &str = group_keys::SHARE_ISOLATION_LEVEL.name();
 
-/// What a member of a group does with a record that it cannot process.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum PoisonHandling {
-    /// It releases the record, which returns until the delivery limit. This is the default. In a consumer group, only
-    /// Spring Kafka does so.
-    #[default]
-    Release,
-    /// It rejects the record, which never returns. In a consumer group, it counts as `skipped`.
-    Reject,
-    /// Its process exits without acknowledging or committing anything more, and starts again: after a second in a
-    /// share group, and within three in a consumer group.
-    Crash,
-}
-
-impl Workload {
-    /// Returns whether the members of a share group do more with a record than accept it.
-    pub fn needs_explicit_acknowledgement(&self) -> bool {
-        self.renews || !(self.poison.is_empty() || self.crashes_on_poison())
-    }
-
-    /// Returns whether a record makes the members of a group exit.
-    pub fn crashes_on_poison(&self) -> bool {
-        !self.poison.is_empty() && self.on_poison == PoisonHandling::Crash
-    }
-}
-
 impl Scenario {
-    /// Returns the workloads of kind `share`.
-    pub fn share_workloads(&self) -> impl Iterator<Item = &Workload> {
-        self.workloads.iter().filter(|load| load.kind == WorkloadKind::Share)
-    }
-
     /// Returns whether a workload is a share group.
     pub fn has_share_groups(&self) -> bool {
         self.has_workload(&[WorkloadKind::Share])
@@ -104,7 +69,7 @@ impl Scenario {
 
     /// Returns how long a failed member of a share group may keep its records and its partitions.
     pub(crate) fn share_detection_time(&self) -> Duration {
-        let of_group = |load: &Workload| {
+        let of_group = |load: &ShareWorkload| {
             let limit = |key| self.share_limit(&load.group(), key);
             limit(group_keys::SHARE_RECORD_LOCK_DURATION_MS.in_millis())
                 + limit(group_keys::SHARE_SESSION_TIMEOUT_MS.in_millis())
@@ -123,54 +88,29 @@ impl Scenario {
         Ok(())
     }
 
-    pub(crate) fn check_share_workload(&self, workload: &Workload) -> Result<(), InvalidValue> {
-        let group = workload.group();
-        for (name, value) in workload.group_properties.iter() {
-            let at = |message: String| InvalidValue::at(&["group_properties", name], message);
-            self.check_group_config(name, value).map_err(at)?;
-            if self.group_config(&group, name) != Some(value.trim()) {
-                return Err(at(format!("another workload of group {group} has another {name}: remove one")));
-            }
-        }
-        if self.workloads.iter().any(|it| it.kind.joins_consumer_group() && it.group() == group) {
-            let message = format!("{group} is also a consumer group: write another group.id");
-            return Err(InvalidValue::at(&["properties", "group.id"], message));
-        }
-        let mode = workload.properties.get(ACKNOWLEDGEMENT_MODE);
-        if workload.needs_explicit_acknowledgement()
-            && mode.is_some_and(|it| it.trim().eq_ignore_ascii_case("implicit"))
-        {
-            let message = "such a member cannot release, reject or renew a record: write \"explicit\"";
-            return Err(InvalidValue::at(&["properties", ACKNOWLEDGEMENT_MODE], message));
-        }
-        match workload.poison.iter().find(|number| !self.may_send(&workload.topic, **number)) {
-            Some(number) if self.generated.is_none() => {
-                let message = format!("no producer sends record {number} within the timeline: write a lower number");
-                Err(InvalidValue::at(&["poison"], message))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Returns how many records the share groups cannot process, if no producer restarts.
     pub(crate) fn poison_records(&self) -> u64 {
-        let writers = |topic: &str| self.clients().filter(|it| it.kind.produces() && it.topic == topic).count();
-        self.share_workloads().map(|load| (load.poison.len() * writers(&load.topic)) as u64).sum()
+        let writers = |topic: &str| self.clients().filter(|it| it.kind().produces() && it.topic() == topic).count();
+        self.share_workloads().map(|load| (load.poison.records.len() * writers(&load.topic)) as u64).sum()
     }
 
     /// Describes a poison record that a run has not tested. `was_sent` takes a topic and the number of a record.
     pub fn unsent_poison(&self, was_sent: impl Fn(&str, u64) -> bool) -> Option<String> {
         self.workloads.iter().filter(|_| self.generated.is_none()).find_map(|load| {
-            let number = load.poison.iter().find(|number| !was_sent(&load.topic, **number))?;
-            Some(format!("no producer got as far as poison record {number} of {}: write a lower number", load.topic))
+            let number = load.poison()?.records.iter().find(|number| !was_sent(load.topic(), **number))?;
+            Some(format!("no producer got as far as poison record {number} of {}: write a lower number", load.topic()))
         })
     }
 
-    fn may_send(&self, topic: &str, number: u64) -> bool {
-        let mut writers = self.workloads.iter().filter(|it| it.kind.produces() && it.topics().any(|to| to == topic));
-        writers.any(|load| {
-            let by_rate = (f64::from(load.rate_per_s) * self.duration.0.as_secs_f64()).ceil() as u64;
-            load.kind == WorkloadKind::Pipeline || number < by_rate.min(load.records.unwrap_or(u64::MAX))
+    /// Returns whether a client can write its record with this number to a topic within the timeline.
+    pub(crate) fn may_send(&self, topic: &str, number: u64) -> bool {
+        let writes = |load: &&Workload| load.kind().produces() && load.topics().any(|written| written == topic);
+        self.workloads.iter().filter(writes).any(|load| {
+            // A pipeline writes as much as it reads.
+            let Some(rate_per_s) = load.rate_per_s() else { return true };
+            let by_rate = (f64::from(rate_per_s) * self.duration.0.as_secs_f64()).ceil() as u64;
+            let limit = load.traffic().and_then(|traffic| traffic.records);
+            number < by_rate.min(limit.unwrap_or(u64::MAX))
         })
     }
 }
@@ -178,6 +118,7 @@ impl Scenario {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::PoisonHandling;
 
     fn parse(keys: &str) -> Result<Scenario, String> {
         let text = format!(
@@ -211,7 +152,7 @@ mod tests {
     fn matrix_sets_poison_handling_only_where_records_are_poison() {
         let mut scenario = parse("poison = [1]\n[[workload]]\nkind = 'share'\ntopic = 'a'").unwrap();
         scenario.apply("consumer.on_poison", "reject").unwrap();
-        let handlings = Vec::from_iter(scenario.share_workloads().map(|load| load.on_poison));
+        let handlings = Vec::from_iter(scenario.share_workloads().map(|load| load.poison.handling));
         assert_eq!(handlings, [PoisonHandling::Reject, PoisonHandling::Release]);
     }
 

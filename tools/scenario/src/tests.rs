@@ -202,7 +202,7 @@ fn own_rack_of_a_node_overrides_racks_also_for_selectors() {
 fn variant_names_its_file_again_and_keeps_only_what_the_matrix_changed() {
     let variants = load_with("matrix.producer.acks = [1, 0]", "acks=1\nlinger.ms=9", "").unwrap().variants;
     let named = variants.into_iter().map(|it| it.scenario.naming_files(&mut |path| Some(format!("../{path}"))));
-    let [same, changed] = &named.map(|mut it| it.workloads.remove(0)).collect::<Vec<_>>()[..] else { panic!() };
+    let [same, changed] = &named.map(|it| it.workloads[0].settings().clone()).collect::<Vec<_>>()[..] else { panic!() };
     assert_eq!((same.config.as_deref(), same.properties.len()), (Some("../producer.properties"), 0));
     assert_eq!(changed.properties, PropertyMap::from_iter([("acks", 0)]));
 }
@@ -266,7 +266,7 @@ fn matrix_has_one_variant_for_each_combination() {
     assert_eq!(variants.len(), 4);
     let Variant { name, scenario } = &variants[1];
     assert_eq!(name.as_deref(), Some("producer.acks=1 server.min.insync.replicas=2"));
-    assert_eq!(scenario.workloads[0].properties["acks"], "1");
+    assert_eq!(scenario.workloads[0].settings().properties["acks"], "1");
     assert_eq!(scenario.cluster.properties["min.insync.replicas"], "2");
 }
 

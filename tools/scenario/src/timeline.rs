@@ -380,7 +380,7 @@ impl Scenario {
         let Some(NodeSelector::Client(number)) = step.node else {
             return Err(InvalidValue::at(&["fault"], "'client-restart' needs a target: write node = \"client 1\""));
         };
-        if self.clients().nth(number as usize - 1).is_some_and(|workload| workload.kind.stops_gracefully()) {
+        if self.clients().nth(number as usize - 1).is_some_and(|workload| workload.kind().stops_gracefully()) {
             return Ok(());
         }
         let message = "only produce, consume, group and share clients stop gracefully: write 'client-kill'";

@@ -176,7 +176,7 @@ impl Scenario {
         }
 
         for (index, workload) in self.workloads.iter().enumerate() {
-            let checked = self.check_workload_on(version, workload);
+            let checked = workload.check_on_version(self, version);
             checked.map_err(|message| InvalidValue::at(&["kind"], message).within(index).within("workload"))?;
         }
         for (index, step) in self.timeline.iter().enumerate() {
@@ -188,13 +188,15 @@ impl Scenario {
         }
         Ok(())
     }
+}
 
-    fn check_workload_on(&self, version: KafkaVersion, workload: &Workload) -> Result<(), String> {
-        let options = workload.options(self.cluster.defaults);
-        if workload.kind == WorkloadKind::Share && version < KafkaVersion::new(4, 1) {
+impl Workload {
+    fn check_on_version(&self, scenario: &Scenario, version: KafkaVersion) -> Result<(), String> {
+        let options = self.options(scenario.cluster.defaults);
+        if self.kind() == WorkloadKind::Share && version < KafkaVersion::new(4, 1) {
             return Err(format!("Kafka {version} has no share groups: write kind = \"group\", or a later version"));
         }
-        if workload.kind.joins_consumer_group()
+        if self.kind().joins_consumer_group()
             && matches!(options.group("", 0).protocol, GroupProtocol::Consumer(_))
             && version < KafkaVersion::new(4, 0)
         {
@@ -205,7 +207,7 @@ impl Scenario {
         if version >= KafkaVersion::new(3, 7) {
             return Ok(());
         }
-        for RequiredIsr { topic, key, minimum, replicas } in self.required_isrs(workload) {
+        for RequiredIsr { topic, key, minimum, replicas } in self.required_isrs(scenario) {
             if minimum > replicas {
                 return Err(format!(
                     "Kafka {version} rejects every acks=all write to '{topic}', because {key}={minimum} exceeds its \
@@ -216,31 +218,31 @@ impl Scenario {
         Ok(())
     }
 
-    /// Returns the topics to which a workload, or a coordinator on its behalf, writes with `acks=all`.
-    fn required_isrs(&self, workload: &Workload) -> Vec<RequiredIsr<'_>> {
-        let cluster = &self.cluster;
+    /// Returns the topics to which the workload, or a coordinator on its behalf, writes with `acks=all`.
+    fn required_isrs<'a>(&self, scenario: &'a Scenario) -> Vec<RequiredIsr<'a>> {
+        let cluster = &scenario.cluster;
         let key = broker_keys::MIN_INSYNC_REPLICAS.name();
         let mut required = Vec::new();
 
-        if workload.kind.produces() && workload.options(cluster.defaults).producer().acks == Acks::All {
-            for (topic, minimum) in self.topics.iter().zip(self.values_of("topic.min.insync.replicas")) {
-                if workload.topics().any(|name| *name == topic.name)
+        if self.kind().produces() && self.options(cluster.defaults).producer().acks == Acks::All {
+            for (topic, minimum) in scenario.topics.iter().zip(scenario.values_of("topic.min.insync.replicas")) {
+                if self.topics().any(|name| name == topic.name)
                     && let Ok(minimum) = minimum.trim().parse()
                 {
-                    let replicas = i32::from(self.replicas(topic));
+                    let replicas = i32::from(scenario.replicas(topic));
                     required.push(RequiredIsr { topic: &topic.name, key, minimum, replicas });
                 }
             }
         }
 
         // The brokers' defaults do not describe an offsets topic that exists already.
-        if workload.kind.joins_consumer_group() && self.offsets_topic.is_none() {
+        if self.kind().joins_consumer_group() && scenario.offsets_topic.is_none() {
             let minimum = cluster.value_on(1, broker_keys::MIN_INSYNC_REPLICAS);
             let replicas = cluster.value_on(1, broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR);
             required.push(RequiredIsr { topic: OFFSETS_TOPIC, key, minimum, replicas });
         }
 
-        if workload.is_transactional() {
+        if self.is_transactional() {
             let key = broker_keys::TRANSACTION_STATE_LOG_MIN_ISR;
             let minimum = cluster.value_on(1, key);
             let replicas = cluster.value_on(1, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR);

@@ -4,7 +4,7 @@ use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
 use client::OffsetResetStrategy;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, TopicPartition};
-use scenario::{Scenario, WorkloadKind};
+use scenario::Scenario;
 
 /// The offsets of one partition that the members of a group have read.
 #[derive(Clone, Debug, Default)]
@@ -83,7 +83,7 @@ impl GroupReads {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         // A group also has no valid position before its first commit.
         let may_reset = scenario.may_invalidate_positions();
-        for workload in scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group) {
+        for workload in scenario.group_workloads() {
             let reset = workload.options(scenario.cluster.defaults).consumer().auto_offset_reset;
             if reset == Some(OffsetResetStrategy::Earliest) {
                 continue;

@@ -46,21 +46,22 @@ impl RunSetup {
         let cluster = &scenario.cluster;
         self.untagged_topics = Some(scenario.untagged_topics());
         self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
-        self.timestamp_spread = scenario.workloads.iter().map(|load| load.timestamp_spread.0).max().unwrap_or_default();
+        self.timestamp_spread =
+            scenario.produce_workloads().map(|load| load.timestamp_spread.0).max().unwrap_or_default();
         self.server_properties = cluster.property_names();
         self.failover_allowance = scenario.failover_allowance();
 
         for (host, workload) in (FIRST_CLIENT + 1..).zip(scenario.clients()) {
-            if workload.crashes_on_poison() {
+            if workload.poison().is_some_and(|poison| poison.crashes_members()) {
                 self.crashing_groups.insert(workload.group());
             }
             if !workload.is_slow() {
                 continue;
             }
             self.slow_clients.insert(BrokerId(host));
-            if workload.kind.joins_group() {
+            if workload.kind().joins_group() {
                 let longest = self.slow_groups.entry(workload.group()).or_default();
-                *longest = workload.processing_time.0.max(*longest);
+                *longest = workload.processing_time().0.max(*longest);
             }
         }
     }

@@ -32,11 +32,15 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
         return Err(format!("{what} is not supported on real processes: use `gregor sim run`"));
     }
     let is_simple = |kind| matches!(kind, WorkloadKind::Produce | WorkloadKind::Consume | WorkloadKind::Group);
-    if has_program && (cluster.defaults == Defaults::Short || !scenario.clients().all(|it| is_simple(it.kind))) {
+    if has_program && (cluster.defaults == Defaults::Short || !scenario.clients().all(|it| is_simple(it.kind()))) {
         let what = "--client-program runs only produce, consume and group workloads, and no defaults = \"short\"";
         return Err(format!("{what}: omit it"));
     }
-    if has_program && scenario.clients().any(|workload| workload.quotas.are_set() || !workload.bootstrap.is_empty()) {
+    if has_program
+        && scenario
+            .clients()
+            .any(|workload| workload.settings().quotas.are_set() || !workload.settings().bootstrap.is_empty())
+    {
         return Err("--client-program takes neither 'quotas' nor 'bootstrap': omit it".into());
     }
     if is_kafka {

@@ -60,12 +60,12 @@ struct ProcessHistory {
 
 impl ProcessHistory {
     fn name(&self, partition: i32) -> PartitionName {
-        PartitionName::new(&self.workload.topic, PartitionIndex(partition))
+        PartitionName::new(self.workload.topic(), PartitionIndex(partition))
     }
 
     fn member(&self) -> Option<GroupMember> {
         let reader = ClientEvent::FIRST_MEMBER + self.numbers.0 * ClientEvent::IDS_PER_MEMBER;
-        self.workload.kind.joins_group().then(|| GroupMember { group: self.workload.group(), reader })
+        self.workload.kind().joins_group().then(|| GroupMember { group: self.workload.group(), reader })
     }
 
     /// Returns the id under which the process polls.
@@ -80,7 +80,7 @@ impl ProcessHistory {
     }
 
     fn emit_reader(&self, action: ReaderAction) {
-        if self.workload.kind.consumes() {
+        if self.workload.kind().consumes() {
             let group = self.member().map(|member| Application::Group(member.group));
             let application = group.unwrap_or(Application::Standalone(self.numbers.1));
             observe::emit(|| ReaderEvent { application, action });
@@ -91,7 +91,7 @@ impl ProcessHistory {
     fn follow(&self, output: ChildStdout) -> Result<(), String> {
         // This ties a member's records to its group, even if its library does not show assignments.
         let process = self.reader();
-        let topic = self.workload.topic.clone();
+        let topic = self.workload.topic().to_owned();
         let starts_at_beginning =
             self.member().is_none() || self.options.consumer().auto_offset_reset == Some(OffsetResetStrategy::Earliest);
         self.emit_reader(ReaderAction::Started { process, topic, starts_at_beginning });
@@ -200,7 +200,7 @@ impl ProgramClients {
         let processes = Lock::new(LockRank::GroupProgress, (Vec::new(), scenario.clients().count() as u32));
         let all = Self { program: program.to_owned(), scenario: scenario.clone(), cluster, processes };
         for (number, workload) in (1..).zip(Vec::from_iter(scenario.clients())) {
-            let topic = client.topic(&workload.topic, PHASE_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let topic = client.topic(workload.topic(), PHASE_TIMEOUT).await.map_err(|error| error.to_string())?;
             let process = all.spawn(workload, topic.topic_id, (number, number))?;
             all.processes.lock().0.push(process);
         }
@@ -216,9 +216,9 @@ impl ProgramClients {
         let failed = |error: std::io::Error| format!("cannot run {}: {error}", self.program.display());
         let task = serde_json::json!({
             "workload": workload,
-            "processing_ns": workload.processing_time.0.as_nanos() as u64,
+            "processing_ns": workload.processing_time().0.as_nanos() as u64,
             "bootstrap": self.cluster.bootstrap().join(","),
-            "partitions": self.scenario.topic(&workload.topic).map(|topic| topic.partitions),
+            "partitions": self.scenario.topic(workload.topic()).map(|topic| topic.partitions),
             "group": workload.group(),
             "rack": self.scenario.cluster.client_rack(numbers.1 as usize - 1),
             "client": numbers.1,
@@ -272,7 +272,7 @@ impl ProgramClients {
     /// Stops the producers, and then the consumers, which first read to the end of the log.
     pub(super) async fn stop(&self) -> Result<(), String> {
         for of_producers in [true, false] {
-            let is_due = |history: &ProcessHistory| (history.workload.kind == WorkloadKind::Produce) == of_producers;
+            let is_due = |history: &ProcessHistory| (history.workload.kind() == WorkloadKind::Produce) == of_producers;
             for process in self.processes.lock().0.iter_mut() {
                 if is_due(&process.history) {
                     process.command("stop");

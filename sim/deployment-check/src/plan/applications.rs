@@ -4,7 +4,7 @@ use super::{Layout, sifting::Sieve};
 use crate::model::{Client, ClientRole, Settings};
 use collections::SortedSet;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
-use scenario::{Library, ScenarioError, Workload, WorkloadKind, doubt::Doubt};
+use scenario::{Library, PropertyMap, ScenarioError, Workload, WorkloadKind, doubt::Doubt};
 
 /// The records per second. More of them would show the same outages.
 const RATE_PER_S: u32 = 10;
@@ -86,30 +86,39 @@ fn pairs(clients: &[Client]) -> Vec<(Option<&Client>, Option<&Client>)> {
     pairs
 }
 
+/// Returns one producer or consumer, without a topic.
+fn new_workload(kind: WorkloadKind, library: Option<Library>, properties: PropertyMap) -> Workload {
+    let mut workload = Workload::new(kind, "");
+    if let Some(traffic) = workload.traffic_mut() {
+        traffic.rate_per_s = RATE_PER_S;
+    }
+    let settings = workload.settings_mut().expect("only a service has no settings");
+    settings.library = library;
+    settings.properties = properties;
+    workload
+}
+
 fn simulate(
     kind: WorkloadKind,
     client: Option<&Client>,
     default: Library,
     sieve: &mut Sieve,
 ) -> Result<SimulatedClient, ScenarioError> {
-    let mut workload = Workload { library: Some(default), ..Workload::new(kind, "") };
-    if kind.produces() {
-        workload.rate_per_s = RATE_PER_S;
-    }
     let Some(client) = client else {
+        let workload = new_workload(kind, Some(default), PropertyMap::new());
         return Ok(SimulatedClient { workload, settings: Settings::new(), doubts: Vec::new() });
     };
 
     let named = client.library.as_deref().map(str::parse::<Library>).transpose();
-    workload.library = named.map_err(|message| client.origin.error(message))?;
-    let mut sifted = sieve.client(&workload, &client.config)?;
-    if workload.library.is_none() {
+    let library = named.map_err(|message| client.origin.error(message))?;
+    let mut sifted = sieve.client(&new_workload(kind, library, PropertyMap::new()), &client.config)?;
+    if library.is_none() {
         let remedy = "add --library java, or name yours".into();
         sifted.doubts.push(Doubt { remedy, ..Doubt::unnamed_library(&client.origin.file) });
     }
 
     // The name of a group changes nothing, and would keep equal applications apart.
     sifted.properties.remove("group.id");
-    workload.properties = sifted.properties;
+    let workload = new_workload(kind, library, sifted.properties);
     Ok(SimulatedClient { workload, settings: client.config.clone(), doubts: sifted.doubts })
 }

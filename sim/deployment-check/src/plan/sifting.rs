@@ -76,10 +76,11 @@ impl Sieve {
     /// Sifts the settings of a client of this kind and library.
     pub fn client(&mut self, workload: &Workload, settings: &Settings) -> Result<Sifted, ScenarioError> {
         let mut scenario = self.scenario(PropertyMap::new());
-        let topic = scenario.topics[0].name.clone();
-        scenario.workloads.push(Workload { topic, properties: values(settings), ..workload.clone() });
+        let mut client = workload.on_topic(&scenario.topics[0].name);
+        client.settings_mut().expect("only a service has no settings").properties = values(settings);
+        scenario.workloads.push(client);
         self.sift(&mut scenario, settings)?;
-        Ok(Sifted { properties: scenario.workloads.remove(0).properties, doubts: scenario.doubts })
+        Ok(Sifted { properties: scenario.workloads[0].settings().properties.clone(), doubts: scenario.doubts })
     }
 
     fn sift(&mut self, scenario: &mut Scenario, settings: &Settings) -> Result<(), ScenarioError> {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{model::Settings, standard::FailureScope};
 use collections::{SortedMap, SortedSet};
-use scenario::{PropertyMap, Scenario, ScenarioError, TopicSpec, Workload, doubt::Doubt};
+use scenario::{PropertyMap, Scenario, ScenarioError, TopicSpec, doubt::Doubt};
 use std::cmp::Reverse;
 
 /// Topic configs, each with a value that no run reaches. From there on, all values behave alike.
@@ -150,10 +150,11 @@ impl Subject {
         template.doubts.extend(class.doubts.iter().cloned());
 
         let Application { producer, consumer, names } = application;
-        let keys = class.key.is_compacted.then_some(KEYS);
-        template.workloads.push(Workload { topic: name.clone(), keys, ..producer.workload.clone() });
+        let mut producers = producer.workload.on_topic(&name);
+        producers.set_keys(class.key.is_compacted.then_some(KEYS));
+        template.workloads.push(producers);
         if common.offsets_topic.is_some() {
-            template.workloads.push(Workload { topic: name, ..consumer.workload.clone() });
+            template.workloads.push(consumer.workload.on_topic(&name));
         }
         template.doubts.extend(producer.doubts.iter().chain(&consumer.doubts).cloned());
 

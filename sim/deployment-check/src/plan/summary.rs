@@ -108,7 +108,8 @@ impl CheckPlan {
 
 fn describe_client(role: &str, client: &SimulatedClient) -> String {
     let workload = &client.workload;
-    let properties: Vec<String> = workload.properties.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let properties: Vec<String> =
+        workload.settings().properties.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let properties = if properties.is_empty() { "its defaults".into() } else { properties.join(", ") };
     let kind = if workload.is_transactional() { "transactional " } else { "" };
     format!("a {kind}{role} of {} with {properties}", workload.library().title())

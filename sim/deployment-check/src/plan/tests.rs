@@ -116,7 +116,7 @@ fn zone_outage_strikes_the_zone_with_the_quorum() {
 
 #[test]
 fn each_profile_of_an_application_gets_its_own_run() {
-    let acks = |run: StandardFailure| run.scenario.unwrap().workloads[0].properties["acks"].clone();
+    let acks = |run: StandardFailure| run.scenario.unwrap().workloads[0].settings().properties["acks"].clone();
     let all: Vec<String> = runs(&deployment_in(SPRING), "isolated-leader").into_iter().map(acks).collect();
     assert_eq!(all, ["all", "1"]);
 }

@@ -13,7 +13,9 @@ use protocol::{
     ids::BrokerId,
     wording::{comma_list, counted},
 };
-use scenario::{AdminOperation, NodeSelector, Scenario, ScenarioError, TimeSpan, TimelineStep, fault::FaultKind};
+use scenario::{
+    AdminOperation, NodeSelector, Scenario, ScenarioError, TimeSpan, TimelineStep, Workload, fault::FaultKind,
+};
 use std::time::Duration;
 
 /// The name of the run in which a leader is killed while its partition is copied.
@@ -182,7 +184,7 @@ pub(super) fn rollout_runs(plan: &CheckPlan, rollout: &GroupRollout) -> Result<V
     for subject in plan.subjects_of_largest_class().filter(is_member) {
         let partitions = Vec::from_iter(subject.partitions.iter().take(rollout.members.into()));
         let Reduction { mut scenario, legend, .. } = plan.reduce(subject, &partitions, &SortedSet::new());
-        let Some(group) = scenario.workloads.get_mut(1) else { continue };
+        let Some(Workload::Group(group)) = scenario.workloads.get_mut(1) else { continue };
         group.clients = rollout.members.into();
         group.processing_time = TimeSpan(PROCESSING_TIME);
 

@@ -9,7 +9,7 @@
 use crate::key_value::{KeyValue, REPLICAS_KEY};
 use collections::SortedSet;
 use metadata::config::{broker_keys, keys};
-use scenario::{PropertyMap, Scenario, ScenarioFile, TimeSpan, Workload, advice::ConfigChange};
+use scenario::{ClientSettings, PropertyMap, Scenario, ScenarioFile, TimeSpan, advice::ConfigChange};
 
 /// The ends of the names of times and sizes.
 const SCALES: [&str; 4] = [".ms", ".minutes", ".bytes", ".partitions"];
@@ -80,38 +80,41 @@ pub(super) fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Sc
     }
 
     for workload in &mut scenario.workloads {
-        let kind = workload.kind;
-        let group = workload.properties.get("group.id").cloned();
+        let kind = workload.kind();
+        workload.set_keys(workload.keys().or(base.workloads[0].keys()));
+
+        let Some(settings) = workload.settings_mut() else { continue };
+        let group = settings.properties.get("group.id").cloned();
         let mut users = PropertyMap::new();
         for (client, has_role) in base.workloads.iter().zip([kind.produces(), kind.consumes()]) {
             if has_role {
-                workload.library = client.library;
-                for (name, value) in client.properties.iter() {
+                settings.library = client.settings().library;
+                for (name, value) in client.settings().properties.iter() {
                     users.set(name, value);
                 }
             }
         }
         // The timeline may name the group.
-        let library = workload.library();
+        let library = settings.library();
         users.retain(|name, _| library.setting_of(name) != Some("group.id"));
-        let stated = Workload { properties: users.clone(), ..workload.clone() }.options(base.cluster.defaults);
-        workload.properties.retain(|name, _| is_scale(name) && !stated.is_stated(name));
-        workload.properties = library.translate(&workload.properties, kind);
+        let stated =
+            ClientSettings { properties: users.clone(), ..settings.clone() }.options(kind, base.cluster.defaults);
+        settings.properties.retain(|name, _| is_scale(name) && !stated.is_stated(name));
+        settings.properties = library.translate(&settings.properties, kind);
 
         let prefix = if kind.produces() { "producer" } else { "consumer" };
-        assumed.extend(with_prefix(prefix, &workload.properties));
-        workload.properties.append(&mut users);
+        assumed.extend(with_prefix(prefix, &settings.properties));
+        settings.properties.append(&mut users);
         if let Some(id) = group {
-            workload.properties.set("group.id", id);
+            settings.properties.set("group.id", id);
         }
-        workload.keys = workload.keys.or(base.workloads[0].keys.filter(|_| kind.produces()));
     }
 
     let time = |key: &str, time: TimeSpan| (!time.0.is_zero()).then(|| KeyValue::new(key, time));
     assumed.extend(time("cluster.rack_delay", scenario.cluster.rack_delay));
     for workload in &scenario.workloads {
-        assumed.extend(workload.record_bytes.map(|bytes| KeyValue::new("producer.record_bytes", bytes)));
-        assumed.extend(time("consumer.processing_time", workload.processing_time));
+        assumed.extend(workload.record_bytes().map(|bytes| KeyValue::new("producer.record_bytes", bytes)));
+        assumed.extend(time("consumer.processing_time", workload.processing_time()));
     }
     scenario.remove_ignored_properties();
 

@@ -44,7 +44,7 @@ impl FaultLengths {
         let mut longest_wait = lag_max;
         for workload in &base.workloads {
             let options = workload.options(cluster.defaults);
-            let timeout = match workload.kind.produces() {
+            let timeout = match workload.kind().produces() {
                 true => options.producer().request_timeout,
                 false => options.consumer().request_timeout,
             };

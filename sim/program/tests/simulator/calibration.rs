@@ -177,14 +177,14 @@ impl Table {
     fn of_libraries(name: &str, mut scenario: Scenario) -> Self {
         let on_kafka: SharedKafkaRun = read_json(name);
         // After the failure of a broker, it is chance whether a commit was in flight.
-        let has_handler = scenario.workloads.iter().any(|workload| !workload.processing_time.0.is_zero());
+        let has_handler = scenario.workloads.iter().any(|workload| workload.is_slow());
         let mut rows = Vec::new();
         for library in Library::ALL {
             let Some(LibraryRun { version, outcomes: measured }) = on_kafka.libraries.get(&library) else {
                 panic!("{library} is offered, but {name} has not measured it: see tests/calibration/README.md");
             };
-            for workload in &mut scenario.workloads {
-                workload.library = Some(library);
+            for settings in scenario.workloads.iter_mut().filter_map(|workload| workload.settings_mut()) {
+                settings.library = Some(library);
             }
 
             // Offline partitions are counted for the whole cluster, which the libraries have shared.

@@ -206,7 +206,7 @@ impl Shared {
             }
             _ => return Err(UNSUPPORTED),
         };
-        let before = self.scenario.clients().take_while(|load| load.kind != WorkloadKind::Service).count();
+        let before = self.scenario.clients().take_while(|load| load.kind() != WorkloadKind::Service).count();
         Ok(StartedFault { id: state.last_fault, description, client: instance.map(|number| (before + number) as i32) })
     }
 

@@ -7,7 +7,7 @@ use crate::{
 };
 use client::{PartitionIndex, Producer, ProducerOptions, ProducerRecord, RecordHeader};
 use runtime::time;
-use scenario::Workload;
+use scenario::ProduceWorkload;
 use std::{sync::Arc, time::Duration};
 
 /// In lockstep, a batch has this many records for each partition.
@@ -61,17 +61,18 @@ async fn write(shared: &Shared, producer: &Producer, records: &[InputRecord]) ->
     Ok(written)
 }
 
-pub async fn run(shared: Arc<Shared>, load: Workload, records: Vec<InputRecord>) {
+pub async fn run(shared: Arc<Shared>, load: ProduceWorkload, records: Vec<InputRecord>) {
     let producer = producer(&shared, None);
     let began_at = shared.until(|state| state.began_at).await;
     let partitions = shared.scenario.topic(&load.topic).map_or(1, |topic| topic.partitions as usize);
     let in_lockstep = (RECORDS_PER_PARTITION * partitions).max(BATCH_RECORDS_MIN).max(records.len() / BATCHES_MAX);
+    let lockstep = load.topic_input.lockstep;
     let mut rest = &records[..];
     while !rest.is_empty() {
-        let due = 1 + ((now() - began_at).as_secs_f64() * f64::from(load.rate_per_s)) as usize;
-        let count = if load.lockstep { in_lockstep } else { due.saturating_sub(records.len() - rest.len()) };
+        let due = 1 + ((now() - began_at).as_secs_f64() * f64::from(load.traffic.rate_per_s)) as usize;
+        let count = if lockstep { in_lockstep } else { due.saturating_sub(records.len() - rest.len()) };
         let batch = rest.split_off(..count.min(rest.len())).expect("the range is within the slice");
-        if load.lockstep && rest.is_empty() && batch.len() < records.len() {
+        if lockstep && rest.is_empty() && batch.len() < records.len() {
             await_faults(&shared).await;
         }
         let written = match write(&shared, &producer, batch).await {
@@ -86,7 +87,7 @@ pub async fn run(shared: Arc<Shared>, load: Workload, records: Vec<InputRecord>)
                 state.journal.write(input);
             }
         });
-        if load.lockstep { await_service(&shared, &written).await } else { time::sleep(PACE).await }
+        if lockstep { await_service(&shared, &written).await } else { time::sleep(PACE).await }
     }
     std::future::pending().await
 }

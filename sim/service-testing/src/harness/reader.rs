@@ -10,7 +10,7 @@ use crate::{
 use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, IsolationLevel, PartitionIndex, PartitionName};
 use collections::SortedSet;
 use runtime::time;
-use scenario::{DeliverySemantics, EFFECTS, Workload};
+use scenario::{DeliverySemantics, EFFECTS, ServiceWorkload};
 use serde_json::json;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ impl Shared {
     /// Returns why the state outside Kafka would hide a loss, before the service has started. A command may fail as
     /// long as there is no state.
     pub(super) async fn why_state_is_stale(&self) -> Option<String> {
-        let Workload { effects, check, dead_letter, setup, .. } = &self.service;
+        let ServiceWorkload { effects, check, dead_letter, setup, .. } = &self.service;
         let reset = match setup.is_empty() {
             true => "reset its state with --setup, or keep that in $GREGOR_RUN_DIR",
             false => "let --setup reset its state",

@@ -13,7 +13,7 @@ use runtime::{
     sync::{Lock, LockRank, oneshot},
     task,
 };
-use scenario::{DatabaseAddress, Peer, Scenario, Workload};
+use scenario::{DatabaseAddress, Peer, Scenario, ServiceWorkload};
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -53,7 +53,11 @@ pub async fn listen(scenario: &Scenario) -> Result<Vec<DatabasePort>, String> {
 
 /// Gives each instance the addresses of its proxies, and the tools those of the servers themselves. The error says what
 /// to do instead.
-pub fn define_addresses(service: &Workload, ports: &[DatabasePort], processes: &mut Processes) -> Result<(), String> {
+pub fn define_addresses(
+    service: &ServiceWorkload,
+    ports: &[DatabasePort],
+    processes: &mut Processes,
+) -> Result<(), String> {
     for (database, server) in service.database_addresses().iter().enumerate() {
         let mut addresses = vec![server.at(&server.host, server.port)];
         let mut numbers = vec![server.port.to_string()];

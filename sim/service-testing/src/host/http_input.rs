@@ -6,7 +6,7 @@ use crate::{
     http::{HttpOutcome, HttpRequest},
 };
 use runtime::task;
-use scenario::Workload;
+use scenario::ServiceWorkload;
 use std::{
     io::Read,
     net::{Ipv4Addr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket},
@@ -35,7 +35,7 @@ pub struct HttpInput {
 
 impl HttpInput {
     /// Chooses the ports. The error says what to do instead.
-    pub fn new(service: &Workload) -> Result<Self, String> {
+    pub fn new(service: &ServiceWorkload) -> Result<Self, String> {
         let Some(url) = service.http_input() else { return Ok(Self::default()) };
         let mut input = Self { host: url.host.to_owned(), ..Self::default() };
         if let Some(port) = url.port {

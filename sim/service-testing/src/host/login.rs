@@ -16,7 +16,7 @@ use protocol::{
     },
     security::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism, SecurityProtocol},
 };
-use scenario::Workload;
+use scenario::ServiceWorkload;
 use security::{
     ListenerPeers, ListenerSecurity, SecuritySettings,
     sasl::{SaslStep, ScramUsers, ServerExchange, scram},
@@ -34,7 +34,7 @@ pub struct Logins {
 }
 
 impl Logins {
-    pub fn new(service: &Workload) -> Self {
+    pub fn new(service: &ServiceWorkload) -> Self {
         let mut credentials = SortedMap::new();
         let iterations = *SCRAM_ITERATIONS.start();
         for (name, password) in service.scram_users() {
@@ -166,7 +166,6 @@ mod tests {
         frame::encode_request,
         messages::{MetadataRequest, Request},
     };
-    use scenario::WorkloadKind;
 
     fn frame(version: i16, request: &impl Request) -> Bytes {
         encode_request(7, None, version, request).unwrap().freeze().slice(LENGTH_BYTES..)
@@ -177,7 +176,7 @@ mod tests {
     }
 
     fn logins(sasl: bool) -> Logins {
-        Logins::new(&Workload { sasl, ..Workload::new(WorkloadKind::Service, "in") })
+        Logins::new(&ServiceWorkload { sasl, ..ServiceWorkload::new("in") })
     }
 
     #[test]

@@ -13,7 +13,7 @@ use runtime::{
     task,
 };
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgid, kill_process, kill_process_group, waitid};
-use scenario::Workload;
+use scenario::ServiceWorkload;
 use std::{
     fs::{self, File},
     io,
@@ -70,7 +70,7 @@ struct ProcessTable {
 
 impl Processes {
     pub fn new(
-        service: &Workload,
+        service: &ServiceWorkload,
         (ports, registry_url): (&[Vec<u16>], String),
         (input, authority): (Option<String>, Option<&str>),
         events: mpsc::UnboundedSender<HostEvent>,

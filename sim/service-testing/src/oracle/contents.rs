@@ -7,7 +7,7 @@
 use super::Output;
 use crate::input;
 use collections::{SortedMap, SortedSet};
-use scenario::{DistinctOutputs, Scenario, Workload};
+use scenario::{DistinctOutputs, Scenario, ServiceWorkload};
 use serde_json::Value;
 use sim::external::{OutputFields, OutputsById};
 
@@ -54,7 +54,7 @@ fn add_leaves(path: String, json: &Value, fields: &mut OutputFields) {
 
 /// Returns the outputs of each destination in which an input has several. Those with batches are left out, because
 /// nothing shows which fields of a batch belong to which input.
-pub fn comparable(service: &Workload, outputs: &[Output]) -> SortedMap<String, OutputsById> {
+pub fn comparable(service: &ServiceWorkload, outputs: &[Output]) -> SortedMap<String, OutputsById> {
     let mut destinations = SortedMap::<String, OutputsById>::new();
     let mut batched = SortedSet::new();
     for output in outputs {

@@ -13,7 +13,7 @@ use scenario::{TimeSpan, Workload, WorkloadKind};
 impl Explainer<'_> {
     /// Explains the delays of the clients that exceed their `quotas`: producers for the write latency, and else consumers.
     pub(super) fn throttled(&self, outcome: OutcomeName) -> Option<Finding> {
-        if !self.scenario.workloads.iter().any(|workload| workload.quotas.are_set()) {
+        if !self.scenario.workloads.iter().any(|workload| workload.settings().quotas.are_set()) {
             return None;
         }
         let (key, role) = match outcome {
@@ -33,8 +33,8 @@ impl Explainer<'_> {
 
     /// Returns whether this is a consumer group whose members crash at a poison record.
     pub(super) fn crashes_on_poison(&self, group: &str) -> bool {
-        let mut members = self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group);
-        members.any(|load| load.group() == group && load.crashes_on_poison())
+        let mut members = self.scenario.group_workloads();
+        members.any(|load| load.group() == group && load.poison.crashes_members())
     }
 
     /// Explains skipped records that the group's client library has counted as consumed.
@@ -46,11 +46,11 @@ impl Explainer<'_> {
             return None;
         }
 
-        let load = self.scenario.workloads.iter().find(|load| load.kind.joins_group() && load.group() == group)?;
+        let load = self.scenario.workloads.iter().find(|load| load.kind().joins_group() && load.group() == group)?;
         let options = load.options(self.scenario.cluster.defaults);
         let library = load.library().title();
-        if load.on_poison == scenario::PoisonHandling::Reject && load.poison.contains(&skipped.records[0].tag.operation)
-        {
+        let rejected = load.poison().filter(|poison| poison.handling == scenario::PoisonHandling::Reject);
+        if rejected.is_some_and(|poison| poison.records.contains(&skipped.records[0].tag.operation)) {
             return Some("With on_poison=reject, the handler skips a record that it cannot process.".into());
         }
         Some(match options.record_handling().attempts_max {
@@ -66,7 +66,7 @@ impl Explainer<'_> {
     /// Explains the rebalances of a group whose members lost their partitions, and can overrun the poll interval. With
     /// `only`, it must be that group.
     pub(super) fn slow_polls(&self, only: Option<&str>) -> Option<Finding> {
-        self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Group).find_map(|load| {
+        self.scenario.group_workloads().find_map(|load| {
             let group = load.group();
             let options = load.options(self.scenario.cluster.defaults);
             let is_single = options.record_handling().delivers_single_records;
@@ -106,8 +106,8 @@ impl Explainer<'_> {
         let to = SimTime::from_nanos(outage.to);
         let reads_committed = |load: &Workload| {
             let level = load.options(self.scenario.cluster.defaults).consumer().isolation_level;
-            *load.topic == *outage.partition.topic
-                && (load.kind == WorkloadKind::Pipeline || level == IsolationLevel::ReadCommitted)
+            *load.topic() == *outage.partition.topic
+                && (load.kind() == WorkloadKind::Pipeline || level == IsolationLevel::ReadCommitted)
         };
         let partition =
             self.causes.partitions.get(&tp).filter(|_| self.scenario.workloads.iter().any(reads_committed))?;

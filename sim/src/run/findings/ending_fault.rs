@@ -81,8 +81,8 @@ impl Explainer<'_> {
         let Some(topic) = self.ledger.metadata.image.topic(tp.topic_id) else { return false };
         let may_hit_client = matches!(fault.kind.target(), TargetKind::Client | TargetKind::Messages);
         for (host, workload) in (FIRST_CLIENT + 1..).zip(self.scenario.clients()) {
-            let has_role = if is_write { workload.kind.produces() } else { workload.kind.consumes() };
-            if !has_role || *workload.topic != *topic.name {
+            let has_role = if is_write { workload.kind().produces() } else { workload.kind().consumes() };
+            if !has_role || *workload.topic() != *topic.name {
                 continue;
             }
             let hits_broker = self.needed_brokers(workload).iter().any(|id| fault.nodes.contains(id));
@@ -95,8 +95,8 @@ impl Explainer<'_> {
 
     /// Returns the bootstrap brokers that a workload names, and the coordinator of its group.
     fn needed_brokers(&self, workload: &Workload) -> Vec<i32> {
-        let mut brokers = workload.bootstrap.clone();
-        if workload.kind.joins_group()
+        let mut brokers = workload.settings().bootstrap.clone();
+        if workload.kind().joins_group()
             && let Some(offsets) = self.ledger.metadata.offsets_partition(&workload.group())
             && let Some(coordinator) = self.ledger.metadata.image.partition(offsets).and_then(|state| state.leader)
         {

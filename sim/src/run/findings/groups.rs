@@ -3,15 +3,11 @@
 use super::{Explainer, Finding};
 use crate::time::SimTime;
 use history::outcomes::{Measurements, Outage, OutcomeName};
-use scenario::{Workload, WorkloadKind, fault::FaultKind};
+use scenario::{GroupWorkload, fault::FaultKind};
 
 impl Explainer<'_> {
-    fn groups(&self) -> Vec<&Workload> {
-        self.scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group).collect()
-    }
-
     /// Returns when the members of a workload's group got the assignments of each new generation.
-    fn rebalance_times(&self, workload: &Workload) -> Vec<SimTime> {
+    fn rebalance_times(&self, workload: &GroupWorkload) -> Vec<SimTime> {
         let generations = self.causes.generations.get(&workload.group());
         generations.into_iter().flatten().map(|(at, _)| *at).filter(|at| *at > self.began_at).collect()
     }
@@ -21,8 +17,8 @@ impl Explainer<'_> {
         if !self.is_above_limit(OutcomeName::Rebalances, measured) {
             return None;
         }
-        let with_first = |workload: &Workload| Some((*self.rebalance_times(workload).first()?, workload.group()));
-        let (at, group) = self.groups().into_iter().filter_map(with_first).min()?;
+        let with_first = |workload: &GroupWorkload| Some((*self.rebalance_times(workload).first()?, workload.group()));
+        let (at, group) = self.scenario.group_workloads().filter_map(with_first).min()?;
         let summary = format!("Group {group} completed its first rebalance at {}.", self.time(at));
 
         let mut sentences = Vec::new();
@@ -37,7 +33,8 @@ impl Explainer<'_> {
                 );
             }
         }
-        if self.groups().iter().any(|workload| workload.group() == group && self.scenario.grows(&workload.topic)) {
+        let mut members = self.scenario.group_workloads();
+        if members.any(|workload| workload.group() == group && self.scenario.grows(&workload.topic)) {
             sentences.push("New partitions cause a rebalance.".to_owned());
         }
         Some(self.finding(OutcomeName::Rebalances, at, summary, sentences.join(" ")))
@@ -47,7 +44,7 @@ impl Explainer<'_> {
     pub(super) fn why_group_waited(&self, outage: &Outage, measured: &Measurements) -> Option<String> {
         let from = SimTime::from_nanos(outage.from);
         let to = SimTime::from_nanos(outage.to);
-        for workload in self.groups().into_iter().filter(|workload| *workload.topic == *outage.partition.topic) {
+        for workload in self.scenario.group_workloads().filter(|workload| *workload.topic == *outage.partition.topic) {
             let group = workload.group();
             let mut stalls = self.causes.stalled_rebalances.get(&group).into_iter().flatten();
             if stalls.any(|at| (from..to).contains(at)) {

@@ -32,7 +32,7 @@ impl Explainer<'_> {
 
     /// Returns the producer's setting that a record has exceeded, as `KEY=VALUE`.
     fn own_size_limit(&self, cause: RejectionCause) -> Option<String> {
-        for workload in self.scenario.workloads.iter().filter(|workload| workload.kind.produces()) {
+        for workload in self.scenario.workloads.iter().filter(|workload| workload.kind().produces()) {
             let options = workload.options(self.scenario.cluster.defaults);
             let producer = options.producer();
             for (setting, limit) in
@@ -49,7 +49,7 @@ impl Explainer<'_> {
     /// Explains the other failed sends, of the topic that has most of them.
     pub(super) fn failed_sends(&self, measured: &Measurements) -> Option<Finding> {
         let (topic, failures) = self.causes.failed_sends.iter().max_by_key(|(_, failures)| failures.len())?;
-        let mut writers = self.scenario.workloads.iter().filter(|workload| workload.kind.produces());
+        let mut writers = self.scenario.workloads.iter().filter(|workload| workload.kind().produces());
         let writer = writers.find(|workload| workload.topics().any(|written| written == topic.as_str()))?;
         let options = writer.options(self.scenario.cluster.defaults);
         let waits_for_leader = options.producer().rules.unreachable == UnreachableLeader::Wait;

@@ -8,7 +8,7 @@ use crate::{
 use history::outcomes::{MeasuredRecord, OutcomeName};
 use metadata::config::{group_keys, share::check_dead_letter_topic};
 use protocol::wording::{counted, counted_as, plural};
-use scenario::{DEAD_LETTER_TOPIC, TimeSpan, Workload};
+use scenario::{DEAD_LETTER_TOPIC, ShareWorkload, TimeSpan};
 
 impl Explainer<'_> {
     /// Adds the cause to a finding about a share group, unless the explanation for any reader applies.
@@ -98,7 +98,7 @@ impl Explainer<'_> {
     }
 
     fn why_never_delivered(&self, skipped: &Affected<'_>, trace: &ShareGroupTrace) -> String {
-        let starts_late = |load: &Workload| {
+        let starts_late = |load: &ShareWorkload| {
             let reset = self.scenario.group_config(&load.group(), group_keys::SHARE_AUTO_OFFSET_RESET.name());
             load.churn && Some(load.group().as_str()) == skipped.group && reset != Some("earliest")
         };

@@ -4,7 +4,6 @@ use super::{Explainer, Finding};
 use crate::{run::trends::Trends, time::SimTime};
 use history::outcomes::{Measurements, OutcomeName};
 use protocol::wording::counted;
-use scenario::WorkloadKind;
 
 impl Explainer<'_> {
     pub(in crate::run) fn trends<'a>(&'a self, measured: &'a Measurements) -> Trends<'a> {
@@ -41,7 +40,7 @@ impl Explainer<'_> {
         let failed = measured.outcomes.failed?;
 
         let mut sentences = Vec::new();
-        for load in self.scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Produce) {
+        for load in self.scenario.produce_workloads() {
             if let Some(latency_ms) = measured.outcomes.write_latency_ms.filter(|_| load.waits) {
                 let latency = OutcomeName::WriteLatency.format(latency_ms);
                 let linger = load.options(self.scenario.cluster.defaults).describe("linger.ms");
@@ -49,7 +48,10 @@ impl Explainer<'_> {
                     "A producer waits for each result before it sends again, which takes up to {latency} with {linger}."
                 ));
             } else {
-                sentences.push(format!("A producer sends at most {} each second.", counted(load.rate_per_s, "record")));
+                sentences.push(format!(
+                    "A producer sends at most {} each second.",
+                    counted(load.traffic.rate_per_s, "record")
+                ));
             }
         }
         sentences.dedup();

@@ -16,7 +16,7 @@ use metadata::config::{keys::ConfigScope, topic_keys};
 use metadata::image::{METADATA_VERSION, METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, Offset, PartitionIndex};
 use scenario::{
-    AdminOperation, Budget, Scenario, VERSION_LIMIT, WorkloadKind,
+    AdminOperation, Budget, InternalKind, Scenario, VERSION_LIMIT,
     fault::{FaultKind, Prerequisite, TargetKind},
 };
 
@@ -91,7 +91,7 @@ pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
 /// Returns whether a restore of the quorum keeps what the scenario relies on. It undoes changes to ACLs and topics, and
 /// may delete `__transaction_state`.
 fn survives_restore(scenario: &Scenario) -> bool {
-    let has_operator = scenario.workloads.iter().any(|load| load.kind.is_operator());
+    let has_operator = scenario.workloads.iter().any(|load| load.kind().is_operator());
     let elects_cleanly = !scenario.topics[0].properties.contains_key(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name());
     let keeps_records = scenario.budget() == Budget::Within && elects_cleanly;
     keeps_records && !has_operator && !scenario.has_transactions() && scenario.timeline.is_empty()
@@ -167,7 +167,7 @@ fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {
         (Finalize, 60, [VERSION_LIMIT, INITIAL_VERSION].iter().any(|key| cluster.properties.contains_key(*key))),
         (ResetShareGroup, 10, scenario.has_share_groups()),
         (DeleteShareGroup, 8, scenario.has_share_groups()),
-        (SetGroupConfig, 4, scenario.has_share_groups() || scenario.has_workload(&[WorkloadKind::Streams])),
+        (SetGroupConfig, 4, scenario.has_share_groups() || scenario.has_internal_workload(&[InternalKind::Streams])),
     ];
     all.into_iter().map(|(kind, weight, is_possible)| (weight * u64::from(is_possible), kind)).collect()
 }

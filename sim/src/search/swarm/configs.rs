@@ -13,7 +13,7 @@ mod tests;
 
 use super::KeyedRng;
 use metadata::config::{BrokerKey, keys, topic_keys};
-use scenario::{ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind};
+use scenario::{ClusterSpec, Defaults, InternalKind, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind};
 use std::time::Duration;
 use table::{CLIENT, GROUP_LIMITS, ORDER, SERVER, SHARE_GROUP, TOPIC};
 
@@ -110,15 +110,15 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     for (nth, workload) in scenario.workloads.iter_mut().enumerate() {
         set_client_properties(draws, workload, &format!("workload {nth}"), percent);
-        if let Some(topic) = scenario.topics.iter().find(|topic| topic.name == workload.topic) {
+        if let Some(topic) = scenario.topics.iter().find(|topic| topic.name == workload.topic()) {
             fit_batches_into_segments(workload, topic);
         }
         workload.retain_used_properties();
-        let group = workload.group();
-        for row in
-            SHARE_GROUP.iter().filter(|row| workload.kind == WorkloadKind::Share && row.is_set(draws, &group, 40))
-        {
-            workload.group_properties.entry(row.name.into()).or_insert_with(|| row.value(draws, &group));
+        if let Workload::Share(members) = workload {
+            let group = members.group();
+            for row in SHARE_GROUP.iter().filter(|row| row.is_set(draws, &group, 40)) {
+                members.group_properties.entry(row.name.into()).or_insert_with(|| row.value(draws, &group));
+            }
         }
     }
     if scenario.first_group().is_some() {
@@ -133,12 +133,14 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
 fn fit_batches_into_segments(workload: &mut Workload, topic: &TopicSpec) {
     let number = |properties: &PropertyMap, name: &str| properties.get(name)?.parse::<u64>().ok();
     let Some(segment_bytes) = number(&topic.properties, topic_keys::SEGMENT_BYTES.name()) else { return };
-    let Some(linger_ms) = number(&workload.properties, "linger.ms") else { return };
-    let records = 1 + u64::from(workload.rate_per_s) * linger_ms / 1_000 / topic.partitions as u64;
+    let Some(rate_per_s) = workload.rate_per_s() else { return };
+    let Some(settings) = workload.settings_mut() else { return };
+    let Some(linger_ms) = number(&settings.properties, "linger.ms") else { return };
+    let records = 1 + u64::from(rate_per_s) * linger_ms / 1_000 / topic.partitions as u64;
     // The rest is for the batch's header and a codec's framing.
     let room = segment_bytes * 3 / 4;
     if records * BATCHED_RECORD_BYTES > room {
-        workload.properties.set("batch.size", room);
+        settings.properties.set("batch.size", room);
     }
 }
 
@@ -165,20 +167,22 @@ fn shortest(cluster: &ClusterSpec, key: BrokerKey<Duration>) -> Duration {
 /// Sets properties of producers and consumers, unless a client would not start with them, or would miss its session
 /// after two lost heartbeats.
 fn set_client_properties(draws: &KeyedRng, workload: &mut Workload, place: &str, percent: u64) {
-    if workload.kind.is_operator()
-        || matches!(workload.kind, WorkloadKind::Raw | WorkloadKind::Lookup | WorkloadKind::Describe)
-    {
+    use InternalKind::{Describe, Lookup, Raw};
+    let kind = workload.kind();
+    if kind.is_operator() || matches!(kind, WorkloadKind::Internal(Raw | Lookup | Describe)) {
         return;
     }
+    let is_transactional = workload.is_transactional();
+    let Some(settings) = workload.settings_mut() else { return };
     for row in CLIENT.iter().filter(|row| row.is_set(draws, place, percent)) {
-        if workload.properties.contains_key(row.name) {
+        if settings.properties.contains_key(row.name) {
             continue;
         }
-        workload.properties.set(row.name, row.value(draws, place));
-        let options = workload.options(Defaults::Short);
+        settings.properties.set(row.name, row.value(draws, place));
+        let options = settings.options(kind, Defaults::Short);
         let classic = options.classic_protocol();
-        if !options.is_valid(workload.is_transactional()) || 3 * classic.heartbeat_interval > classic.session_timeout {
-            workload.properties.remove(row.name);
+        if !options.is_valid(is_transactional) || 3 * classic.heartbeat_interval > classic.session_timeout {
+            settings.properties.remove(row.name);
         }
     }
 }

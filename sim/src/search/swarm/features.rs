@@ -8,8 +8,11 @@ use super::{
 use metadata::config::topic_keys;
 use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{
-    DeliverySemantics, OPEN_PROPERTY, PropertyMap, Scenario, TimeSpan, TopicSpec, VERSION_LIMIT, Workload,
-    WorkloadKind::{self, *},
+    ClientSettings, ConsumeWorkload, DeliverySemantics, GroupWorkload,
+    InternalKind::{self, *},
+    InternalWorkload, OPEN_PROPERTY, ProduceWorkload, PropertyMap, Scenario, TimeSpan, TopicSpec, VERSION_LIMIT,
+    Workload,
+    WorkloadKind::{Consume, Group, Internal, Pipeline, Produce, Share, Transact},
 };
 
 /// Changes a scenario, with draws of its own.
@@ -18,18 +21,20 @@ type Feature = fn(&KeyedRng, &mut Scenario);
 /// The name of each feature, the percentage of seeds that have it, and the focus with which another percentage has it.
 /// A feature sees those above it.
 const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
-    ("fast", 3, (Storage, 10), |draws, it| it.workloads[0].rate_per_s = draws.between("rate", 0, 20, 60) as u32),
+    ("fast", 3, (Storage, 10), |draws, it| {
+        first_producers_mut(it).traffic.rate_per_s = draws.between("rate", 0, 20, 60) as u32
+    }),
     ("long", 2, (Groups, 3), long),
     ("batches", 10, (Storage, 25), |draws, it| {
-        it.workloads[0].properties.set("linger.ms", draws.between("linger", 0, 100, 500))
+        first_producers_mut(it).settings.properties.set("linger.ms", draws.between("linger", 0, 100, 500))
     }),
     ("unequal-links", 65, (Quorum, 80), unequal_links),
     ("silence", 15, (Replication, 25), |draws, it| {
-        it.workloads[0].silence = TimeSpan::millis(draws.log_between("ms", 0, 3_000, 12_000))
+        first_producers_mut(it).silence = TimeSpan::millis(draws.log_between("ms", 0, 3_000, 12_000))
     }),
     ("weak-producer", 15, (Replication, 55), weak_producer),
-    ("consume", 15, (Replication, 40), |_, it| _ = add_client(it, Consume, ORDERS)),
-    ("reread", 3, (Storage, 30), |_, it| _ = add_client(it, Reread, ORDERS)),
+    ("consume", 15, (Replication, 40), |_, it| add_consumers(it, 1)),
+    ("reread", 3, (Storage, 30), |_, it| _ = add_internal(it, Reread, ORDERS)),
     ("raw", 2, (Replication, 6), raw),
     ("group", 5, (Groups, 100), |draws, it| group(draws, it, ORDERS)),
     ("recreate", 5, (Groups, 20), recreate),
@@ -42,9 +47,9 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("resend", 10, (Storage, 35), resend),
     ("batch-limits", 4, (Storage, 8), batch_limits),
     ("commit", 5, (Groups, 12), commit),
-    ("inspect", 12, (Groups, 25), |_, it| add_client(it, Inspect, ORDERS).rate_per_s = 4),
-    ("minimal", 12, (Groups, 25), |_, it| add_client(it, Minimal, ORDERS).clients = 2),
-    ("describe", 10, (Quorum, 25), |_, it| add_client(it, Describe, ORDERS).rate_per_s = 3),
+    ("inspect", 12, (Groups, 25), |_, it| add_internal(it, Inspect, ORDERS).rate_per_s = 4),
+    ("minimal", 12, (Groups, 25), |_, it| add_internal(it, Minimal, ORDERS).clients = 2),
+    ("describe", 10, (Quorum, 25), |_, it| add_internal(it, Describe, ORDERS).rate_per_s = 3),
     ("small-segments", 20, (Storage, 90), |_, it| it.topics[0].properties.set("segment.bytes", 768)),
     ("compaction", 15, (Storage, 55), compaction),
     ("retention", 6, (Storage, 35), retention),
@@ -57,7 +62,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     }),
     ("inherited-min-isr", 1, (Replication, 10), inherited_min_isr),
     ("dynamic-quorum", 20, (Quorum, 40), |_, it| it.cluster.dynamic_quorum = true),
-    ("invalid-admin", 4, (Quorum, 30), |_, it| add_client(it, WorkloadKind::InvalidAdmin, ORDERS).rate_per_s = 4),
+    ("invalid-admin", 4, (Quorum, 30), |_, it| add_internal(it, InvalidAdmin, ORDERS).rate_per_s = 4),
     ("old-metadata-version", 1, (Quorum, 15), |_, it| {
         it.cluster.properties.set(VERSION_LIMIT, METADATA_VERSION_RANGE.min)
     }),
@@ -86,10 +91,39 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
+/// Returns the producers with which every generated scenario starts.
+pub fn first_producers(scenario: &Scenario) -> &ProduceWorkload {
+    let Workload::Produce(producers) = &scenario.workloads[0] else { unreachable!("the first workload produces") };
+    producers
+}
+
+fn first_producers_mut(scenario: &mut Scenario) -> &mut ProduceWorkload {
+    let Workload::Produce(producers) = &mut scenario.workloads[0] else { unreachable!("the first workload produces") };
+    producers
+}
+
+/// Returns the records per second of each of the first producers.
+pub fn base_rate(scenario: &Scenario) -> u32 {
+    first_producers(scenario).traffic.rate_per_s
+}
+
 /// Adds one client with the rate of the producers.
-pub fn add_client<'a>(scenario: &'a mut Scenario, kind: WorkloadKind, topic: &str) -> &'a mut Workload {
-    scenario.workloads.push(Workload { rate_per_s: scenario.workloads[0].rate_per_s, ..Workload::new(kind, topic) });
-    scenario.workloads.last_mut().expect("a workload was added")
+pub fn add_internal<'a>(scenario: &'a mut Scenario, kind: InternalKind, topic: &str) -> &'a mut InternalWorkload {
+    let client = InternalWorkload { rate_per_s: base_rate(scenario), ..InternalWorkload::new(kind, topic) };
+    scenario.workloads.push(Workload::Internal(client));
+    let Some(Workload::Internal(added)) = scenario.workloads.last_mut() else { unreachable!("it was just added") };
+    added
+}
+
+/// Returns one producer with the rate of the first ones.
+fn new_producer(scenario: &Scenario, topic: &str) -> ProduceWorkload {
+    let mut producer = ProduceWorkload::new(topic);
+    producer.traffic.rate_per_s = base_rate(scenario);
+    producer
+}
+
+fn add_consumers(scenario: &mut Scenario, clients: i32) {
+    scenario.workloads.push(Workload::Consume(ConsumeWorkload { clients, ..ConsumeWorkload::new(ORDERS) }));
 }
 
 /// Adds a topic that is replicated like the first one.
@@ -99,28 +133,28 @@ pub fn add_topic(scenario: &mut Scenario, name: &str, partitions: i32) {
 }
 
 /// Chooses eager rebalances, cooperative ones (KIP-429), the consumer protocol (KIP-848), or a mix of the last two.
-pub fn draw_rebalance_protocol(draws: &KeyedRng, workload: &mut Workload) {
-    match draws.draw("rebalance-protocol", 0) % 6 {
+/// Returns whether it is the mix.
+pub fn draw_rebalance_protocol(draws: &KeyedRng, settings: &mut ClientSettings) -> bool {
+    let choice = draws.draw("rebalance-protocol", 0) % 6;
+    match choice {
         0 => {}
-        1 | 2 => workload.properties.set("group.protocol", "consumer"),
-        cooperative => {
-            workload.properties.set("partition.assignment.strategy", "cooperative-sticky");
-            workload.mixed_protocols = cooperative > 3;
-        }
+        1 | 2 => settings.properties.set("group.protocol", "consumer"),
+        _ => settings.properties.set("partition.assignment.strategy", "cooperative-sticky"),
     }
+    choice > 3
 }
 
 /// Returns the most records that all clients together write in a second.
 pub fn records_per_s(scenario: &Scenario) -> u64 {
-    let writers = scenario.clients().filter(|load| matches!(load.kind, Produce | Transact | Resend));
+    let writers = scenario.clients().filter(|load| matches!(load.kind(), Produce | Transact | Internal(Resend)));
     let copies = if scenario.has_workload(&[Pipeline]) { 2 } else { 1 };
-    copies * writers.map(|load| u64::from(load.rate_per_s)).sum::<u64>()
+    copies * writers.filter_map(Workload::rate_per_s).map(u64::from).sum::<u64>()
 }
 
 /// Stretches the run over minutes with few records, so that things expire and the rare periodic jobs run.
 fn long(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.duration = TimeSpan::millis(millis(scenario.duration) * draws.log_between("factor", 0, 5, 30));
-    scenario.workloads[0].rate_per_s = 1;
+    first_producers_mut(scenario).traffic.rate_per_s = 1;
 }
 
 /// Makes the controllers take a snapshot after every few records.
@@ -149,9 +183,9 @@ fn lasting_faults(_: &KeyedRng, scenario: &mut Scenario) {
     scenario.cluster.controllers = scenario.cluster.controllers.max(3);
     scenario.cluster.combined &= scenario.cluster.brokers >= 3;
     // With the default, the run would spend 30 seconds on a fetch from a silent broker.
-    let consumers = scenario.workloads.iter_mut().filter(|load| matches!(load.kind, Consume | Group | Share));
-    for load in consumers {
-        load.properties.set("request.timeout.ms", 4_000);
+    let consumers = scenario.workloads.iter_mut().filter(|load| matches!(load.kind(), Consume | Group | Share));
+    for settings in consumers.filter_map(Workload::settings_mut) {
+        settings.properties.set("request.timeout.ms", 4_000);
     }
 }
 
@@ -164,29 +198,31 @@ fn unequal_links(_: &KeyedRng, scenario: &mut Scenario) {
 
 /// Adds a producer without idempotence. With a short delivery timeout, it also sees rejected records.
 fn weak_producer(draws: &KeyedRng, scenario: &mut Scenario) {
-    let silence = scenario.workloads[0].silence;
-    let producer = add_client(scenario, Produce, ORDERS);
-    producer.silence = silence;
-    let properties = &mut producer.properties;
+    let mut producer = new_producer(scenario, ORDERS);
+    producer.silence = first_producers(scenario).silence;
+    let properties = &mut producer.settings.properties;
     properties.set("enable.idempotence", false);
     match draws.weighted("acks", &[(1, "0"), (3, "1"), (3, "all")]) {
         "all" => properties.set("delivery.timeout.ms", draws.log_between("gives-up", 0, 500, 5_000)),
         acks => properties.set("acks", acks),
     }
+    scenario.workloads.push(Workload::Produce(producer));
 }
 
 /// Adds a client that looks up offsets in one of the topics. Usually the producers' timestamps are then out of order.
 fn lookups(draws: &KeyedRng, scenario: &mut Scenario) {
-    let written = scenario.workloads.iter().filter(|load| matches!(load.kind, Produce | Transact));
-    let topics: Vec<&str> = written.map(|load| load.topic.as_str()).collect();
+    let written = scenario.workloads.iter().filter(|load| matches!(load.kind(), Produce | Transact));
+    let topics: Vec<&str> = written.map(Workload::topic).collect();
     let topic = draws.pick::<&str>("topic", 0, &topics).to_string();
-    let rate_per_s = 2 * scenario.workloads[0].rate_per_s;
-    add_client(scenario, Lookup, &topic).rate_per_s = rate_per_s.min(12);
+    let rate_per_s = 2 * base_rate(scenario);
+    add_internal(scenario, Lookup, &topic).rate_per_s = rate_per_s.min(12);
 
     if draws.chance("out-of-order", 0, 75) {
         let spread = TimeSpan::millis(draws.log_between("spread", 0, 500, 60_000));
-        for producer in scenario.workloads.iter_mut().filter(|load| load.kind == Produce) {
-            producer.timestamp_spread = spread;
+        for workload in &mut scenario.workloads {
+            if let Workload::Produce(producers) = workload {
+                producers.timestamp_spread = spread;
+            }
         }
     }
 }
@@ -195,18 +231,18 @@ fn lookups(draws: &KeyedRng, scenario: &mut Scenario) {
 fn mirroring(draws: &KeyedRng, scenario: &mut Scenario) {
     let index = draws.draw("topic", 0) as usize % scenario.topics.len();
     let clients = draws.between("clients", 0, 1, 2) as i32;
-    let copiers = Workload { clients, ..Workload::new(Mirror, &scenario.topics[index].name) };
-    scenario.workloads.push(copiers);
+    let copiers = InternalWorkload { clients, ..InternalWorkload::new(Mirror, &scenario.topics[index].name) };
+    scenario.workloads.push(Workload::Internal(copiers));
 }
 
 fn raw(draws: &KeyedRng, scenario: &mut Scenario) {
-    add_client(scenario, Raw, ORDERS);
+    add_internal(scenario, Raw, ORDERS);
     scenario.cluster.properties.set("queued.max.request.bytes", draws.log_between("queued", 0, 65_536, 1 << 20));
 }
 
 /// Adds late retries, which may outlast their producers.
 fn resend(draws: &KeyedRng, scenario: &mut Scenario) {
-    add_client(scenario, Resend, ORDERS).rate_per_s = scenario.workloads[0].rate_per_s.min(8);
+    add_internal(scenario, Resend, ORDERS).rate_per_s = base_rate(scenario).min(8);
     if !scenario.has_transactions() && draws.chance("expiry", 0, 15) {
         transactions::expire_producers_early(draws, scenario);
     }
@@ -224,23 +260,25 @@ fn batch_limits(draws: &KeyedRng, scenario: &mut Scenario) {
     if draws.chance("small-segments", 0, 40) {
         properties.set("segment.bytes", 512);
     }
-    add_client(scenario, Resend, LIMITED).rate_per_s = 8;
+    add_internal(scenario, Resend, LIMITED).rate_per_s = 8;
 }
 
 fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
     scenario.topics[0].partitions = draws.between("partitions", 0, 1, 6) as i32;
-    let members = add_client(scenario, Group, topic);
+    let mut members = GroupWorkload::new(topic);
     members.clients = draws.between("members", 0, 1, 4) as i32;
     members.churn = true;
     members.pattern = draws.chance("pattern", 0, 25).then(|| format!("{}.*", &topic[..topic.len() / 2]));
     if draws.chance("at-most-once", 0, 20) {
         members.delivers = DeliverySemantics::AtMostOnce;
     }
-    draw_rebalance_protocol(draws, members);
-    let mut statics = Workload { clients: 2, ..members.clone() };
-    statics.properties.set("group.instance.id", "instance");
+    members.mixed_protocols = draw_rebalance_protocol(draws, &mut members.settings);
+    scenario.workloads.push(Workload::Group(members.clone()));
+
     if draws.chance("static", 0, 30) {
-        scenario.workloads.push(statics);
+        let mut statics = GroupWorkload { clients: 2, ..members };
+        statics.settings.properties.set("group.instance.id", "instance");
+        scenario.workloads.push(Workload::Group(statics));
     }
 }
 
@@ -248,9 +286,12 @@ fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
 fn recreate(draws: &KeyedRng, scenario: &mut Scenario) {
     const FLEETING: &str = "fleeting";
     add_topic(scenario, FLEETING, 1);
-    add_client(scenario, Recreate, FLEETING);
-    for (_, kind) in (0..).zip([Produce, Commit]).filter(|(nth, _)| draws.chance("outlives", *nth, 50)) {
-        add_client(scenario, kind, FLEETING);
+    add_internal(scenario, Recreate, FLEETING);
+    if draws.chance("outlives", 0, 50) {
+        scenario.workloads.push(Workload::Produce(new_producer(scenario, FLEETING)));
+    }
+    if draws.chance("outlives", 1, 50) {
+        add_internal(scenario, Commit, FLEETING);
     }
     if draws.chance("group", 0, 30) {
         group(draws, scenario, FLEETING);
@@ -261,7 +302,7 @@ fn recreate(draws: &KeyedRng, scenario: &mut Scenario) {
 fn impostors(draws: &KeyedRng, scenario: &mut Scenario) {
     let index = draws.draw("topic", 0) as usize % scenario.topics.len();
     let topic = scenario.topics[index].name.clone();
-    let impostors = add_client(scenario, Impostor, &topic);
+    let impostors = add_internal(scenario, Impostor, &topic);
     impostors.clients = draws.weighted("clients", &[(1, 1), (2, 2), (2, 3)]);
     impostors.rate_per_s = 15;
 }
@@ -270,7 +311,7 @@ fn impostors(draws: &KeyedRng, scenario: &mut Scenario) {
 fn streams(draws: &KeyedRng, scenario: &mut Scenario) {
     let index = draws.draw("topic", 0) as usize % scenario.topics.len();
     let topic = scenario.topics[index].name.clone();
-    let processes = add_client(scenario, Streams, &topic);
+    let processes = add_internal(scenario, Streams, &topic);
     processes.clients = draws.between("processes", 0, 1, 3) as i32;
     processes.rate_per_s = 15;
 
@@ -280,7 +321,7 @@ fn streams(draws: &KeyedRng, scenario: &mut Scenario) {
 }
 
 fn commit(draws: &KeyedRng, scenario: &mut Scenario) {
-    let clients = add_client(scenario, Commit, ORDERS);
+    let clients = add_internal(scenario, Commit, ORDERS);
     clients.clients = draws.log_between("clients", 0, 1, 12) as i32;
     clients.rate_per_s = 2;
 }
@@ -290,9 +331,9 @@ fn commit(draws: &KeyedRng, scenario: &mut Scenario) {
 fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
     let keys = draws.log_between("keys", 0, 2, 6 * records_per_s(scenario)) as u32;
     for workload in &mut scenario.workloads {
-        workload.keys = Some(keys);
+        workload.set_keys(Some(keys));
     }
-    let is_weak = scenario.workloads.iter().any(|load| load.properties.contains_key("enable.idempotence"));
+    let is_weak = scenario.workloads.iter().any(|load| load.settings().properties.contains_key("enable.idempotence"));
     let (least, most) = if is_weak { (15_000, 60_000) } else { (50, 10_000) };
     let of_transactions = scenario.topics.iter().position(|topic| topic.name == transactions::PAYMENTS);
     let properties =
@@ -319,7 +360,7 @@ fn retention(draws: &KeyedRng, scenario: &mut Scenario) {
 fn flush(draws: &KeyedRng, scenario: &mut Scenario) {
     let (key, value) = draws.pick("limit", 0, &[("flush.messages", 1), ("flush.ms", 300)]);
     scenario.topics[0].properties.set(key, value);
-    add_client(scenario, Consume, ORDERS);
+    add_consumers(scenario, 1);
 }
 
 /// Gives each broker two disks. A move between them may be hardly faster than the producers.
@@ -335,7 +376,7 @@ fn log_directories(draws: &KeyedRng, scenario: &mut Scenario) {
 
 /// Lets consumers fetch from followers (KIP-392). Clients take the racks in turn, so one of two is near a follower.
 fn follower_fetching(draws: &KeyedRng, scenario: &mut Scenario) {
-    add_client(scenario, Consume, ORDERS).clients = 2;
+    add_consumers(scenario, 2);
     let brokers = scenario.cluster.brokers as u64;
     let cluster = &mut scenario.cluster;
     cluster.racks = (1..=draws.between("racks", 0, brokers.min(2), brokers)).map(|it| format!("rack-{it}")).collect();
@@ -354,18 +395,15 @@ fn secured(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     add_topic(scenario, SHARED, 1);
     // The rate is low, so that the fetches of tenants wait.
-    scenario.workloads.push(Workload {
-        topic: SHARED.into(),
-        clients: 1,
-        rate_per_s: 3,
-        ..scenario.workloads[0].clone()
-    });
-    let tenants = add_client(scenario, Tenant, SHARED);
+    let mut producer = ProduceWorkload { topic: SHARED.into(), clients: 1, ..first_producers(scenario).clone() };
+    producer.traffic.rate_per_s = 3;
+    scenario.workloads.push(Workload::Produce(producer));
+    let tenants = add_internal(scenario, Tenant, SHARED);
     tenants.clients = 3;
     tenants.rate_per_s *= 2;
-    add_client(scenario, Acls, SHARED).rate_per_s = 1;
+    add_internal(scenario, Acls, SHARED).rate_per_s = 1;
     if draws.chance("quotas", 0, 40) {
-        add_client(scenario, Quotas, SHARED).rate_per_s = records_per_s(scenario) as u32;
+        add_internal(scenario, Quotas, SHARED).rate_per_s = records_per_s(scenario) as u32;
     }
 }
 

@@ -2,10 +2,12 @@
 
 use super::{
     KeyedRng, ORDERS,
-    features::{add_client, add_topic, records_per_s},
+    features::{add_internal, add_topic, base_rate, first_producers, records_per_s},
     millis,
 };
-use scenario::{DEAD_LETTER_TOPIC, PoisonHandling, Scenario, TimeSpan, Workload, WorkloadKind};
+use scenario::{
+    DEAD_LETTER_TOPIC, InternalKind, PoisonHandling, ProduceWorkload, Scenario, ShareWorkload, TimeSpan, Workload,
+};
 
 /// The dead-letter topic of all share groups that have one.
 pub const DEAD_LETTERS: &str = "dlq.orders";
@@ -14,23 +16,23 @@ pub const DEAD_LETTERS: &str = "dlq.orders";
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     add_group(draws, scenario, ORDERS);
     if draws.chance("second", 0, 25) {
-        let writers = scenario.workloads.iter().filter(|load| load.kind.produces());
-        let topics = Vec::from_iter(writers.flat_map(|load| load.topics()).cloned());
+        let writers = scenario.workloads.iter().filter(|load| load.kind().produces());
+        let topics = Vec::from_iter(writers.flat_map(Workload::topics).map(str::to_owned));
         add_group(&draws.fork("second", 1), scenario, draws.pick::<String>("topic", 0, &topics));
     }
     let has_burst = draws.chance("burst", 0, 35);
     if has_burst {
         // Kafka's smallest window has 100 records, which the usual rates do not fill.
-        let rate_per_s = draws.between("rate", 0, 60, 200) as u32;
-        let records = Some(draws.between("records", 0, 300, 800));
-        let mut producer = Workload { clients: 1, waits: false, rate_per_s, records, ..scenario.workloads[0].clone() };
-        producer.properties.set("linger.ms", 100);
-        scenario.workloads.push(producer);
+        let mut producer = ProduceWorkload { clients: 1, waits: false, ..first_producers(scenario).clone() };
+        producer.traffic.rate_per_s = draws.between("rate", 0, 60, 200) as u32;
+        producer.traffic.records = Some(draws.between("records", 0, 300, 800));
+        producer.settings.properties.set("linger.ms", 100);
+        scenario.workloads.push(Workload::Produce(producer));
         scenario.topics[0].partitions = 1;
         scenario.cluster.properties.set("group.share.partition.max.record.locks", 100);
     }
     if has_burst || draws.chance("minimal", 0, 30) {
-        add_client(scenario, WorkloadKind::Minimal, ORDERS).rate_per_s = 20;
+        add_internal(scenario, InternalKind::Minimal, ORDERS).rate_per_s = 20;
     }
     if draws.chance("prunes", 0, 60) {
         for (name, least, most) in [
@@ -53,33 +55,36 @@ fn add_group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
         let added = scenario.topics.last_mut().expect("a topic was added");
         added.properties.set("errors.deadletterqueue.group.enable", true);
     }
-    let sent = u64::from(scenario.workloads[0].rate_per_s) * millis(scenario.duration) / 1_000;
+    let sent = u64::from(base_rate(scenario)) * millis(scenario.duration) / 1_000;
     let gap_ms = 1_000 / records_per_s(scenario);
     let is_second = scenario.has_share_groups();
     let reads_committed = scenario.has_transactions() && draws.chance("read-committed", 0, 75);
-    let members = add_client(scenario, WorkloadKind::Share, topic);
+    let mut members = ShareWorkload::new(topic);
     members.clients = draws.between("members", 0, 1, 3) as i32;
     members.churn = draws.chance("churn", 0, 75);
     if is_second {
-        members.properties.set("group.id", "others");
+        members.settings.properties.set("group.id", "others");
     }
     if draws.chance("poison", 0, 65) {
         use PoisonHandling::{Crash, Reject, Release};
-        members.on_poison = draws.weighted("on-poison", &[(3, Release), (2, Reject), (1, Crash)]);
-        let count = draws.log_between("poison", 1, 1, if members.on_poison == Crash { 2 } else { 30 });
-        members.poison = (0..count).map(|nth| draws.between("record", nth, 0, sent)).collect();
+        members.poison.handling = draws.weighted("on-poison", &[(3, Release), (2, Reject), (1, Crash)]);
+        let count = draws.log_between("poison", 1, 1, if members.poison.handling == Crash { 2 } else { 30 });
+        members.poison.records = (0..count).map(|nth| draws.between("record", nth, 0, sent)).collect();
     }
     if draws.chance("slow", 0, 35) {
         members.processing_time = TimeSpan::millis(draws.between("processing-time", 0, 1, gap_ms.max(1)));
         members.renews = draws.chance("renews", 0, 50);
     }
     if draws.chance("small-polls", 0, 40) {
-        members.properties.set("max.poll.records", draws.log_between("poll", 0, 2, 10));
+        members.settings.properties.set("max.poll.records", draws.log_between("poll", 0, 2, 10));
     }
     if draws.chance("small-fetches", 0, 30) {
-        members.properties.set("fetch.max.bytes", draws.log_between("bytes", 0, 200, 4_096));
+        members.settings.properties.set("fetch.max.bytes", draws.log_between("bytes", 0, 200, 4_096));
     }
-    members.properties.set("share.acquire.mode", draws.pick("acquire", 0, &["batch_optimized", "record_limit"]));
+    members
+        .settings
+        .properties
+        .set("share.acquire.mode", draws.pick("acquire", 0, &["batch_optimized", "record_limit"]));
     let configs = &mut members.group_properties;
     configs.set("share.auto.offset.reset", draws.pick("reset", 0, &["earliest", "latest", "by_duration:PT2S"]));
     if reads_committed {
@@ -89,4 +94,5 @@ fn add_group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
         configs.set(DEAD_LETTER_TOPIC, DEAD_LETTERS);
         configs.set("errors.deadletterqueue.copy.record.enable", draws.chance("copies", 0, 50));
     }
+    scenario.workloads.push(Workload::Share(members));
 }

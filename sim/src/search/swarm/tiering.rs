@@ -1,11 +1,11 @@
 //! Pure. Gives some finished scenarios tiered storage: short local retention, a reader of old records, and faults of the
 //! store. It comes last, because it must know that nothing will compact the topic.
 
-use super::{Focus, KeyedRng, ORDERS, features::add_client};
+use super::{Focus, KeyedRng, ORDERS, features::add_internal};
 use crate::world::faults;
 use metadata::config::{broker_keys, topic_keys};
 use scenario::{
-    AdminOperation, NodeSelector, PropertyMap, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT, WorkloadKind,
+    AdminOperation, InternalKind, NodeSelector, PropertyMap, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT,
     fault::FaultKind,
 };
 
@@ -41,9 +41,9 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
     }
 
     let reads_committed = scenario.has_transactions();
-    let reader = add_client(scenario, WorkloadKind::Reread, ORDERS);
+    let reader = add_internal(scenario, InternalKind::Reread, ORDERS);
     if reads_committed {
-        reader.properties.set("isolation.level", "read_committed");
+        reader.settings.properties.set("isolation.level", "read_committed");
     }
 
     for nth in 0..draws.between("faults", 0, 0, 3) {

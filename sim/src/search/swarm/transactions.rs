@@ -5,12 +5,14 @@
 
 use super::{
     KeyedRng, ORDERS,
-    features::{add_client, add_topic, draw_rebalance_protocol},
+    features::{add_internal, add_topic, base_rate, draw_rebalance_protocol},
 };
 use metadata::config::broker_keys;
 use scenario::{
-    Scenario, TransactionProtocol, TransactionSpec, Workload,
-    WorkloadKind::{self, Consume, Group, Pipeline, Produce, Recreate, Reread, Transact, Zombie},
+    ClientSettings,
+    InternalKind::{Recreate, Reread, Zombie},
+    PipelineWorkload, Scenario, TransactWorkload, TransactionProtocol, TransactionSpec, Workload,
+    WorkloadKind::{Consume, Group, Internal},
 };
 
 /// The server property with which a cluster starts below the latest `transaction.version`.
@@ -27,18 +29,20 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         add_transact(draws, scenario);
     }
     if kinds >= 6 {
-        add_topic(scenario, INVOICES, 1);
-        draw_rebalance_protocol(draws, add_writers(&draws.fork("pipeline", 0), scenario, Pipeline, INVOICES));
+        add_pipeline(draws, scenario);
     }
     let topic = if draws.chance("reads-orders", 0, 50) {
         ORDERS.into()
     } else {
         scenario.topics[scenario.topics.len() - 1].name.clone()
     };
-    add_client(scenario, draws.weighted("reader", &[(4, Consume), (1, Reread)]), &topic);
+    scenario.workloads.push(Workload::new(draws.weighted("reader", &[(4, Consume), (1, Internal(Reread))]), &topic));
     for (nth, workload) in (0..).zip(&mut scenario.workloads) {
-        if matches!(workload.kind, Consume | Reread | Group) && draws.chance("read-committed", nth, 85) {
-            workload.properties.set("isolation.level", "read_committed");
+        if matches!(workload.kind(), Consume | Internal(Reread) | Group)
+            && draws.chance("read-committed", nth, 85)
+            && let Some(settings) = workload.settings_mut()
+        {
+            settings.properties.set("isolation.level", "read_committed");
         }
     }
     if draws.chance("zombies", 0, 50) {
@@ -57,43 +61,72 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
 
 /// Returns the shortest timeout or expiration with which most transactions still commit: the time for six records.
 fn limit_ms_min(scenario: &Scenario) -> u64 {
-    (6_000 / u64::from(scenario.workloads[0].rate_per_s)).max(1_000)
+    (6_000 / u64::from(base_rate(scenario))).max(1_000)
 }
 
 fn add_transact(draws: &KeyedRng, scenario: &mut Scenario) {
     add_topic(scenario, PAYMENTS, draws.between("partitions", 0, 1, 2) as i32);
-    let recreated = scenario.workloads.iter().find(|load| load.kind == Recreate).map(|load| load.topic.clone());
-    let writers = add_writers(draws, scenario, Transact, PAYMENTS);
+    let recreated = scenario.internal_workloads(Recreate).next().map(|load| load.topic.clone());
+    let mut writers = draw_transact(draws, scenario);
     writers.transactions.offsets_percent = draws.weighted("offsets", &[(2, 0), (3, 40)]);
     writers.transactions.topics.extend(recreated.filter(|_| draws.chance("writes-recreated", 0, 50)));
+    scenario.workloads.push(Workload::Transact(writers));
+
     if draws.chance("shares-id", 0, 30) {
-        let rivals = add_writers(&draws.fork("rivals", 0), scenario, Transact, PAYMENTS);
+        let mut rivals = draw_transact(&draws.fork("rivals", 0), scenario);
         rivals.clients = 2;
         rivals.transactions.shares_id = true;
+        scenario.workloads.push(Workload::Transact(rivals));
     }
+}
+
+fn draw_transact(draws: &KeyedRng, scenario: &Scenario) -> TransactWorkload {
+    let mut writers = TransactWorkload::new(ORDERS);
+    writers.clients = draw_clients(draws);
+    writers.traffic.rate_per_s = base_rate(scenario);
+    writers.settings = draw_settings(draws, scenario);
+    writers.transactions = draw_transactions(draws, PAYMENTS);
+    writers
+}
+
+fn add_pipeline(draws: &KeyedRng, scenario: &mut Scenario) {
+    add_topic(scenario, INVOICES, 1);
+    let own_draws = &draws.fork("pipeline", 0);
+    let mut pipeline = PipelineWorkload::new(ORDERS);
+    pipeline.clients = draw_clients(own_draws);
+    pipeline.settings = draw_settings(own_draws, scenario);
+    pipeline.transactions = draw_transactions(own_draws, INVOICES);
+    pipeline.mixed_protocols = draw_rebalance_protocol(draws, &mut pipeline.settings);
+    scenario.workloads.push(Workload::Pipeline(pipeline));
 }
 
 /// Adds zombies to the topic that only transactions write. Two of them fence each other, and have concurrent requests.
 fn add_zombies(draws: &KeyedRng, scenario: &mut Scenario) {
     let topic = scenario.topics[scenario.topics.len() - 1].name.clone();
-    let zombies = add_client(scenario, Zombie, &topic);
+    let zombies = add_internal(scenario, Zombie, &topic);
     zombies.clients = draws.weighted("clients", &[(3, 1), (1, 2)]);
     zombies.rate_per_s = zombies.rate_per_s.min(5);
 }
 
-fn add_writers<'a>(draws: &KeyedRng, scenario: &'a mut Scenario, kind: WorkloadKind, output: &str) -> &'a mut Workload {
+fn draw_clients(draws: &KeyedRng) -> i32 {
+    draws.between("clients", 0, 1, 2) as i32
+}
+
+fn draw_settings(draws: &KeyedRng, scenario: &Scenario) -> ClientSettings {
+    let mut settings = ClientSettings::default();
     let timeout_ms = draws.log_between("timeout", 0, limit_ms_min(scenario), 6_000);
-    let workload = add_client(scenario, kind, ORDERS);
-    workload.clients = draws.between("clients", 0, 1, 2) as i32;
-    workload.properties.set("transaction.timeout.ms", timeout_ms);
-    workload.transactions = TransactionSpec {
+    settings.properties.set("transaction.timeout.ms", timeout_ms);
+    settings
+}
+
+fn draw_transactions(draws: &KeyedRng, output: &str) -> TransactionSpec {
+    TransactionSpec {
         topics: vec![output.to_owned()],
         protocol: draws.weighted("protocol", &[(2, TransactionProtocol::Automatic), (1, TransactionProtocol::V1)]),
         abort_percent: draws.between("aborts", 0, 5, 40) as u32,
         pause_percent: draws.weighted("pauses", &[(2, 0), (1, 3), (1, 10)]),
         ..TransactionSpec::default()
-    };
-    workload
+    }
 }
 
 /// Lets partitions forget idle producers within seconds. Only version 2 of the protocol is safe then: any other retry
@@ -105,9 +138,14 @@ pub fn expire_producers_early(draws: &KeyedRng, scenario: &mut Scenario) {
         .set("producer.id.expiration.ms", draws.log_between("producer-expiration", 0, 20, 3_000));
     scenario.cluster.properties.set("log.retention.check.interval.ms", 300);
     for workload in &mut scenario.workloads {
-        workload.transactions.protocol = TransactionProtocol::Automatic;
-        if matches!(workload.kind, Produce | Recreate) {
-            workload.properties.set("enable.idempotence", false);
+        match workload {
+            Workload::Transact(writers) => writers.transactions.protocol = TransactionProtocol::Automatic,
+            Workload::Pipeline(pipeline) => pipeline.transactions.protocol = TransactionProtocol::Automatic,
+            Workload::Produce(producers) => producers.settings.properties.set("enable.idempotence", false),
+            Workload::Internal(internal) if internal.kind == Recreate => {
+                internal.settings.properties.set("enable.idempotence", false);
+            }
+            _ => {}
         }
     }
 }

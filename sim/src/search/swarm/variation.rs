@@ -8,7 +8,7 @@
 use super::{KeyedRng, actions, configs, draw_strength, millis, timeline, with_strength};
 use crate::{
     built_in,
-    scenario::{Budget, Expect, Generated, NodeSelector, Scenario, TimeSpan, TimelineStep},
+    scenario::{Budget, Expect, Generated, NodeSelector, Scenario, TimeSpan, TimelineStep, Workload},
 };
 use scenario::fault::FaultKind;
 use std::time::Duration;
@@ -45,8 +45,14 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
     };
     let mut workloads = base.workloads;
     for (nth, workload) in workloads.iter_mut().enumerate() {
-        let rate = u64::from(workload.rate_per_s);
-        workload.rate_per_s = draws.log_between("varied-rate", nth as u64, rate.div_ceil(2), rate * 2) as u32;
+        let rate_per_s = match workload {
+            Workload::Produce(producers) => &mut producers.traffic.rate_per_s,
+            Workload::Transact(producers) => &mut producers.traffic.rate_per_s,
+            Workload::Internal(internal) => &mut internal.rate_per_s,
+            _ => continue,
+        };
+        let rate = u64::from(*rate_per_s);
+        *rate_per_s = draws.log_between("varied-rate", nth as u64, rate.div_ceil(2), rate * 2) as u32;
     }
     let mut varied = Scenario {
         title: format!("swarm variation of {name} with seed {:x}", draws.seed),

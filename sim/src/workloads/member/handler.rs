@@ -14,27 +14,25 @@ use collections::SortedMap;
 use history::clients::{emit_polled, source_of, tag_of};
 use protocol::ids::Offset;
 use runtime::time;
-use scenario::{CommitUnit, PoisonHandling, RecordHandling};
+use scenario::{CommitUnit, PoisonHandling, PoisonRecords, RecordHandling};
 
 type Step<'a> = Vec<&'a ConsumerRecord>;
 
 pub(super) struct Handler {
     handling: RecordHandling,
     termination: TerminationSignal,
-    poison: Vec<u64>,
-    on_poison: PoisonHandling,
+    poison: PoisonRecords,
     /// Whether a poison record has ended the process, which then neither commits nor leaves its group.
     pub(super) has_crashed: bool,
     failures: SortedMap<(NamedPartition, Offset), u32>,
 }
 
 impl Handler {
-    pub(super) fn new(spec: &ClientSpec) -> Self {
+    pub(super) fn new(spec: &ClientSpec, poison: PoisonRecords) -> Self {
         Self {
             handling: spec.options.record_handling(),
             termination: spec.signals.termination.clone(),
-            poison: spec.workload.poison.clone(),
-            on_poison: spec.workload.on_poison,
+            poison,
             has_crashed: false,
             failures: SortedMap::new(),
         }
@@ -103,13 +101,13 @@ impl MemberProcess {
     /// Records the results of a step. Returns `false` if the handler has failed, and gets the record again.
     fn finish(&mut self, step: &[&ConsumerRecord]) -> bool {
         for record in step {
-            let is_poison = tag_of(record).is_some_and(|tag| self.handler.poison.contains(&tag.operation));
+            let is_poison = tag_of(record).is_some_and(|tag| self.handler.poison.records.contains(&tag.operation));
             if !is_poison {
                 emit_polled(record, self.events.member.reader);
                 continue;
             }
 
-            let attempts_max = match self.handler.on_poison {
+            let attempts_max = match self.handler.poison.handling {
                 PoisonHandling::Release => self.handler.handling.attempts_max.expect("the workload was validated"),
                 PoisonHandling::Reject => 1,
                 PoisonHandling::Crash => {

@@ -1,7 +1,7 @@
 //! Pure. A change of configuration, and the values that a scenario has before it.
 
 use crate::{
-    Scenario,
+    Scenario, Workload,
     library::{key::LibraryKey, profile::Behaviour, settings::ClientRole},
     properties::KeyUse,
 };
@@ -136,22 +136,22 @@ impl Scenario {
                     .collect()
             }
             ("producer", "waits") => {
-                let producers = self.workloads.iter().filter(|workload| workload.kind.produces());
-                let unordered = producers
-                    .filter(|workload| workload.library().profile().behaviours.contains(&Behaviour::IndependentSends));
-                unordered.map(|workload| workload.waits.to_string()).collect()
+                let unordered = self.produce_workloads().filter(|producer| {
+                    producer.settings.library().profile().behaviours.contains(&Behaviour::IndependentSends)
+                });
+                unordered.map(|producer| producer.waits.to_string()).collect()
             }
             ("consumer", "renews") => {
                 self.share_workloads().filter(|it| it.is_slow()).map(|it| it.renews.to_string()).collect()
             }
-            ("consumer", "on_poison") => self
-                .workloads
-                .iter()
-                .filter(|load| {
-                    load.crashes_on_poison() || (load.kind == crate::WorkloadKind::Share && !load.poison.is_empty())
-                })
-                .map(|it| format!("{:?}", it.on_poison))
-                .collect(),
+            ("consumer", "on_poison") => {
+                let harmful = self.workloads.iter().filter_map(|workload| match workload {
+                    Workload::Group(members) if members.poison.crashes_members() => Some(&members.poison),
+                    Workload::Share(members) if !members.poison.records.is_empty() => Some(&members.poison),
+                    _ => None,
+                });
+                harmful.map(|poison| format!("{:?}", poison.handling)).collect()
+            }
             ("server", name) => Vec::from_iter(server_value(&server, name).map(str::to_owned)),
             _ => self.client_settings(key).into_iter().map(|setting| setting.value).collect(),
         }
@@ -165,7 +165,7 @@ impl Scenario {
 
         let mut found = Vec::new();
         for workload in &self.workloads {
-            let has_role = if produces { workload.kind.produces() } else { workload.kind.consumes() };
+            let has_role = if produces { workload.kind().produces() } else { workload.kind().consumes() };
             let Some(key) = workload.library().profile().key_for(setting, role) else { continue };
             if !has_role || workload.property_owner().classify(&key.name) != KeyUse::Used {
                 continue;

@@ -11,38 +11,6 @@ use crate::{
 const BASELINE: KafkaVersion = KafkaVersion::new(2, 1);
 
 impl Scenario {
-    /// Returns a doubt if a workload needs later brokers than the cluster has. It is no error, because the version may
-    /// come from `inter.broker.protocol.version`, and the library may be only the default.
-    pub(super) fn doubt_about_old_brokers(&self, workload: &Workload) -> Option<Doubt> {
-        let produces = workload.kind.produces();
-        if !produces && !workload.kind.consumes() {
-            return None;
-        }
-
-        let library = workload.library();
-        let options = workload.options(self.cluster.defaults);
-        let has_zstd = produces && options.is("compression.type", "zstd");
-        // franz-go does without idempotence if the brokers lack it.
-        let needs_idempotence = produces && options.producer().idempotent && library != Library::FranzGo;
-        let is_static = workload.kind.joins_consumer_group() && !options.text("group.instance.id").is_empty();
-        let needs = [
-            (matches!(library, Library::Java | Library::Spring), library.title(), BASELINE, "name an older library"),
-            (has_zstd, "zstd", KafkaVersion::new(2, 1), "choose another codec"),
-            (needs_idempotence, "idempotence", KafkaVersion::new(0, 11), "turn it off"),
-            (is_static, "static membership", KafkaVersion::new(2, 3), "remove the instance id"),
-        ];
-
-        let version = self.cluster.kafka_version();
-        for (is_needed, feature, since, remedy) in needs {
-            if is_needed && version < since {
-                let cause = format!("{feature} needs Kafka {since}, and does not work with brokers of {version}");
-                let remedy = format!("{remedy}, or upgrade the brokers");
-                return Some(Doubt::new("old-brokers", cause, remedy).with_value(feature));
-            }
-        }
-        None
-    }
-
     /// Returns a doubt if a client is set to a protocol that the brokers have dropped, such as `sarama.V1_0_0_0` or
     /// `(0, 10)`.
     pub(super) fn doubt_about_protocol(&self, name: &str, value: &str) -> Option<Doubt> {
@@ -71,6 +39,40 @@ impl Scenario {
         let names = self.cluster.property_names();
         let has_other_subject = names.iter().any(|key| PropertyOwner::Server.classify(key) == KeyUse::Used);
         Some(if has_other_subject { doubt.about(&[]) } else { doubt })
+    }
+}
+
+impl Workload {
+    /// Returns a doubt if the workload needs later brokers than the cluster has. It is no error, because the version
+    /// may come from `inter.broker.protocol.version`, and the library may be only the default.
+    pub(super) fn doubt_about_old_brokers(&self, scenario: &Scenario) -> Option<Doubt> {
+        let produces = self.kind().produces();
+        if !produces && !self.kind().consumes() {
+            return None;
+        }
+
+        let library = self.library();
+        let options = self.options(scenario.cluster.defaults);
+        let has_zstd = produces && options.is("compression.type", "zstd");
+        // franz-go does without idempotence if the brokers lack it.
+        let needs_idempotence = produces && options.producer().idempotent && library != Library::FranzGo;
+        let is_static = self.kind().joins_consumer_group() && !options.text("group.instance.id").is_empty();
+        let needs = [
+            (matches!(library, Library::Java | Library::Spring), library.title(), BASELINE, "name an older library"),
+            (has_zstd, "zstd", KafkaVersion::new(2, 1), "choose another codec"),
+            (needs_idempotence, "idempotence", KafkaVersion::new(0, 11), "turn it off"),
+            (is_static, "static membership", KafkaVersion::new(2, 3), "remove the instance id"),
+        ];
+
+        let version = scenario.cluster.kafka_version();
+        for (is_needed, feature, since, remedy) in needs {
+            if is_needed && version < since {
+                let cause = format!("{feature} needs Kafka {since}, and does not work with brokers of {version}");
+                let remedy = format!("{remedy}, or upgrade the brokers");
+                return Some(Doubt::new("old-brokers", cause, remedy).with_value(feature));
+            }
+        }
+        None
     }
 }
 

@@ -58,13 +58,13 @@ impl Scenario {
     /// Returns the doubts about the inputs, whether or not a run reaches them.
     pub(super) fn input_doubts(&self) -> Vec<Doubt> {
         let mut doubts = self.doubts.clone();
-        doubts.extend(self.workloads.iter().filter_map(|workload| self.doubt_about_old_brokers(workload)));
+        doubts.extend(self.workloads.iter().filter_map(|workload| workload.doubt_about_old_brokers(self)));
         for workload in &self.workloads {
-            let Some(file) = workload.copied_from.as_ref().map(|copied| &copied.path) else { continue };
-            if !workload.bootstrap.is_empty() {
+            let Some(file) = workload.settings().copied_from.as_ref().map(|copied| &copied.path) else { continue };
+            if !workload.settings().bootstrap.is_empty() {
                 doubts.retain(|doubt| doubt.id != SINGLE_BOOTSTRAP || doubt.file.as_ref() != Some(file));
             }
-            if workload.library.is_none() {
+            if workload.settings().library.is_none() {
                 doubts.push(Doubt::unnamed_library(file));
             }
         }
@@ -98,7 +98,7 @@ impl Scenario {
             return text;
         }
 
-        let clients = self.workloads.iter().filter(|workload| workload.kind.produces() || workload.kind.consumes());
+        let clients = self.workloads.iter().filter(|workload| workload.kind().produces() || workload.kind().consumes());
         let libraries: SortedSet<&str> = clients.map(|workload| workload.library().title()).collect();
         if !libraries.is_empty() {
             text += &format!(" Clients: {}.", Vec::from_iter(libraries).join(", "));

@@ -1,7 +1,7 @@
 //! Pure. The known ways in which a client library does worse than its profile.
 
 use super::{Doubt, RunDoubts, RunFacts, Situation};
-use crate::{Defaults, Library, Scenario, Workload, WorkloadKind, fault::FaultKind};
+use crate::{Defaults, GroupWorkload, Library, ProduceWorkload, Scenario, Workload, fault::FaultKind};
 use client::producer::{ProducerOptions, SendOrder, UnreachableLeader};
 use history::outcomes::OutcomeName::{
     self, Duplicated, EndToEndLatency, Failed, Lag, Lost, ReadOutage, Rebalances, Reordered, Reprocessed, Skipped,
@@ -22,10 +22,12 @@ impl Scenario {
             return;
         }
         for workload in &self.workloads {
-            let doubts = match workload.kind {
-                WorkloadKind::Produce => self.doubts_about_producer(workload, run),
-                WorkloadKind::Group => self.doubts_about_members(workload, run),
-                WorkloadKind::Consume => Vec::from_iter(self.doubt_about_codec(workload)),
+            let doubts = match workload {
+                Workload::Produce(producers) => producers.library_doubts(self, run),
+                Workload::Group(members) => members.library_doubts(self, run),
+                Workload::Consume(consumers) => {
+                    Vec::from_iter(self.doubt_about_codec(workload.library(), &consumers.topic))
+                }
                 _ => continue,
             };
             for doubt in doubts {
@@ -33,50 +35,6 @@ impl Scenario {
                 all.add(doubt, could_miss, &self.accept);
             }
         }
-    }
-
-    fn doubts_about_producer(&self, workload: &Workload, run: &RunFacts) -> Vec<Doubt> {
-        let library = workload.library();
-        let options = workload.options(self.cluster.defaults);
-        let producer = options.producer();
-        let mut doubts = Vec::new();
-
-        let may_have_retried =
-            run.faults.iter().any(|kind| !matches!(kind, FaultKind::ClientKill | FaultKind::ClientRestart));
-        if library == Library::KafkaJs && producer.idempotent && !workload.waits && may_have_retried {
-            let cause = "KafkaJS gives a retry new sequence numbers if sends overlap, and a run does not";
-            let remedy = "await each send, and write waits = true";
-            doubts.push(Doubt::new("overlapping-sends", cause, remedy).about(&[Lost, Duplicated, Reordered, Failed]));
-        }
-
-        // `recBuf.bumpRepeatedLoadErr`
-        let limits_retries = producer.retries_max < i32::MAX as u32;
-        if library == Library::FranzGo && limits_retries && Situation::Leaderless.holds(self, run) {
-            let cause = "franz-go uses up RecordRetries while a partition has no leader, and a run does not";
-            let remedy = "limit sends with RecordDeliveryTimeout instead";
-            doubts.push(Doubt::new("retries-without-leader", cause, remedy).about(&[Failed]));
-        }
-
-        if library == Library::FranzGo && !workload.waits && self.could_miss_behind_pipeline(&producer, run) {
-            let cause = "franz-go stays with an isolated leader until each request in flight has timed out in turn";
-            doubts.push(Doubt::new("queued-timeouts", cause, "lower ProduceRequestTimeout").about(WRITE_DELAYS));
-        }
-
-        if has_nearly_given_up(&producer, run) {
-            let cause = format!("the retries of {library} only just outlasted the failover, which can take longer");
-            let remedy = format!("raise {}", options.key_name("retries"));
-            doubts.push(Doubt::new("few-retries", cause, remedy).about(&[Failed]));
-        }
-
-        let sends_overlap = producer.in_flight_max > 1 && !workload.waits;
-        let may_reverse = producer.rules.order == SendOrder::LastFailedFirst && !producer.idempotent && sends_overlap;
-        let has_only_duplicates = run.outcomes.duplicated > Some(0) && run.outcomes.reordered == Some(0);
-        if may_reverse && has_only_duplicates && self.cluster.defaults == Defaults::Kafka {
-            let cause = "Kafka can drop some of the requests that have timed out, whose retries then arrive in reverse";
-            let remedy = format!("use idempotence, or {}=1", options.key_name("max.in.flight.requests.per.connection"));
-            doubts.push(Doubt::new("retry-order", cause, remedy).about(&[Reordered]));
-        }
-        doubts
     }
 
     /// Returns whether a leader could not replicate, and an expectation leaves no room for it to time out the other
@@ -92,16 +50,15 @@ impl Scenario {
         has_timed_out && further_ms > 0 && self.could_miss(WRITE_DELAYS, Some(further_ms), &run.outcomes)
     }
 
-    /// Returns a doubt if a reader gets batches that its library can decompress only with another package.
-    fn doubt_about_codec(&self, reader: &Workload) -> Option<Doubt> {
-        let library = reader.library();
+    /// Returns a doubt if a reader of a topic gets batches that its library can decompress only with another package.
+    fn doubt_about_codec(&self, library: Library, name: &str) -> Option<Doubt> {
         if !matches!(library, Library::KafkaJs | Library::KafkaPython | Library::KafkaPython2) {
             return None;
         }
 
-        let index = self.topics.iter().position(|topic| topic.name == reader.topic)?;
+        let index = self.topics.iter().position(|topic| topic.name == name)?;
         let of_topic = self.values_of("topic.compression.type").into_iter().nth(index)?;
-        for writer in self.workloads.iter().filter(|other| other.kind.produces() && other.topic == reader.topic) {
+        for writer in self.workloads.iter().filter(|other| other.kind().produces() && other.topic() == name) {
             let of_writer = writer.options(self.cluster.defaults).text("compression.type").to_lowercase();
             let codec = if of_topic == "producer" { of_writer.as_str() } else { of_topic.as_str() };
             // Whoever compresses with the same library has met the need for the package.
@@ -114,23 +71,71 @@ impl Scenario {
         }
         None
     }
+}
 
-    fn doubts_about_members(&self, workload: &Workload, run: &RunFacts) -> Vec<Doubt> {
-        let library = workload.library();
-        let options = workload.options(self.cluster.defaults);
+impl ProduceWorkload {
+    fn library_doubts(&self, scenario: &Scenario, run: &RunFacts) -> Vec<Doubt> {
+        let library = self.settings.library();
+        let options = self.options(scenario.cluster.defaults);
+        let producer = options.producer();
+        let mut doubts = Vec::new();
+
+        let may_have_retried =
+            run.faults.iter().any(|kind| !matches!(kind, FaultKind::ClientKill | FaultKind::ClientRestart));
+        if library == Library::KafkaJs && producer.idempotent && !self.waits && may_have_retried {
+            let cause = "KafkaJS gives a retry new sequence numbers if sends overlap, and a run does not";
+            let remedy = "await each send, and write waits = true";
+            doubts.push(Doubt::new("overlapping-sends", cause, remedy).about(&[Lost, Duplicated, Reordered, Failed]));
+        }
+
+        // `recBuf.bumpRepeatedLoadErr`
+        let limits_retries = producer.retries_max < i32::MAX as u32;
+        if library == Library::FranzGo && limits_retries && Situation::Leaderless.holds(scenario, run) {
+            let cause = "franz-go uses up RecordRetries while a partition has no leader, and a run does not";
+            let remedy = "limit sends with RecordDeliveryTimeout instead";
+            doubts.push(Doubt::new("retries-without-leader", cause, remedy).about(&[Failed]));
+        }
+
+        if library == Library::FranzGo && !self.waits && scenario.could_miss_behind_pipeline(&producer, run) {
+            let cause = "franz-go stays with an isolated leader until each request in flight has timed out in turn";
+            doubts.push(Doubt::new("queued-timeouts", cause, "lower ProduceRequestTimeout").about(WRITE_DELAYS));
+        }
+
+        if has_nearly_given_up(&producer, run) {
+            let cause = format!("the retries of {library} only just outlasted the failover, which can take longer");
+            let remedy = format!("raise {}", options.key_name("retries"));
+            doubts.push(Doubt::new("few-retries", cause, remedy).about(&[Failed]));
+        }
+
+        let sends_overlap = producer.in_flight_max > 1 && !self.waits;
+        let may_reverse = producer.rules.order == SendOrder::LastFailedFirst && !producer.idempotent && sends_overlap;
+        let has_only_duplicates = run.outcomes.duplicated > Some(0) && run.outcomes.reordered == Some(0);
+        if may_reverse && has_only_duplicates && scenario.cluster.defaults == Defaults::Kafka {
+            let cause = "Kafka can drop some of the requests that have timed out, whose retries then arrive in reverse";
+            let remedy = format!("use idempotence, or {}=1", options.key_name("max.in.flight.requests.per.connection"));
+            doubts.push(Doubt::new("retry-order", cause, remedy).about(&[Reordered]));
+        }
+        doubts
+    }
+}
+
+impl GroupWorkload {
+    fn library_doubts(&self, scenario: &Scenario, run: &RunFacts) -> Vec<Doubt> {
+        let library = self.settings.library();
+        let options = self.options(scenario.cluster.defaults);
         let has_rebalanced = run.outcomes.rebalances > Some(0);
         let mut doubts = Vec::new();
 
-        let members = self.clients().filter(|other| other.kind == workload.kind && other.group() == workload.group());
-        let moves_partitions = has_rebalanced && members.count() > 1;
-        if options.is("rebalance.waits.for.handler", "false") && workload.is_slow() && moves_partitions {
+        let fellows = scenario.group_workloads().filter(|other| other.group() == self.group());
+        let moves_partitions = has_rebalanced && fellows.map(|fellow| fellow.clients).sum::<i32>() > 1;
+        if options.is("rebalance.waits.for.handler", "false") && self.is_slow() && moves_partitions {
             let cause =
                 format!("{library} gives up partitions while its handler runs, and a run waits for the handler");
             doubts.push(Doubt::new("rebalance-in-handler", cause, TEST_AS_SERVICE).about(&[Reprocessed]));
         }
 
         // A rebalance waits for the session of a member that has crashed, and for the handlers of the others.
-        let join_time = options.classic_protocol().session_timeout.max(workload.processing_time.0);
+        let join_time = options.classic_protocol().session_timeout.max(self.processing_time.0);
         if library == Library::Sarama && has_rebalanced && options.consumer().request_timeout < join_time {
             let cause = "Sarama gives up a JoinGroup request after Net.ReadTimeout, and a run waits for the rebalance";
             let remedy = "raise Net.ReadTimeout above the session timeout and the time of the handler";
@@ -138,13 +143,13 @@ impl Scenario {
         }
 
         let needs_coordinator = matches!(library, Library::Sarama | Library::KafkaJs | Library::KafkaGo);
-        if needs_coordinator && Situation::CoordinatorFailure.holds(self, run) {
+        if needs_coordinator && Situation::CoordinatorFailure.holds(scenario, run) {
             let cause =
                 format!("{library} can leave its group if the coordinator fails, and a run keeps the membership");
             doubts.push(Doubt::new("coordinator-failover", cause, TEST_AS_SERVICE).about(REJOIN));
         }
 
-        let has_crashed = workload.is_slow() && Situation::BusyMemberCrash.holds(self, run);
+        let has_crashed = self.is_slow() && Situation::BusyMemberCrash.holds(scenario, run);
         if options.record_handling().commits_on_delivery && has_crashed && run.outcomes.skipped == Some(0) {
             let setting = options.describe("commit.on.delivery");
             let cause = format!(
@@ -155,16 +160,16 @@ impl Scenario {
             doubts.push(Doubt::new("early-commit", cause, remedy).about(&[Skipped]));
         }
 
-        if options.is("partitions.watch", "false") && self.grows(&workload.topic) {
+        if options.is("partitions.watch", "false") && scenario.grows(&self.topic) {
             let cause = format!("{library} reads new partitions only after its next rebalance, and a run starts one");
             let remedy = format!("write {}", options.assignment("partitions.watch", "true"));
             let outcomes = [Unread, ReadOutage, EndToEndLatency, Lag];
             doubts.push(Doubt::new("new-partitions", cause, remedy).about(&outcomes));
         }
-        doubts.extend(self.doubt_about_codec(workload));
+        doubts.extend(scenario.doubt_about_codec(library, &self.topic));
 
         // A read outage starts only once a record is acknowledged, so a producer that is equally late hides it.
-        let may_be_hidden = self.could_miss(&[ReadOutage], run.outcomes.write_outage_ms, &run.outcomes);
+        let may_be_hidden = scenario.could_miss(&[ReadOutage], run.outcomes.write_outage_ms, &run.outcomes);
         let backs_off_long = matches!(library, Library::KafkaPython | Library::KafkaPython2)
             && options.time("reconnect.backoff.max.ms") > FAILOVER_SPREAD;
         if backs_off_long && run.faults.contains(&FaultKind::Kill) && may_be_hidden {

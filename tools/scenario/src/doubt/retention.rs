@@ -5,7 +5,7 @@
 
 use super::{Doubt, RunFacts};
 use crate::{
-    AdminOperation, Defaults, Scenario, Workload, WorkloadKind,
+    AdminOperation, Defaults, GroupWorkload, Scenario, Workload,
     fault::{FaultKind, TargetKind},
 };
 use client::consumer::OffsetResetStrategy;
@@ -24,12 +24,14 @@ impl Scenario {
         if self.cluster.defaults == Defaults::Short || self.generated.is_some() {
             return doubts;
         }
-        for reader in self.workloads.iter().filter(|workload| workload.kind.consumes()) {
+        for reader in self.workloads.iter().filter(|workload| workload.kind().consumes()) {
             if run.outcomes.expired == Some(0) {
-                doubts.extend(self.doubt_about_records(&reader.topic, run));
+                doubts.extend(self.doubt_about_records(reader.topic(), run));
             }
-            if reader.kind == WorkloadKind::Group && run.faults.iter().any(|kind| kind.target() == TargetKind::Client) {
-                doubts.extend(self.doubt_about_offsets(reader, run));
+            if let Workload::Group(members) = reader
+                && run.faults.iter().any(|kind| kind.target() == TargetKind::Client)
+            {
+                doubts.extend(members.doubt_about_offsets(self, run));
             }
         }
         doubts
@@ -38,8 +40,8 @@ impl Scenario {
     fn doubt_about_records(&self, name: &str, run: &RunFacts) -> Option<Doubt> {
         let index = self.topics.iter().position(|topic| topic.name == name)?;
         let topic = &self.topics[index];
-        let writers = self.workloads.iter().filter(|workload| workload.topic == name);
-        let largest = writers.filter_map(|workload| workload.record_bytes).max();
+        let writers = self.workloads.iter().filter(|workload| workload.topic() == name);
+        let largest = writers.filter_map(Workload::record_bytes).max();
         let record_bytes = largest.map_or(RecordTag::BYTES as u64, u64::from);
         let behind_bytes = run.outcomes.lag.unwrap_or(0) * record_bytes / topic.partitions as u64;
         let behind_ms = run.outcomes.read_outage_ms.max(run.outcomes.end_to_end_latency_ms)?;
@@ -72,13 +74,15 @@ impl Scenario {
         }
         values.iter().filter_map(|value| value.trim().parse::<u64>().ok()).min()
     }
+}
 
-    fn doubt_about_offsets(&self, group: &Workload, run: &RunFacts) -> Option<Doubt> {
+impl GroupWorkload {
+    fn doubt_about_offsets(&self, scenario: &Scenario, run: &RunFacts) -> Option<Doubt> {
         const RETENTION: &str = "offsets.retention.minutes";
         const INTERVAL: &str = "offsets.retention.check.interval.ms";
-        let number = |key: &str| self.values_of(&format!("server.{key}")).first()?.trim().parse::<u64>().ok();
+        let number = |key: &str| scenario.values_of(&format!("server.{key}")).first()?.trim().parse::<u64>().ok();
         let minutes = number(RETENTION)?;
-        let options = group.options(self.cluster.defaults);
+        let options = self.options(scenario.cluster.defaults);
 
         // The retention starts when the last member has left.
         let mut empty_ms = run.outcomes.read_outage_ms?;

@@ -159,26 +159,26 @@ impl Situation {
                 .any(|kind| matches!(kind.effects().disk, DiskEffect::UnflushedLost | DiskEffect::LogsReplaced)),
             Self::ShiftedTimestamps => {
                 node_faults.any(|kind| kind.effects().clock != ClockEffect::None)
-                    || workloads.any(|workload| !workload.timestamp_spread.0.is_zero())
+                    || scenario.produce_workloads().any(|producer| !producer.timestamp_spread.0.is_zero())
             }
             Self::WeakAcks => producers(scenario).any(|producer| producer.acks != Acks::All),
-            Self::JavaProducer => workloads.any(|workload| workload.kind.produces() && workload.library().is_java()),
+            Self::JavaProducer => workloads.any(|workload| workload.kind().produces() && workload.library().is_java()),
             Self::Transactions => scenario.has_transactions(),
             Self::OldTransactions => {
                 scenario.has_transactions() && cluster.longest(broker_keys::GREGOR_TRANSACTION_VERSION_INITIAL) < 2
             }
             Self::ConsumerProtocol => {
-                workloads.filter(|workload| workload.kind.joins_consumer_group()).any(|workload| {
+                workloads.filter(|workload| workload.kind().joins_consumer_group()).any(|workload| {
                     matches!(workload.options(cluster.defaults).group("", 0).protocol, GroupProtocol::Consumer(_))
                 })
             }
             Self::ShareGroup => scenario.has_share_groups(),
             Self::Compaction => scenario.topics.iter().any(|topic| scenario.is_compacted(topic)),
             Self::KeyedTopicGrows => workloads.any(|writer| {
-                let mut readers = scenario.workloads.iter().filter(|workload| workload.kind.consumes());
-                writer.keys.is_some()
-                    && scenario.grows(&writer.topic)
-                    && readers.any(|reader| reader.topic == writer.topic)
+                let mut readers = scenario.workloads.iter().filter(|workload| workload.kind().consumes());
+                writer.keys().is_some()
+                    && scenario.grows(writer.topic())
+                    && readers.any(|reader| reader.topic() == writer.topic())
             }),
             Self::ZooKeeper => cluster.has_zookeeper(),
             Self::UncleanElections => scenario.permits_unclean_election(),
@@ -238,6 +238,6 @@ fn is_node_failure(kind: FaultKind) -> bool {
 }
 
 fn producers(scenario: &Scenario) -> impl Iterator<Item = ProducerOptions> {
-    let producing = scenario.workloads.iter().filter(|workload| workload.kind.produces());
+    let producing = scenario.workloads.iter().filter(|workload| workload.kind().produces());
     producing.map(|workload| workload.options(scenario.cluster.defaults).producer())
 }

@@ -264,9 +264,11 @@ fn client_is_open_only_with_brokers_that_lack_its_protocol() {
 #[test]
 fn note_about_split_batches_is_only_for_java() {
     let run = run_with(FaultKind::ClientKill, &[Situation::OversizedSend]);
+    let has_note =
+        |scenario: &Scenario| scenario.difference_notes(&run).iter().any(|note| note.sentence.contains("splits"));
     let mut scenario = load_with("", "").unwrap();
-    assert!(scenario.difference_notes(&run).concat().contains("splits"));
+    assert!(has_note(&scenario));
 
-    scenario.workloads[0].library = Some(crate::Library::Librdkafka);
-    assert!(!scenario.difference_notes(&run).concat().contains("splits"));
+    scenario.workloads[0].settings_mut().unwrap().library = Some(crate::Library::Librdkafka);
+    assert!(!has_note(&scenario));
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Defaults, FileContext, Scenario, advice::ConfigChange, load};
+use crate::{Defaults, FileContext, Scenario, Workload, advice::ConfigChange, load};
 
 fn scenario(library: &str, producer: &str, consumer: &str) -> Result<Scenario, String> {
     let mut text = "title = 't'\nduration = '30s'\ntopic = [{ name = 'a' }]\n".to_owned();
@@ -14,7 +14,7 @@ fn scenario(library: &str, producer: &str, consumer: &str) -> Result<Scenario, S
 fn every_profile_is_valid_and_gives_each_key_one_class() {
     for library in Library::ALL {
         let plain = scenario(library.name(), "", "group.id = 'billing'").unwrap();
-        assert_eq!(plain.workloads[1].library, Some(library));
+        assert_eq!(plain.workloads[1].settings().library, Some(library));
         assert_eq!(plain.workloads[1].group(), "billing");
 
         let profile = library.profile();
@@ -160,10 +160,11 @@ fn every_defined_key_is_classified_and_has_its_default() {
 fn poison_needs_a_handling_unless_the_library_has_its_own() {
     for library in Library::ALL {
         let mut poisoned = scenario(library.name(), "", "").unwrap();
-        poisoned.workloads[1].poison = vec![5];
+        let Workload::Group(members) = &mut poisoned.workloads[1] else { panic!("the second workload is a group") };
+        members.poison.records = vec![5];
         assert_eq!(poisoned.check().is_ok(), library == Library::Spring);
 
         poisoned.apply("consumer.on_poison", "crash").unwrap();
-        assert!(Scenario::parse(&poisoned.to_toml()).unwrap().workloads[1].crashes_on_poison());
+        assert!(Scenario::parse(&poisoned.to_toml()).unwrap().workloads[1].poison().unwrap().crashes_members());
     }
 }

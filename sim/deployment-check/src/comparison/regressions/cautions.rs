@@ -61,7 +61,7 @@ pub(in crate::comparison) fn cautions(old: &CheckPlan, new: &CheckPlan, changes:
 /// A file can be for both kinds of client, each of which ignores the keys of the other.
 fn is_used(plan: &CheckPlan, key: &str) -> bool {
     let mut workloads = plan.subjects.iter().flat_map(|subject| &subject.template.workloads);
-    SHAPING_KEYS.contains(&key) || workloads.any(|workload| workload.properties.contains_key(key))
+    SHAPING_KEYS.contains(&key) || workloads.any(|workload| workload.settings().properties.contains_key(key))
 }
 
 fn of_topics(old: &CheckPlan, new: &CheckPlan) -> Setbacks {

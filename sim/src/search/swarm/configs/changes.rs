@@ -15,7 +15,7 @@ use metadata::config::{
     keys::{self, ConfigKey, ConfigScope, KeyTreatment},
 };
 use protocol::ids::BrokerId;
-use scenario::{AdminOperation, Scenario, TimeSpan, WorkloadKind};
+use scenario::{AdminOperation, InternalKind, Scenario, TimeSpan};
 
 /// The scopes of the keys that a scenario can change.
 pub const ALL_SCOPES: [ConfigScope; 3] = [ConfigScope::Topic, ConfigScope::Broker, ConfigScope::Group];
@@ -64,10 +64,10 @@ fn find_row(scope: ConfigScope, name: &str) -> Option<Row> {
 /// Returns the groups to whose type a key applies.
 fn groups_with(scenario: &Scenario, key: &str) -> Vec<String> {
     if key.starts_with("consumer.") {
-        let members = scenario.workloads.iter().filter(|load| load.kind.joins_consumer_group());
+        let members = scenario.workloads.iter().filter(|load| load.kind().joins_consumer_group());
         members.map(|load| load.group()).collect()
     } else if key.starts_with("streams.") {
-        let applications = scenario.workloads.iter().filter(|load| load.kind == WorkloadKind::Streams);
+        let applications = scenario.internal_workloads(InternalKind::Streams);
         applications.map(|load| load.streams_group()).collect()
     } else {
         scenario.share_workloads().map(|load| load.group()).collect()

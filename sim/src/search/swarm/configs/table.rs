@@ -5,7 +5,7 @@
 use super::{Row, Values};
 use crate::search::swarm::shares::DEAD_LETTERS;
 use metadata::config::{BrokerKey, broker_keys};
-use scenario::{Budget, Scenario, WorkloadKind};
+use scenario::{Budget, InternalKind, Scenario, WorkloadKind};
 use std::time::Duration;
 
 const fn between(name: &'static str, least: u64, most: u64) -> Row {
@@ -47,7 +47,7 @@ fn allows_small_segments(scenario: &Scenario) -> bool {
 }
 
 fn has_streams_group(scenario: &Scenario) -> bool {
-    scenario.has_workload(&[WorkloadKind::Streams])
+    scenario.has_internal_workload(&[InternalKind::Streams])
 }
 
 fn may_lose_records(scenario: &Scenario) -> bool {
@@ -55,7 +55,8 @@ fn may_lose_records(scenario: &Scenario) -> bool {
 }
 
 fn has_small_batches(scenario: &Scenario) -> bool {
-    let is_small = |load: &scenario::Workload| load.record_bytes.is_none() && load.rate_per_s <= 60;
+    let is_small =
+        |load: &scenario::Workload| load.record_bytes().is_none() && load.rate_per_s().is_none_or(|rate| rate <= 60);
     allows_small_segments(scenario) && scenario.workloads.iter().all(is_small)
 }
 
@@ -65,15 +66,15 @@ fn may_be_compacted(scenario: &Scenario) -> bool {
 
 /// A compacted topic rejects a record without a key.
 fn has_only_keyed_records(scenario: &Scenario) -> bool {
-    let mut producers = scenario.workloads.iter().filter(|load| load.kind.produces());
-    let has_other_writer =
-        scenario.has_workload(&[WorkloadKind::Recreate, WorkloadKind::Tenant, WorkloadKind::Pipeline]);
-    producers.all(|load| load.keys.is_some()) && !has_other_writer && !has_dead_letters(scenario)
+    let mut producers = scenario.workloads.iter().filter(|load| load.kind().produces());
+    let has_other_writer = scenario.has_internal_workload(&[InternalKind::Recreate, InternalKind::Tenant])
+        || scenario.has_workload(&[WorkloadKind::Pipeline]);
+    producers.all(|load| load.keys().is_some()) && !has_other_writer && !has_dead_letters(scenario)
 }
 
 /// A producer without idempotence hides which record of a key is the last, once its tombstone is gone.
 fn may_expire_tombstones(scenario: &Scenario) -> bool {
-    let is_weak = scenario.workloads.iter().any(|load| load.properties.contains_key("enable.idempotence"));
+    let is_weak = scenario.workloads.iter().any(|load| load.settings().properties.contains_key("enable.idempotence"));
     !is_weak && scenario.topics.iter().any(|topic| scenario.is_compacted(topic))
 }
 

@@ -170,7 +170,7 @@ fn keys_of(scenario: &Scenario, scope: ConfigScope) -> Vec<String> {
     } else if scope == ConfigScope::Topic {
         names.extend(scenario.topics.iter().flat_map(|topic| topic.configs().into_keys()));
     } else {
-        names.extend(scenario.workloads.iter().flat_map(|workload| workload.group_properties.keys().cloned()));
+        names.extend(scenario.share_workloads().flat_map(|workload| workload.group_properties.keys().cloned()));
     }
     names
 }
@@ -200,7 +200,7 @@ fn swarm_sets_every_config_key_unless_it_is_listed() {
         all_mistakes.extend(mistakes(&honoured.map(|key| key.name).collect::<Vec<_>>(), &used, unused));
     }
     let workloads = SCENARIOS.iter().flat_map(|scenario| &scenario.workloads);
-    let used = workloads.flat_map(|workload| workload.properties.keys().cloned()).collect();
+    let used = workloads.flat_map(|workload| workload.settings().properties.keys().cloned()).collect();
     all_mistakes.extend(mistakes(&ClientOptions::property_names().collect::<Vec<_>>(), &used, CLIENT_KEYS));
     assert!(all_mistakes.is_empty(), "{all_mistakes:#?}");
 }
@@ -282,10 +282,12 @@ fn batch_size_is_lowered_only_when_linger_would_overfill_segment() {
     let mut topic = TopicSpec::new("orders", 1);
     topic.properties.set("segment.bytes", 520);
     let batch_size = |linger_ms: u64| {
-        let mut workload = Workload { rate_per_s: 52, ..Workload::new(WorkloadKind::Produce, "orders") };
-        workload.properties.set("linger.ms", linger_ms);
+        let mut producer = scenario::ProduceWorkload::new("orders");
+        producer.traffic.rate_per_s = 52;
+        producer.settings.properties.set("linger.ms", linger_ms);
+        let mut workload = Workload::Produce(producer);
         fit_batches_into_segments(&mut workload, &topic);
-        workload.properties.get("batch.size").cloned()
+        workload.settings().properties.get("batch.size").cloned()
     };
     assert_eq!([100, 375].map(batch_size), [None, Some("390".to_owned())]);
 }

@@ -1,6 +1,7 @@
 //! Pure. The rules for a service that takes HTTP requests, or that calls a webhook.
 
-use crate::{InvalidValue, Workload};
+use super::ServiceWorkload;
+use crate::InvalidValue;
 
 /// The name under which `expected` lists the calls of the webhook. No topic can have it.
 pub const WEBHOOK: &str = "(webhook)";
@@ -47,7 +48,7 @@ impl<'a> InputUrl<'a> {
     }
 }
 
-impl Workload {
+impl ServiceWorkload {
     /// Returns the parts of `input_url`. The workload must be valid.
     pub fn http_input(&self) -> Option<InputUrl<'_>> {
         InputUrl::parse(self.input_url.as_deref()?).ok()
@@ -79,7 +80,7 @@ impl Workload {
         if url.port.is_some() && self.clients > 1 {
             return fail("input_url", "each instance needs its own port: write {port} in the URL");
         }
-        if !url.has_body() && (self.value.is_some() || !self.values.is_empty()) {
+        if !url.has_body() && (self.input.value.is_some() || !self.input.values.is_empty()) {
             return fail(
                 "input_url",
                 &format!("a {} has no body: remove the values, and put {{id}} in the URL", url.method),

@@ -1,10 +1,33 @@
 //! Pure. The destinations of a service's outputs. Outputs are counted for each destination by itself.
 
-use super::{EFFECTS, OutputCounts, WEBHOOK};
-use crate::{InvalidValue, Workload};
+use super::{ServiceWorkload, WEBHOOK};
+use crate::InvalidValue;
 use collections::{SortedMap, SortedSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// The name under which `expected` lists the lines that the `effects` command prints. No topic can have it.
+pub const EFFECTS: &str = "(effects)";
+
+/// How many outputs each input has in one topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "write a number for all inputs, or a table such as { gr-000001 = 2 }")]
+pub enum OutputCounts {
+    /// The same number for every input.
+    Each(u32),
+    /// The number for each id. An input that is not listed has none.
+    ById(#[schemars(with = "crate::schema::Table<u32>")] SortedMap<String, u32>),
+}
+
+impl OutputCounts {
+    /// Returns the number for the input with this id.
+    pub fn of(&self, id: &str) -> u32 {
+        match self {
+            Self::Each(count) => *count,
+            Self::ById(counts) => counts.get(id).copied().unwrap_or(0),
+        }
+    }
+}
 
 /// How the outputs of one input differ, such as a debit and a credit. A duplicate of one cannot replace another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -17,7 +40,7 @@ pub struct DistinctOutputs {
     pub counts: OutputCounts,
 }
 
-impl Workload {
+impl ServiceWorkload {
     /// Returns the name under which the outputs in a topic are counted: its own, or that of its set in `any_of`.
     pub fn destination_of(&self, topic: &str) -> String {
         let alternatives = self.any_of.iter().find(|topics| topics.iter().any(|own| own == topic));
