@@ -16,6 +16,9 @@ pub enum BrokerFailure {
     /// All log directories are offline (KIP-112).
     #[error("all log directories have failed: see the log for the first error of each")]
     LogDirectories,
+    /// These log directories have timed out, and answer again. Only a new process can use them.
+    #[error("log directory {} answers again: exiting, so that the supervisor starts the node with it", .0.join(","))]
+    DirectoriesResumed(Vec<String>),
     /// The controllers have lost records that the broker has applied. The broker must be restarted, which needs no
     /// operator.
     #[error(

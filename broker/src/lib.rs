@@ -300,13 +300,16 @@ impl Broker {
         Service, or check /readyz?exclude=reachability";
 
     /// Returns why a rolling restart must not proceed past this broker, or `None` if it may: the broker serves clients,
-    /// the active controller responds to it, and since it started it has rejoined its ISRs and other brokers have reached
-    /// it. Until it has rejoined them, a call visits every partition.
+    /// has all its log directories, the active controller responds to it, and since it started it has rejoined its ISRs
+    /// and other brokers have reached it. Until it has rejoined them, a call visits every partition.
     pub fn not_ready_reason(&self) -> Option<&'static str> {
         let Services { lifecycle, server_config, .. } = &*self.services;
         let image = self.image();
         if !*self.serving.borrow() || !image.is_active(self.node_id()) {
             return Some("the broker is not registered and unfenced yet");
+        }
+        if self.services.partitions.has_offline_directory() {
+            return Some("a log directory is offline: the node's log says why");
         }
         if !lifecycle.has_controller_within(server_config.session_timeout) {
             return Some("no active controller responds to the broker");
@@ -357,13 +360,15 @@ impl Broker {
         let _ = self.serving.clone().wait_for(|serving| *serving).await;
     }
 
-    /// Waits for a fatal error. The caller must then stop the broker.
+    /// Waits for a fatal error, or until the broker must restart to use a log directory again. The caller must then stop
+    /// the broker.
     pub async fn failed(&self) -> BrokerFailure {
         let mut failure = self.failure.subscribe();
         let task_failure = async { failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
         runtime::select! {
             () = self.services.partitions.all_directories_failed() => BrokerFailure::LogDirectories,
             failure = task_failure => failure.expect("self owns the sender, and the wait ends only with a failure"),
+            paths = self.services.partitions.directories_resumed() => BrokerFailure::DirectoriesResumed(paths),
         }
     }
 
@@ -547,20 +552,21 @@ fn report_cordon(services: &Services, next: &Image) {
 }
 
 /// Runs the replica fetchers and the tests of reachability. With TLS they start once the broker serves, and so never
-/// trust a broker by a store that a dynamic config has replaced.
+/// trust a broker by a store that a dynamic config has replaced. They also wait on a disk that is nearly full, where
+/// retention must run first.
 fn replicate(
     services: &Services,
     fetchers: FetcherManager,
     serving: &watch::Receiver<bool>,
     stop: Shutdown,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let has_stores = services.security.needs_refresh();
+    let must_wait = services.security.needs_refresh() || services.partitions.started_nearly_full();
     let mut serving = serving.clone();
     let metadata = services.metadata.clone();
     let brokers = fetchers.brokers().clone();
     async move {
         // An error means that the broker is stopping.
-        if !has_stores || serving.wait_for(|is_serving| *is_serving).await.is_ok() {
+        if !must_wait || serving.wait_for(|is_serving| *is_serving).await.is_ok() {
             runtime::select! {
                 () = fetchers.run(metadata.clone(), stop) => {}
                 () = reachability::test_others(brokers, metadata) => {}
@@ -570,8 +576,8 @@ fn replicate(
 }
 
 /// Waits until the metadata has this broker's registration, and therefore every earlier change. Then switches to the
-/// dynamic stores and requests unfencing, and starts serving clients once the broker is unfenced. From then on, keeps
-/// the certificates current.
+/// dynamic stores, frees space on full disks and requests unfencing, and starts serving clients once the broker is
+/// unfenced. From then on, keeps the certificates current.
 async fn serve_when_unfenced(
     services: Arc<Services>,
     PendingListeners { server, inter_broker, clients }: PendingListeners,
@@ -591,6 +597,7 @@ async fn serve_when_unfenced(
         if let Some(listener) = inter_broker {
             listener.serve(&server);
         }
+        services.partitions.free_space_after_start().await;
         lifecycle.set_ready();
         metadata.wait_until(far_future, |image| image.is_active(node_id)).await;
         Ok::<_, BrokerFailure>(())
@@ -607,7 +614,7 @@ async fn serve_when_unfenced(
         listener.serve(&server);
     }
     serving.send_replace(true);
-    tracing::info!(%node_id, "broker unfenced: serving clients");
+    tracing::info!(%node_id, "broker serves clients");
     if security.needs_refresh() {
         security.clone().run(|| Image::clone(&metadata.image()), stop).await;
     }

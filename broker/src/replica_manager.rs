@@ -16,7 +16,9 @@ pub mod moving;
 mod peers;
 mod removal;
 mod repairs;
+mod resuming;
 mod retention;
+mod strays;
 mod topic_ids;
 mod updates;
 
@@ -28,7 +30,7 @@ use crate::partition::{
     Partition,
     changes::Job,
     config::{ReplicaConfig, ThrottledRoles, log_config},
-    context::ReplicaContext,
+    context::{FailedLog, ReplicaContext},
     replica::roles::UpdateResult,
     update::PartitionUpdate,
 };
@@ -41,6 +43,7 @@ use metadata::record::ConfigResource;
 use protocol::ids::{
     BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicPartition,
 };
+use protocol::internal::DirectoryFault;
 use runtime::disk::{DirectoryLock, Disk, Stalled};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
 use runtime::{reachable, task};
@@ -78,17 +81,28 @@ struct LogDirectory {
     id: DirectoryId,
     /// Whether `Orders-0` and `orders-0` are the same directory.
     ignores_case: bool,
+    /// Whether the disk was nearly full when the broker started.
+    started_nearly_full: bool,
     failed: AtomicBool,
+    /// Whether it has failed for another reason than its timeout.
+    has_io_error: AtomicBool,
+    /// Whether it has failed because a write found no space.
+    has_run_out_of_space: AtomicBool,
+    /// Whether the disk was nearly full at the last check.
+    is_nearly_full: AtomicBool,
     /// Whether a checkpoint file could not be written because the disk is full.
     has_stale_checkpoint: AtomicBool,
-    /// The number of quarantined logs and partial logs, as of the last check.
+    /// The number of quarantined logs and partial logs that may be the only copy, as of the last check.
     strays: AtomicUsize,
+    origins: strays::LogOrigins,
     /// Limits concurrent log creations.
     creations: Semaphore,
     /// Limits concurrent leader epoch syncs. Elections must not queue behind creations.
     elections: Arc<Semaphore>,
     /// The contents of the checkpoint files. The lock serializes writes to them.
     checkpoints: AsyncMutex<Checkpoints>,
+    /// Held while retention runs, so that a run that finds nothing to delete ends after the one that has found it.
+    retention: AsyncMutex<()>,
     _lock: DirectoryLock,
 }
 
@@ -99,7 +113,9 @@ pub struct DirectoryDescription {
     pub disk: Disk,
     /// Whether the log directory has failed.
     pub failed: bool,
-    /// The number of quarantined logs and partial logs (`…-stray`).
+    /// Why it has failed, or that it is stalled.
+    pub fault: Option<DirectoryFault>,
+    /// The number of quarantined logs and partial logs that may be the only copy of acknowledged records.
     pub strays: usize,
     /// Whether the directory receives no new replicas.
     pub cordoned: bool,
@@ -184,7 +200,7 @@ pub struct ReplicaManager {
     election_ended: Arc<Notify>,
     fetcher_commands: mpsc::UnboundedSender<FetcherCommand>,
     moves: Lock<Moves>,
-    failures: Lock<Option<mpsc::UnboundedReceiver<usize>>>,
+    failures: Lock<Option<mpsc::UnboundedReceiver<FailedLog>>>,
     /// Notified when a log directory fails.
     failed: Notify,
     cleaner: Lock<CleanerStatus>,
@@ -213,6 +229,11 @@ impl ReplicaManager {
         self.directories.iter().filter(|directory| directory.has_failed()).map(|directory| directory.id).collect()
     }
 
+    /// Returns whether a log directory has failed, or was unusable at startup.
+    pub fn has_offline_directory(&self) -> bool {
+        !self.unusable.is_empty() || self.directories.iter().any(LogDirectory::has_failed)
+    }
+
     /// Returns the ids of the cordoned log directories, or `None` while the metadata is from before this incarnation,
     /// and may have an old configuration.
     pub fn cordoned_directories(&self) -> Option<Vec<DirectoryId>> {
@@ -232,12 +253,14 @@ impl ReplicaManager {
         let describe = |directory: &LogDirectory| DirectoryDescription {
             disk: directory.disk.clone(),
             failed: directory.has_failed(),
+            fault: directory.fault(),
             strays: directory.strays.load(Ordering::Relaxed),
             cordoned: self.is_cordoned(&directory.disk),
         };
         let unusable = self.unusable.iter().map(|disk| DirectoryDescription {
             disk: disk.clone(),
             failed: true,
+            fault: Some(DirectoryFault::IoError),
             strays: 0,
             cordoned: self.is_cordoned(disk),
         });
@@ -427,10 +450,15 @@ impl ReplicaManager {
     /// Marks a log directory as failed and takes all of its logs offline (KIP-112).
     fn fail_directory(&self, failed: usize) {
         let directory = &self.directories[failed];
+        // After the timeout every call fails, which says nothing about the disk.
+        if !directory.disk.has_timed_out() {
+            directory.has_io_error.store(true, Ordering::Release);
+        }
         if directory.failed.swap(true, Ordering::AcqRel) {
             return;
         }
-        tracing::error!(directory = %directory.disk.root(), "log directory failed");
+        let reason = directory.failure().describe();
+        tracing::error!(directory = %directory.disk.root(), "log directory failed: {reason}");
         reachable!("a log directory failed");
         for partition in self.all().iter().filter(|partition| partition.directory() == failed) {
             partition.go_offline();
@@ -510,6 +538,22 @@ impl ReplicaMap {
 impl LogDirectory {
     fn has_failed(&self) -> bool {
         self.failed.load(Ordering::Acquire)
+    }
+
+    /// Returns why the directory serves no requests, if that is so.
+    fn fault(&self) -> Option<DirectoryFault> {
+        if self.has_failed() { Some(self.failure()) } else { self.disk.is_stalled().then_some(DirectoryFault::Stalled) }
+    }
+
+    /// Returns the cause of a directory that has failed.
+    fn failure(&self) -> DirectoryFault {
+        if self.disk.has_timed_out() {
+            DirectoryFault::TimedOut
+        } else if self.has_run_out_of_space.load(Ordering::Relaxed) {
+            DirectoryFault::Full
+        } else {
+            DirectoryFault::IoError
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod tiering;
 use crate::clock::monotonic_now;
 use crate::config::BrokerConfig;
 use crate::handlers::Services;
+use crate::lifecycle::BrokerLifecycle;
 use crate::metrics::{Counter, ReplicaTraffic};
 use crate::partition::Partition;
 use crate::replica_manager::ReplicaManager;
@@ -40,6 +41,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     services.shares.write_metrics(out)?;
     cleaner(out, &services.partitions, &replicas)?;
     directories(out, &services.partitions)?;
+    heartbeats(out, &services.lifecycle)?;
     tiering::write(out, services.partitions.context(), &replicas)?;
     if all_partitions || counts.all <= PARTITION_SERIES_MAX {
         partitions(out, node_id, &image, &replicas)?;
@@ -305,6 +307,11 @@ fn directories(out: &mut MetricWriter<'_>, partitions: &ReplicaManager) -> fmt::
         "Log directories that have failed",
         directories.iter().filter(|directory| directory.failed).count(),
     )?;
+    let faults = directories.iter().filter_map(|directory| {
+        let reason = directory.fault?.label().to_owned();
+        Some(([("logDirectory", directory.disk.root()), ("reason", reason)], 1))
+    });
+    out.gauges("gregor_log_directory_fault", "1 for a log directory that has failed or is stalled", faults)?;
     out.gauge(
         "kafka_log_logmanager_cordonedlogdirectorycount",
         "Log directories that receive no new replicas",
@@ -328,8 +335,23 @@ fn directories(out: &mut MetricWriter<'_>, partitions: &ReplicaManager) -> fmt::
     )?;
     out.gauges(
         "gregor_log_strays",
-        "Logs and parts of logs quarantined as stray, for an operator to inspect or delete",
+        "Quarantined logs and parts of logs that may be the only copy of acknowledged records",
         directories.iter().map(|directory| ([("logDirectory", directory.disk.root())], directory.strays)),
+    )
+}
+
+/// Writes how well the broker reaches the active controller. There are no series before its registration.
+fn heartbeats(out: &mut MetricWriter<'_>, lifecycle: &BrokerLifecycle) -> fmt::Result {
+    let last = lifecycle.last_accepted();
+    out.gauges(
+        "gregor_heartbeat_age_seconds",
+        "Time since the active controller last accepted a heartbeat of this broker",
+        last.map(|last| (NO_LABELS, last.at.elapsed().as_secs_f64())),
+    )?;
+    out.gauges(
+        "gregor_heartbeat_duration_seconds",
+        "Time that the last accepted heartbeat took",
+        last.map(|last| (NO_LABELS, last.took.as_secs_f64())),
     )
 }
 

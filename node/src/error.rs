@@ -63,4 +63,10 @@ impl NodeError {
     pub fn needs_restart(&self) -> bool {
         matches!(self, Self::BrokerFailed(BrokerFailure::MetadataDiverged(_)))
     }
+
+    /// Returns whether the node shut down because a log directory answers again. The process must exit, and its
+    /// supervisor must start it.
+    pub fn is_disk_resumed(&self) -> bool {
+        matches!(self, Self::BrokerFailed(BrokerFailure::DirectoriesResumed(_)))
+    }
 }

@@ -19,6 +19,13 @@ pub struct NodeRoles {
 }
 
 impl NodeRoles {
+    /// Returns the disks of both roles, which may share one.
+    pub fn disks(&self) -> Vec<Disk> {
+        let of_controller = self.controller.iter().map(|(_, disk)| disk);
+        let of_broker = self.broker.iter().flat_map(|(_, disks)| disks);
+        of_controller.chain(of_broker).cloned().collect()
+    }
+
     /// Starts the controller first, so that the quorum does not wait for the broker's log recovery.
     ///
     /// # Errors
@@ -69,8 +76,9 @@ impl RunningNode {
     /// failure if there is one, when that shutdown begins.
     ///
     /// # Errors
-    /// The broker or the controller has failed; see [`NodeError::needs_restart`]. There is no graceful shutdown after
-    /// the failure of all log directories (KIP-112) or of the controller (a fatal fault in `FaultHandlerFactory`).
+    /// The broker or the controller has failed; see [`NodeError::needs_restart`] and [`NodeError::is_disk_resumed`]. There
+    /// is no graceful shutdown after the failure of all log directories (KIP-112) or of the controller (a fatal fault in
+    /// `FaultHandlerFactory`).
     pub async fn run_until(
         self,
         stop: impl Future<Output = ()>,

@@ -5,6 +5,7 @@
 services:
   broker:
     image: ${IMAGE:-gregor}
+    restart: on-failure
     hostname: broker
     container_name: broker
     ports:

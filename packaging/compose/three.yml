@@ -5,6 +5,7 @@
 # By default, topics have three replicas, and acks=all requires at least two in-sync replicas.
 x-node: &node
   image: ${IMAGE:-gregor}
+  restart: on-failure
 x-environment: &environment
   CLUSTER_ID: "4L6g3nShT-eMCtK--X86sw"
   KAFKA_PROCESS_ROLES: "broker,controller"

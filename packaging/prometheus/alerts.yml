@@ -128,7 +128,7 @@ groups:
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: { severity: critical }
         annotations:
-          summary: "A log directory of {{ $labels.instance }} has failed. Check the disk, and restart the node."
+          summary: "A log directory of {{ $labels.instance }} is offline. After an I/O error, check the disk and restart the node."
       - alert: GregorLogRepairBlocked
         # Only a replica that needs a repair has the series, and its value may be 0.
         expr: gregor_log_damaged_offsets{status!="Rebuilding"}

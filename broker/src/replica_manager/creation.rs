@@ -247,7 +247,7 @@ impl ReplicaManager {
         let state = image.partition(tp);
         let is_out_of_sync = state.is_some_and(|state| is_out_of_sync(state, local));
         let is_new = state.is_some_and(|state| state.partition_epoch == PartitionEpoch(0));
-        let has_offline_dir = !self.unusable.is_empty() || self.directories.iter().any(LogDirectory::has_failed);
+        let has_offline_dir = self.has_offline_directory();
         let assigned = state.map(|state| state.directory_of(local));
         let is_assigned_here = self.live_directories().any(|(_, directory)| Some(directory.id) == assigned);
         if has_offline_dir && !is_new && !is_out_of_sync && !is_assigned_here {
@@ -297,7 +297,7 @@ impl ReplicaManager {
                     return Err(LogError::io("replace", name, full));
                 }
                 tracing::warn!(partition = %tp, %topic, "quarantining log that cannot be opened");
-                self.quarantine(dir_index, name);
+                self.quarantine(dir_index, name, self.kind_of_unopened_log(dir_index, name));
                 observe_quarantine(tp);
                 Ok(None)
             }
@@ -334,7 +334,7 @@ impl ReplicaManager {
         }
         if has_log(disk, &other).await {
             tracing::warn!(directory = %other, "quarantining log as stray: it is not assigned to this broker");
-            self.quarantine(dir_index, &other);
+            self.quarantine(dir_index, &other, self.kind_of_unopened_log(dir_index, &other));
         } else if disk.exists(&other) {
             // A directory without a log is not the broker's.
             return Err(LogError::NameTaken { directory: name.to_owned(), other });

@@ -15,6 +15,7 @@
 mod moved_logs;
 
 use super::checkpoints::RECOVERY_POINT_COPY;
+use super::strays::LogOrigins;
 use super::topic_ids;
 use super::{Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, ReplicaManager, ReplicaMap, log_config};
 use crate::clock::wall_now;
@@ -38,7 +39,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
 use storage::log::DirectorySync;
-use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
+use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, StrayKind, checkpoint, directory};
 
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
 /// (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
@@ -270,6 +271,8 @@ async fn open_directories(
 /// Marks a directory offline after a disk failure during log loading, and drops the logs loaded from it.
 fn fail_during_load(number: usize, opened: &OpenedDirectory, cause: LogError, found: &mut Vec<Arc<Partition>>) {
     tracing::error!(directory = %opened.directory.disk.root(), error = %cause, "log directory failed during log loading");
+    opened.directory.has_io_error.store(true, Ordering::Release);
+    opened.directory.has_run_out_of_space.store(cause.is_disk_full(), Ordering::Relaxed);
     opened.directory.failed.store(true, Ordering::Release);
     found.retain(|partition| partition.directory() != number);
 }
@@ -325,16 +328,24 @@ async fn open_directory(
     };
     let creations = Semaphore::new(disk.commit_concurrency());
     let ignores_case = directory::ignores_case(&disk);
+    let origins = LogOrigins::read(&disk, shutdown.is_some().then_some(&checkpoints.topic_ids));
+    let started_nearly_full = directory::is_nearly_full(&disk);
     let directory = LogDirectory {
         disk,
         id,
         ignores_case,
+        started_nearly_full,
         failed: AtomicBool::new(false),
+        has_io_error: AtomicBool::new(false),
+        has_run_out_of_space: AtomicBool::new(false),
+        is_nearly_full: AtomicBool::new(false),
         has_stale_checkpoint: AtomicBool::new(false),
         strays: AtomicUsize::new(0),
+        origins,
         checkpoints: AsyncMutex::new(checkpoints),
         creations,
         elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
+        retention: AsyncMutex::new(()),
         _lock: lock,
     };
     Ok(Ok(OpenedDirectory {
@@ -359,6 +370,10 @@ async fn load_logs(
 ) -> Result<Vec<(String, PartitionIndex)>, LogError> {
     let disk = &opened.directory.disk;
     let mut checkpoints = opened.directory.checkpoints.lock().await;
+    // A new directory has no recovery points.
+    if opened.shutdown.is_none() && opened.has_recovery_points {
+        tracing::warn!(directory = %disk.root(), "log directory was not shut down cleanly: recovering its logs");
+    }
     let defaults = default_log_config(&config.properties);
     let mut loading = Vec::new();
     directory::finish_replacements(disk).await?;
@@ -395,7 +410,7 @@ async fn load_logs(
                 directory::remove(disk, &name)?;
                 interrupted.push((topic, partition, number));
             }
-            SubdirectoryKind::Stray | SubdirectoryKind::Other => {}
+            SubdirectoryKind::Stray(_) | SubdirectoryKind::Other => {}
         }
     }
     let concurrency = config.properties.value(broker_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR);
@@ -423,8 +438,8 @@ async fn load_logs(
         tracing::warn!(%error, "failed to create the checkpoint of the recovery points");
     }
     lower_high_watermarks(disk, &mut checkpoints.high_watermarks, &local_logs).await;
-    // Counted last, because log recovery adds some.
-    let strays = directory::list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray);
+    let only_copy = SubdirectoryKind::Stray(StrayKind::OnlyCopy);
+    let strays = directory::list(disk)?.into_iter().filter(|(_, kind)| *kind == only_copy);
     opened.directory.strays.store(strays.count(), Ordering::Relaxed);
     if opened.shutdown.is_some() {
         corrupt_logs.extend(incomplete_logs(&local_logs, &checkpoints.recovery_points, &opened.moved_away));
@@ -548,9 +563,8 @@ async fn deduplicate_logs(
     for log in redundant {
         tracing::warn!(log = describe(&log), "quarantining duplicate log as stray: another log supersedes it");
         let directory = &opened[log.directory()].directory;
-        let renamed = directory::quarantine(&directory.disk, &log.directory_name()).await;
+        let renamed = directory::quarantine(&directory.disk, &log.directory_name(), StrayKind::Leftover).await;
         renamed.map_err(|cause| LogDirLoadError::Log { directory: directory.disk.root(), cause })?;
-        directory.strays.fetch_add(1, Ordering::Relaxed);
         DirectoryAction::DuplicateQuarantined { log_directory: directory.disk.root() }.emit(log.id());
     }
     Ok(found)

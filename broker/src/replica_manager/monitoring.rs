@@ -14,7 +14,7 @@
 //!   request makes the call that hangs. Its client times out and reconnects.
 //! - After `gregor.log.dir.io.timeout.ms` without an answer the directory fails as after an I/O error, so the next
 //!   heartbeat makes the controller move the leaderships (KIP-858). A call that returns later reports an error and is
-//!   not acknowledged.
+//!   not acknowledged. If the disk answers again, the node restarts ([`super::resuming`]).
 
 use super::{FetcherCommand, ReplicaManager};
 use crate::partition::STALL_WAIT_MAX;
@@ -36,7 +36,7 @@ impl ReplicaManager {
 
     async fn monitor(self: &Arc<Self>, dir_index: usize) {
         let disk = &self.directories[dir_index].disk;
-        let timeout = self.properties.value(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS);
+        let timeout = self.io_timeout();
         let on_overdue = || {
             tracing::warn!(directory = %disk.root(), "log directory is slow: a read or write has not returned");
             self.send_to_fetchers(FetcherCommand::Restart);
@@ -48,6 +48,10 @@ impl ReplicaManager {
         self.send_to_fetchers(FetcherCommand::Restart);
         self.replicas.lock().updating.retain(|_, partition| partition.directory() != dir_index);
         self.fail_directory(dir_index);
+    }
+
+    pub(super) fn io_timeout(&self) -> Duration {
+        self.properties.value(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS)
     }
 
     /// Waits until any log directory has had an overdue call for seconds, or has timed out. Tasks may then never end.

@@ -41,7 +41,7 @@ use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use storage::{AppendError, Log, LogError, RecoveryMode, directory};
+use storage::{AppendError, Log, LogError, RecoveryMode, StrayKind, directory};
 
 /// The poll interval while the throttle is exceeded or the metadata does not show the new directory yet.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -338,7 +338,7 @@ impl ReplicaManager {
         copy.catch_up(true).await?;
         let mut copy = copy.log;
         copy.close()?.await?;
-        if origin.is_kept {
+        if origin.kept_as.is_some() {
             tracing::warn!(partition = %tp, topic = %partition.topic(), "quarantining damaged log as stray: it may have records that its copy lacks");
         }
         if is_in_place {
@@ -365,15 +365,15 @@ impl ReplicaManager {
             return Err(MoveError::TargetFailed);
         }
         drop(checkpoints);
-        let (retired, is_kept) =
+        let (retired, kept_as) =
             partition.replace_log_in_place(&copy, origin, &held).await.ok_or(MoveError::Changed)?;
         if let Err(error) = copy.disk().sync_directory("").await {
             partition.on_failure(&LogError::io("sync", copy.disk().root(), error));
             return Ok(());
         }
         drop(held);
-        if is_kept {
-            self.directories[number].strays.fetch_add(1, Ordering::Relaxed);
+        if let Some(kind) = kept_as {
+            self.directories[number].count_stray(kind);
         } else {
             let delay = partition.lock()?.file_delete_delay();
             self.remove_later(number, retired, delay);
@@ -401,7 +401,7 @@ impl ReplicaManager {
         let current = || partition.lock().ok()?.move_source();
         let start_state = (RecoveryMode::Clean, current().as_ref().unwrap_or(view).log.offsets.start);
         let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
-        let is_kept = current().is_some_and(|now| now.is_kept);
+        let kept_as = current().and_then(|now| now.kept_as);
         let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));
         drop(held);
         match switched {
@@ -409,9 +409,9 @@ impl ReplicaManager {
                 reachable!("a replica moved to another directory");
                 tracing::info!(partition = %partition.id(), topic = %partition.topic(), to = %disk.root(), "replica moved to another log directory");
                 self.write_recovery_points(to).await;
-                if is_kept {
+                if let Some(kind) = kept_as {
                     old.abandon();
-                    self.quarantine(from, &final_name);
+                    self.quarantine(from, &final_name, kind);
                 } else {
                     self.delete_log(from, &old);
                 }
@@ -422,7 +422,7 @@ impl ReplicaManager {
                 Err(MoveError::Changed)
             }
             Err(error) => {
-                self.quarantine(to, &final_name);
+                self.quarantine(to, &final_name, StrayKind::Leftover);
                 Err(error.into())
             }
         }

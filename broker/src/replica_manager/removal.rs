@@ -14,10 +14,9 @@ use runtime::disk::{Disk, DiskWork, Stalled};
 use runtime::{mutated, observe, reachable, task, time};
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::event::LogEvent;
-use storage::{Log, directory};
+use storage::{Log, StrayKind, directory};
 
 impl ReplicaManager {
     /// Removes a replica that the metadata no longer assigns to this broker. Its directory is renamed immediately, to
@@ -52,7 +51,7 @@ impl ReplicaManager {
         if self.abandon(partition).is_err() {
             return;
         }
-        self.quarantine(partition.directory(), &partition.directory_name());
+        self.quarantine(partition.directory(), &partition.directory_name(), StrayKind::OnlyCopy);
         observe_quarantine(partition.id());
     }
 
@@ -86,7 +85,7 @@ impl ReplicaManager {
                     "quarantining log as stray: it failed to open and is not assigned to this broker"
                 );
                 let topic_id = directory::read_topic_id(&directory.disk, &name);
-                self.quarantine(number, &name);
+                self.quarantine(number, &name, self.kind_of_unopened_log(number, &name));
                 if let Some(topic_id) = topic_id {
                     observe_quarantine(TopicPartition { topic_id, partition: *partition });
                 }
@@ -97,9 +96,9 @@ impl ReplicaManager {
     }
 
     /// Renames a log's directory to a `-stray` name, under which the broker never uses it again.
-    pub(super) fn quarantine(&self, number: usize, name: &str) {
+    pub(super) fn quarantine(&self, number: usize, name: &str, kind: StrayKind) {
         let disk = self.directories[number].disk.clone();
-        let stray = directory::stray_name(name);
+        let stray = directory::stray_name(name, kind);
         // `NotFound` means that an operator has removed the directory.
         if let Err(error) = disk.rename(name, &stray)
             && error.kind() != ErrorKind::NotFound
@@ -108,7 +107,7 @@ impl ReplicaManager {
             self.fail_directory(number);
             return;
         }
-        self.directories[number].strays.fetch_add(1, Ordering::Relaxed);
+        self.directories[number].count_stray(kind);
         task::spawn("quarantine-sync", async move {
             if let Err(error) = disk.sync_directory("").await {
                 tracing::warn!(%error, "failed to sync log directory: a power loss may restore a quarantined log");

@@ -1,5 +1,5 @@
 //! Log retention: deletes old segments every `log.retention.check.interval.ms`, and immediately when a disk is nearly
-//! full.
+//! full. A broker that starts on such a disk does so before it fetches or accepts records, which would fill it again.
 //!
 //! Each [`crate::partition`] has its log decide which segments have expired. The producer state is durable before the new
 //! log start offset, and both before any file is deleted.
@@ -12,21 +12,54 @@
 //!
 //! For the retention of committed offsets, see `broker/groups/src/offsets.rs`.
 
-use super::ReplicaManager;
-use crate::partition::Partition;
+use super::{LogDirectory, ReplicaManager};
+use crate::partition::{Partition, STALL_WAIT_MAX};
 use futures_util::future::join_all;
 use metadata::config::broker_keys;
 use protocol::ids::{Offset, WallMillis};
 use runtime::disk::DiskWork;
-use runtime::{task, time};
+use runtime::task::{self, JoinHandle};
+use runtime::time;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::{DeletedFiles, directory};
 
+impl LogDirectory {
+    /// Logs when the disk becomes nearly full, and when it has room again.
+    fn log_space(&self, is_nearly_full: bool) {
+        // A disk that does not work reports no free space, and so never counts as nearly full.
+        if self.has_failed() || self.disk.has_timed_out() {
+            return;
+        }
+        match (self.is_nearly_full.swap(is_nearly_full, Ordering::Relaxed), is_nearly_full) {
+            (false, true) => tracing::warn!(directory = %self.disk.root(), "disk is nearly full: free some space"),
+            (true, false) => tracing::info!(directory = %self.disk.root(), "disk has free space again"),
+            (false, false) | (true, true) => {}
+        }
+    }
+}
+
 impl ReplicaManager {
+    /// Returns whether the disk of any log directory was nearly full when the broker started.
+    pub fn started_nearly_full(&self) -> bool {
+        self.directories.iter().any(|directory| directory.started_nearly_full)
+    }
+
+    /// Applies retention in the log directories that were nearly full at the start, without waiting for one that hangs.
+    /// Call it once the metadata has this broker's registration: before that, no replica knows its topic's retention.
+    pub async fn free_space_after_start(self: &Arc<Self>) {
+        for (dir_index, directory) in self.directories.iter().enumerate() {
+            if directory.started_nearly_full {
+                let this = self.clone();
+                let retention = async move { this.delete_old_segments(dir_index, true).await };
+                Box::pin(directory.disk.isolate(STALL_WAIT_MAX, retention)).await;
+            }
+        }
+    }
+
     /// Deletes the segments of a log directory that exceed retention or are otherwise below the log start offset. Does
-    /// so only if `is_due` is set or the disk is nearly full.
+    /// so only if `is_due` is set or the disk is nearly full. On such a disk, it waits until the files are gone.
     pub async fn delete_old_segments(&self, dir_index: usize, is_due: bool) {
         let directory = &self.directories[dir_index];
         let disk = directory.disk.clone();
@@ -38,9 +71,11 @@ impl ReplicaManager {
             is_nearly_full
         };
         let is_nearly_full = directory.disk.blocking(DiskWork::Lookup, check_space).await.unwrap_or(false);
+        directory.log_space(is_nearly_full);
         if directory.has_failed() || !(is_due || is_nearly_full) {
             return;
         }
+        let _running = directory.retention.lock().await;
         let replicas = self.all().into_iter().filter(|partition| partition.directory() == dir_index);
         let mut retired = Vec::new();
         for partition in replicas {
@@ -55,14 +90,16 @@ impl ReplicaManager {
         let stored = self.checkpoint_log_starts(dir_index).await;
         // A log may have rolled since its start offset was checkpointed.
         let synced = sync_before_deletion(&retired).await;
+        let mut removals = Vec::new();
         // A replica that moved in the meantime is checkpointed in another log directory.
         for (partition, synced) in retired.into_iter().zip(synced).filter(|(it, _)| it.directory() == dir_index) {
             let Some(below) = stored.get(partition.topic(), partition.id().partition).min(synced) else { continue };
             let Ok(mut replica) = partition.lock() else { return };
             let deleted = replica.delete_segments_below(below);
             drop(replica);
-            self.remove_segments_later(&partition, deleted);
+            removals.extend(self.remove_segments_later(&partition, deleted));
         }
+        join_all(removals).await;
     }
 
     /// Removes the logs and records in a log directory that have been quarantined for longer than
@@ -83,23 +120,25 @@ impl ReplicaManager {
     }
 
     /// Removes the files of deleted segments after `file.delete.delay.ms`, or immediately if the disk is nearly full.
-    pub(super) fn remove_segments_later(&self, partition: &Partition, deleted: DeletedFiles) {
+    /// Returns the task in the second case.
+    pub(super) fn remove_segments_later(&self, partition: &Partition, deleted: DeletedFiles) -> Option<JoinHandle<()>> {
         if deleted.is_empty() {
-            return;
+            return None;
         }
         let disk = self.directories[partition.directory()].disk.clone();
-        let Ok(configured_delay) = partition.lock().map(|replica| replica.file_delete_delay()) else { return };
+        let configured_delay = partition.lock().ok()?.file_delete_delay();
         // In-flight fetches hold the files open, so the delay only benefits operators who look for them.
         let is_nearly_full = directory::is_nearly_full(&disk);
         let delay = if is_nearly_full { Duration::ZERO } else { configured_delay };
-        tracing::info!(partition = %partition.id(), topic = %partition.topic(), "deleting old log segments");
-        task::spawn("segment-deletion", async move {
+        tracing::debug!(partition = %partition.id(), topic = %partition.topic(), "deleting old log segments");
+        let removal = task::spawn("segment-deletion", async move {
             time::sleep(delay).await;
             let removed = disk.clone().blocking(DiskWork::Maintenance, move || deleted.remove(&disk)).await;
             if !matches!(removed, Ok(Ok(()))) {
                 tracing::warn!(result = ?removed, "failed to remove deleted segment files");
             }
         });
+        is_nearly_full.then_some(removal)
     }
 }
 

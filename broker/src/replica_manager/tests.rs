@@ -8,6 +8,7 @@ mod creation;
 mod loading;
 mod moved_logs;
 mod moving;
+mod strays;
 mod topic_ids;
 
 use super::*;

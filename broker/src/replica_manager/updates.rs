@@ -91,7 +91,7 @@ impl ReplicaManager {
         if let Ok(mut replica) = partition.lock() {
             replica.stop();
         }
-        self.quarantine(partition.directory(), &partition.directory_name());
+        self.quarantine(partition.directory(), &partition.directory_name(), self.kind_of_unassigned_log(&partition));
         observe_quarantine(tp);
         // Another log may reuse the directory name only after this point.
         self.replicas.lock().unclaimed.remove(&tp);

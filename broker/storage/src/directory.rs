@@ -29,7 +29,6 @@ const META_PROPERTIES: &str = "meta.properties";
 const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const DELETED_SUFFIX: &str = "-delete";
-const STRAY_SUFFIX: &str = "-stray";
 pub(crate) const FUTURE_SUFFIX: &str = "-future";
 /// The maximum length of a file name on common file systems.
 const NAME_BYTES_MAX: usize = 255;
@@ -241,8 +240,8 @@ pub enum SubdirectoryKind {
     },
     /// The log of a deleted partition, pending removal.
     Deleted,
-    /// A quarantined log (`-stray`).
-    Stray,
+    /// A quarantined log, or part of one.
+    Stray(StrayKind),
     /// A future replica: the partial copy of a log that was moving here from another log directory (KIP-113).
     Future {
         /// The topic's name.
@@ -252,6 +251,34 @@ pub enum SubdirectoryKind {
     },
     /// A directory with an unrecognised name.
     Other,
+}
+
+/// What quarantined data may be worth. The name of its directory says so, and always ends in `-stray`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StrayKind {
+    /// It may have acknowledged records that exist nowhere else (`-stray`). Only this kind raises an alarm.
+    OnlyCopy,
+    /// Log recovery has cut it off at a torn write (`-torn-stray`).
+    Torn,
+    /// Its topic was deleted, or another log has its committed records (`-leftover-stray`).
+    Leftover,
+}
+
+impl StrayKind {
+    const ALL: [Self; 3] = [Self::OnlyCopy, Self::Torn, Self::Leftover];
+
+    fn suffix(self) -> &'static str {
+        match self {
+            Self::OnlyCopy => "-stray",
+            Self::Torn => "-torn-stray",
+            Self::Leftover => "-leftover-stray",
+        }
+    }
+
+    /// Returns the kind of a quarantined directory, or `None` for any other name.
+    fn of(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| parse_renamed(name, kind.suffix()).is_some())
+    }
 }
 
 /// Parses a directory name of the form `<topic>-<partition>`.
@@ -271,8 +298,8 @@ pub fn list(disk: &Disk) -> Result<Vec<(String, SubdirectoryKind)>, LogError> {
     let kind = |name: &str| {
         if parse_renamed(name, DELETED_SUFFIX).is_some() {
             SubdirectoryKind::Deleted
-        } else if parse_renamed(name, STRAY_SUFFIX).is_some() {
-            SubdirectoryKind::Stray
+        } else if let Some(kind) = StrayKind::of(name) {
+            SubdirectoryKind::Stray(kind)
         } else if let Some((topic, partition, _)) = parse_renamed(name, FUTURE_SUFFIX) {
             SubdirectoryKind::Future { topic: topic.to_owned(), partition }
         } else if let Some((topic, partition)) = parse_name(name) {
@@ -306,34 +333,36 @@ fn parse_renamed<'a>(name: &'a str, suffix: &str) -> Option<(&'a str, PartitionI
 
 /// Returns a new name for a quarantined log, or part of one. Its 32 hex digits are a version 7 UUID, which records the
 /// current time.
-pub fn stray_name(directory: &str) -> String {
+pub fn stray_name(directory: &str, kind: StrayKind) -> String {
     let random = runtime::rand::uuid();
     let now = runtime::time::wall_now();
     let mut unique = [0; 10];
     unique.copy_from_slice(&random.as_bytes()[6..]);
     let dated = uuid::Builder::from_unix_timestamp_millis(now.unsigned_abs(), &unique).into_uuid();
-    renamed(directory, dated, STRAY_SUFFIX)
+    renamed(directory, dated, kind.suffix())
 }
 
 /// Returns when a stray log was quarantined, if its name records that. Names that Kafka chose do not.
-fn quarantined_at(name: &str) -> Option<WallMillis> {
-    let (.., unique) = parse_renamed(name, STRAY_SUFFIX)?;
+fn quarantined_at(name: &str, kind: StrayKind) -> Option<WallMillis> {
+    let (.., unique) = parse_renamed(name, kind.suffix())?;
     let (seconds, nanos) = unique.get_timestamp()?.to_unix();
     let millis = seconds.checked_mul(1_000)?.checked_add(u64::from(nanos / 1_000_000))?;
     i64::try_from(millis).ok().map(WallMillis)
 }
 
-/// Deletes the stray logs that were quarantined before `before`, and returns the number that remain. Blocks on I/O.
+/// Deletes the stray logs that were quarantined before `before`, and returns how many of the others may be the only copy
+/// of their records. Blocks on I/O.
 ///
 /// # Errors
 /// On an I/O error.
 pub fn remove_old_strays(disk: &Disk, before: WallMillis) -> Result<usize, LogError> {
     let mut left = 0;
-    for (name, _) in list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray) {
-        if quarantined_at(&name).is_some_and(|at| at < before) {
+    for (name, kind) in list(disk)? {
+        let SubdirectoryKind::Stray(kind) = kind else { continue };
+        if quarantined_at(&name, kind).is_some_and(|at| at < before) {
             tracing::info!(directory = name, "deleting expired stray log");
             remove(disk, &name)?;
-        } else {
+        } else if kind == StrayKind::OnlyCopy {
             left += 1;
         }
     }
@@ -351,8 +380,8 @@ fn renamed(directory: &str, unique: Uuid, suffix: &str) -> String {
 ///
 /// # Errors
 /// On an I/O error.
-pub async fn quarantine(disk: &Disk, directory: &str) -> Result<String, LogError> {
-    let to = stray_name(directory);
+pub async fn quarantine(disk: &Disk, directory: &str, kind: StrayKind) -> Result<String, LogError> {
+    let to = stray_name(directory, kind);
     disk.rename(directory, &to).map_err(|error| LogError::io("rename", directory, error))?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
     Ok(to)

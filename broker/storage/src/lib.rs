@@ -79,6 +79,7 @@ pub mod remote;
 pub use checkpoint::Checkpoint;
 pub use cleaner::{CleanError, CleanedSegment, CleanerConfig, LogCompaction, policy::CleanableRange};
 pub use config::{LogConfig, TieringConfig};
+pub use directory::StrayKind;
 pub use durability::SyncTask;
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs};

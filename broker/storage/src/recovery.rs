@@ -26,6 +26,7 @@ pub(crate) use producers::{load_producers, read_snapshot};
 
 use crate::{
     config::LogConfig,
+    directory::StrayKind,
     durability::Durability,
     error::LogError,
     event::LogEvent,
@@ -204,7 +205,7 @@ fn load(loader: impl Fn() -> LogLoader) -> Result<LoadedLog, LogError> {
     }
 }
 
-/// Moves the bytes from a torn write on to a `-stray` directory, and returns their number.
+/// Moves the bytes from a torn write on to a `-torn-stray` directory, and returns their number.
 async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogError> {
     let disk = &log.disk;
     let directory = &*log.directory;
@@ -215,7 +216,7 @@ async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogEr
         let bytes = *position..file.len().map_err(failed)?;
         tails.push(SegmentTail { base_offset: log.log_end_offset().max(*base), file, bytes });
     }
-    let copy = StrayCopy::new(log, tails);
+    let copy = StrayCopy::new(log, tails, StrayKind::Torn);
     match copy.write().await {
         // A node must start on a full disk.
         Err(error) if error.is_disk_full() => tracing::warn!(directory, %error, "no space to keep the torn tail"),

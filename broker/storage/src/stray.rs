@@ -3,7 +3,7 @@
 //! The directory is named like a stray log (`…-stray`), so no broker opens it. It holds segments without indexes, which
 //! `kafka-dump-log` can read. The bytes are not verified.
 
-use crate::{Log, directory, error::LogError, recovery, segment::stem};
+use crate::{Log, StrayKind, directory, error::LogError, recovery, segment::stem};
 use protocol::ids::{Offset, TopicPartition};
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{io, ops::Range};
@@ -26,11 +26,12 @@ pub struct StrayCopy {
     log_directory: String,
     partition: TopicPartition,
     tails: Vec<SegmentTail>,
+    kind: StrayKind,
 }
 
 impl Log {
     /// Prepares a copy of the records from `offset` on. A damaged segment is copied in full.
-    pub fn stray_copy(&self, offset: Offset) -> StrayCopy {
+    pub fn stray_copy(&self, offset: Offset, kind: StrayKind) -> StrayCopy {
         let offset = offset.max(self.log_start_offset);
         let mut tails = Vec::new();
         for segment in self.segments.iter().filter(|segment| segment.end_offset > offset) {
@@ -46,13 +47,13 @@ impl Log {
             }
             tails.push(tail);
         }
-        StrayCopy::new(self, tails)
+        StrayCopy::new(self, tails, kind)
     }
 }
 
 impl StrayCopy {
-    pub(crate) fn new(log: &Log, tails: Vec<SegmentTail>) -> Self {
-        Self { disk: log.disk.clone(), log_directory: log.directory.clone(), partition: log.partition, tails }
+    pub(crate) fn new(log: &Log, tails: Vec<SegmentTail>, kind: StrayKind) -> Self {
+        Self { disk: log.disk.clone(), log_directory: log.directory.clone(), partition: log.partition, tails, kind }
     }
 
     /// Returns the number of bytes to copy.
@@ -93,7 +94,7 @@ impl StrayCopy {
         }
         recovery::write_partition_metadata(&self.disk, incomplete, self.partition).await?;
 
-        let name = directory::stray_name(&self.log_directory);
+        let name = directory::stray_name(&self.log_directory, self.kind);
         self.disk.rename(incomplete, &name).map_err(failed)?;
         self.disk.sync_directory("").await.map_err(failed)?;
         Ok(name)

@@ -1,7 +1,9 @@
-//! Tests of a log directory that hangs or is slow. Durations are in virtual time.
+//! Tests of a log directory that hangs, is slow or is full. Durations are in virtual time.
 
 use crate::data::fetch_request;
-use crate::support::{Cluster, batch, batch_of, create_topic, eventually, leader, produce, produce_request, run};
+use crate::support::{
+    Cluster, batch, batch_of, create_topic, eventually, leader, list_offset, produce, produce_request, run,
+};
 use client::Connection;
 use protocol::{
     error_code::ErrorCode,
@@ -57,6 +59,60 @@ fn requests_for_both_directories_serve_healthy_one_until_hung_one_fails() {
         assert_eq!(produce(&connection, "orders", healthy, batch(&["c"]), -1).await.error_code, 0);
         cluster.stop(1).await;
     });
+}
+
+#[test]
+fn broker_does_not_restart_for_resumed_directory_when_another_has_had_io_error() {
+    run(5, || async {
+        let cluster = Cluster::start_on(1, 3, &[("gregor.log.dir.io.timeout.ms", "2000")]);
+        let connection = cluster.connect_when_ready().await;
+        create_topic(&connection, "orders", 3, 1, &[]).await;
+        time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(cluster.broker(1).not_ready_reason(), None);
+
+        cluster.set_third_disk_faults(1, DiskFaults { offline: true, ..DiskFaults::default() });
+        for index in 0..3 {
+            produce(&connection, "orders", index, batch(&["a"]), 1).await;
+        }
+        cluster.set_second_disk_faults(1, DiskFaults { hung: true, ..DiskFaults::default() });
+        time::sleep(Duration::from_secs(4)).await;
+        cluster.set_second_disk_faults(1, DiskFaults::default());
+        cluster.set_third_disk_faults(1, DiskFaults::default());
+        time::sleep(Duration::from_secs(20)).await;
+
+        let broker = cluster.broker(1);
+        assert_eq!(broker.partitions().failed_directories().len(), 2);
+        let reason = broker.not_ready_reason();
+        assert!(reason.is_some_and(|reason| reason.starts_with("a log directory is offline")), "{reason:?}");
+    });
+}
+
+#[test]
+fn broker_applies_retention_before_it_serves_when_it_starts_on_full_disk() {
+    for (no_space, log_start_offset) in [(false, 0), (true, 1)] {
+        run(6, move || async move {
+            let mut cluster = Cluster::start_on(1, 2, &[]);
+            let connection = cluster.connect_when_ready().await;
+            create_topic(&connection, "on-first-disk", 1, 1, &[]).await;
+            create_topic(&connection, "orders", 1, 1, &[("retention.ms", "1000")]).await;
+            let is_written = async || produce(&connection, "orders", 0, batch(&["a"]), 1).await.error_code == 0;
+            eventually("the partition accepts records", is_written).await;
+            assert!(!cluster.has_directory(1, "orders-0"));
+            time::sleep(Duration::from_secs(2)).await;
+            cluster.stop(1).await;
+
+            // A simulated disk is either empty or has no byte left, so it gets some room once the broker has seen it.
+            cluster.set_second_disk_faults(1, DiskFaults { no_space, ..DiskFaults::default() });
+            cluster.boot(1);
+            cluster.await_start(1).await;
+            cluster.set_second_disk_faults(1, DiskFaults::default());
+
+            let connection = cluster.connect_when_ready().await;
+            let earliest = async || list_offset(&connection, "orders", -2, 7).await;
+            eventually("the broker leads", async || earliest().await.0 == 0).await;
+            assert_eq!(earliest().await, (0, log_start_offset));
+        });
+    }
 }
 
 #[test]

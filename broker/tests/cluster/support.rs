@@ -189,6 +189,15 @@ impl Cluster {
         eventually("the node to stop", async || !simulation::is_running(node)).await;
     }
 
+    /// Waits until a node has loaded its logs, and returns before it can have registered.
+    pub async fn await_start(&self, id: i32) {
+        let deadline = default_deadline();
+        while self.hosts[&id].broker.get().is_none() {
+            assert!(time::now() < deadline, "timed out waiting for the start of node {id}");
+            time::sleep(Duration::from_micros(50)).await;
+        }
+    }
+
     /// Returns the broker of a running node.
     pub fn broker(&self, id: i32) -> Arc<Broker> {
         self.hosts[&id].broker.get().and_then(Weak::upgrade).unwrap()
@@ -229,6 +238,11 @@ impl Cluster {
     /// Sets the faults of a node's second log directory, which does not hold the metadata log.
     pub fn set_second_disk_faults(&self, id: i32, faults: disk::DiskFaults) {
         self.hosts[&id].other_disks[0].set_faults(faults);
+    }
+
+    /// Sets the faults of a node's third log directory.
+    pub fn set_third_disk_faults(&self, id: i32, faults: disk::DiskFaults) {
+        self.hosts[&id].other_disks[1].set_faults(faults);
     }
 
     /// Returns whether `directory` on a node's first disk contains any file.

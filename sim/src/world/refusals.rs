@@ -63,7 +63,8 @@ impl SimCluster {
             operate(format!("move the older {directory} of node {id} away"));
             // A move is atomic, whereas a power loss can leave half of a deleted log. If the disk fails now, or a power
             // loss undoes the move, the node refuses again.
-            Disk::simulated(disk).rename(&directory, &storage::directory::stray_name(&directory)).ok();
+            let stray = storage::directory::stray_name(&directory, storage::StrayKind::OnlyCopy);
+            Disk::simulated(disk).rename(&directory, &stray).ok();
         }
         for CorruptFile { disk, path, flip, .. } in files {
             if FileKind::of(&path) == Some(FileKind::Quorum) {

@@ -4,6 +4,7 @@ use crate::{
     http::{self, NodeHealth},
     logging::{self, announce},
     output::CliError,
+    watchdog,
 };
 use broker::{Broker, BrokerError};
 use controller::ControllerError;
@@ -25,6 +26,10 @@ use std::{
     sync::{Arc, OnceLock, atomic::Ordering},
 };
 use tracing::Level;
+
+/// The exit code of a node that needs nothing but another start: `EX_TEMPFAIL` of `sysexits.h`. It is not zero, so that
+/// a supervisor that restarts only after a failure does so too.
+const EXIT_START_AGAIN: u8 = 75;
 
 /// Returns the node that these properties describe, on this host's file system.
 ///
@@ -71,6 +76,7 @@ pub async fn serve(
 ) -> Result<(), CliError> {
     let stop = async {
         signals.running.received().await;
+        tracing::info!("node stops: it has received a termination signal");
     };
     let result = run(node, signals.starting, setup, on_ready, stop).await;
     result.map_err(|failure| name_variables(node.config().properties(), failure))
@@ -86,6 +92,8 @@ async fn run(
     prepare()?;
     task::spawn("memory-release", crate::allocator::release_free_memory());
     let roles = node.roles()?;
+    tracing::info!(node_id = node.config().id.0, version = env!("CARGO_PKG_VERSION"), "node starts");
+    watchdog::start(roles.disks())?;
     let (stop_http, stopping) = shutdown();
     let health = Arc::new(OnceLock::new());
     let http = http::bind(node.config().properties()).await?;
@@ -130,6 +138,9 @@ async fn run(
             () = stop => Ok(()),
             () = future::ready(()) => Err(restart_process()),
         },
+        Err(failure) if failure.is_disk_resumed() => {
+            Err(CliError { message: failure.to_string(), code: EXIT_START_AGAIN })
+        }
         result => result.map_err(CliError::from).and(setup_result),
     }
 }

@@ -101,7 +101,7 @@ impl DamageReport {
     }
 }
 
-/// Marks a log directory that has `-stray` directories.
+/// Marks a log directory with quarantined records that may exist nowhere else.
 pub fn with_strays(directory: DescribeLogDirsResult) -> DescribeLogDirsResult {
     directory.with_unknown_tagged_field(TAG, Bytes::new())
 }

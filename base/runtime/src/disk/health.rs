@@ -12,6 +12,7 @@
 //!   threads that it blocks. A stall has no lasting effect.
 //! - It has **timed out** after the timeout of [`Disk::monitor`] with any call. That lasts until the process ends.
 //!   Every call then fails, including those that return late, so no further step builds on them.
+//!   [`Disk::answers_again`] says whether another process could use the disk.
 //!
 //! A call that has run for ten timeouts is lost, whatever the disk does with others. It times the disk out too, because
 //! nothing else would free its partition.
@@ -22,11 +23,12 @@
 use super::{Backend, Disk, DiskWork};
 use crate::{descriptors, lock, sync::Notify, task, time};
 use collections::SortedSet;
+use rustix::io::Errno;
 use std::{
     cell::Cell,
     fs, io,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
@@ -36,12 +38,14 @@ use std::{
 /// to 200 ms (`MAX_PAUSE` in `mm/page-writeback.c`).
 pub(super) const OVERDUE_AFTER_DEFAULT: Duration = Duration::from_millis(500);
 /// The time in which a disk with an overdue call must complete a sync, or is stalled.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// The interval at which [`Disk::monitor`] checks a disk.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of timeouts after which a call is lost although the disk answers.
 const LOST_AFTER_TIMEOUTS: u32 = 10;
 const NEVER: u64 = u64::MAX;
+/// The errors that are the fault of a device or a file system, and not of a path or a socket.
+const DEVICE_ERRORS: [Errno; 6] = [Errno::IO, Errno::NOSPC, Errno::ROFS, Errno::NXIO, Errno::NODEV, Errno::STALE];
 
 thread_local! {
     static OVERDUE_AFTER: Cell<Duration> = const { Cell::new(OVERDUE_AFTER_DEFAULT) };
@@ -72,6 +76,8 @@ pub(crate) struct DiskHealth {
     /// When the device last completed a sync.
     answered_at: AtomicU64,
     has_timed_out: AtomicBool,
+    /// The first device error since the timeout. Its caller has only learned of the timeout.
+    late_error: OnceLock<String>,
     /// Notified at the timeout, and at each check while a call is overdue.
     changed: Notify,
     /// The files to close once the disk responds again.
@@ -87,6 +93,7 @@ impl DiskHealth {
             progress: AtomicU64::new(0),
             answered_at: AtomicU64::new(0),
             has_timed_out: AtomicBool::new(false),
+            late_error: OnceLock::new(),
             changed: Notify::new(),
             unclosed: Mutex::default(),
         })
@@ -95,11 +102,37 @@ impl DiskHealth {
     /// Makes a call that may wait for the device.
     pub fn call<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         self.check()?;
+        let result = self.call_unchecked(call);
+        self.check().and(result)
+    }
+
+    /// Like [`Self::call`], but also runs and may succeed after the timeout.
+    pub fn call_unchecked<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let key = ((time::now() + OVERDUE_AFTER.get()).as_nanos(), self.last_id.fetch_add(1, SeqCst));
         self.change_calls(|calls| calls.insert(key));
         let result = task::may_block(call);
+        if let Err(error) = &result {
+            self.record_error(error);
+        }
         self.change_calls(|calls| calls.remove(&key));
-        self.check().and(result)
+        result
+    }
+
+    fn record_error(&self, error: &io::Error) {
+        let is_of_device = Errno::from_io_error(error).is_some_and(|errno| DEVICE_ERRORS.contains(&errno));
+        if is_of_device && self.has_timed_out.load(SeqCst) {
+            self.late_error.get_or_init(|| error.to_string());
+        }
+    }
+
+    /// Returns the first device error of a call that has ended after the timeout.
+    pub fn late_error(&self) -> Option<io::Error> {
+        self.late_error.get().cloned().map(io::Error::other)
+    }
+
+    /// Returns whether any call has not returned yet.
+    pub fn has_calls(&self) -> bool {
+        !lock(&self.calls).is_empty()
     }
 
     fn change_calls(&self, change: impl FnOnce(&mut SortedSet<(u64, u64)>) -> bool) {
@@ -212,6 +245,14 @@ impl Disk {
         self.last_overdue().is_some()
     }
 
+    /// Returns a value that stays the same for as long as one call waits and the disk completes no sync. Unlike a stall,
+    /// that includes an fsync. It is `None` without a call in progress, and for a simulated disk.
+    pub fn silence_mark(&self) -> Option<[u64; 3]> {
+        let health = either!(&self.0, Backend, real => Some(&real.health), _ => None)?;
+        let (id, progress) = health.oldest_call()?;
+        Some([id, progress, health.answered_at.load(SeqCst)])
+    }
+
     fn last_overdue(&self) -> Option<u64> {
         either!(&self.0, Backend, real => real.health.last_overdue(), disk => disk.hang().map(|(since, _)| since))
     }
@@ -277,6 +318,16 @@ impl Disk {
     fn start_probe(&self) -> Option<task::JoinHandle<()>> {
         let real = either!(&self.0, Backend, real => Some(real.clone()), _ => None)?;
         Some(task::spawn("disk-probe", async { drop(real.clone().run(DiskWork::Sync, move || real.probe()).await) }))
+    }
+
+    /// Tests a disk that has timed out. Returns whether all its calls have returned, and it completes a sync within a
+    /// second. It stays timed out either way.
+    ///
+    /// # Errors
+    /// The device has failed a call since the timeout. That is final, because a later success says nothing about the
+    /// data of the failed call.
+    pub async fn answers_again(&self) -> io::Result<bool> {
+        either!(&self.0, Backend, real => real.clone().answers_again().await, disk => disk.answers_again())
     }
 
     /// Waits until the disk has been stalled for `patience`, or has timed out. [`Self::monitor`] must be running.
@@ -362,6 +413,43 @@ mod tests {
             }
             blocked.await.unwrap().unwrap().unwrap();
         });
+    }
+
+    #[test]
+    fn disk_answers_again_once_abandoned_call_returns_without_device_error() {
+        for (errno, expected) in [(None, Some(true)), (Some(Errno::NOENT), Some(true)), (Some(Errno::IO), None)] {
+            let root = tempfile::tempdir().unwrap();
+            let disk = Disk::real_unchecked(root.path());
+            let health = either!(&disk.0, Backend, real => real.health.clone(), _ => unreachable!());
+            block_on_real(async {
+                let (release, released) = mpsc::channel::<()>();
+                let caller = health.clone();
+                let call = move || -> io::Result<()> {
+                    released.recv().unwrap();
+                    errno.map_or(Ok(()), |errno| Err(errno.into()))
+                };
+                let blocked = task::spawn("blocked", task::blocking(move || caller.call(call)));
+                while !health.has_calls() {
+                    time::sleep(Duration::from_millis(1)).await;
+                }
+                health.time_out();
+                assert!(!disk.answers_again().await.unwrap());
+
+                release.send(()).unwrap();
+                assert_eq!(blocked.await.unwrap().unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
+                // On a busy machine, a probe can be late.
+                let verdict = async {
+                    loop {
+                        match disk.answers_again().await {
+                            Ok(false) => time::sleep(CHECK_INTERVAL).await,
+                            verdict => return verdict.ok(),
+                        }
+                    }
+                };
+                assert_eq!(time::timeout(Duration::from_secs(60), verdict).await.ok(), Some(expected));
+                assert_eq!(disk.open("f", OpenMode::Create).unwrap_err().kind(), io::ErrorKind::TimedOut);
+            });
+        }
     }
 
     #[test]

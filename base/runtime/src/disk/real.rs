@@ -122,12 +122,26 @@ impl RealDisk {
 
     /// Writes a byte through to the device, which records that the disk answers.
     pub fn probe(&self) -> io::Result<()> {
-        self.call_at(PROBE_FILE, |path| {
-            let file = fs::File::create(path)?;
-            fs::remove_file(path)?;
-            file.write_all_at(&[0], 0)?;
-            file.sync_data().map(|()| self.health.record_sync())
-        })
+        self.call_at(PROBE_FILE, |path| self.write_probe(path))
+    }
+
+    fn write_probe(&self, path: &Path) -> io::Result<()> {
+        let file = fs::File::create(path)?;
+        fs::remove_file(path)?;
+        file.write_all_at(&[0], 0)?;
+        file.sync_data().map(|()| self.health.record_sync())
+    }
+
+    /// Implements [`super::Disk::answers_again`]. A probe that hangs counts as a call, so no second one joins it.
+    pub async fn answers_again(self: Arc<Self>) -> io::Result<bool> {
+        let mut answers = false;
+        if !self.health.has_calls() {
+            let disk = self.clone();
+            let probe = move || disk.health.call_unchecked(|| disk.write_probe(&disk.resolve(PROBE_FILE)));
+            let probed = crate::time::timeout(health::ANSWER_WITHIN, crate::task::blocking(probe)).await;
+            answers = matches!(probed, Ok(Ok(Ok(()))));
+        }
+        self.health.late_error().map_or(Ok(answers), Err)
     }
 
     /// Resolves a path against the disk's root.

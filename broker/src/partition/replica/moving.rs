@@ -14,7 +14,7 @@ use runtime::disk::Stalled;
 use runtime::{mutated, rand, time};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::{Log, LogConfig, LogError, directory};
+use storage::{Log, LogConfig, LogError, StrayKind, directory};
 
 /// How long an append waits for a frozen log. A stalled target disk must not block the producer's connection for ever.
 const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -31,8 +31,8 @@ pub struct MoveSource {
     pub has_gaps: bool,
     /// The repair that the log needs, if any.
     pub repair: Option<Repair>,
-    /// Whether the log may have records that its copy lacks, so that it is quarantined instead of deleted.
-    pub is_kept: bool,
+    /// Set if the log may have records that its copy lacks, so that it is quarantined instead of deleted.
+    pub kept_as: Option<StrayKind>,
 }
 
 impl MoveSource {
@@ -59,13 +59,18 @@ impl Replica {
             return None;
         }
         let repair = self.activity.repair();
+        let kept_as = if repair.is_some_and(|repair| repair.accepts_loss) {
+            Some(StrayKind::OnlyCopy)
+        } else {
+            self.log.may_hide_records().then(|| self.kind_of_corrupt_records())
+        };
         Some(MoveSource {
             generation: self.activity.generation(),
             log: self.describe_log(),
             config: self.log.config().clone(),
             has_gaps: self.log.has_gaps(),
             repair,
-            is_kept: self.log.may_hide_records() || repair.is_some_and(|repair| repair.accepts_loss),
+            kept_as,
         })
     }
 
@@ -103,16 +108,19 @@ impl Replica {
         Some(FreezeGuard(self.partition()))
     }
 
-    fn exchange_directories(&mut self, copy: &Log) -> Option<(String, bool)> {
+    fn exchange_directories(&mut self, copy: &Log) -> Option<(String, Option<StrayKind>)> {
         let name = self.directory_name();
-        let is_kept = self.move_source()?.is_kept;
-        let retired = if is_kept { directory::stray_name(&name) } else { directory::deleted_name(&name, rand::uuid()) };
+        let kept_as = self.move_source()?.kept_as;
+        let retired = match kept_as {
+            Some(kind) => directory::stray_name(&name, kind),
+            None => directory::deleted_name(&name, rand::uuid()),
+        };
         if let Err(error) = self.log.replace_with(copy.directory(), &retired, wall_now()) {
             self.fail(&error);
             return None;
         }
         self.on_log_replaced();
-        Some((retired, is_kept))
+        Some((retired, kept_as))
     }
 
     fn on_log_replaced(&mut self) {
@@ -189,13 +197,13 @@ impl Partition {
     }
 
     /// Like [`Self::replace_log`], for a closed copy in the same log directory. Returns the new name of the old log and
-    /// whether it is quarantined, or `None` if nothing was replaced.
+    /// its kind if it is quarantined, or `None` if nothing was replaced.
     pub async fn replace_log_in_place(
         &self,
         copy: &Log,
         origin: &MoveSource,
         _guard: &FreezeGuard,
-    ) -> Option<(String, bool)> {
+    ) -> Option<(String, Option<StrayKind>)> {
         loop {
             let running = {
                 let mut replica = self.lock().ok()?;

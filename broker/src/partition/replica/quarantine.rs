@@ -19,7 +19,7 @@ use runtime::disk::DiskWork;
 use runtime::{observe, reachable, task, time};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::LogError;
+use storage::{LogError, StrayKind};
 
 /// The backoff before a failed copy is retried, for example on a full disk.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
@@ -33,12 +33,12 @@ impl Replica {
 
     /// Returns whether a truncation to `to` must wait for the removed records to be quarantined, and starts the copy if
     /// needed.
-    pub(super) fn start_quarantine(&mut self, to: Offset) -> bool {
+    pub(super) fn start_quarantine(&mut self, to: Offset, kind: StrayKind) -> bool {
         match self.activity.request_quarantine(to..self.state.log_end_offset()) {
             QuarantineStep::Truncate => false,
             QuarantineStep::Wait => true,
             QuarantineStep::Copy => {
-                task::spawn("log-quarantine", self.partition().run_quarantine(to));
+                task::spawn("log-quarantine", self.partition().run_quarantine(to, kind));
                 true
             }
         }
@@ -48,6 +48,14 @@ impl Replica {
     /// has no batch of that leader epoch or a later one, and it has not matched a leader's log since.
     pub(super) fn may_be_last_copy(&self) -> bool {
         self.last_agreed_epoch() < self.context.unclean_epoch(self.id)
+    }
+
+    /// Returns the kind of records that this replica gives up because they are corrupt. A leader has all that were
+    /// committed, unless any election was unclean.
+    pub(super) fn kind_of_corrupt_records(&self) -> StrayKind {
+        let has_leader = matches!(self.state.role(), ReplicaRole::Follower) && self.state.leader().is_some();
+        let is_leader_complete = has_leader && self.context.unclean_epoch(self.id).is_none();
+        if is_leader_complete { StrayKind::Leftover } else { StrayKind::OnlyCopy }
     }
 
     /// Returns whether to keep the log when the replica leaves the assignment, because an unclean election may have
@@ -63,8 +71,8 @@ impl Replica {
 }
 
 impl Partition {
-    async fn run_quarantine(self: Arc<Self>, from: Offset) {
-        let copied = self.quarantine(from).await;
+    async fn run_quarantine(self: Arc<Self>, from: Offset, kind: StrayKind) {
+        let copied = self.quarantine(from, kind).await;
         if let Err(error) = &copied {
             tracing::error!(
                 partition = %self.id, topic = %self.topic, %from, %error,
@@ -83,7 +91,7 @@ impl Partition {
 
     /// Copies the records starting at `from` to a new `-stray` directory. Returns `None` if the replica is no longer a
     /// follower.
-    async fn quarantine(&self, from: Offset) -> Result<Option<QuarantinedTail>, LogError> {
+    async fn quarantine(&self, from: Offset, kind: StrayKind) -> Result<Option<QuarantinedTail>, LogError> {
         // Many partitions may truncate at the same time, and they share the disk.
         let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
         let _pause = match self.lock() {
@@ -101,7 +109,7 @@ impl Partition {
                 truncations: replica.activity.generation().truncations,
                 leader_epoch: replica.state.leader_epoch(),
             };
-            (replica.log.stray_copy(from), tail)
+            (replica.log.stray_copy(from, kind), tail)
         };
 
         let directory = copy.write().await?;

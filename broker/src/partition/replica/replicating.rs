@@ -14,7 +14,7 @@ use protocol::ids::{LeaderEpoch, Offset};
 use protocol::internal::CompactionState;
 use protocol::record_batch::{BatchError, batches};
 use runtime::{mutated, observe, reachable, sometimes, task};
-use storage::{AppendError, LogError};
+use storage::{AppendError, LogError, StrayKind};
 
 /// One partition's data in the leader's fetch response.
 #[derive(Clone, Copy, Debug)]
@@ -131,7 +131,8 @@ impl Replica {
             && let Some(last) = self.log.epochs().last()
         {
             let start = last.start_offset;
-            if !self.start_quarantine(start) {
+            let kind = self.kind_of_corrupt_records();
+            if !self.start_quarantine(start, kind) {
                 truncation = Truncation::To(start);
             }
         }
@@ -223,7 +224,7 @@ impl Replica {
         if let Truncation::To(from) | Truncation::RestartAt(from) = truncation
             && self.log.size() > 0
             && (from < self.state.high_watermark() || self.may_be_last_copy())
-            && self.start_quarantine(from)
+            && self.start_quarantine(from, StrayKind::OnlyCopy)
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
@@ -267,9 +268,7 @@ impl Replica {
             Truncation::To(_) | Truncation::None => self.state.on_truncated(start, truncated_to),
         }
         self.log.release_transactions(high_watermark.min(truncated_to));
-        if has_records && truncated_to < high_watermark {
-            tracing::warn!(partition = %self.id, %truncated_to, %high_watermark, "follower truncated below the high watermark");
-        }
+        self.log_truncation(position, has_records && truncated_to < high_watermark);
         observe::emit(|| ReplicaEvent::Diverged {
             partition: self.id,
             leader_epoch: position.leader_epoch,
@@ -279,6 +278,43 @@ impl Replica {
         self.wake_all_fetches();
         let pending_sync = (!durable.is_done()).then(|| self.spawn_sync(durable));
         Ok(ReplicationResult { is_current: true, flush: None, pending_sync })
+    }
+
+    /// Logs a truncation that has moved the end of the log away from `position`.
+    fn log_truncation(&self, position: &FollowerPosition, has_cut_committed: bool) {
+        let topic = &*self.topic;
+        let partition = self.id.partition.0;
+        let leader_epoch = position.leader_epoch.0;
+        let from = position.fetch_offset.0;
+        let to = self.log.log_end_offset().0;
+        if has_cut_committed {
+            tracing::warn!(
+                topic,
+                partition,
+                leader_epoch,
+                from,
+                to,
+                "follower truncated below the high watermark: the leader lacks those records"
+            );
+        } else if to < from {
+            tracing::info!(
+                topic,
+                partition,
+                leader_epoch,
+                from,
+                to,
+                "follower truncated its log: the leader lacks its last records"
+            );
+        } else if to > from {
+            tracing::info!(
+                topic,
+                partition,
+                leader_epoch,
+                from,
+                to,
+                "follower truncated its whole log: the leader no longer has the records that follow it"
+            );
+        }
     }
 }
 

@@ -112,7 +112,8 @@ fn load_quarantines_duplicate_log_when_other_log_contains_it() {
         let mut fixture = with_two_logs(0).await;
         fixture.start().await;
         assert_eq!(fixture.partitions().replicas.lock().unclaimed[&tp(1)].status().log_end_offset, Offset(3));
-        assert_eq!(fixture.partitions().describe_directories()[0].strays, 1);
+        assert!(fixture.directories()[0].ends_with("-leftover-stray"), "{:?}", fixture.directories());
+        assert_eq!(fixture.partitions().describe_directories()[0].strays, 0);
     });
 }
 

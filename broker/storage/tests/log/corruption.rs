@@ -356,19 +356,21 @@ fn recovery_accepts_compacted_log_without_marker_file() {
 }
 
 #[test]
-fn stray_logs_are_counted_and_removed_only_after_their_retention() {
-    use gregor_storage::directory::{quarantine, remove_old_strays};
-    simulated(1, |disk, _| async move {
-        write_log(&disk).await;
-        let old = quarantine(&disk, DIRECTORY).await.expect("disk is healthy");
-        sleep_until_ns(now_ns() + 1_000_000_000).await;
-        let limit = protocol::ids::WallMillis(runtime::time::wall_now());
-        write_log(&disk).await;
-        let young = quarantine(&disk, DIRECTORY).await.expect("disk is healthy");
-        write_log(&disk).await;
-        assert_eq!(remove_old_strays(&disk, limit).expect("disk is healthy"), 1);
-        assert_eq!([&*old, &*young, DIRECTORY].map(|name| disk.exists(name)), [false, true, true]);
-    });
+fn stray_logs_are_removed_only_after_their_retention_and_only_copies_are_counted() {
+    use gregor_storage::directory::{StrayKind, quarantine, remove_old_strays};
+    for (kind, counted) in [(StrayKind::OnlyCopy, 1), (StrayKind::Torn, 0), (StrayKind::Leftover, 0)] {
+        simulated(1, move |disk, _| async move {
+            write_log(&disk).await;
+            let old = quarantine(&disk, DIRECTORY, kind).await.expect("disk is healthy");
+            sleep_until_ns(now_ns() + 1_000_000_000).await;
+            let limit = protocol::ids::WallMillis(runtime::time::wall_now());
+            write_log(&disk).await;
+            let young = quarantine(&disk, DIRECTORY, kind).await.expect("disk is healthy");
+            write_log(&disk).await;
+            assert_eq!(remove_old_strays(&disk, limit).expect("disk is healthy"), counted);
+            assert_eq!([&*old, &*young, DIRECTORY].map(|name| disk.exists(name)), [false, true, true]);
+        });
+    }
 }
 
 #[test]

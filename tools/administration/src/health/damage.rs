@@ -2,7 +2,7 @@
 //!
 //! A broker reports only the damage that it has met, and a broker of Apache Kafka reports none.
 
-use super::{ClusterHealth, ProbePlan, SurveyScope};
+use super::{ClusterHealth, ProbePlan, SurveyScope, directories::DirectoryHealth};
 use crate::text::brokers_named;
 use client::{BrokerId, ClientError, PartitionIndex, PartitionName, admin::PartitionDescription};
 use collections::{SortedMap, SortedSet};
@@ -30,9 +30,11 @@ pub struct DamageSurvey {
     pub(super) logs: SortedMap<PartitionName, SortedMap<BrokerId, Option<DamageReport>>>,
     /// What the leaders of the tiered partitions have reported.
     pub(super) tiers: SortedMap<PartitionName, RemoteTierReport>,
+    /// The log directories of the brokers that have responded.
+    pub(super) directories: Vec<DirectoryHealth>,
     /// The brokers at which the request has failed.
     pub failures: SortedMap<BrokerId, ClientError>,
-    /// The log directories that have quarantined data.
+    /// The log directories with quarantined records that may exist nowhere else.
     quarantines: SortedSet<(BrokerId, String)>,
 }
 
@@ -42,6 +44,7 @@ impl DamageSurvey {
         self.failures.extend(ClientError::from_code(response.error_code, None).map(|error| (broker, error)));
         let with_strays = response.results.iter().filter(|directory| has_strays(directory));
         self.quarantines.extend(with_strays.map(|directory| (broker, directory.log_dir.to_string())));
+        self.directories.extend(response.results.iter().map(|directory| DirectoryHealth::new(broker, directory)));
         for topic in response.results.iter().flat_map(|directory| &directory.topics) {
             for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
                 let tp = PartitionName::new(topic.name.as_str(), PartitionIndex(log.partition_index));
@@ -53,13 +56,14 @@ impl DamageSurvey {
         }
     }
 
-    /// Returns one line for each log directory with quarantined data. That is no problem of the running cluster: any
-    /// power loss can leave some, and only an operator can tell whether its records are missed.
+    /// Returns one line for each log directory with quarantined records that may exist nowhere else. That is no problem
+    /// of the running cluster, and only an operator can tell whether they are missed. The pattern in the line leaves out
+    /// the torn tails and the leftovers.
     pub fn warnings(&self) -> Vec<String> {
         let describe = |(broker, path): &(BrokerId, String)| {
             format!(
-                "broker {broker} has quarantined records, possibly their only copy, in {path}/*-stray: inspect them \
-                 with `gregor log dump`, and then delete them"
+                "broker {broker} has quarantined records, possibly their only copy, in {path}/*[0-9a-f]-stray: \
+                 inspect them with `gregor log dump`, and then delete them"
             )
         };
         self.quarantines.iter().map(describe).chain(super::tiering::warnings(&self.tiers)).collect()
@@ -189,7 +193,7 @@ impl ClusterHealth {
 
     /// Asks all brokers that have responded for the logs of the described topics.
     pub(super) async fn survey_damage(&mut self, plan: &ProbePlan, scope: &SurveyScope) {
-        if self.topics.is_empty() {
+        if self.topics.is_empty() && *scope != SurveyScope::Everything {
             return;
         }
         let topics = self.topics.iter().map(|(name, topic)| {

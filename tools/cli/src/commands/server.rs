@@ -1,7 +1,8 @@
 //! `gregor server`: runs one node from a properties file or from container environment variables.
 //!
 //! The process exits when its last log directory or the controller's metadata directory fails. If the cause is a full
-//! disk, the node instead restarts once space is available.
+//! disk, the node instead restarts once space is available. It also exits when a log directory that has timed out answers
+//! again, for its supervisor to start it.
 
 mod companions;
 pub mod container;

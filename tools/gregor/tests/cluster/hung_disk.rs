@@ -1,4 +1,4 @@
-//! A real node whose writes to one of two log directories never return.
+//! A real node whose writes to one of two log directories hang.
 
 use super::{
     TestCluster,
@@ -112,6 +112,30 @@ fn node_serves_healthy_directory_and_stops_when_writes_to_another_hang() {
 
     kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the signal is sent");
     eventually("the node exits", || node.0.try_wait().expect("the status is available").is_some());
+    let is_clean = |directory: &str| folder.join(directory).join(".kafka_cleanshutdown").exists();
+    assert!(is_clean("first") && !is_clean("second"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD and procfs")]
+fn node_exits_for_its_supervisor_when_hung_directory_answers_again() {
+    let nodes = TestCluster::start("resumed-disk", 1);
+    let folder = nodes.folder.join("node-1");
+    fs::write(folder.join("hang.c"), LIBRARY).expect("the source is written");
+    let mut node = restart_after(&nodes, SETUP);
+    nodes.ok("topic create orders -p 2");
+    let mut stream = connect(nodes.base_port);
+    eventually("both partitions accept records", || produce(&mut stream, &[0, 1]) == [ErrorCode::None; 2]);
+
+    fs::write(folder.join("hang"), "").expect("the file is created");
+    assert_ne!(produce(&mut stream, &[0, 1]), [ErrorCode::None; 2]);
+    let probe = |path: &str| http_get(nodes.base_port + 552, path);
+    eventually("the node is not ready", || probe("/readyz").contains("a log directory is offline"));
+    assert!(probe("/livez").ends_with("ok\n"));
+
+    fs::remove_file(folder.join("hang")).expect("the file is removed");
+    eventually("the node exits", || node.0.try_wait().expect("the status is available").is_some());
+    assert_eq!(node.0.wait().expect("the status is available").code(), Some(75));
     let is_clean = |directory: &str| folder.join(directory).join(".kafka_cleanshutdown").exists();
     assert!(is_clean("first") && !is_clean("second"));
 }

@@ -1,10 +1,10 @@
 //! A simulated disk that hangs: see `base/runtime/src/disk/health.rs`.
 
-use super::{SimDisk, faults::DiskDraw};
+use super::{EIO, SimDisk, faults::DiskDraw};
 use crate::{
     disk::timeout_error,
     lock,
-    simulation::{count_fault, current_process, now_ns, sleep_until_ns},
+    simulation::{count_fault, current_process, is_alive, now_ns, sleep_until_ns},
     sync::Notify,
 };
 use std::{io, time::Duration};
@@ -38,6 +38,17 @@ impl SimDisk {
 
     pub(crate) fn has_timed_out(&self) -> bool {
         lock(&self.state).timed_out_for.is_some_and(|process| current_process() == Some(process))
+    }
+
+    /// Returns whether the disk has timed out for a process that still runs.
+    pub fn is_given_up(&self) -> bool {
+        lock(&self.state).timed_out_for.is_some_and(is_alive)
+    }
+
+    /// Implements [`crate::disk::Disk::answers_again`]. No simulated call outlasts the timeout.
+    pub(crate) fn answers_again(&self) -> io::Result<bool> {
+        let faults = self.faults();
+        if faults.offline && !faults.hung { self.fail_with(EIO) } else { Ok(!faults.hung) }
     }
 
     /// Draws whether a lock stalls now, and for how long: a power of two of milliseconds, so that most stalls are short.
