@@ -362,6 +362,11 @@ impl Recording {
                 let description = "is permanently lost".to_owned();
                 self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
             }
+            ClusterEvent::DisksResumed { broker } => {
+                let event = "disks-resumed".to_owned();
+                let description = "has disks that answer again".to_owned();
+                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
+            }
             ClusterEvent::Exited { broker, .. } => {
                 self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Exited });
             }

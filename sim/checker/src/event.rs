@@ -158,6 +158,11 @@ pub enum ClusterEvent {
         /// The node's id in the cluster.
         broker: i32,
     },
+    /// The disks of a broker answer again, after its process has given up on one. The fault lasts until it has exited.
+    DisksResumed {
+        /// The node's id in the cluster.
+        broker: i32,
+    },
     /// A node's process exited without being stopped. The next event reports whether that counts as a crash or a clean
     /// shutdown.
     Exited {
@@ -203,6 +208,7 @@ impl Event for ClusterEvent {
             Self::DiskChanged { .. } => "disk-changed",
             Self::FutureLog { event, .. } => event.kind(),
             Self::NodeLost { .. } => "node-lost",
+            Self::DisksResumed { .. } => "disks-resumed",
             Self::Exited { .. } => "node-exited",
             Self::Stopped { .. } => "stopped",
             Self::Started { .. } => "started",
@@ -260,6 +266,7 @@ impl Event for ClusterEvent {
             Self::DiskReplaced { broker }
             | Self::JoinedSecondQuorum { broker }
             | Self::NodeLost { broker }
+            | Self::DisksResumed { broker }
             | Self::Exited { broker, .. }
             | Self::Stopped { broker }
             | Self::Started { broker } => into.i64(i64::from(*broker)),

@@ -67,6 +67,20 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 2000,
     },
     Mutant {
+        name: "resumed-directory-stays-offline",
+        source: "Kafka goes on when a hung disk answers again",
+        about: "a log directory that has timed out stays offline until an operator restarts its broker",
+        expected: &["resumed_disks_return"],
+        seeds_max: 2000,
+    },
+    Mutant {
+        name: "restart-while-disk-hangs",
+        source: "KIP-112: a broker goes on with its other log directories",
+        about: "a broker exits for a log directory that still hangs, and on which its start would wait",
+        expected: &["node_runs_until_stopped"],
+        seeds_max: 2000,
+    },
+    Mutant {
         name: "unchecked-reads",
         source: "Kafka leaves CRC validation to the recipient",
         about: "a leader sends the batches that it reads from disk without checking their CRCs",

@@ -88,6 +88,9 @@ impl Timeline {
             AnyEvent::Simulator(ClusterEvent::NodeLost { broker }) => {
                 self.log(at, "NODE LOST", &format!("node {broker} is permanently lost"))
             }
+            AnyEvent::Simulator(ClusterEvent::DisksResumed { broker }) => {
+                self.log(at, &format!("broker {broker}"), "has disks that answer again")
+            }
             AnyEvent::Simulator(ClusterEvent::Exited { broker, .. }) => {
                 self.log(at, &format!("broker {broker}"), "exited")
             }

@@ -37,6 +37,8 @@ pub(super) struct DiskFaultState {
     failing: SortedMap<i32, Vec<IoErrorFault>>,
     /// The hosts that are shutting down, and whose disks hung for a part of that time.
     hung_in_shutdown: SortedSet<i32>,
+    /// The hosts whose process has given up on a log directory, and whose disks have all answered since.
+    resumed: SortedSet<i32>,
     /// The hosts whose start is deferred until their disks work again.
     waiting: SortedSet<i32>,
     /// The hosts that currently have another host's disks.
@@ -79,6 +81,7 @@ impl DiskFaultState {
 
     /// Records the end of a host's process, and returns whether a disk hangs now or hung during its shutdown.
     pub fn end_process(&mut self, id: i32) -> bool {
+        self.resumed.remove(&id);
         let has_hung = self.hung_in_shutdown.remove(&id);
         let mut failing = self.failing.get(&id).into_iter().flatten();
         has_hung || failing.any(|fault| fault.faults.hung)
@@ -135,6 +138,49 @@ impl SimCluster {
     /// failed in the meantime.
     pub fn stop_disk_errors(&mut self, id: i32, faults: DiskFaults) {
         self.repair_disks(id, faults);
+        self.restart_after_errors(id, faults);
+    }
+
+    /// Ends a hang that [`SimCluster::start_disk_errors`] began, and returns whether its fault is over. If the broker
+    /// must now restart by itself, the fault lasts until it has exited: call this again, until it starts the process as a
+    /// supervisor would. `selector` is that of the hang in the first call, and `None` in the later ones.
+    pub fn end_hang(&mut self, id: i32, selector: Option<DiskSelector>, faults: DiskFaults) -> bool {
+        let active = self.disks.active.entry(id).or_default();
+        if let Some(at) = active.iter().position(|(one, applied)| Some(*one) == selector && *applied == faults) {
+            active.remove(at);
+            self.apply_disk_faults(id);
+        }
+        if !self.restarts_by_itself(id) {
+            self.restart_after_errors(id, faults);
+            return true;
+        }
+
+        // The last of several hangs waits for the restart. It keeps the first entry, which has seen the timeout.
+        let hangs = self.disks.failing.entry(id).or_default();
+        if hangs.len() > 1 {
+            hangs.pop();
+            return true;
+        }
+        self.disks.resumed.insert(id);
+        if selector.is_some() {
+            observe::emit(|| ClusterEvent::DisksResumed { broker: id });
+        }
+        false
+    }
+
+    /// Returns whether a running broker has given up on a hung log directory, and can have had no I/O error.
+    fn restarts_by_itself(&self, id: i32) -> bool {
+        let disks = &self.hosts[&id].log_disks;
+        let in_use = disks.iter().filter(|disk| !disk.is_given_up()).count();
+        let ledger = self.ledger();
+        let registered = ledger.metadata.image.broker(BrokerId(id)).map_or(0, |broker| broker.directories.len());
+        let only_hangs = self.disks.failing.get(&id).into_iter().flatten().all(|fault| fault.faults.hung);
+        // A lost file can fail a log directory too.
+        let may_have_error = !only_hangs || registered < in_use || ledger.health.has_corruption;
+        self.is_up(id) && in_use < disks.len() && !may_have_error
+    }
+
+    fn restart_after_errors(&mut self, id: i32, faults: DiskFaults) {
         let is_shutting_down = self.hosts.get(&id).is_some_and(|host| host.running && host.stop.is_none());
         if faults.hung && is_shutting_down {
             self.disks.hung_in_shutdown.insert(id);
@@ -183,7 +229,11 @@ impl SimCluster {
                 self.start(id);
                 continue;
             }
-            let justified = self.disks.swapped.contains(&id) || self.disk_failure(id).is_some();
+            let justified = if self.hosts[&id].exit_error.get().is_some_and(node::NodeError::is_disk_resumed) {
+                self.disks.resumed.contains(&id)
+            } else {
+                self.disks.swapped.contains(&id) || self.disk_failure(id).is_some()
+            };
             if justified || !self.remedy_refusal(id) {
                 observe::emit(|| ClusterEvent::Exited { broker: id, justified });
                 self.crash(id, false);

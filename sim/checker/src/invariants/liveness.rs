@@ -12,6 +12,7 @@ mod groups_meet_deadlines;
 mod hung_directories_fail;
 mod leadership_follows_majority;
 mod progress_under_minority_fault;
+mod resumed_disks_return;
 mod settles;
 mod slow_disks_stay_in_service;
 mod transactions_meet_deadlines;
@@ -26,6 +27,7 @@ pub(super) const ALL: &[Invariant] = &[
     transactions_meet_deadlines::INVARIANT,
     groups_meet_deadlines::INVARIANT,
     hung_directories_fail::INVARIANT,
+    resumed_disks_return::INVARIANT,
     slow_disks_stay_in_service::INVARIANT,
     leadership_follows_majority::INVARIANT,
 ];

@@ -1,7 +1,8 @@
 //! Hung disks: operations neither complete nor fail. A hang that outlasts `gregor.log.dir.io.timeout.ms` fails the
-//! directory, and the node is restarted when the fault ends. No stored data is lost.
+//! directory. A node that exits for that is started when the fault ends. One that goes on with its other directories
+//! exits once the disk answers again, and the fault lasts until then. No stored data is lost.
 
-use super::{BeginResult, FaultTarget, Injector, disk_error::fail_operations};
+use super::{BeginResult, EndResult, FaultTarget, Injector, disk_error::fail_operations};
 use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
@@ -24,5 +25,11 @@ pub const DISKS: Injector = Injector {
 };
 
 fn hang(cluster: &mut SimCluster, node: i32, selector: DiskSelector, description: String) -> BeginResult {
-    fail_operations(cluster, node, selector, DiskFaults { hung: true, ..DiskFaults::default() }, description)
+    let faults = DiskFaults { hung: true, ..DiskFaults::default() };
+    let fault = fail_operations(cluster, node, selector, faults, description)?;
+    let mut hanging = Some(selector);
+    Ok(fault.ended_by(move |cluster| {
+        let is_over = cluster.end_hang(node, hanging.take(), faults);
+        if is_over { EndResult::Done } else { EndResult::Pending }
+    }))
 }

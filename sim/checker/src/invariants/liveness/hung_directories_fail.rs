@@ -71,6 +71,11 @@ impl Check for HungDirectoriesFail {
             AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) if self.faults.remove(id).is_some() => {
                 self.changed_at = observed.at;
             }
+            AnyEvent::Simulator(ClusterEvent::DisksResumed { broker }) => {
+                for fault in self.faults.values_mut().filter(|fault| fault.nodes.contains(broker)) {
+                    fault.directories_max = None;
+                }
+            }
             _ => {}
         }
         if !self.schedule.is_due(ledger) {

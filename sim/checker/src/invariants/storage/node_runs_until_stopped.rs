@@ -2,6 +2,7 @@
 //! It may exit only if:
 //!
 //! - its disks fail, or belong to another node;
+//! - it has to restart because a log directory that has timed out answers again, and no other hangs;
 //! - it has to restart because the controllers were restored from a backup;
 //! - it refuses to start because a file is corrupt, or because it has two different logs of one partition.
 //!
@@ -21,7 +22,7 @@ pub const INVARIANT: Invariant = Invariant {
 fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
     match observed.event {
         AnyEvent::Simulator(ClusterEvent::Exited { broker, justified: false }) => {
-            Err(format!("node {broker} exited unexpectedly, although its disks are healthy"))
+            Err(format!("node {broker} exited unexpectedly: the state of its disks is no reason for that"))
         }
         _ => Ok(()),
     }

@@ -55,6 +55,7 @@ impl Ledger {
             }
             ClusterEvent::FutureLog { .. }
             | ClusterEvent::JoinedSecondQuorum { .. }
+            | ClusterEvent::DisksResumed { .. }
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }
             | ClusterEvent::Stalled { .. }
