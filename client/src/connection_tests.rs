@@ -6,7 +6,7 @@ use connection::{ClientError, CloseCause, Connection, ConnectionOptions};
 use protocol::api;
 use protocol::ids::BrokerId;
 use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{ApiVersionsRequest, MetadataRequest, topic_name};
+use protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, MetadataRequest, topic_name};
 use runtime::net::{Listener, Stream};
 use runtime::{task, time};
 use std::future::Future;
@@ -104,6 +104,25 @@ fn connection_closes_when_abandoned_request_exceeds_request_timeout() {
             "{closed:?}"
         );
         assert!(connection.is_closed());
+    });
+}
+
+#[test]
+fn admin_request_outlasts_timeout_of_abandoned_request() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let options = ConnectionOptions { request_timeout: SOON, ..ConnectionOptions::default() };
+        let connection = Connection::connect(&cluster.address(BROKER), options).await.expect("the broker listens");
+        cluster.inject(api::CREATE_TOPICS, [RequestFault::Delay(SOON * 10)]);
+        let version = connection.version_of::<CreateTopicsRequest>().expect("the API is supported");
+        let creation = connection.submit(version, &CreateTopicsRequest::default(), SOON * 20).expect("open");
+        connection.call(&metadata()).await.expect_err("it waits behind the creation");
+        time::sleep(SOON).await;
+
+        let refused = connection.call(&metadata()).await.expect_err("the connection is retired");
+        assert!(matches!(refused, ClientError::Closed { sent: false, .. }), "{refused:?}");
+        assert_eq!(connection.closed().await, CloseCause::Unresponsive);
+        creation.wait().await.expect("the broker responds");
     });
 }
 

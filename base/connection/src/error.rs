@@ -191,10 +191,11 @@ impl ClientError {
     }
 
     /// Closes `connection` if this error is a timeout. A broker responds in order on each connection, so later requests
-    /// would time out too, and a timeout is the only sign of a dead peer.
+    /// would time out too, and a timeout is the only sign of a dead peer. If another caller waits for an admin request,
+    /// the connection closes only to new requests.
     pub fn close_on_timeout(&self, connection: &crate::Connection) {
         if matches!(self, Self::Timeout { .. }) {
-            connection.close();
+            connection.handle.shared.retire(CloseCause::Local);
         }
     }
 

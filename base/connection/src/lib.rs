@@ -4,6 +4,10 @@
 //! reads responses and matches them to callers by correlation id. Reconnects and topology are left to the crate
 //! `client`, whose fake cluster also tests this crate, and retries to the caller. Brokers and controllers use
 //! connections directly, for replication, Raft and metadata.
+//!
+//! After a timeout, a connection is usually closed, and its other callers repeat their requests on a new one. An admin
+//! request may take long, and cannot be repeated: a second CreateTopics returns `TOPIC_ALREADY_EXISTS`. While a caller
+//! waits for one, the connection is only *retired*. It takes no further request, and those in flight go on.
 
 mod call;
 mod dialing;
@@ -63,6 +67,8 @@ struct Shared {
     state: Lock<State>,
     /// Notified once, when the connection closes.
     closing: Notify,
+    /// Notified when the connection is retired or closes.
+    retiring: Notify,
     /// The total number of bytes received; wraps around.
     received_bytes: AtomicUsize,
 }
@@ -79,7 +85,16 @@ struct State {
     correlation_next: i32,
     /// The end of the latest throttle time, before which the peer handles no request.
     throttled_until: Option<time::Instant>,
+    /// Whether the connection takes no further request. A closed one is retired too.
+    is_retired: bool,
     closed: Option<CloseCause>,
+}
+
+impl State {
+    /// Returns why a retired connection takes no further request.
+    fn close_cause(&self) -> CloseCause {
+        self.closed.clone().unwrap_or(CloseCause::Unresponsive)
+    }
 }
 
 impl Connection {
@@ -116,10 +131,12 @@ impl Connection {
                     abandoned: SortedMap::new(),
                     correlation_next: correlation_next.max(2),
                     throttled_until: None,
+                    is_retired: false,
                     closed: None,
                 },
             ),
             closing: Notify::new(),
+            retiring: Notify::new(),
             received_bytes: AtomicUsize::new(0),
         });
         task::spawn("response-reader", read_responses(shared.clone(), read, buffer, frames));
@@ -266,19 +283,19 @@ impl Connection {
         self.handle.shared.close(CloseCause::Local);
     }
 
-    /// Returns whether either side has closed the connection.
+    /// Returns whether the connection is closed to new requests: either side has closed it, or it is retired.
     pub fn is_closed(&self) -> bool {
-        self.handle.shared.state.lock().closed.is_some()
+        self.handle.shared.state.lock().is_retired
     }
 
-    /// Waits until the connection is closed, and returns the cause. The future does not keep the connection open.
+    /// Waits until [`Self::is_closed`], and returns the cause. The future does not keep the connection open.
     pub fn closed(&self) -> impl Future<Output = CloseCause> + Send + 'static {
         let shared = self.handle.shared.clone();
         async move {
-            let mut closing = pin!(shared.closing.notified());
-            closing.as_mut().enable();
-            if shared.state.lock().closed.is_none() {
-                closing.await;
+            let mut retiring = pin!(shared.retiring.notified());
+            retiring.as_mut().enable();
+            if !shared.state.lock().is_retired {
+                retiring.await;
             }
             shared.close_cause()
         }
@@ -311,10 +328,12 @@ impl Shared {
         sender: oneshot::Sender<Result<Bytes, ClientError>>,
         is_one_way: bool,
     ) -> Result<i32, ClientError> {
-        self.close_if_unresponsive();
+        self.retire_if_unresponsive();
+        let is_sasl = [api::SASL_HANDSHAKE.0, api::SASL_AUTHENTICATE.0].contains(&key);
         let mut state = self.state.lock();
-        if let Some(cause) = &state.closed {
-            return Err(ClientError::Closed { address: self.address.clone(), cause: cause.clone(), sent: false });
+        // A re-authentication that has begun must finish, or the requests in flight fail with it.
+        if state.closed.is_some() || (state.is_retired && !is_sasl) {
+            return Err(ClientError::Closed { address: self.address.clone(), cause: state.close_cause(), sent: false });
         }
         let correlation_id = state.correlation_next;
         state.correlation_next = correlation_id.checked_add(1).unwrap_or(0);
@@ -327,9 +346,7 @@ impl Shared {
             return Ok(correlation_id);
         }
         match injected_delay(HoldPoint::Outbound, || Some(key)) {
-            None if [api::SASL_HANDSHAKE.0, api::SASL_AUTHENTICATE.0].contains(&key) => {
-                state.outgoing.push_past_held(frame);
-            }
+            None if is_sasl => state.outgoing.push_past_held(frame),
             None => state.outgoing.push(frame),
             Some(delay) => drop(task::spawn("delayed-request", self.clone().queue_later(frame, delay))),
         }
@@ -371,14 +388,28 @@ impl Shared {
         is_unsent
     }
 
-    /// Closes the connection if an abandoned request is overdue. Runs on each new request, so it needs no timer.
-    fn close_if_unresponsive(&self) {
+    /// Retires the connection if an abandoned request is overdue. Runs on each new request, so it needs no timer.
+    fn retire_if_unresponsive(&self) {
         let is_overdue = |state: &State| {
             state.abandoned.values().any(|due_at| *due_at <= time::now())
                 && state.throttled_until.is_none_or(|until| until + self.options.request_timeout <= time::now())
         };
         if is_overdue(&self.state.lock()) {
-            self.close(CloseCause::Unresponsive);
+            self.retire(CloseCause::Unresponsive);
+        }
+    }
+
+    /// Refuses further requests, and closes the connection for `cause` unless a caller waits for an admin request.
+    fn retire(&self, cause: CloseCause) {
+        let mut state = self.state.lock();
+        state.is_retired = true;
+        let has_admin_request = state.waiting.values().any(|(key, _)| is_admin_request(ApiKey(*key)));
+        drop(state);
+
+        if has_admin_request {
+            self.retiring.notify_waiters();
+        } else {
+            self.close(cause);
         }
     }
 
@@ -389,6 +420,7 @@ impl Shared {
             if state.closed.is_some() {
                 return;
             }
+            state.is_retired = true;
             state.closed = Some(cause.clone());
             let (unsent, writer) = state.outgoing.close();
             (std::mem::take(&mut state.waiting), unsent, writer)
@@ -402,10 +434,11 @@ impl Shared {
         }
         drop(writer);
         self.closing.notify_waiters();
+        self.retiring.notify_waiters();
     }
 
     fn close_cause(&self) -> CloseCause {
-        self.state.lock().closed.clone().unwrap_or(CloseCause::Local)
+        self.state.lock().close_cause()
     }
 
     fn closed_error(&self, sent: bool) -> ClientError {
@@ -451,6 +484,11 @@ const CORRELATION_AT: usize = 8;
 
 fn api_name(key: ApiKey) -> &'static str {
     api::find(key).map_or("unknown API", |api| api.name)
+}
+
+/// Returns whether a request goes to the controller, or is another one whose repetition would get a different result.
+fn is_admin_request(key: ApiKey) -> bool {
+    key == api::ENVELOPE || key == api::DELETE_GROUPS || api::find(key).is_some_and(|api| api.is_forwarded)
 }
 
 /// Writes the queued frames unless a writer is active: inline until the socket blocks, then in a spawned task.

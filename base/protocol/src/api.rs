@@ -51,6 +51,8 @@ pub struct Api {
     pub advertised_min: i16,
     /// The listener types that serve the API.
     pub planes: &'static [Plane],
+    /// Whether a broker forwards the request to the active controller (KIP-590).
+    pub is_forwarded: bool,
     /// The wire schema of the request.
     pub request: &'static Schema,
     /// The wire schema of the response.
@@ -126,6 +128,7 @@ macro_rules! api_table {
             max: $max,
             advertised_min: api_table!(@first $($advertised)? $min),
             planes: $planes,
+            is_forwarded: api_table!(@present $($forwarded)? $($quorum)?),
             request: schema::$constant.request,
             response: schema::$constant.response,
             limits: MessageLimits::REQUEST,
@@ -157,6 +160,8 @@ macro_rules! api_table {
     };
     (@first $stated:literal $default:literal) => { $stated };
     (@first $default:literal) => { $default };
+    (@present $name:ident) => { true };
+    (@present) => { false };
 }
 
 const CLIENT: &[Plane] = &[Plane::Client];

@@ -1,8 +1,9 @@
 //! Tests of the admin client against a fake cluster, in the simulator.
 
 use super::*;
-use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated, wait_until};
 use protocol::api;
+use runtime::task;
 
 fn admin(cluster: &FakeCluster) -> Admin {
     Admin::new(cluster.client(), Duration::from_secs(20))
@@ -31,6 +32,26 @@ fn admin_creates_lists_and_deletes_topics() {
         assert_eq!(deleted["payments"], Ok(()));
         assert_eq!(deleted[TOPIC].as_ref().map_err(ClientError::code), Err(Some(ErrorCode::UnknownTopicOrPartition)));
         assert_eq!(names().await, [TOPIC]);
+    });
+}
+
+#[test]
+fn slow_creation_succeeds_when_other_callers_time_out_behind_it() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let client = cluster.client();
+        let patient = Admin::new(client.clone(), Duration::from_secs(20));
+        let impatient = Admin::new(client, Duration::from_secs(1));
+        cluster.inject(api::CREATE_TOPICS, [RequestFault::ApplyAndDelay(Duration::from_secs(10))]);
+        let creation = async move { patient.create_topics(&[NewTopic::new("payments", 3, 1)], false).await };
+        let creation = task::spawn("creation", creation);
+        wait_until("the broker has the request", || cluster.versions_seen(api::CREATE_TOPICS).len() == 1).await;
+
+        impatient.list_topics().await.expect_err("it waits behind the creation");
+        impatient.list_topics().await.expect("a new connection is free");
+        assert!(!creation.is_finished());
+        let created = creation.await.expect("the task does not panic").expect("the broker responds");
+        assert!(created["payments"].is_ok(), "{:?}", created["payments"]);
     });
 }
 
