@@ -1,7 +1,7 @@
 //! Automatic topic creation when a client requests metadata for a missing topic (`auto.create.topics.enable`), and
 //! when the internal topic of a coordinator or of a streams group, or a dead-letter topic, is first needed.
 //!
-//! Each topic has at most one CreateTopics request in flight, however many clients request it
+//! The broker waits for at most one CreateTopics request for each topic, however many clients request it
 //! (`DefaultAutoTopicCreationManager`).
 
 mod streams;
@@ -31,6 +31,8 @@ use std::{sync::Arc, time::Duration};
 const VERSION: i16 = 7;
 /// How long a request waits for an internal topic to be created.
 const INTERNAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The least time that the controller gets for a request.
+const CONTROLLER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// Tracks the topics for which this broker has a creation request in flight.
 pub(crate) struct AutoTopicCreation {
@@ -131,8 +133,10 @@ async fn send(
     topics: Vec<CreatableTopic>,
     deadline: Instant,
 ) -> Result<Vec<CreatableTopicResult>, ErrorCode> {
-    let timeout = i32::try_from((deadline - time::now()).as_millis()).unwrap_or(i32::MAX);
-    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(timeout);
+    // The controller drops a request at its timeout, but other callers may wait for these topics longer than this one.
+    let timeout = (deadline - time::now()).max(CONTROLLER_TIMEOUT_MIN);
+    let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(timeout_ms);
     let mut rejected = match forwarding::to_controller(&owner.forwarding, client, VERSION, &request, deadline).await {
         Ok((response, _)) => response.topics,
         Err(error) => {

@@ -8,6 +8,11 @@
 //! A broker has several links, and the heartbeat link notifies the others of each active controller that it discovers.
 //! A lost host does not close its connections, and a forwarded request may time out before its own link detects the
 //! loss.
+//!
+//! A caller's deadline ends only its own wait. A request that was sent fails early only if its connection closes, or
+//! another controller becomes active. The link abandons a connection when a request that no caller waits for any more
+//! has had no response for the link's own timeout. Later requests then use a new connection, while the callers on the
+//! old one keep waiting.
 
 mod claims;
 
@@ -22,7 +27,8 @@ use protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
     BrokerHeartbeatResponse, BrokerRegistrationResponse, EnvelopeResponse, Request,
 };
-use runtime::sync::{AsyncMutex, Lock, LockRank, Notify};
+use runtime::sync::{AsyncMutex, Lock, LockRank, OwnedAsyncMutexGuard, watch};
+use runtime::task;
 use runtime::time::{self, Instant};
 use security::ClientSecurity;
 use std::sync::Arc;
@@ -35,6 +41,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// How long one attempt waits for a controller before the link rediscovers the active controller.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_000);
+
+/// The longest duration of one discovery. A caller that still waits then starts the next.
+const DISCOVERY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a claim of an outdated term waits for a better one. A lost controller must not hold up the discovery.
 const OUTDATED_CLAIM_WAIT: Duration = Duration::from_millis(200);
@@ -88,7 +97,7 @@ pub enum ControllerLinkError {
         #[source]
         cause: ClientError,
     },
-    /// The link abandoned the controller while the call waited for a response. The request may have taken effect.
+    /// Another controller became active while the call waited for a response. The request may have taken effect.
     #[error("controller {controller} did not respond and may no longer be the active controller")]
     Replaced {
         /// The controller that the last attempt was sent to.
@@ -111,12 +120,12 @@ pub struct ControllerLink {
     client_id: String,
     security: Option<Arc<ClientSecurity>>,
     state: Lock<LinkState>,
-    /// Held during controller discovery, so that only one task runs it at a time.
-    discovery: AsyncMutex<()>,
+    /// Held by the task that discovers the active controller.
+    discovery: Arc<AsyncMutex<()>>,
     /// Other links of the same broker. They are notified of each active controller that this link discovers.
     siblings: Vec<Arc<ControllerLink>>,
-    /// Notified when the link abandons a controller.
-    abandoned: Notify,
+    /// The active controller that this link, or one that notifies it, has discovered last.
+    discovered: watch::Sender<Option<QuorumLeader>>,
     /// Whether a controller has denied this link, which is logged once.
     is_denied: AtomicBool,
 }
@@ -135,6 +144,13 @@ struct ActiveConnection {
     connection: Connection,
 }
 
+impl ActiveConnection {
+    /// Returns whether `leader` is another controller, or the same one in a later term.
+    fn is_replaced_by(&self, leader: QuorumLeader) -> bool {
+        runtime::mutated!("retries-dead-controller", self.id != leader.id || self.term < leader.term, false)
+    }
+}
+
 impl ControllerLink {
     /// Creates a link to the controllers. It connects on first use.
     pub fn new(
@@ -147,9 +163,9 @@ impl ControllerLink {
             client_id: client_id.into(),
             security,
             state: Lock::new(LockRank::ControllerLink, LinkState::default()),
-            discovery: AsyncMutex::new(()),
+            discovery: Arc::default(),
             siblings: Vec::new(),
-            abandoned: Notify::new(),
+            discovered: watch::channel(None).0,
             is_denied: AtomicBool::new(false),
         }
     }
@@ -188,7 +204,7 @@ impl ControllerLink {
     ///
     /// # Errors
     /// If the deadline passes first.
-    pub async fn call<R>(&self, request: &R, deadline: Instant) -> Result<R::Response, ControllerLinkError>
+    pub async fn call<R>(self: &Arc<Self>, request: &R, deadline: Instant) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
         R::Response: ControllerResponse,
@@ -202,7 +218,7 @@ impl ControllerLink {
     /// # Errors
     /// If the deadline passes first.
     pub async fn heartbeat(
-        &self,
+        self: &Arc<Self>,
         request: &BrokerHeartbeatRequest,
         session_timeout: Duration,
         deadline: Instant,
@@ -217,7 +233,11 @@ impl ControllerLink {
     ///
     /// # Errors
     /// If the deadline passes, the connection closes after the request was sent, or another controller becomes active.
-    pub async fn call_once<R>(&self, request: &R, deadline: Instant) -> Result<R::Response, ControllerLinkError>
+    pub async fn call_once<R>(
+        self: &Arc<Self>,
+        request: &R,
+        deadline: Instant,
+    ) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
         R::Response: ControllerResponse,
@@ -226,7 +246,7 @@ impl ControllerLink {
     }
 
     async fn call_with_retry<R>(
-        &self,
+        self: &Arc<Self>,
         request: &R,
         deadline: Instant,
         retry: RetryPolicy,
@@ -239,7 +259,7 @@ impl ControllerLink {
         loop {
             let active = self.active(deadline).await?;
             let sent_at = time::now();
-            // An attempt without any time would fail, and the link would abandon a healthy controller for it.
+            // The request must not take effect after its caller has gone.
             if sent_at >= deadline {
                 return Err(self.no_active_controller());
             }
@@ -247,7 +267,7 @@ impl ControllerLink {
             let attempt = if let RetryPolicy::Always(limit) = retry { remaining.min(limit) } else { remaining };
             let response = runtime::select! {
                 response = active.connection.call_with_timeout(request, attempt) => response,
-                () = self.wait_until_abandoned() => {
+                () = self.wait_until_replaced(&active) => {
                     return Err(ControllerLinkError::Replaced { controller: active.id });
                 }
             };
@@ -257,6 +277,10 @@ impl ControllerLink {
                     return Ok(response);
                 }
                 Ok(_) => None,
+                // The caller's deadline says nothing about the controller. The connection has its own timeout.
+                Err(cause @ ClientError::Timeout { .. }) if retry == RetryPolicy::IfUnsent => {
+                    return Err(ControllerLinkError::NoResponse { controller: active.id, cause });
+                }
                 Err(cause) => Some(cause),
             };
             self.abandon(&active);
@@ -274,28 +298,28 @@ impl ControllerLink {
     /// Abandons the current controller if a sibling link found another one active, or the same one in a later term. It
     /// may have lost power without closing the connection. A caller's deadline may be too short to detect that, and a
     /// forwarded request cannot be retried.
-    fn on_active_discovered(&self, found: &ActiveConnection) {
+    fn on_active_discovered(&self, leader: QuorumLeader) {
+        self.discovered.send_replace(Some(leader));
         let active = self.state.lock().active.clone();
-        if let Some(active) = active.filter(|active| {
-            runtime::mutated!("retries-dead-controller", active.id != found.id || active.term < found.term, false)
-        }) {
+        if let Some(active) = active.filter(|active| active.is_replaced_by(leader)) {
             self.abandon(&active);
         }
     }
 
-    /// Completes one attempt timeout after the link abandons a controller, which gives a live controller time to return
-    /// `NOT_CONTROLLER`.
-    async fn wait_until_abandoned(&self) {
-        self.abandoned.notified().await;
+    /// Completes one attempt timeout after a successor of `active` is discovered, which gives a live controller time to
+    /// return `NOT_CONTROLLER`.
+    async fn wait_until_replaced(&self, active: &ActiveConnection) {
+        let mut discovered = self.discovered.subscribe();
+        // The wait cannot fail, because this link holds the sender.
+        let _ = discovered.wait_for(|leader| leader.is_some_and(|leader| active.is_replaced_by(leader))).await;
         time::sleep(ATTEMPT_TIMEOUT).await;
     }
 
+    /// Sends no further request on a connection. It closes once no caller waits on it.
     fn abandon(&self, abandoned: &ActiveConnection) {
         let mut state = self.state.lock();
         if state.active.as_ref().is_some_and(|active| active.connection.is_same(&abandoned.connection)) {
             state.active = None;
-            drop(state);
-            self.abandoned.notify_waiters();
         }
     }
 
@@ -307,11 +331,24 @@ impl ControllerLink {
         state.active.clone()
     }
 
-    async fn active(&self, deadline: Instant) -> Result<ActiveConnection, ControllerLinkError> {
+    async fn active(self: &Arc<Self>, deadline: Instant) -> Result<ActiveConnection, ControllerLinkError> {
         if let Some(active) = self.connected() {
             return Ok(active);
         }
-        time::timeout_at(deadline, self.discover()).await.map_err(|_| self.no_active_controller())
+        time::timeout_at(deadline, self.wait_for_discovery(deadline)).await.map_err(|_| self.no_active_controller())
+    }
+
+    /// A discovery has its own task, and a least duration. Callers that gave up one after another would otherwise each
+    /// start it again, and none would have the time to finish it.
+    async fn wait_for_discovery(self: &Arc<Self>, deadline: Instant) -> ActiveConnection {
+        loop {
+            let turn = self.discovery.clone().lock_owned().await;
+            if let Some(active) = self.connected() {
+                return active;
+            }
+            let limit = (deadline - time::now()).clamp(ATTEMPT_TIMEOUT, DISCOVERY_TIME_MAX);
+            task::spawn_critical("controller-discovery", self.clone().discover_within(limit, turn));
+        }
     }
 
     fn no_active_controller(&self) -> ControllerLinkError {
@@ -319,7 +356,7 @@ impl ControllerLink {
     }
 
     /// Asks the active controller for the voters, if it is found before the deadline.
-    pub async fn refresh_voters(&self, deadline: Instant) {
+    pub async fn refresh_voters(self: &Arc<Self>, deadline: Instant) {
         let Ok(active) = self.active(deadline).await else { return };
         let Some(address) = self.controllers.known().remove(&active.id) else {
             self.abandon(&active);
@@ -331,22 +368,24 @@ impl ControllerLink {
         }
     }
 
-    /// Queries all controllers concurrently, with backoff, until one claims to lead.
-    async fn discover(&self) -> ActiveConnection {
-        let _discovery = self.discovery.lock().await;
+    /// Connects the link to the active controller, if it is found within `limit`.
+    async fn discover_within(self: Arc<Self>, limit: Duration, _turn: OwnedAsyncMutexGuard<()>) {
+        let Ok((term, active)) = time::timeout(limit, self.discover()).await else { return };
+        let leader = QuorumLeader { id: active.id, term };
+        self.controllers.set_leader(leader);
+        self.discovered.send_replace(Some(leader));
+        self.state.lock().active = Some(active);
+        for sibling in &self.siblings {
+            sibling.on_active_discovered(leader);
+        }
+    }
+
+    /// Queries all controllers concurrently, with backoff, until one claims to lead. Returns it and its term.
+    async fn discover(&self) -> (u64, ActiveConnection) {
         let mut backoff = BACKOFF_MIN;
         loop {
-            // Another task may have connected while this one waited for the lock.
-            if let Some(active) = self.connected() {
-                return active;
-            }
-            if let Some((term, active)) = self.query_all().await {
-                self.controllers.set_leader(QuorumLeader { id: active.id, term });
-                self.state.lock().active = Some(active.clone());
-                for sibling in &self.siblings {
-                    sibling.on_active_discovered(&active);
-                }
-                return active;
+            if let Some(found) = self.query_all().await {
+                return found;
             }
             time::sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -407,6 +446,7 @@ impl ControllerLink {
         let options = ConnectionOptions {
             client_id: self.client_id.clone(),
             connect_timeout: CONNECT_TIMEOUT,
+            request_timeout: ATTEMPT_TIMEOUT,
             security: self.security.clone(),
             ..ConnectionOptions::default()
         };

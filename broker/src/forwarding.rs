@@ -11,7 +11,7 @@ use protocol::{
 };
 use runtime::time::Instant;
 use socket_server::context::RequestContext;
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// Sends `request` to the controller in the given API version, on behalf of a client or else of this broker. Returns
 /// the response, and the metadata offset that includes its effects.
@@ -20,7 +20,7 @@ use std::{net::IpAddr, time::Duration};
 /// `REQUEST_TIMED_OUT` if there is no response by the deadline; the request may have taken effect, as in Kafka
 /// (`ForwardingManagerImpl.onTimeout`). Otherwise the error of the envelope itself.
 pub(crate) async fn to_controller<R: Request>(
-    controllers: &ControllerLink,
+    controllers: &Arc<ControllerLink>,
     client: Option<&RequestContext>,
     version: i16,
     request: &R,

@@ -237,7 +237,7 @@ impl BrokerLifecycle {
         &self,
         registration: &RegistrationInfo,
         previous_broker_epoch: BrokerEpoch,
-        link: &ControllerLink,
+        link: &Arc<ControllerLink>,
         config: &ServerConfig,
     ) -> Result<Duration, BrokerFailure> {
         let request = registration.request(previous_broker_epoch);
@@ -268,7 +268,7 @@ impl BrokerLifecycle {
     async fn heartbeat(
         &self,
         request: &BrokerHeartbeatRequest,
-        link: &ControllerLink,
+        link: &Arc<ControllerLink>,
         config: &ServerConfig,
     ) -> Duration {
         let interval = config.heartbeat_interval;

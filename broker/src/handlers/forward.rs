@@ -6,7 +6,8 @@
 //! applies the ACLs to it.
 //!
 //! A request that the controller may have processed is never retried: a repeated CreateTopics, for example, would
-//! return `TOPIC_ALREADY_EXISTS`.
+//! return `TOPIC_ALREADY_EXISTS`. One that still waits for a controller at its timeout, or when its client disconnects,
+//! is never sent.
 
 use super::{
     Services,
@@ -18,8 +19,7 @@ use protocol::{error_code::ErrorCode, ids::MetadataOffset, messages::Request};
 use runtime::time::Instant;
 use std::{future::Future, sync::Arc};
 
-/// The least time that the controller gets to respond, whatever the request's own timeout. When a call times out, the
-/// link abandons the controller, which must not happen to all clients because one of them is impatient.
+/// The least time that the controller gets to respond. A request with a timeout of zero must still reach it.
 const MIN_CONTROLLER_TIMEOUT_MS: i32 = 2_000;
 
 /// How long a change of ACLs, quotas or users waits for this broker's metadata.

@@ -15,9 +15,9 @@ use runtime::{
     sync::{AsyncMutex, Lock, LockRank},
     time::{self, Instant},
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-/// How long a request waits for a new block of producer ids.
+/// How long a request waits for the allocations of other requests, and then for its own.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Assigns producer ids from this broker's current block.
@@ -34,6 +34,9 @@ pub enum ProducerIdError {
     /// The controller did not respond.
     #[error(transparent)]
     NoController(#[from] ControllerLinkError),
+    /// The allocations of earlier requests have not ended.
+    #[error("timed out behind the allocations of other requests")]
+    Busy,
     /// The controller rejected the request.
     #[error("the controller rejected the producer id allocation: {0}")]
     Rejected(ErrorCode),
@@ -73,15 +76,18 @@ impl ProducerIdManager {
     /// unallocated id in the broker's metadata.
     ///
     /// # Errors
-    /// If the controller provides no valid block by the deadline.
+    /// If the controller provides no valid block in time.
     pub async fn next(
         &self,
-        controllers: &ControllerLink,
+        controllers: &Arc<ControllerLink>,
         broker_epoch: BrokerEpoch,
         allocated_below: ProducerId,
         deadline: Instant,
     ) -> Result<ProducerId, ProducerIdError> {
-        let _allocating = self.allocating.lock().await;
+        let turn = time::timeout(ALLOCATION_TIMEOUT, self.allocating.lock()).await;
+        let _allocating = turn.map_err(|_| ProducerIdError::Busy)?;
+        // The wait for the lock does not count. In a long queue, no request would have enough time left for a block.
+        let deadline = deadline.min(time::now() + ALLOCATION_TIMEOUT);
         loop {
             // Another task may have obtained a block while this one waited for the lock.
             if let Some(id) = self.take() {
@@ -110,7 +116,6 @@ impl ProducerIdManager {
 /// # Errors
 /// `COORDINATOR_LOAD_IN_PROGRESS` while no id is available, as in Kafka. Clients retry.
 pub(super) async fn unused_producer_id(services: &Services, deadline: Instant) -> Result<ProducerId, ErrorCode> {
-    let deadline = (time::now() + ALLOCATION_TIMEOUT).min(deadline);
     let broker_epoch = services.lifecycle.broker_epoch().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
     let allocated_below = services.metadata.image().producer_ids.next_producer_id;
     let id = services.producer_ids.next(&services.controllers, broker_epoch, allocated_below, deadline).await;

@@ -162,12 +162,18 @@ async fn exchange<C: BatchedCall>(
     address: &str,
     options: &ConnectionOptions,
     connection: Option<Connection>,
-    batch: SortedMap<C::Key, QueuedCall<C>>,
+    mut batch: SortedMap<C::Key, QueuedCall<C>>,
 ) -> Result<Connection, ClientError> {
     let connection = match connection {
         Some(connection) => connection,
         None => Connection::connect(address, options.clone()).await?,
     };
+    // Connecting may have taken longer than the callers wait.
+    batch.retain(|_, (_, sender)| !sender.is_closed());
+    if batch.is_empty() {
+        return Ok(connection);
+    }
+
     let (calls, mut senders): (Vec<C>, SortedMap<_, _>) =
         batch.into_iter().map(|(key, (call, sender))| (call, (key, sender))).unzip();
     for (key, result) in C::send(&connection, calls).await? {
@@ -182,7 +188,38 @@ async fn exchange<C: BatchedCall>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::BytesMut;
+    use protocol::frame::encode_response;
+    use protocol::messages::ApiVersionsResponse;
     use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+    use runtime::net::Listener;
+    use runtime::simulation::{self, SimOptions};
+
+    #[test]
+    fn exchange_sends_nothing_when_caller_leaves_while_it_connects() {
+        let run = simulation::run(1, SimOptions::default(), || async {
+            let listener = Listener::bind("127.0.0.1:0").await.unwrap();
+            let address = format!("127.0.0.1:{}", listener.local_address().port());
+            let options = ConnectionOptions::default();
+            let marker = WritableTxnMarker::default();
+            let (sender, caller) = oneshot::channel();
+            let batch = take_batch(&mut VecDeque::from([(marker, sender)]));
+            assert_eq!(batch.len(), 1);
+
+            // The peer supports no API, so an attempt to send the marker fails.
+            let peer = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                stream.read(&mut BytesMut::new()).await.unwrap();
+                drop(caller);
+                let versions = encode_response(0, 4, &ApiVersionsResponse::default()).unwrap();
+                stream.send(&versions, &[]).await.unwrap();
+                stream
+            };
+            let (exchanged, _stream) = futures_util::join!(exchange(&address, &options, None, batch), peer);
+            exchanged.expect("nothing is sent");
+        });
+        run.result.expect("the simulation succeeds");
+    }
 
     #[test]
     fn batch_skips_cancelled_calls_and_ends_at_repeated_key_or_when_full() {

@@ -14,6 +14,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use runtime::{mutated, time};
+use std::sync::Arc;
 
 const VERSION: i16 = 1;
 const TOPIC_RESOURCE: i8 = 2;
@@ -29,7 +30,7 @@ enum ConfirmationError {
 }
 
 /// Confirms each topic that waits for it and has all its manifests.
-pub(super) async fn confirm_topics(remote: &RemoteStorage, controllers: &ControllerLink, image: &Image) {
+pub(super) async fn confirm_topics(remote: &RemoteStorage, controllers: &Arc<ControllerLink>, image: &Image) {
     for topic in image.topics() {
         if let Some(folder) = TopicFolder::of(image, topic)
             && !tiering::is_confirmed(image, &topic.name)
@@ -44,7 +45,7 @@ pub(super) async fn confirm_topics(remote: &RemoteStorage, controllers: &Control
 
 async fn confirm(
     remote: &RemoteStorage,
-    controllers: &ControllerLink,
+    controllers: &Arc<ControllerLink>,
     topic: &TopicImage,
     folder: TopicFolder,
 ) -> Result<(), ConfirmationError> {

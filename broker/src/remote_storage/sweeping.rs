@@ -109,7 +109,7 @@ impl FolderSweeper {
     }
 
     /// Sweeps, renews the owner record and confirms topics for ever. The broker's metadata must have caught up first.
-    pub(crate) async fn run(&self, controllers: &ControllerLink) {
+    pub(crate) async fn run(&self, controllers: &Arc<ControllerLink>) {
         let sweeping = Box::pin(self.keep_sweeping());
         let renewing = Box::pin(ownership::keep_renewing(&self.remote, &self.image, self.local));
         let confirming = Box::pin(self.keep_confirming(controllers));
@@ -117,7 +117,7 @@ impl FolderSweeper {
         join4(sweeping, renewing, confirming, searching).await;
     }
 
-    async fn keep_confirming(&self, controllers: &ControllerLink) {
+    async fn keep_confirming(&self, controllers: &Arc<ControllerLink>) {
         loop {
             time::sleep(self.remote.task_interval()).await;
             let image = self.image.get();

@@ -61,7 +61,11 @@ pub async fn run(
 
 /// Sends as many pending assignments as fit in one request. Returns whether the request succeeded; if so, they are no
 /// longer pending.
-async fn send_batch(context: &ReplicaContext, controller: &ControllerLink, pending: &mut PendingAssignments) -> bool {
+async fn send_batch(
+    context: &ReplicaContext,
+    controller: &Arc<ControllerLink>,
+    pending: &mut PendingAssignments,
+) -> bool {
     let limit = if buggify!("single-partition-directory-assignment") { 1 } else { PARTITIONS_MAX };
     let sent: PendingAssignments = pending.iter().take(limit).map(|(tp, directory)| (*tp, *directory)).collect();
     let broker_epoch = context.image.broker_epoch(context.local).unwrap_or(BrokerEpoch::UNKNOWN);

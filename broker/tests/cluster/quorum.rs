@@ -1,6 +1,8 @@
 //! Tests of the controller quorum on dedicated nodes: founding, disk loss, slow links, large metadata changes and
 //! mixed versions.
 
+mod deadlines;
+
 use crate::groups;
 use crate::support::{
     CLUSTER, Cluster, batch, connect_to_leader, create_topic, eventually, produce, run, simulated_node, with_configs,

@@ -298,10 +298,11 @@ impl ServerConnection {
         let is_in_large_request =
             self.received.len() > SMALL_BYTES || (wanted_bytes.is_some() && !self.received.is_empty());
         // A waiting ShareFetch must notice that its client has gone, or it uses up a delivery of the next records.
+        // So must a request that waits for a controller, or it may take effect minutes later, and undo a newer change.
         let watches_peer = has_pending
             && unmet.is_none()
             && self.received.is_empty()
-            && self.info.share_connection_id.load(Ordering::Relaxed) != 0;
+            && (self.info.share_connection_id.load(Ordering::Relaxed) != 0 || self.responses.is_oldest_forwarded());
         let Self { responses, reader, received, share, timer, running, shared, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };

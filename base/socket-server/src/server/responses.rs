@@ -122,6 +122,12 @@ impl ResponseQueue {
         oldest.request.map(|request| request.deadline)
     }
 
+    /// Returns whether the oldest request is one that a broker forwards to the controller.
+    pub(super) fn is_oldest_forwarded(&self) -> bool {
+        let oldest = self.entries.front().and_then(|entry| entry.request);
+        oldest.is_some_and(|request| request.api.is_forwarded)
+    }
+
     /// Runs the delayed requests until one more response is complete, or the oldest one is. Registers no waker if the
     /// queue is empty.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
