@@ -32,6 +32,9 @@ use topic::Failure;
 
 /// Longer than the failover from a broker that hangs, and shorter than the 30 s after which many clients give up.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+/// The least time for a request that gets its turn before its timeout. In a long queue, each request would otherwise
+/// cancel the work that all of them wait for. It outlasts the stall after which a session aborts an open transaction.
+const TURN_MIN: Duration = Duration::from_secs(4);
 /// How long a request for a known id waits to learn whether the schema has been deleted.
 const DEFINITION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bounds the memory of the requests whose connections have closed.
@@ -146,10 +149,11 @@ impl Store {
         mut execution: Execution,
     ) -> Result<Reply, ApiError> {
         let deadline = execution.arrived_at + REQUEST_TIMEOUT;
+        let cancel_at = deadline.max(time::now() + TURN_MIN);
         let mut failures = 0;
         let mut reason = "the cluster does not respond".to_owned();
         while time::now() < deadline {
-            match time::timeout_at(deadline, Box::pin(self.attempt(client, session, &mut execution))).await {
+            match time::timeout_at(cancel_at, Box::pin(self.attempt(client, session, &mut execution))).await {
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(Failure::Final(error))) => return Err(error),
                 Ok(Err(Failure::Reading(latest))) => {
@@ -218,4 +222,31 @@ impl Store {
 async fn decide(state: Arc<RegistryState>, request: &Arc<ApiRequest>) -> Result<Decision, ApiError> {
     let request = request.clone();
     task::blocking(move || api::decide(&state, &request)).await.map_err(|error| Code::Store.with(error))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use runtime::simulation::{self, SimOptions};
+
+    /// Returns when the request has timed out.
+    async fn list_subjects(store: Arc<Store>) -> Instant {
+        let request = ApiRequest::new("GET", "/subjects", "", Bytes::new()).unwrap();
+        assert_eq!(store.execute(request).await.unwrap_err().code, Code::Timeout);
+        time::now()
+    }
+
+    #[test]
+    fn request_gets_full_turn_when_it_has_queued_for_most_of_its_time() {
+        let run = simulation::run(1, SimOptions::default(), || async {
+            let store = Arc::new(Store::in_cluster(ClusterOptions::new(["127.0.0.1:1"])));
+            let first = task::spawn("first", list_subjects(store.clone()));
+            time::sleep(Duration::from_secs(2)).await;
+            let second_ended = list_subjects(store).await;
+            let turn = second_ended - first.await.unwrap();
+            assert!(turn > Duration::from_millis(3_500), "{turn:?}");
+        });
+        run.result.expect("the simulation succeeds");
+    }
 }
