@@ -19,6 +19,7 @@
 mod acls;
 mod alter_configs;
 mod brokers;
+mod changes;
 mod configs;
 mod directories;
 mod draft;
@@ -34,7 +35,9 @@ mod slices;
 mod topics;
 mod users;
 
-pub use draft::UncleanElection;
+pub use changes::{
+    ChangeCause, ChangeSet, ClusterChange, FencingReason, PartitionChange, PartitionChangeKind, RestartKind,
+};
 pub use sessions::{BrokerSessions, ProbeResult, SessionEffect};
 
 pub(crate) use draft::MetadataDraft;
@@ -64,8 +67,8 @@ pub struct ControllerStateConfig {
 pub struct Decision<R> {
     /// The metadata records to commit, in order.
     pub records: Vec<Record>,
-    /// The unclean leader elections among the records.
-    pub unclean_elections: Vec<UncleanElection>,
+    /// What the records change, and why.
+    pub changes: ChangeSet,
     /// The response to send after the commit.
     pub response: R,
 }

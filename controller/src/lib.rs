@@ -35,11 +35,11 @@ use raft::{QuorumConfig, Raft};
 use runtime::{
     disk::{DirectoryLock, Disk},
     net::Listener,
-    sync::{Shutdown, ShutdownTrigger, shutdown},
+    sync::{Lock, Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
 };
 use security::{ListenerPeers, ListenerSecurity, SecurityConfigError};
-use server::{ActiveController, BrokerProber, ControllerApis, ControllerHandle};
+use server::{ActiveController, BrokerProber, ChangeCounts, ChangeLog, ControllerApis, ControllerHandle};
 use socket_server::{
     authorizer::{Authorizer, Principal},
     metrics::ServerMetrics,
@@ -88,7 +88,7 @@ pub struct Controller {
     raft: Raft,
     /// The value of `gregor.log.dir.io.timeout.ms`.
     io_timeout: Duration,
-    decisions: ControllerHandle,
+    change_counts: Arc<Lock<ChangeCounts>>,
     metrics: Arc<ServerMetrics>,
     security: Arc<NodeSecurity>,
     disk: Disk,
@@ -149,9 +149,12 @@ impl Controller {
         let stop_serving = Arc::new(stop_serving);
         let (decisions, commands) = ControllerHandle::channel();
         let prober = Arc::new(BrokerProber::new(&config, &mut security).await);
+        let change_log = ChangeLog::new();
+        let change_counts = change_log.counts();
         let active_controller = ActiveController {
             raft: raft.clone(),
             control: new_state(&config),
+            change_log,
             commands,
             handle: decisions.clone(),
             prober: prober.clone(),
@@ -182,7 +185,7 @@ impl Controller {
             address,
             raft,
             io_timeout: config.properties.value(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS),
-            decisions,
+            change_counts,
             metrics,
             security,
             disk,
@@ -230,7 +233,10 @@ impl Controller {
         let mut leadership = self.raft.leadership();
         runtime::select! {
             () = async { while leadership.changed().await {} } => {}
-            reason = self.raft.directory_hangs(self.io_timeout) => return reason,
+            reason = self.raft.directory_hangs(self.io_timeout) => {
+                tracing::error!(reason, "controller failed");
+                return reason;
+            }
         }
         self.raft.failure().unwrap_or_else(|| "the controller was stopped".to_owned())
     }

@@ -54,7 +54,14 @@ use runtime::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use state_machine::StateMachine;
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 use thiserror::Error;
 use types::{ApplyResult, EncodedBytes, MetadataBatch, RaftTypes, Snapshot};
 use voter::{LocalVoter, LoggedVoters};
@@ -158,6 +165,8 @@ pub struct Raft {
     reassembly: Arc<Lock<Reassembly>>,
     contact: Arc<LeaderContact>,
     leadership: LeadershipWatch,
+    /// The term that follows the last one whose leader has handed over, or 0.
+    handed_over_term: Arc<AtomicU64>,
     /// Held while the leader changes the members.
     change: Arc<AsyncMutex<()>>,
     quorum: Arc<QuorumConfig>,
@@ -201,7 +210,21 @@ impl Raft {
         let contact = Arc::default();
         let change = Arc::new(AsyncMutex::new(()));
         let options = Arc::new(options);
-        Ok(Self { raft, machine, log, voter, peers, reassembly, contact, leadership, change, quorum, options })
+        let handed_over_term = Arc::default();
+        Ok(Self {
+            raft,
+            machine,
+            log,
+            voter,
+            peers,
+            reassembly,
+            contact,
+            leadership,
+            handed_over_term,
+            change,
+            quorum,
+            options,
+        })
     }
 
     /// Returns the voters and the observers, as far as this controller knows them.
@@ -259,6 +282,11 @@ impl Raft {
     /// Subscribes to leadership changes.
     pub fn leadership(&self) -> LeadershipWatch {
         self.leadership.clone()
+    }
+
+    /// Returns whether the election of this term was held because the previous leader asked for it.
+    pub fn was_handed_over(&self, term: u64) -> bool {
+        self.handed_over_term.load(Ordering::Relaxed) == term
     }
 
     /// Returns the reason if Raft has failed, for example on a log I/O error.
@@ -350,6 +378,7 @@ impl Raft {
             }
             RaftMessageType::TransferLeader => {
                 self.require(|participation| participation == Participation::Voting)?;
+                self.handed_over_term.store(self.leadership().current().term + 1, Ordering::Relaxed);
                 response(self.raft.handle_transfer_leader(decode(&body)?).await)
             }
             RaftMessageType::Snapshot => {

@@ -1,6 +1,6 @@
 //! What a controller reports to operators: its readiness and its metrics.
 
-use crate::Controller;
+use crate::{Controller, control::PartitionChangeKind};
 use runtime::disk::Disk;
 use socket_server::{exposition::MetricWriter, metrics::ServerMetrics, node_security::NodeSecurity};
 use std::fmt;
@@ -48,11 +48,7 @@ impl Controller {
             "1 if this node is the active controller, otherwise 0",
             i64::from(leadership.is_leader),
         )?;
-        out.counter(
-            "kafka_controller_controllerstats_uncleanleaderelections_total",
-            "Leaders that this controller elected although they may be missing committed records",
-            self.decisions.unclean_elections(),
-        )?;
+        self.write_changes(out)?;
         let leader = leadership.leader.map_or(-1, |leader| leader.0);
         out.gauge(
             "kafka_server_raftmetrics_current_leader",
@@ -71,5 +67,35 @@ impl Controller {
         )?;
         let end = self.raft.applied().end().0;
         out.gauge("kafka_server_raftmetrics_high_watermark", "High watermark of the metadata log", end)
+    }
+
+    /// Writes the counters of what this controller has decided while it was the active one.
+    fn write_changes(&self, out: &mut MetricWriter<'_>) -> fmt::Result {
+        let counts = self.change_counts.lock().clone();
+        let count_of = |kind: PartitionChangeKind| counts.partitions.get(&kind).copied().unwrap_or(0);
+        out.counter(
+            "kafka_controller_controllerstats_uncleanleaderelections_total",
+            "Leaders that this controller elected although another replica may have had committed records that they lack",
+            count_of(PartitionChangeKind::UncleanElection),
+        )?;
+        out.counters(
+            "gregor_partition_changes_total",
+            "Elections and ISR changes that this controller has made",
+            PartitionChangeKind::ALL.map(|kind| ([("change", kind.label())], count_of(kind))),
+        )?;
+        let fencings = counts
+            .fencings
+            .iter()
+            .map(|((broker_id, reason), count)| (([("broker", broker_id.0)], [("reason", reason.label())]), *count));
+        out.counters("gregor_broker_fencings_total", "Brokers that this controller has fenced", fencings)?;
+        let restarts = counts
+            .restarts
+            .iter()
+            .map(|((broker_id, kind), count)| (([("broker", broker_id.0)], [("after", kind.label())]), *count));
+        out.counters(
+            "gregor_broker_restarts_total",
+            "Brokers that have registered again with this controller",
+            restarts,
+        )
     }
 }

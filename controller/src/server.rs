@@ -11,10 +11,12 @@
 //! has caught up, it knows no SCRAM user and admits only super users, as Kafka's `StandardAuthorizer` does.
 
 mod batch;
+mod change_log;
 mod decisions;
 mod handlers;
 mod probe;
 
+pub(crate) use change_log::{ChangeCounts, ChangeLog};
 pub(crate) use decisions::{ActiveController, ControllerHandle};
 pub(crate) use handlers::ControllerApis;
 pub(crate) use probe::BrokerProber;

@@ -16,6 +16,7 @@ mod event;
 mod handshake;
 mod injected;
 mod options;
+mod outage;
 mod outgoing;
 mod pending;
 mod resolver;
@@ -24,7 +25,9 @@ mod sasl;
 pub use error::{ClientError, CloseCause};
 pub use event::{RequestEvent, RequestStage};
 pub use options::{BrokerIdentity, ConnectionOptions};
+pub use outage::PeerOutage;
 pub use pending::{PendingResponse, PendingWrite};
+pub use resolver::{LookupCounts, lookup_counts};
 
 use bytes::{Bytes, BytesMut};
 use collections::SortedMap;

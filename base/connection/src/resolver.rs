@@ -13,7 +13,15 @@ use runtime::{
     task,
     time::{self, Instant},
 };
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 /// How long an answer is used without another lookup. It is short, because a restarted pod has a new address.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
@@ -31,6 +39,20 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const NAMES_MAX: usize = 4_096;
 
 struct Resolver(Lock<SortedMap<String, Arc<HostName>>>);
+
+/// The DNS lookups of this process that had trouble.
+#[derive(Debug, Default)]
+pub struct LookupCounts {
+    /// Those that returned an error.
+    pub failed: AtomicU64,
+    /// Those that succeeded, but took a second or more.
+    pub slow: AtomicU64,
+}
+
+/// Returns the counters of this process.
+pub fn lookup_counts() -> Arc<LookupCounts> {
+    process::local()
+}
 
 impl Default for Resolver {
     fn default() -> Self {
@@ -125,6 +147,12 @@ impl HostName {
         let started_at = time::now();
         let answer = net::lookup(&self.name).await;
         let took = started_at.elapsed();
+        if answer.is_err() {
+            lookup_counts().failed.fetch_add(1, Ordering::Relaxed);
+        } else if took >= SLOW_LOOKUP {
+            lookup_counts().slow.fetch_add(1, Ordering::Relaxed);
+        }
+
         let host = self.name.as_str();
         let mut state = self.state.lock();
         match answer {

@@ -19,6 +19,7 @@
 //! - `controller/src/control/partitions.rs` changes the ISRs and elects the leaders.
 //! - `broker/src/handlers/view.rs` omits fenced brokers from responses to clients.
 
+use super::changes::{ChangeCause, ClusterChange, FencingReason, RestartKind};
 use super::directories;
 use super::draft::MetadataDraft;
 use super::partitions::{
@@ -223,8 +224,12 @@ fn write_registration(
         }
         return before.epoch;
     }
+    let is_restart = before.is_some();
     let proof = CleanShutdownProof::from_request(request)
         .filter(|proof| before.is_some_and(|before| before.epoch == proof.broker_epoch));
+    let restart = restart_kind(&directories_before, &directories, proof.is_some());
+    draft.report(ClusterChange::Registered(broker_id, is_restart.then_some(restart)));
+    draft.set_cause(ChangeCause::Restarted(broker_id));
     let trusted = runtime::mutated!("last-replica-standing", proof.is_some(), true);
     let trusted = runtime::mutated!("clean-restart-leaves-elr", trusted, false);
     remove_broker(draft, broker_id, if trusted { RemovalKind::Clean } else { RemovalKind::Unclean });
@@ -237,6 +242,16 @@ fn write_registration(
     }
     remove_offline_from_elr(draft, broker_id);
     broker_epoch
+}
+
+fn restart_kind(directories_before: &[DirectoryId], directories: &[DirectoryId], has_proof: bool) -> RestartKind {
+    if directories_before.iter().any(|directory| !directories.contains(directory)) {
+        RestartKind::LostDirectory
+    } else if has_proof {
+        RestartKind::CleanShutdown
+    } else {
+        RestartKind::UncleanShutdown
+    }
 }
 
 /// The controller's view of a broker's lifecycle. It mirrors the Kafka enum of the same name.
@@ -274,6 +289,13 @@ pub(super) fn heartbeat(
     let current = BrokerControlState::of(broker);
     let next = next_state(draft.image(), sessions, broker_id, broker, request);
     let remaining = directories::remaining(broker, &request.offline_log_dirs);
+    let fencing_reason = if remaining.is_empty() {
+        FencingReason::DirectoriesFailed
+    } else if request.want_shut_down {
+        FencingReason::Shutdown
+    } else {
+        FencingReason::Requested
+    };
     if remaining.len() < broker.directories.len() && !remaining.is_empty() {
         handle_offline_dirs(draft, broker_id, remaining);
     }
@@ -290,7 +312,7 @@ pub(super) fn heartbeat(
     );
     match (current, next) {
         (BrokerControlState::Fenced, BrokerControlState::Unfenced) => unfence(draft, broker_id),
-        (_, BrokerControlState::Fenced | BrokerControlState::ShutdownNow) => fence(draft, broker_id),
+        (_, BrokerControlState::Fenced | BrokerControlState::ShutdownNow) => fence(draft, broker_id, fencing_reason),
         (BrokerControlState::Unfenced, BrokerControlState::ControlledShutdown) => {
             begin_controlled_shutdown(draft, broker_id)
         }
@@ -313,6 +335,8 @@ pub(super) fn heartbeat(
 /// leadership and the ISR.
 fn handle_offline_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, directories: Vec<DirectoryId>) {
     let broker = draft.image().broker(broker_id).expect("the heartbeat's broker epoch was validated").clone();
+    draft.report(ClusterChange::DirectoryFailed(broker_id));
+    draft.set_cause(ChangeCause::DirectoryFailed(broker_id));
     draft.push(Record::RegisterBroker {
         broker_id,
         incarnation_id: broker.incarnation_id,
@@ -374,18 +398,25 @@ fn next_state(
 }
 
 /// Fences a broker whose session ended, unless it has registered again since.
-pub(super) fn fence_registration(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, broker_epoch: BrokerEpoch) {
+pub(super) fn fence_registration(
+    draft: &mut MetadataDraft<'_>,
+    broker_id: BrokerId,
+    broker_epoch: BrokerEpoch,
+    reason: FencingReason,
+) {
     if check_epoch(draft.image(), broker_id, broker_epoch).is_ok() {
-        fence(draft, broker_id);
+        fence(draft, broker_id, reason);
     }
 }
 
 /// Removes a broker from all ISRs, then fences it. Does nothing if it is already fenced.
-pub(super) fn fence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
+pub(super) fn fence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, reason: FencingReason) {
     let Some(broker_epoch) = draft.image().broker(broker_id).filter(|broker| !broker.fenced).map(|broker| broker.epoch)
     else {
         return;
     };
+    draft.report(ClusterChange::Fenced(broker_id, reason));
+    draft.set_cause(ChangeCause::Fenced(broker_id, reason));
     remove_broker(draft, broker_id, RemovalKind::Clean);
     draft.push(Record::FenceBroker { broker_id, broker_epoch });
 }
@@ -393,6 +424,8 @@ pub(super) fn fence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
 /// Unfences a broker, then runs elections for the leaderless partitions.
 fn unfence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let broker_epoch = draft.image().broker(broker_id).expect("the heartbeat's broker epoch was validated").epoch;
+    draft.report(ClusterChange::Unfenced(broker_id));
+    draft.set_cause(ChangeCause::Unfenced(broker_id));
     draft.push(Record::UnfenceBroker { broker_id, broker_epoch });
     elect_missing_leaders(draft);
 }
@@ -401,6 +434,8 @@ fn unfence(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
 /// record. That record comes last because its offset is the one that the other brokers must reach.
 fn begin_controlled_shutdown(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let broker_epoch = draft.image().broker(broker_id).expect("the heartbeat's broker epoch was validated").epoch;
+    draft.report(ClusterChange::ShuttingDown(broker_id));
+    draft.set_cause(ChangeCause::ShuttingDown(broker_id));
     remove_broker(draft, broker_id, RemovalKind::Clean);
     draft.push(Record::BrokerControlledShutdown { broker_id, broker_epoch });
 }
@@ -422,6 +457,8 @@ pub(super) fn unregister(
     ) {
         return ErrorCode::InvalidRequest;
     }
+    draft.report(ClusterChange::Unregistered(broker_id));
+    draft.set_cause(ChangeCause::Unregistered(broker_id));
     remove_broker(draft, broker_id, RemovalKind::Unclean);
     draft.push(Record::UnregisterBroker { broker_id, broker_epoch: broker.epoch });
     // A different broker may register with this id later.

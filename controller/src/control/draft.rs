@@ -8,47 +8,36 @@
 //! finalized.
 
 use super::Decision;
+use super::changes::{ChangeCause, ChangeSet, ClusterChange, PartitionChange};
 use metadata::config::{ElectionConfig, Properties};
 use metadata::delta::Delta;
 use metadata::image::Image;
 use metadata::record::Record;
-use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex};
-use std::sync::Arc;
-
-/// The election of a leader that may be missing committed records.
-#[derive(Clone, Debug, PartialEq)]
-pub struct UncleanElection {
-    /// The name of the topic.
-    pub topic: Arc<str>,
-    /// The partition's index within the topic.
-    pub partition: PartitionIndex,
-    /// The elected replica.
-    pub leader: BrokerId,
-    /// The leader epoch that the election starts.
-    pub leader_epoch: LeaderEpoch,
-}
-
-/// Returns the unclean leader election in a record, if any. `image` precedes the record.
-fn unclean_election(image: &Image, record: &Record) -> Option<UncleanElection> {
-    let Record::PartitionChange { topic_id, partition, .. } = *record else { return None };
-    let topic = image.topic(topic_id)?;
-    let state = topic.partition(partition)?;
-    let leader = state.unclean_leader(record)?;
-    Some(UncleanElection { topic: topic.name.clone(), partition, leader, leader_epoch: state.leader_epoch.next() })
-}
+use protocol::ids::MetadataOffset;
 
 /// Collects the records of one decision and applies them to a private copy of the image.
 pub(crate) struct MetadataDraft<'a> {
     delta: Delta,
     records: Vec<Record>,
-    unclean_elections: Vec<UncleanElection>,
+    changes: ChangeSet,
+    /// Why the next records change partitions.
+    cause: ChangeCause,
+    /// The value of `gregor.unclean.recovery.enable`, once a record has needed it.
+    compares_logs: Option<bool>,
     properties: &'a Properties,
 }
 
 impl<'a> MetadataDraft<'a> {
     /// Creates an empty draft on top of `image`.
     pub fn new(image: &Image, properties: &'a Properties) -> Self {
-        Self { delta: Delta::new(image), records: Vec::new(), unclean_elections: Vec::new(), properties }
+        Self {
+            delta: Delta::new(image),
+            records: Vec::new(),
+            changes: ChangeSet::default(),
+            cause: ChangeCause::Configuration,
+            compares_logs: None,
+            properties,
+        }
     }
 
     /// Returns the image with all records so far applied.
@@ -71,6 +60,16 @@ impl<'a> MetadataDraft<'a> {
         ElectionConfig::resolve(self.image(), self.properties, topic)
     }
 
+    /// Names the cause of the elections and ISR changes that follow. Until then it is a changed configuration.
+    pub fn set_cause(&mut self, cause: ChangeCause) {
+        self.cause = cause;
+    }
+
+    /// Reports a change of a broker or of the cluster, which this draft's records make.
+    pub fn report(&mut self, change: ClusterChange) {
+        self.changes.cluster.push(change);
+    }
+
     /// Appends a record and applies it to the draft's image.
     ///
     /// # Panics
@@ -80,9 +79,20 @@ impl<'a> MetadataDraft<'a> {
         let finalized = self.image().features.metadata_version();
         let is_allowed = needed <= finalized || matches!(record, Record::FeatureLevel { .. });
         assert!(is_allowed, "{} needs metadata.version {needed}, not {finalized}", record.name());
-        self.unclean_elections.extend(unclean_election(self.delta.image(), &record));
+        self.report_record(&record);
         self.delta.apply(&record);
         self.records.push(record);
+    }
+
+    /// Reports what a record that is not yet applied does to a feature or to a partition.
+    fn report_record(&mut self, record: &Record) {
+        if let Record::FeatureLevel { name, level } = record {
+            let previous = self.image().features.level(name).unwrap_or(0);
+            self.report(ClusterChange::FeatureLevel { name: name.clone(), previous, level: *level });
+        }
+        let properties = self.properties;
+        let compares_logs = *self.compares_logs.get_or_insert_with(|| properties.has_unclean_recovery());
+        self.changes.partitions.extend(PartitionChange::of(self.delta.image(), record, self.cause, compares_logs));
     }
 
     /// Returns the number of records so far.
@@ -94,7 +104,7 @@ impl<'a> MetadataDraft<'a> {
     /// Discards the records, for a request that failed or is validate-only.
     pub fn discard(&mut self) {
         self.records.clear();
-        self.unclean_elections.clear();
+        self.changes = ChangeSet::default();
     }
 
     /// Discards the records if the request is validate-only.
@@ -106,6 +116,6 @@ impl<'a> MetadataDraft<'a> {
 
     /// Returns the decision to commit these records and then send `response`.
     pub fn into_decision<R>(self, response: R) -> Decision<R> {
-        Decision { records: self.records, unclean_elections: self.unclean_elections, response }
+        Decision { records: self.records, changes: self.changes, response }
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Fixture {
     pub now: MonotonicMillis,
     /// The records of the last decision.
     pub records: Vec<Record>,
+    /// What those records change.
+    pub changes: ChangeSet,
     topics: u128,
 }
 
@@ -47,6 +49,7 @@ impl Fixture {
             image: Image::default(),
             now: MonotonicMillis(0),
             records: Vec::new(),
+            changes: ChangeSet::default(),
             topics: 0,
         };
         fixture.decide(Bootstrap);
@@ -72,13 +75,14 @@ impl Fixture {
 
     /// Handles a request, applies its records and checks the invariants after each.
     pub fn decide<O: Operation>(&mut self, operation: O) -> O::Response {
-        let Decision { records, response, .. } = operation.handle(&mut self.control, &self.image, self.now);
+        let Decision { records, changes, response } = operation.handle(&mut self.control, &self.image, self.now);
         for record in &records {
             let before = self.image.clone();
             delta::apply(&mut self.image, before.offset(), record);
             invariants::check(&before, record, &self.image, &self.control.config.properties);
         }
         self.records = records;
+        self.changes = changes;
         self.control.applied(&self.image, self.now);
         response
     }
@@ -153,7 +157,7 @@ impl Fixture {
     pub fn fence(&mut self, id: i32) {
         let broker_id = BrokerId(id);
         let broker_epoch = BrokerEpoch(self.epoch(id));
-        self.decide(FenceBroker { broker_id, broker_epoch });
+        self.decide(FenceBroker { broker_id, broker_epoch, reason: FencingReason::SessionExpired });
     }
 
     /// Sends an UnregisterBroker request, and returns its error code.

@@ -24,6 +24,7 @@ pub(super) use restore::{
     is_metadata_lost, is_recovering_from_restore, recover_from_restore, recover_if_lost, unassign_replaced_dirs,
 };
 
+use super::changes::ChangeCause;
 use super::draft::MetadataDraft;
 use epochs::epoch_bump;
 use metadata::config::ElectionConfig;
@@ -370,6 +371,7 @@ pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
         let preferred = state.preferred_leader().filter(|preferred| state.isr.contains(preferred));
         preferred.is_some() && preferred != state.leader
     };
+    draft.set_cause(ChangeCause::LeaderBalance);
     change_each(draft, imbalanced, |image, state, config| {
         let acceptable = |replica| is_electable(image, state, replica);
         let mut change = new_change(config, state, &acceptable);

@@ -393,7 +393,7 @@ impl Fixture {
             Step::Wait { millis } => {
                 for effect in self.wait(millis) {
                     if let SessionEffect::Fence { broker_id, broker_epoch, .. } = effect {
-                        self.decide(FenceBroker { broker_id, broker_epoch });
+                        self.decide(FenceBroker { broker_id, broker_epoch, reason: FencingReason::SessionExpired });
                     }
                 }
             }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::event::ControllerEvent;
 use bytes::Bytes;
-use connection::{ClientError, Connection, ConnectionOptions};
+use connection::{ClientError, Connection, ConnectionOptions, PeerOutage};
 use openraft::{
     OptionalSend, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -45,6 +45,9 @@ const SHARED_BYTES_MAX: usize = 8 << 10;
 /// The minimum network and disk throughput that timeouts assume, in bytes per second.
 const LINK_RATE_MIN: f64 = 32_768.0;
 const DISK_RATE_MIN: f64 = 1_048_576.0;
+
+/// For how long the calls to a peer fail before that is logged.
+const OUTAGE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The sender's identity and the timeout for connections to peers.
 #[derive(Clone, Debug)]
@@ -83,6 +86,7 @@ pub struct Link {
     voter: Arc<LocalVoter>,
     state: Lock<LinkState>,
     changed: Notify,
+    outage: Lock<PeerOutage>,
 }
 
 enum LinkState {
@@ -104,6 +108,7 @@ impl Link {
             voter,
             state: Lock::new(LockRank::RaftLinks, LinkState::Closed(None)),
             changed: Notify::new(),
+            outage: Lock::new(LockRank::RaftLinks, PeerOutage::default()),
         }
     }
 
@@ -225,6 +230,24 @@ impl Link {
         } else if now - *last_response > self.options.peer_timeout {
             connection.close();
             *state = LinkState::Closed(None);
+        }
+    }
+
+    /// Logs when the peer has stopped responding, with the error that shows why, and when it responds again.
+    fn log_outage(&self, called_at: Instant, response: &Result<Bytes, CallError>) {
+        let controller_id = self.target.id.0;
+        let mut outage = self.outage.lock();
+        match response {
+            Err(error @ (CallError::ConnectTimeout | CallError::Client(_))) => {
+                if outage.on_failure(called_at, time::now(), OUTAGE_PATIENCE) {
+                    tracing::warn!(controller_id, %error, "controller cannot reach another controller");
+                }
+            }
+            Ok(_) | Err(_) => {
+                if let Some(after) = outage.on_success(time::now()) {
+                    tracing::info!(controller_id, ?after, "controller reaches another controller again");
+                }
+            }
         }
     }
 
@@ -363,7 +386,10 @@ impl Peer {
     ) -> Result<A, CallError> {
         let body = encode(request)?;
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
-        Ok(postcard::from_bytes(&link.call(kind, body, timeout).await?)?)
+        let called_at = time::now();
+        let response = link.call(kind, body, timeout).await;
+        link.log_outage(called_at, &response);
+        Ok(postcard::from_bytes(&response?)?)
     }
 }
 

@@ -4,7 +4,7 @@
 //! or 512 KiB. `controller/src/control/slices.rs` splits a large request, and `controller/src/raft/parts.rs` sends a
 //! large entry in parts.
 
-use crate::control::{ControllerState, Decision, UncleanElection, operations::Operation};
+use crate::control::{ChangeSet, ControllerState, Decision, operations::Operation};
 use bytes::Bytes;
 use metadata::{delta, image::Image, record::Record};
 use protocol::{error_code::ErrorCode, ids::MonotonicMillis, messages::BrokerHeartbeatRequest};
@@ -74,18 +74,18 @@ impl<O: Operation> QueuedRequest for Submission<O> {
         image: &Image,
         now: MonotonicMillis,
     ) -> Decision<Option<Completion>> {
-        let Decision { mut records, mut unclean_elections, mut response } = self.operation.handle(control, image, now);
+        let Decision { mut records, mut changes, mut response } = self.operation.handle(control, image, now);
         let is_from_client = self.responder.is_some() && !O::IS_FROM_BROKER;
         if is_from_client && records.len() > O::RECORDS_MAX {
             records = Vec::new();
             response = self.operation.error_response(ErrorCode::PolicyViolation);
-            unclean_elections.clear();
+            changes = ChangeSet::default();
         }
         let completion = self.responder.map(|responder| -> Completion {
             // The caller may have stopped waiting.
             Box::new(move |outcome| drop(responder.send(outcome.map(|()| response))))
         });
-        Decision { records, unclean_elections, response: completion }
+        Decision { records, changes, response: completion }
     }
 }
 
@@ -146,17 +146,9 @@ impl RequestQueue {
 pub struct DecisionBatch {
     /// The encoded records of all requests, in order.
     pub records: Vec<Bytes>,
-    /// The number of unclean leader elections among the records.
-    pub unclean_elections: u64,
+    /// What the records change, and why.
+    pub changes: ChangeSet,
     responses: Vec<Completion>,
-}
-
-/// Logs an election before its commit, so that a failure of this controller cannot hide it.
-fn log_unclean_election(UncleanElection { topic, partition, leader, leader_epoch }: &UncleanElection) {
-    tracing::warn!(
-        %topic, %partition, %leader, %leader_epoch,
-        "electing a leader uncleanly: it may be missing committed records"
-    );
 }
 
 impl DecisionBatch {
@@ -179,10 +171,7 @@ impl DecisionBatch {
                 delta::apply(&mut image, offset, record);
             }
             let decision = request.handle(control, &image, now);
-            for election in &decision.unclean_elections {
-                log_unclean_election(election);
-            }
-            batch.unclean_elections += decision.unclean_elections.len() as u64;
+            batch.changes.append(decision.changes);
             batch.records.extend(decision.records.iter().map(Record::encode).inspect(|record| bytes += record.len()));
             batch.responses.extend(decision.response);
             previous_records = decision.records;
@@ -292,44 +281,6 @@ mod tests {
         assert_eq!((created(first), created(second)), (ErrorCode::None, ErrorCode::TopicAlreadyExists));
     }
 
-    /// Decides one operation in a batch and applies its records. Returns the number of unclean elections.
-    fn commit(
-        control: &mut ControllerState,
-        image: &mut Image,
-        operation: impl Operation,
-        now: MonotonicMillis,
-    ) -> u64 {
-        let mut queue = RequestQueue::default();
-        queue.push_internal(operation);
-        let batch = DecisionBatch::decide(control, image.clone(), &mut queue, now);
-        for record in &batch.records {
-            let offset = image.offset();
-            delta::apply(image, offset, &Record::decode(record).unwrap());
-        }
-        batch.unclean_elections
-    }
-
-    #[test]
-    fn batch_counts_election_of_crashed_replica_as_unclean() {
-        let mut control = control();
-        let mut image = Image::default();
-        let heartbeat = |image: &Image| {
-            let epoch = image.brokers().next().unwrap().1.epoch.0;
-            let request = BrokerHeartbeatRequest::default().with_broker_id(1.into());
-            request.with_broker_epoch(epoch).with_current_metadata_offset(epoch)
-        };
-        commit(&mut control, &mut image, registration(), NOW);
-        let unfence = heartbeat(&image);
-        commit(&mut control, &mut image, unfence, NOW);
-        assert_eq!(commit(&mut control, &mut image, creation(1), NOW), 0);
-        control.activate(&image, NOW);
-        let restarted = registration().with_incarnation_id(Uuid::from_u128(2));
-        let later = NOW.plus(60_000);
-        assert_eq!(commit(&mut control, &mut image, restarted, later), 0);
-        let unfence = heartbeat(&image);
-        assert_eq!(commit(&mut control, &mut image, unfence, later), 1);
-    }
-
     /// Writes this number of records.
     #[derive(Clone)]
     struct WriteRecords(usize);
@@ -354,7 +305,7 @@ mod tests {
         for (count, code, written) in [(10_000, ErrorCode::None, 10_000), (10_001, ErrorCode::PolicyViolation, 0)] {
             let response = enqueue(&mut queue, WriteRecords(count));
             let batch = DecisionBatch::decide(&mut control, Image::default(), &mut queue, NOW);
-            assert_eq!(batch.records.len(), written);
+            assert_eq!((batch.records.len(), batch.changes.cluster.len()), (written, written));
             batch.respond_all(&Ok(()));
             assert_eq!(response.blocking_recv().unwrap(), Ok(code));
         }

@@ -7,11 +7,12 @@
 
 use super::{
     batch::{DecisionBatch, QueuedRequest, RequestQueue, Submission},
+    change_log::ChangeLog,
     probe::BrokerProber,
 };
 use crate::{
     control::{
-        ControllerState, ProbeResult, SessionEffect,
+        ControllerState, FencingReason, ProbeResult, SessionEffect,
         operations::{AdvanceLog, BalanceLeaders, Bootstrap, FenceBroker, Operation},
     },
     event::ControllerEvent,
@@ -29,15 +30,7 @@ use runtime::{
     task,
     time::{self, Instant},
 };
-use std::{
-    future::Future,
-    pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 /// The capacity of the command channel.
 const QUEUE_CAPACITY: usize = 1_024;
@@ -73,19 +66,13 @@ pub enum ControllerCommand {
 #[derive(Clone, Debug)]
 pub struct ControllerHandle {
     commands: mpsc::Sender<ControllerCommand>,
-    unclean_elections: Arc<AtomicU64>,
 }
 
 impl ControllerHandle {
     /// Creates a handle and the receiver for the event loop.
     pub fn channel() -> (Self, mpsc::Receiver<ControllerCommand>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        (Self { commands: sender, unclean_elections: Arc::default() }, receiver)
-    }
-
-    /// Returns the number of unclean leader elections that this controller has decided since it started.
-    pub fn unclean_elections(&self) -> u64 {
-        self.unclean_elections.load(Ordering::Relaxed)
+        (Self { commands: sender }, receiver)
     }
 
     /// Submits a request and waits until its records are committed and applied.
@@ -117,6 +104,8 @@ pub struct ActiveController {
     pub raft: Raft,
     /// The pure state machine that turns requests into records and responses.
     pub control: ControllerState,
+    /// Logs and counts the fencings, elections and ISR changes.
+    pub change_log: ChangeLog,
     /// The incoming commands.
     pub commands: mpsc::Receiver<ControllerCommand>,
     /// A handle to this event loop, which probe tasks use to report their results.
@@ -140,6 +129,16 @@ enum ResignReason {
     Failed,
 }
 
+impl ResignReason {
+    fn describe(&self) -> &'static str {
+        match self {
+            Self::LeadershipLost => "it has lost contact with the majority, or another controller leads",
+            Self::Stopping => "it is shutting down",
+            Self::Failed => "its metadata log has failed",
+        }
+    }
+}
+
 /// A proposed batch whose commit is in flight.
 struct InFlightBatch {
     batch: DecisionBatch,
@@ -161,15 +160,17 @@ impl ActiveController {
         let mut leadership = self.raft.leadership();
         let mut last_term = None;
         loop {
-            let reason = match self.become_active(&mut leadership).await {
+            let mut previous_leader = None;
+            let reason = match self.become_active(&mut leadership, &mut previous_leader).await {
                 Ok(term) => {
+                    self.log_election(term, last_term, previous_leader);
                     if last_term.replace(term) != Some(term) {
                         self.control.begin_term(TermId(rand::next()));
                     }
-                    tracing::info!(term, "controller became active");
                     emit(|| ControllerEvent::Activated { term });
                     let reason = self.run_active(term, &mut leadership).await;
-                    tracing::info!(term, ?reason, "controller resigned: no longer active");
+                    self.change_log.write_all_summaries(now());
+                    tracing::info!(term, "controller resigned: {}", reason.describe());
                     emit(|| ControllerEvent::Resigned { term, is_stopping: reason == ResignReason::Stopping });
                     reason
                 }
@@ -183,14 +184,36 @@ impl ActiveController {
         }
     }
 
+    /// Logs why this controller has become active. `last_term` is the term in which it was last active.
+    fn log_election(&self, term: u64, last_term: Option<u64>, previous_leader: Option<BrokerId>) {
+        let reason = if last_term == Some(term) {
+            "a majority responds again"
+        } else if self.raft.was_handed_over(term) {
+            "the previous one has handed over"
+        } else if previous_leader.is_some() {
+            "the previous one has stopped responding"
+        } else {
+            "the quorum had no leader"
+        };
+        let previous = previous_leader.map(|leader| leader.0);
+        tracing::info!(term, previous, "controller elected as the active one: {reason}");
+    }
+
     /// Rejects all requests until this controller is the leader and has applied all entries of earlier terms. Returns
-    /// its term.
-    async fn become_active(&mut self, leadership: &mut LeadershipWatch) -> Result<u64, ResignReason> {
+    /// its term, and leaves the last controller that it followed in `previous_leader`.
+    async fn become_active(
+        &mut self,
+        leadership: &mut LeadershipWatch,
+        previous_leader: &mut Option<BrokerId>,
+    ) -> Result<u64, ResignReason> {
         loop {
-            while !leadership.current().is_leader {
+            let mut followed = leadership.current();
+            while !followed.is_leader {
+                *previous_leader = followed.leader.or(*previous_leader);
                 if !self.reject_until(leadership.changed()).await? {
                     return Err(ResignReason::Failed);
                 }
+                followed = leadership.current();
             }
             let raft = self.raft.clone();
             let barrier = self.reject_until(async {
@@ -252,7 +275,8 @@ impl ActiveController {
         let mut timers = Timers { sleep: time::sleep(RETRY_BACKOFF), balance: self.next_balance() };
         let mut advanced_at = time::now();
         loop {
-            // This needs no timer: it matters only while brokers run, and their heartbeats wake the loop.
+            // These two need no timer: they matter only while brokers run, and their heartbeats wake the loop.
+            self.change_log.write_due_summaries(now());
             if advanced_at.elapsed() >= LOG_ADVANCE_INTERVAL {
                 advanced_at = time::now();
                 self.advance_log(queue);
@@ -304,8 +328,8 @@ impl ActiveController {
     fn decide(&mut self, term: u64, queue: &mut RequestQueue) -> Option<InFlightBatch> {
         let image = self.raft.applied().image();
         let first = image.offset();
-        let batch = DecisionBatch::decide(&mut self.control, image, queue, now());
-        self.handle.unclean_elections.fetch_add(batch.unclean_elections, Ordering::Relaxed);
+        let mut batch = DecisionBatch::decide(&mut self.control, image, queue, now());
+        self.change_log.write(batch.changes.take_unclean_elections(), now());
         runtime::sometimes!(batch.requests() > 1, "controller: a batch contains several requests");
         if runtime::mutated!(
             "registration-not-committed",
@@ -352,7 +376,10 @@ impl ActiveController {
                 }
             }
         };
-        if let Some(batch) = batch {
+        if let Some(mut batch) = batch {
+            if result.is_ok() {
+                self.change_log.write(std::mem::take(&mut batch.changes), now());
+            }
             batch.respond_all(&result);
         }
         step
@@ -420,14 +447,9 @@ impl ActiveController {
             match effect {
                 SessionEffect::Probe { broker_id, broker_epoch } => self.probe(broker_id, broker_epoch),
                 SessionEffect::Fence { broker_id, broker_epoch, refused } => {
-                    tracing::info!(
-                        %broker_id,
-                        %broker_epoch,
-                        connection_refused = refused,
-                        "fencing broker: session expired or liveness probe failed"
-                    );
                     emit(|| ControllerEvent::BrokerDead { broker_id, refused });
-                    queue.push_internal(FenceBroker { broker_id, broker_epoch });
+                    let reason = if refused { FencingReason::ProcessExited } else { FencingReason::SessionExpired };
+                    queue.push_internal(FenceBroker { broker_id, broker_epoch, reason });
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Pure. The operations that the controller submits itself. They have no response.
 
 use super::Operation;
-use crate::control::{ControllerState, MetadataDraft, alter_configs, brokers, features, partitions};
+use crate::control::{ControllerState, FencingReason, MetadataDraft, alter_configs, brokers, features, partitions};
 use metadata::{
     config::broker_keys,
     image::{KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, supported_metadata_versions},
@@ -65,13 +65,15 @@ pub struct FenceBroker {
     pub broker_id: BrokerId,
     /// The broker epoch of the session that ended.
     pub broker_epoch: BrokerEpoch,
+    /// Why the session ended.
+    pub reason: FencingReason,
 }
 
 impl Operation for FenceBroker {
     type Response = ();
 
     fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) {
-        brokers::fence_registration(draft, self.broker_id, self.broker_epoch);
+        brokers::fence_registration(draft, self.broker_id, self.broker_epoch, self.reason);
     }
 
     fn error_response(&self, _: ErrorCode) {}

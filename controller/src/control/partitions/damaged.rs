@@ -5,6 +5,7 @@
 //! leadership goes round the assignment, and so reaches that replica. Kafka does not detect the damage.
 
 use super::{ChangeBuilder, is_electable, push_change};
+use crate::control::changes::ChangeCause;
 use crate::control::draft::MetadataDraft;
 use protocol::ids::BrokerId;
 use protocol::internal::ReplicaLogInfo;
@@ -31,6 +32,7 @@ pub(super) fn hand_over(draft: &mut MetadataDraft<'_>, leader: BrokerId, info: &
     if is_alone {
         change.isr.clear();
     }
+    draft.set_cause(ChangeCause::LogDamaged(leader));
     push_change(draft, tp, state, &change.build());
 }
 

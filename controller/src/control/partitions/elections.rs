@@ -1,7 +1,11 @@
 //! Pure. ElectLeaders: preferred and unclean leader elections on request (`ReplicationControlManager.electLeaders`,
 //! KIP-183, KIP-460).
 
-use super::{Election, change_record, is_electable, new_change, recovery::choose_now};
+use super::{
+    Election, change_record, is_electable, new_change,
+    recovery::{choose_now, has_compared_all_members},
+};
+use crate::control::changes::ChangeCause;
 use crate::control::configs::ApiError;
 use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::RecoveryTracker;
@@ -95,6 +99,11 @@ fn elect_one(
             (not_available, why)
         })?;
     }
+    let is_compared = match (change.election, recoveries.get(&image, tp)) {
+        (Election::Recovery(leader), Some(reports)) => has_compared_all_members(&image, tp, state, reports, leader),
+        _ => false,
+    };
+    draft.set_cause(if is_compared { ChangeCause::AllMembersCompared } else { ChangeCause::OperatorRequest });
     let record = change_record(tp, state, &change.build()).ok_or_else(|| error(not_available))?;
     draft.push(record);
     Ok(())

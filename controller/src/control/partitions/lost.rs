@@ -7,6 +7,7 @@
 //! other replica has all committed records, the controller rejects the report and the files are kept.
 
 use super::{ChangeBuilder, change_record, is_electable, new_change, push_change};
+use crate::control::changes::ChangeCause;
 use crate::control::draft::MetadataDraft;
 use metadata::image::PartitionImage;
 use metadata::record::Record;
@@ -40,6 +41,7 @@ pub(in crate::control) fn mark_replica_lost(
     if let Record::PartitionChange { leader: named, .. } = &mut record {
         *named = Some(Some(leader));
     }
+    draft.set_cause(ChangeCause::LogLost(broker_id));
     // Mark the replica as lost first, so that the old log does not fetch in the new leader epoch.
     draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory: DirectoryId::LOST });
     draft.push(record);
@@ -54,6 +56,7 @@ pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: Topic
     let mut next = state.clone();
     next.elr.retain(|replica| *replica != broker_id);
     next.last_known_elr.retain(|replica| *replica != broker_id);
+    draft.set_cause(ChangeCause::LogLost(broker_id));
     push_change(draft, tp, state, &next);
     elect_if_leaderless(draft, tp);
 }

@@ -2,7 +2,7 @@
 
 use super::epochs::epoch_bump;
 use super::{is_electable, new_change, push_change, recover_if_lost};
-use crate::control::{brokers::check_epoch, draft::MetadataDraft, sessions::BrokerSessions};
+use crate::control::{brokers::check_epoch, changes::ChangeCause, draft::MetadataDraft, sessions::BrokerSessions};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::LeaderRecoveryState;
 use protocol::error_code::ErrorCode;
@@ -100,6 +100,8 @@ fn change_isr(
     if state.isr.iter().any(|member| !isr.contains(member) && sessions.may_have_newer_metadata(*member)) {
         return ErrorCode::RequestTimedOut;
     }
+    let is_shrink = state.isr.iter().any(|member| !isr.contains(member));
+    draft.set_cause(if is_shrink { ChangeCause::FollowerBehind } else { ChangeCause::FollowerCaughtUp });
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
     change.isr = isr;

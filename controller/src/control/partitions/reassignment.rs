@@ -6,6 +6,7 @@
 //! `ReplicationControlManager.alterPartitionReassignments`.
 
 use super::{Election, is_electable, new_change, push_change};
+use crate::control::changes::ChangeCause;
 use crate::control::configs::ApiError;
 use crate::control::draft::MetadataDraft;
 use crate::control::topics::check_replicas;
@@ -34,6 +35,7 @@ pub(in crate::control) fn reassign(
     draft: &mut MetadataDraft<'_>,
     request: &AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    draft.set_cause(ChangeCause::Reassignment);
     let allow_rf_change = request.allow_replication_factor_change;
     let mut responses = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {

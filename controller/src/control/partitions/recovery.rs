@@ -33,9 +33,10 @@ mod candidates;
 
 use super::{ChangeBuilder, Election, is_electable, push_change, recompute};
 use crate::control::brokers::check_epoch;
+use crate::control::changes::ChangeCause;
 use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
-use candidates::{Candidate, LogCondition, choose_balanced, ends_before, most_complete};
+use candidates::{Candidate, LogCondition, choose_balanced, do_members_suffice, ends_before, most_complete};
 use collections::SortedMap;
 use metadata::config::{RecoveryStrategy, tiering::TopicFolder};
 use metadata::image::{Image, PartitionImage};
@@ -78,6 +79,8 @@ pub(in crate::control) fn recover(
             let mut change = ChangeBuilder::new(state, config, &acceptable);
             change.election = Election::Recovery(leader);
             change.has_compared_members = strategy == RecoveryStrategy::Balanced;
+            let is_compared = has_compared_all_members(&image, tp, state, reports, leader);
+            draft.set_cause(if is_compared { ChangeCause::AllMembersCompared } else { ChangeCause::MemberMissing });
             push_change(draft, tp, state, &change.build());
         }
     }
@@ -138,6 +141,23 @@ pub(super) fn choose_now(
         return None;
     }
     Some(most_complete(&candidates).map_or(Election::Unclean, |best| Election::Recovery(best.broker_id)))
+}
+
+/// Returns whether the election of `leader` gives up no committed record that any replica still has: all members have
+/// reported intact logs, and none of them is better. Only the log and the metrics depend on this.
+pub(super) fn has_compared_all_members(
+    image: &Image,
+    tp: TopicPartition,
+    state: &PartitionImage,
+    reports: &PartitionReports,
+    leader: BrokerId,
+) -> bool {
+    let mut candidates = candidates(image, tp, state, reports);
+    if !do_members_suffice(&candidates) {
+        return false;
+    }
+    candidates.retain(|candidate| candidate.is_member || candidate.is_electable);
+    most_complete(&candidates).is_some_and(|best| best.broker_id == leader)
 }
 
 fn is_any_unreported(candidates: &[Candidate<'_>]) -> bool {

@@ -14,6 +14,7 @@
 //!   heartbeat shows that this broker has no newer metadata (`proposals.rs`).
 
 use super::push_change;
+use crate::control::changes::{ChangeCause, ClusterChange};
 use crate::control::draft::MetadataDraft;
 use crate::control::producer_ids::first_producer_id;
 use metadata::image::{Image, PartitionImage};
@@ -61,7 +62,9 @@ pub(in crate::control) fn recover_from_restore(
     // The jump in producer ids also records that the restore was detected.
     let past = |margin: i64| ProducerId(used_below + margin);
     let is_first = image.producer_ids.next_producer_id < past(PRODUCER_ID_MARGIN / 2);
+    draft.set_cause(ChangeCause::Restore);
     if is_first {
+        draft.report(ClusterChange::RestoreDetected(broker_id));
         let rounded = past(2 * PRODUCER_ID_MARGIN).0 / PRODUCER_ID_MARGIN * PRODUCER_ID_MARGIN;
         let broker_epoch = BrokerEpoch::UNKNOWN;
         let next_producer_id = ProducerId(rounded);

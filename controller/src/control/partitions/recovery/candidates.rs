@@ -79,7 +79,7 @@ pub(super) fn choose_balanced(candidates: &[Candidate<'_>], has_waited: bool) ->
 
 /// Returns whether all members have reported, and have all their synced records. Otherwise the best copy may be on any
 /// replica, and an empty disk could win against it.
-fn do_members_suffice(candidates: &[Candidate<'_>]) -> bool {
+pub(super) fn do_members_suffice(candidates: &[Candidate<'_>]) -> bool {
     let mut members = candidates.iter().filter(|it| it.is_member).peekable();
     // A member leaves the LastKnownELR when it creates a placeholder.
     let has_placeholder = candidates.iter().any(|it| it.condition == LogCondition::Missing && it.log.is_some());
