@@ -4,7 +4,10 @@
 //! Heartbeats use a dedicated connection, and a disconnect is the controller's first evidence that the process has
 //! died. Driven by `lib.rs`; the state machine is in [`state`].
 
+mod contact;
 mod state;
+
+pub use contact::AcceptedHeartbeat;
 
 use crate::{
     config::ServerConfig,
@@ -15,6 +18,7 @@ use crate::{
     replica_manager::ReplicaManager,
 };
 use collections::SortedMap;
+use contact::ControllerContact;
 use metadata::record::{Endpoint, FeatureRange};
 use protocol::{
     error_code::ErrorCode,
@@ -71,8 +75,7 @@ pub struct BrokerLifecycle {
     state: watch::Sender<LifecycleState>,
     /// Notified to send the next request without waiting for the heartbeat interval.
     wakeup: Notify,
-    /// When the active controller last accepted a registration or a heartbeat.
-    accepted_at: Lock<Option<Instant>>,
+    contact: Lock<ControllerContact>,
     has_caught_up: AtomicBool,
 }
 
@@ -80,9 +83,9 @@ impl BrokerLifecycle {
     /// Creates the lifecycle of a starting broker. `previous_broker_epoch` comes from the clean shutdown file, if any.
     pub fn new(incarnation_id: IncarnationId, previous_broker_epoch: Option<BrokerEpoch>) -> Self {
         let state = LifecycleState::new(previous_broker_epoch.unwrap_or(BrokerEpoch::UNKNOWN));
-        let accepted_at = Lock::new(LockRank::LastHeartbeat, None);
+        let contact = Lock::new(LockRank::LastHeartbeat, ControllerContact::default());
         let has_caught_up = AtomicBool::new(false);
-        Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new(), accepted_at, has_caught_up }
+        Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new(), contact, has_caught_up }
     }
 
     /// Returns the id of this process incarnation.
@@ -98,7 +101,12 @@ impl BrokerLifecycle {
     /// Returns whether the active controller has accepted a registration or a heartbeat within `age`. A controller
     /// without a quorum accepts neither.
     pub fn has_controller_within(&self, age: Duration) -> bool {
-        self.accepted_at.lock().is_some_and(|accepted_at| accepted_at.elapsed() <= age)
+        self.last_accepted().is_some_and(|last| last.at.elapsed() <= age)
+    }
+
+    /// Returns the last registration or heartbeat that the active controller has accepted.
+    pub fn last_accepted(&self) -> Option<AcceptedHeartbeat> {
+        self.contact.lock().last_accepted
     }
 
     /// Returns whether the broker has caught up since it started: whether `is_in_sync` is true now, or was at an
@@ -241,13 +249,14 @@ impl BrokerLifecycle {
         config: &ServerConfig,
     ) -> Result<Duration, BrokerFailure> {
         let request = registration.request(previous_broker_epoch);
-        Ok(match link.call(&request, time::now() + REQUEST_TIMEOUT).await {
+        let sent_at = time::now();
+        Ok(match link.call(&request, sent_at + REQUEST_TIMEOUT).await {
             Ok(response) => match ErrorCode::from_wire(response.error_code) {
                 ErrorCode::None => {
                     let broker_epoch = BrokerEpoch(response.broker_epoch);
-                    tracing::info!(broker_epoch = broker_epoch.0, "broker registered");
+                    tracing::debug!(broker_epoch = broker_epoch.0, "broker registered");
                     observe::emit(|| ReplicaEvent::Registered { broker_epoch });
-                    *self.accepted_at.lock() = Some(time::now());
+                    self.contact.lock().on_accepted(sent_at);
                     self.update(|state| state.on_registered(broker_epoch))
                 }
                 code => {
@@ -261,7 +270,7 @@ impl BrokerLifecycle {
                     self.update(LifecycleState::on_registration_rejected)
                 }
             },
-            Err(error) => on_call_failure(&error, config.heartbeat_interval),
+            Err(error) => self.on_call_failure(sent_at, &error, config.heartbeat_interval),
         })
     }
 
@@ -272,10 +281,11 @@ impl BrokerLifecycle {
         config: &ServerConfig,
     ) -> Duration {
         let interval = config.heartbeat_interval;
-        match link.heartbeat(request, config.session_timeout, time::now() + REQUEST_TIMEOUT).await {
+        let sent_at = time::now();
+        match link.heartbeat(request, config.session_timeout, sent_at + REQUEST_TIMEOUT).await {
             Ok(response) => match ErrorCode::from_wire(response.error_code) {
                 ErrorCode::None => {
-                    *self.accepted_at.lock() = Some(time::now());
+                    self.contact.lock().on_accepted(sent_at);
                     self.update(|state| state.on_heartbeat(response.is_fenced, response.should_shut_down, interval))
                 }
                 code => {
@@ -283,8 +293,14 @@ impl BrokerLifecycle {
                     self.update(|state| state.on_heartbeat_rejected(code, interval))
                 }
             },
-            Err(error) => on_call_failure(&error, interval),
+            Err(error) => self.on_call_failure(sent_at, &error, interval),
         }
+    }
+
+    /// Logs a failed call and returns the retry delay, which is short because the call itself has already waited.
+    fn on_call_failure(&self, sent_at: Instant, error: &ControllerLinkError, interval: Duration) -> Duration {
+        self.contact.lock().on_failure(sent_at, error);
+        interval.min(Duration::from_millis(100))
     }
 
     /// Applies a state transition and returns the delay before the next request.
@@ -329,10 +345,4 @@ impl RegistrationInfo {
         }
         request
     }
-}
-
-/// Logs a failed call and returns the retry delay, which is short because the call itself has already waited.
-fn on_call_failure(error: &ControllerLinkError, interval: Duration) -> Duration {
-    tracing::debug!(%error, "controller did not respond");
-    interval.min(Duration::from_millis(100))
 }

@@ -13,6 +13,7 @@ mod broker_authenticate;
 mod clean_shutdown;
 mod committed_isr;
 mod compaction_state;
+mod directory_fault;
 mod envelope;
 mod leader_term;
 mod log_extent;
@@ -26,6 +27,7 @@ pub use broker_authenticate::{BrokerAuthenticateRequest, BrokerAuthenticateRespo
 pub use clean_shutdown::CleanShutdownProof;
 pub use committed_isr::{committed_min_isr, with_committed_min_isr};
 pub use compaction_state::{CompactionState, Expiry};
+pub use directory_fault::DirectoryFault;
 pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,

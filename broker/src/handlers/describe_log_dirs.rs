@@ -11,6 +11,7 @@ use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::PartitionIndex,
+    internal::DirectoryFault,
     messages::{
         DescribeLogDirsRequest, DescribeLogDirsResponse,
         describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic},
@@ -71,6 +72,7 @@ async fn describe(
         .with_log_dir(text(&directory.disk.root()))
         .with_total_bytes(UNKNOWN_BYTES)
         .with_usable_bytes(UNKNOWN_BYTES);
+    let result = if let Some(fault) = directory.fault { fault.add_to(result) } else { result };
     if directory.failed {
         return result.with_error_code(ErrorCode::KafkaStorageError.code());
     }
@@ -84,7 +86,7 @@ async fn describe(
     for replica in replicas {
         if is_requested(replica.topic(), replica.id().partition) {
             let Ok(described) = describe_replica(&replica) else {
-                return result.with_error_code(ErrorCode::KafkaStorageError.code());
+                return DirectoryFault::Stalled.add_to(result).with_error_code(ErrorCode::KafkaStorageError.code());
             };
             topics.entry(replica.topic().clone()).or_default().push(described);
         }

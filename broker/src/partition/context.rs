@@ -55,6 +55,15 @@ pub struct DirAssignment {
     pub directory: DirectoryId,
 }
 
+/// A log that has gone offline after an I/O error.
+#[derive(Clone, Copy, Debug)]
+pub struct FailedLog {
+    /// The index of its log directory.
+    pub directory: usize,
+    /// Whether the error was a lack of space.
+    pub is_disk_full: bool,
+}
+
 /// The state shared by all replicas of one broker.
 pub struct ReplicaContext {
     /// This broker's id.
@@ -67,8 +76,8 @@ pub struct ReplicaContext {
     pub image: Arc<CurrentImage>,
     /// The queue of ISR proposals for the controller.
     pub proposals: mpsc::UnboundedSender<QueuedIsrProposal>,
-    /// The queue of failed log directories, by index.
-    pub failures: mpsc::UnboundedSender<usize>,
+    /// The queue of failed logs, each of which takes its log directory offline.
+    pub failures: mpsc::UnboundedSender<FailedLog>,
     /// The queue of directory assignments for replicas without a log, or not in the directory that the metadata
     /// lists.
     pub assignments: mpsc::UnboundedSender<DirAssignment>,

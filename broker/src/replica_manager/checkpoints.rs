@@ -8,7 +8,7 @@
 
 use super::retention::sync_before_deletion;
 use super::{Checkpoints, LogDirectory, ReplicaManager};
-use crate::partition::{Partition, Replica, STALL_WAIT_MAX, changes::Job};
+use crate::partition::{Partition, Replica, STALL_WAIT_MAX, changes::Job, context::FailedLog};
 use collections::SortedSet;
 use futures_util::future::{join, join_all, join3};
 use metadata::config::broker_keys;
@@ -59,9 +59,12 @@ impl ReplicaManager {
         join3(self.fail_directories(failures, &shutdown), join_all(flushes), join_all(checkpoints)).await;
     }
 
-    async fn fail_directories(&self, mut failures: mpsc::UnboundedReceiver<usize>, shutdown: &Shutdown) {
+    async fn fail_directories(&self, mut failures: mpsc::UnboundedReceiver<FailedLog>, shutdown: &Shutdown) {
         while let Some(Some(failed)) = shutdown.unless_requested(failures.recv()).await {
-            self.fail_directory(failed);
+            if failed.is_disk_full {
+                self.directories[failed.directory].has_run_out_of_space.store(true, Ordering::Relaxed);
+            }
+            self.fail_directory(failed.directory);
         }
     }
 

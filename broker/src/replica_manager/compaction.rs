@@ -172,7 +172,7 @@ impl ReplicaManager {
         let from = compaction.cleanable().first_dirty;
         let to = compaction.end();
         let topic = partition.topic();
-        tracing::info!(partition = %partition.id(), %topic, %from, %to, bytes_read, bytes_written, "log compaction completed");
+        tracing::debug!(partition = %partition.id(), %topic, %from, %to, bytes_read, bytes_written, "log compaction completed");
         self.cleaner.lock().last = Some(CleanerStats { bytes_read, bytes_written, duration: started.elapsed() });
         Ok(())
     }

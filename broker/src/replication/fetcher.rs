@@ -32,7 +32,7 @@ use crate::partition::{
     },
     storage_error,
 };
-use connection::{ClientError, Connection, ConnectionOptions, PendingResponse};
+use connection::{ClientError, Connection, ConnectionOptions, PeerOutage, PendingResponse};
 use futures_util::future::join_all;
 use metadata::config::broker_keys;
 use partitions::{FetcherId, Visit};
@@ -56,8 +56,8 @@ use std::time::Duration;
 /// The initial backoff after an error. It doubles with each further error, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-/// The number of consecutive failed fetches, about four seconds' worth, after which a fetcher warns once.
-const FAILURES_BEFORE_WARNING: u32 = 9;
+/// For how long fetches fail before a fetcher warns once. A leader that has crashed is replaced sooner.
+const OUTAGE_PATIENCE: Duration = Duration::from_secs(4);
 
 /// How long an in-flight fetch may still take before it is cancelled to include a new partition.
 const POLL_GRACE: Duration = Duration::from_millis(5);
@@ -102,6 +102,7 @@ pub struct Fetcher {
     broker_epoch: BrokerEpoch,
     /// The number of consecutive connection errors.
     failures: u32,
+    outage: PeerOutage,
     cancelled_at: Option<Instant>,
 }
 
@@ -156,6 +157,7 @@ impl Fetcher {
             session,
             broker_epoch,
             failures: 0,
+            outage: PeerOutage::default(),
             cancelled_at: None,
         }
     }
@@ -175,6 +177,7 @@ impl Fetcher {
             let wait = next.map_or(self.config.wait_max, |next| (next - time::now()).min(self.config.wait_max));
             let unseeded = self.unseeded_replicas(&positions);
             let due = monotonic_now().plus(wait.as_millis() as u64);
+            let polled_at = time::now();
             let polled = if unseeded.is_empty() {
                 self.poll(wait).await
             } else {
@@ -182,15 +185,15 @@ impl Fetcher {
             };
             match polled {
                 Ok(FetchOutcome::Response(response)) => {
-                    self.failures = 0;
+                    self.on_response();
                     self.renew_leases(&positions, &response, due);
                     self.process_response(response).await;
                 }
-                Ok(FetchOutcome::Postponed) => self.failures = 0,
+                Ok(FetchOutcome::Postponed) => self.on_response(),
                 Ok(FetchOutcome::Cancelled) => reachable!("a long poll was cancelled for a new partition"),
                 Err(error) => {
                     tracing::debug!(leader = self.leader.0, %error, "replica fetch failed");
-                    if self.failures == FAILURES_BEFORE_WARNING {
+                    if self.outage.on_failure(polled_at, time::now(), OUTAGE_PATIENCE) {
                         let leader = self.leader.0;
                         let listener = &self.config.brokers.listener;
                         tracing::warn!(leader, listener, %error, "follower cannot fetch from its leader");
@@ -202,6 +205,13 @@ impl Fetcher {
                     self.wait_until(Some(time::now() + backoff)).await;
                 }
             }
+        }
+    }
+
+    fn on_response(&mut self) {
+        self.failures = 0;
+        if let Some(after) = self.outage.on_success(time::now()) {
+            tracing::info!(leader = self.leader.0, ?after, "follower fetches from its leader again");
         }
     }
 
@@ -366,7 +376,7 @@ impl Fetcher {
             start = start.max(self.list_offset(partition, sent.leader_epoch, -6).await?);
         }
         let end = self.list_offset(partition, sent.leader_epoch, -1).await?;
-        tracing::info!(
+        tracing::debug!(
             partition = %partition.id(), offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0,
             "fetch offset out of range"
         );

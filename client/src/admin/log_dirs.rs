@@ -22,6 +22,10 @@ pub struct LogDirDescription {
     pub is_offline: bool,
     /// The replicas in the directory, without those that are still moving to it.
     pub replicas: SortedSet<PartitionName>,
+    /// The total size of those replicas, in bytes.
+    pub replica_bytes: u64,
+    /// The free space of its file system in bytes, if the broker reports it (KIP-827).
+    pub free_bytes: Option<u64>,
 }
 
 impl Admin {
@@ -124,9 +128,12 @@ fn parse_directory(result: &DescribeLogDirsResult) -> LogDirDescription {
         let current = topic.partitions.iter().filter(|replica| !replica.is_future_key);
         current.map(|replica| PartitionName::new(topic.name.as_str(), PartitionIndex(replica.partition_index)))
     });
+    let logs = result.topics.iter().flat_map(|topic| &topic.partitions).filter(|replica| !replica.is_future_key);
     LogDirDescription {
         path: result.log_dir.to_string(),
         is_offline: result.error_code != 0,
         replicas: replicas.collect(),
+        replica_bytes: logs.map(|replica| u64::try_from(replica.partition_size).unwrap_or_default()).sum(),
+        free_bytes: u64::try_from(result.usable_bytes).ok(),
     }
 }

@@ -4,5 +4,6 @@ mod doubts;
 mod explanations;
 mod fault_effects;
 mod guarantees;
+mod logs;
 mod racks;
 mod scale;

@@ -6,6 +6,7 @@
 //! down, that they stay down, and the command that brings them back.
 
 pub mod damage;
+mod directories;
 mod internal_topics;
 pub mod leaderless;
 mod local;
@@ -18,11 +19,12 @@ pub use local::{LocalNodes, NodeState};
 pub use probe::{Probe, ProbeFailure, ProbePlan, ProbeReply, QuorumState};
 pub use problems::{Problem, Severity, connection_problem};
 
+use crate::text::endpoint;
 use client::{
     BrokerId, ClientError, ErrorCode, PartitionIndex,
     admin::{Admin, AdminResults, ConfigResource, PartitionDescription, TopicDescription},
 };
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use damage::DamageSurvey;
 use metadata::config::topic_keys;
 use std::net::IpAddr;
@@ -88,6 +90,8 @@ pub struct ClusterHealth {
     pub bootstrap: Vec<Probe>,
     /// The result of connecting to the advertised address of each unfenced broker.
     pub brokers: SortedMap<BrokerId, Probe>,
+    /// The same for the fenced brokers, if the scope is everything and the cluster is not a local one.
+    fenced: SortedMap<BrokerId, Probe>,
     /// Whether there is an active controller.
     pub quorum: QuorumState,
     /// The topics in the scope.
@@ -113,6 +117,7 @@ impl ClusterHealth {
         Self {
             bootstrap: Vec::new(),
             brokers: SortedMap::new(),
+            fenced: SortedMap::new(),
             quorum: QuorumState::Unknown,
             topics: SortedMap::new(),
             is_topic_missing: false,
@@ -139,7 +144,7 @@ impl ClusterHealth {
         let Some(Probe { result: Ok(reply), .. }) = health.source().cloned() else { return health };
         health.local.take_if(|local| !local.is_running());
         health.quorum = reply.quorum;
-        health.probe_brokers(&reply.brokers, plan).await;
+        health.brokers = health.probe_brokers(&reply.brokers, plan).await;
         health
     }
 
@@ -168,18 +173,43 @@ impl ClusterHealth {
                 Err(error) => self.topics_error = Some(error),
             }
         }
+        if *scope == SurveyScope::Everything && self.local.is_none() {
+            Box::pin(self.probe_fenced_brokers(&admin, plan)).await;
+        }
         Box::pin(self.survey_damage(plan, scope)).await;
     }
 
+    /// Connects to the fenced brokers that have replicas. How that fails shows why they are fenced.
+    async fn probe_fenced_brokers(&mut self, admin: &Admin, plan: &ProbePlan) {
+        let partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        let replicas = partitions.flat_map(|partition| partition.replicas.iter().copied());
+        let missing: SortedSet<BrokerId> = replicas.filter(|id| !self.brokers.contains_key(id)).collect();
+        if missing.is_empty() {
+            return;
+        }
+        // Without their addresses, the brokers are reported without a cause.
+        let registered = admin.list_brokers().await.unwrap_or_default();
+        let fenced = registered.iter().filter(|broker| broker.is_fenced && missing.contains(&broker.broker_id));
+        let advertised: SortedMap<BrokerId, String> =
+            fenced.map(|broker| (broker.broker_id, endpoint(broker))).collect();
+        self.fenced = self.probe_brokers(&advertised, plan).await;
+    }
+
     /// Connects to the advertised addresses, except those that are also bootstrap addresses.
-    async fn probe_brokers(&mut self, advertised: &SortedMap<BrokerId, String>, plan: &ProbePlan) {
+    async fn probe_brokers(
+        &self,
+        advertised: &SortedMap<BrokerId, String>,
+        plan: &ProbePlan,
+    ) -> SortedMap<BrokerId, Probe> {
         let is_new = |address: &&String| self.bootstrap.iter().all(|probe| probe.address != **address);
         let addresses: Vec<String> = advertised.values().filter(is_new).cloned().collect();
         let probes = plan.run(&addresses, self.local.as_ref(), |_| false).await;
+        let mut results = SortedMap::new();
         for (id, address) in advertised {
             let probe = self.bootstrap.iter().chain(&probes).find(|probe| probe.address == *address);
-            self.brokers.extend(probe.map(|probe| (*id, probe.clone())));
+            results.extend(probe.map(|probe| (*id, probe.clone())));
         }
+        results
     }
 
     async fn describe(

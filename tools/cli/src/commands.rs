@@ -135,8 +135,10 @@ impl SecurityArgs {
     }
 }
 
-/// The default log filter of a server.
-pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor_socket_server=info,gregor_security=info";
+/// The default log filter of a server. It leaves out the notes on configuration keys, which every start would repeat.
+pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor=info,gregor_cli::commands=warn";
+/// The default log filter of the development server, whose log is the user's terminal.
+const DEVELOPMENT_LOG_FILTER: &str = "warn,openraft=error,gregor_socket_server=info,gregor_security=info";
 /// The timeout of an admin request.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
@@ -174,7 +176,7 @@ impl Cli {
     fn init_logging(&self) {
         match self.command {
             Some(Command::Server(_)) => {}
-            None => self.log_options().start(SERVER_LOG_FILTER),
+            None => self.log_options().start(DEVELOPMENT_LOG_FILTER),
             // Simulated nodes do not log by default.
             Some(Command::Sim(_)) => self.log_options().start("off"),
             Some(_) => self.log_options().start("error"),

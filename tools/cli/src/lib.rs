@@ -24,6 +24,7 @@ mod session;
 mod share_reader;
 mod simulator;
 mod transaction_hints;
+mod watchdog;
 
 pub use commands::{ADMIN_TIMEOUT, BootstrapArgs, TestArgs};
 pub use kafka_tools::parse_reassignment;

@@ -8,6 +8,8 @@
 
 mod limit;
 
+pub use limit::summarise;
+
 use limit::RateLimit;
 use runtime::{
     log_writer::LogWriter,
@@ -82,14 +84,10 @@ impl LogOptions {
         // The simulator's dependencies enable colors, which break searches in log files.
         let logs = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).with_writer(|| LogOutput);
         match self.format.unwrap_or(LogFormat::Text) {
-            LogFormat::Text => logs.with_timer(RuntimeClock).finish().with(RateLimit::default()).init(),
+            LogFormat::Text => logs.with_timer(RuntimeClock).finish().with(RateLimit).init(),
             LogFormat::Json => {
                 let _ = IS_JSON.set(());
-                logs.fmt_fields(JsonFields::new())
-                    .event_format(json_format())
-                    .finish()
-                    .with(RateLimit::default())
-                    .init();
+                logs.fmt_fields(JsonFields::new()).event_format(json_format()).finish().with(RateLimit).init();
                 log_panics();
                 crate::output::exit_on_broken_pipe();
             }
@@ -110,8 +108,13 @@ pub fn write_in_background() -> io::Result<()> {
     Ok(())
 }
 
-/// Waits until the queued log lines are written, for at most `FLUSH_TIMEOUT`.
+/// Logs the last summaries, and waits until the queued log lines are written, for at most `FLUSH_TIMEOUT`.
 pub fn flush() {
+    summarise();
+    wait_until_written();
+}
+
+fn wait_until_written() {
     if let Some(writer) = BACKGROUND.get() {
         writer.flush(FLUSH_TIMEOUT);
     }
@@ -126,8 +129,8 @@ fn log_panics() {
     panic::set_hook(Box::new(|panic| {
         let trace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         announce(Level::ERROR, &trace.map_or_else(|| panic.to_string(), |trace| format!("{panic}\n{trace}")));
-        // The process may not survive the panic.
-        flush();
+        // The process may not survive the panic. This thread may have panicked within the logger, so it logs nothing more.
+        wait_until_written();
     }));
 }
 

@@ -44,6 +44,8 @@ mod getting_started;
 mod groups;
 #[path = "cluster/hung_disk.rs"]
 mod hung_disk;
+#[path = "cluster/logs.rs"]
+mod logs;
 #[path = "cluster/mirroring.rs"]
 mod mirroring;
 #[allow(dead_code, reason = "shared with the parser tests")]
@@ -342,6 +344,7 @@ fn node_serves_health_checks_and_all_metrics_of_dashboard_and_alerts() {
     for series in [
         r#"_errors_total{server="broker",request="CreateTopics",error="TOPIC_ALREADY_EXISTS"} 1"#,
         r#"kafka_consumergroup_lag_sum{consumergroup="billing",topic="orders"} 1"#,
+        r#"gregor_feature_level{feature="metadata.version"} "#,
         r#"gregor_request_duration_seconds_count{server="controller",request="BrokerHeartbeat"} "#,
     ] {
         assert!(scrape.contains(series), "{series} is not in {scrape}");

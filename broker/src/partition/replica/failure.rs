@@ -12,6 +12,7 @@ use super::{Partition, Replica};
 use crate::clock::wall_now;
 use crate::partition::acknowledgement::AckError;
 use crate::partition::activity::LogGeneration;
+use crate::partition::context::FailedLog;
 use crate::partition::state::ReplicaRole;
 use runtime::{mutated, reachable};
 use storage::LogError;
@@ -49,7 +50,8 @@ impl Replica {
         self.state.go_offline();
         self.complete_delayed(Err(AckError::Offline));
         // The send fails only if the receiver has already stopped.
-        let _ = self.context.failures.send(self.directory());
+        let _ =
+            self.context.failures.send(FailedLog { directory: self.directory(), is_disk_full: error.is_disk_full() });
     }
 
     /// Handles an append that the log rejected. If the log is waiting for a flush, the flush starts immediately.

@@ -3,7 +3,7 @@
 //! A broker creates each at its first use. Until it can, clients get `COORDINATOR_NOT_AVAILABLE` or no assignment, and
 //! retry in silence.
 
-use super::{ClusterHealth, ProbePlan};
+use super::{ClusterHealth, ProbePlan, directories::DirectoryHealth};
 use client::{ClientError, ErrorCode, admin::ConfigResource};
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -29,7 +29,8 @@ impl ClusterHealth {
     /// share groups, and are healthy without their topics.
     pub fn warnings(&self) -> Vec<String> {
         let optional = self.uncreatable_topics.iter().filter(|(topic, _)| **topic != OFFSETS_TOPIC);
-        optional.map(|(_, message)| message.clone()).chain(self.damage.warnings()).collect()
+        let low_space = self.damage.directories.iter().filter_map(DirectoryHealth::warning);
+        optional.map(|(_, message)| message.clone()).chain(self.damage.warnings()).chain(low_space).collect()
     }
 
     /// Describes each internal topic that cannot be created, with the remedy. Finds none while a broker is unreachable,

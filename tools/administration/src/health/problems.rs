@@ -1,8 +1,8 @@
 //! Derives the problems of a cluster from a survey: the worst first, and a cause before its effects.
 
 use super::{
-    AddressOrigin, ClusterHealth, LocalNodes, Probe, QuorumState, SurveyScope, is_under_replicated, leaderless,
-    loopback_port, probe::ProbeFailure,
+    AddressOrigin, ClusterHealth, LocalNodes, Probe, QuorumState, SurveyScope, directories::DirectoryHealth,
+    is_under_replicated, leaderless, loopback_port, probe::ProbeFailure,
 };
 use client::{BrokerId, ClientError, admin::PartitionDescription};
 use collections::{SortedMap, SortedSet};
@@ -103,6 +103,10 @@ impl ClusterHealth {
             return vec![connection_problem(&self.bootstrap, self.origin, self.local.as_ref())];
         }
         let mut problems = Vec::from_iter(self.quorum_problem());
+        let directories = self.damage.directories.iter().filter_map(DirectoryHealth::problem);
+        let (stalled, failed): (Vec<_>, Vec<_>) =
+            directories.partition(|problem| problem.severity == Severity::Unavailable);
+        problems.extend(stalled);
         problems.extend(self.leaderless_partitions());
         problems.extend(self.partitions_below_min_isr());
         problems.extend(self.brokers.iter().filter_map(|(id, probe)| self.broker_problem(*id, probe)));
@@ -116,6 +120,7 @@ impl ClusterHealth {
         problems.extend(of_groups.map(|message| Problem::unavailable(message.clone(), false)));
         problems.extend(self.damaged_partitions());
         problems.extend(super::tiering::problems(&self.damage.tiers).into_iter().map(Problem::degraded));
+        problems.extend(failed);
         problems.extend(self.unchecked_brokers());
         problems.extend(self.missing_nodes().into_iter().map(Problem::degraded));
         problems.extend(self.under_replicated_partitions());
@@ -312,6 +317,24 @@ impl ClusterHealth {
         (!found.is_empty()).then(|| format!("{}: {}", counted(found.len(), "partition"), names.join(", ")))
     }
 
+    /// Says why a broker is fenced, as far as a connection to it shows.
+    fn describe_fenced(&self, id: BrokerId) -> String {
+        let Some(Probe { address, result }) = self.fenced.get(&id) else {
+            let state = if self.local.is_some() { "running, but fenced" } else { "down or fenced" };
+            return format!("broker {id} is {state}");
+        };
+        match result {
+            Ok(_) => format!("broker {id} runs, but is fenced: it is cut off from the active controller"),
+            Err(ProbeFailure::Definite(cause)) => {
+                format!("broker {id} is down ({address}: {cause}): unless it was killed, the end of its log says why")
+            }
+            Err(ProbeFailure::Indefinite(cause) | ProbeFailure::Authentication(cause)) => format!(
+                "broker {id} is fenced ({address}: {cause}): its process is paused or starting, or its host or network is \
+                 down"
+            ),
+        }
+    }
+
     /// Describes the nodes and addresses without which the cluster still works.
     fn missing_nodes(&self) -> Vec<String> {
         let mut messages = Vec::new();
@@ -332,14 +355,14 @@ impl ClusterHealth {
         let expected = replicas.map(|id| id.0).chain(local.into_iter().flat_map(|local| local.ports.values().copied()));
         let fenced: SortedSet<i32> =
             expected.filter(|id| !self.brokers.contains_key(&BrokerId(*id)) && !has_fault(*id)).collect();
-        let state = if local.is_some() { "running, but fenced" } else { "down or fenced" };
-        messages.extend(fenced.iter().map(|id| format!("broker {id} is {state}")));
+        messages.extend(fenced.iter().map(|id| self.describe_fenced(BrokerId(*id))));
         if let QuorumState::Active { silent, .. } = &self.quorum {
             messages.extend(silent.iter().map(|id| format!("controller {id} does not follow the active controller")));
         }
         for Probe { address, result } in &self.bootstrap {
-            let is_reported = self.brokers.values().any(|broker| broker.address == *address)
-                || local.is_some_and(|local| local.broker_at(address).is_some());
+            let is_reported =
+                self.brokers.values().chain(self.fenced.values()).any(|broker| broker.address == *address)
+                    || local.is_some_and(|local| local.broker_at(address).is_some());
             let failure = result.as_ref().err().filter(|_| !is_reported);
             messages.extend(failure.map(|failure| format!("cannot connect to bootstrap server {address}: {failure}")));
         }

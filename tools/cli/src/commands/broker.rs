@@ -39,7 +39,7 @@ pub struct BrokerArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// List the brokers with their address, rack, state and load
+    /// List the brokers with their address, rack, state, load and free disk space
     List,
     /// Move all replicas off brokers, running or not; prints the plan, and applies it only with --execute
     Drain {
@@ -112,12 +112,16 @@ async fn list(session: &Session, format: OutputFormat) -> Result<(), CliError> {
     let admin = Admin::new(session.cluster.clone(), SIZES_TIMEOUT);
     let row = async |broker: &BrokerDescription| {
         let id = broker.broker_id;
-        let sizes = if broker.is_fenced { None } else { Some(admin.log_sizes(id, None).await) };
-        let state = match &sizes {
+        let described = if broker.is_fenced { None } else { Some(admin.describe_log_dirs(id).await) };
+        let state = match &described {
             None => "down",
             Some(Err(error)) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => "unreachable",
             Some(_) => "up",
         };
+        let directories = described.and_then(Result::ok);
+        let bytes = directories.as_ref().map(|all| all.iter().map(|directory| directory.replica_bytes).sum::<u64>());
+        // The fullest directory fails first, and several may share a file system.
+        let free = directories.iter().flatten().filter_map(|directory| directory.free_bytes).min();
         vec![
             json!(id.0),
             json!(administration::text::endpoint(broker)),
@@ -125,11 +129,12 @@ async fn list(session: &Session, format: OutputFormat) -> Result<(), CliError> {
             json!(state),
             json!(partitions().filter(|partition| partition.replicas.contains(&id)).count()),
             json!(partitions().filter(|partition| partition.leader == Some(id)).count()),
-            output::bytes(format, sizes.and_then(Result::ok).map(|sizes| sizes.values().sum())),
+            output::bytes(format, bytes),
+            output::bytes(format, free),
         ]
     };
     let rows = join_all(brokers.iter().map(|broker| Box::pin(row(broker)))).await;
-    output::print_rows(format, &["BROKER", "ADDRESS", "RACK", "STATE", "REPLICAS", "LEADERS", "BYTES"], &rows)
+    output::print_rows(format, &["BROKER", "ADDRESS", "RACK", "STATE", "REPLICAS", "LEADERS", "BYTES", "FREE"], &rows)
 }
 
 /// Unregisters the brokers, unless one of them runs or has replicas. The controller decides whether they exist, because

@@ -1,11 +1,13 @@
 //! Scrapes: collects the metrics of a node's broker, controller and process, within bounds on CPU time and memory.
 
 use super::NodeHealth;
-use crate::processes;
+use crate::{processes, watchdog};
 use broker::GroupLag;
 use bytes::Bytes;
 use collections::SortedMap;
+use futures_util::future::join_all;
 use runtime::{
+    disk::{Disk, DiskSpace, DiskWork},
     sync::{AsyncMutex, OwnedSemaphorePermit, Semaphore},
     task,
     time::{self, Instant},
@@ -18,7 +20,7 @@ use socket_server::{
 };
 use std::{
     fmt, io,
-    sync::{Arc, Weak, atomic::Ordering},
+    sync::{Arc, OnceLock, Weak, atomic::Ordering},
     time::Duration,
 };
 use sysinfo::{Process, ProcessRefreshKind};
@@ -29,6 +31,11 @@ const SCRAPES_MAX: usize = 4;
 const PAUSE_FACTOR: u32 = 3;
 /// Limits that pause, which a stalled collection would otherwise prolong.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// How long a scrape waits for the free space of a disk.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Computed once, so that rounding cannot look like a restart.
+static STARTED_AT_SECONDS: OnceLock<i64> = OnceLock::new();
 
 /// Runs collections on a blocking thread, one at a time and in the order of their requests.
 #[derive(Default)]
@@ -107,32 +114,98 @@ pub(super) async fn group_lag(node: &NodeHealth) -> Option<Arc<GroupLag>> {
     measurement.await
 }
 
+/// Returns the disks of the node by their directories. Its broker and its controller may share one.
+fn disks(node: &NodeHealth) -> SortedMap<String, Disk> {
+    let mut disks = Vec::new();
+    if let Some(broker) = node.broker.as_ref().and_then(Weak::upgrade) {
+        disks.extend(broker.partitions().describe_directories().into_iter().map(|directory| directory.disk));
+    }
+    if let Some(controller) = node.controller.as_ref().and_then(Weak::upgrade) {
+        disks.push(controller.disk().clone());
+    }
+    disks.into_iter().map(|disk| (disk.root(), disk)).collect()
+}
+
+/// Returns the space of each directory whose disk responds. This is no part of the collection, which a hung disk would
+/// then block.
+pub(super) async fn disk_space(node: &NodeHealth) -> SortedMap<String, DiskSpace> {
+    let queries: Vec<_> = disks(node).into_values().map(query_space).collect();
+    join_all(queries).await.into_iter().flatten().collect()
+}
+
+async fn query_space(disk: Disk) -> Option<(String, DiskSpace)> {
+    if disk.is_stalled() {
+        return None;
+    }
+    let queried = disk.clone();
+    let query = Box::pin(disk.blocking(DiskWork::Lookup, move || queried.space()));
+    let Ok(Ok(Ok(space))) = time::timeout(SPACE_TIMEOUT, query).await else { return None };
+    Some((disk.root(), space))
+}
+
+/// Writes the result of [`disk_space`].
+pub(super) fn write_space(out: &mut MetricWriter<'_>, space: &SortedMap<String, DiskSpace>) -> fmt::Result {
+    let labelled = || space.iter().map(|(directory, space)| ([("logDirectory", directory.as_str())], *space));
+    out.gauges(
+        "gregor_disk_free_bytes",
+        "Bytes that the node can still write to the file system of a log directory",
+        labelled().map(|(labels, space)| (labels, space.usable_bytes)),
+    )?;
+    out.gauges(
+        "gregor_disk_size_bytes",
+        "Capacity of the file system of a log directory",
+        labelled().map(|(labels, space)| (labels, space.total_bytes)),
+    )
+}
+
 /// Writes the other metrics. `all_partitions` includes the per-partition series regardless of their number.
 pub(super) fn write(out: &mut MetricWriter<'_>, node: &NodeHealth, all_partitions: bool) -> fmt::Result {
     let broker = node.broker.as_ref().and_then(Weak::upgrade);
     let controller = node.controller.as_ref().and_then(Weak::upgrade);
     let mut servers = Vec::new();
-    let mut disks = Vec::new();
+    let mut image = None;
     let mut security = Vec::new();
     if let Some(broker) = &broker {
         broker.write_metrics(out, all_partitions)?;
         security.push(broker.security());
         servers.push(("broker", broker.server_metrics()));
-        disks.extend(broker.partitions().describe_directories().into_iter().map(|it| it.disk));
+        image = Some(broker.image());
     }
     if let Some(controller) = &controller {
         controller.write_metrics(out)?;
         security.push(controller.security());
         servers.push(("controller", controller.server_metrics()));
-        disks.push(controller.disk().clone());
+        image = Some(Arc::new(controller.image()));
     }
     ServerMetrics::write(out, &servers)?;
     write_listeners(out, &security)?;
-    // The broker and the controller of a node may share a disk.
-    let syncs: SortedMap<_, _> =
-        disks.iter().filter_map(|disk| Some(([("logDirectory", disk.root())], disk.sync_latency()?))).collect();
+    let features = image.iter().flat_map(|image| image.features.iter());
+    out.gauges(
+        "gregor_feature_level",
+        "Finalized level of a feature, such as metadata.version",
+        features.map(|(name, level)| ([("feature", name)], i64::from(level))),
+    )?;
+    let disks = disks(node);
+    let syncs = disks.iter().filter_map(|(root, disk)| Some(([("logDirectory", root.as_str())], disk.sync_latency()?)));
     out.histograms("gregor_disk_fsync_duration_seconds", "Duration of the fsync calls in a log directory", syncs)?;
+    write_delays(out)?;
     write_process(out)
+}
+
+/// Writes the counters of what has held up the whole node: pauses, disks and DNS.
+fn write_delays(out: &mut MetricWriter<'_>) -> fmt::Result {
+    let lost = watchdog::lost_time();
+    out.seconds_counter("gregor_process_paused_seconds_total", "Time for which the process was paused", lost.paused)?;
+    out.counters(
+        "gregor_disk_unresponsive_seconds_total",
+        "Time for which a call waited in a log directory and no sync completed, counted from two seconds on",
+        lost.silent.iter().map(|(directory, silent)| ([("logDirectory", directory.as_str())], silent.as_secs())),
+    )?;
+    let lookups = client::connection::lookup_counts();
+    let failed = lookups.failed.load(Ordering::Relaxed);
+    out.counter("gregor_dns_failed_lookups_total", "DNS lookups that returned an error", failed)?;
+    let slow = lookups.slow.load(Ordering::Relaxed);
+    out.counter("gregor_dns_slow_lookups_total", "DNS lookups that took a second or more", slow)
 }
 
 fn write_listeners(out: &mut MetricWriter<'_>, roles: &[&NodeSecurity]) -> fmt::Result {
@@ -169,6 +242,9 @@ fn write_process(out: &mut MetricWriter<'_>) -> fmt::Result {
         out.seconds_counter("process_cpu_seconds_total", help, Duration::from_millis(cpu_ms))?;
         out.gauges("process_open_fds", "Number of open file descriptors", files.map(|count| (NO_LABELS, count)))?;
     }
+    let running_ms = i64::try_from(time::now().as_millis()).unwrap_or(i64::MAX);
+    let started_at = *STARTED_AT_SECONDS.get_or_init(|| (time::wall_now() - running_ms) / 1_000);
+    out.gauge("process_start_time_seconds", "Start time of the process in seconds since the Unix epoch", started_at)?;
     let memory_limit = crate::cgroup::memory_limit().0.map(|bytes| (NO_LABELS, bytes));
     out.gauges("gregor_memory_limit_bytes", "The cgroup's memory limit when the node started", memory_limit)?;
     let limit = getrlimit(Resource::Nofile).current.map(|limit| (NO_LABELS, limit));

@@ -108,6 +108,10 @@ fn node_serves_healthy_directory_and_stops_when_writes_to_another_hang() {
     });
     assert_eq!(produce(&mut stream, &[healthy]), [ErrorCode::None]);
     assert_eq!(share_fetch(&mut stream, hung), ErrorCode::NotLeaderOrFollower);
+    assert!(http_get(nodes.base_port + 552, "/metrics").contains(r#"/second",reason="timed_out"} 1"#));
+    let verdict = nodes.gregor(&["doctor"]).output().expect("the binary runs").stdout;
+    let verdict = String::from_utf8_lossy(&verdict);
+    assert!(verdict.contains("/second of broker 1 is offline, because its disk has stopped responding"), "{verdict}");
     nodes.ok("topic delete orders");
 
     kill_process(Pid::from_child(&node.0), Signal::TERM).expect("the signal is sent");

@@ -4,7 +4,8 @@ use crate::health::probe::ProbeReply;
 use client::{ClientError, ErrorCode, LeaderEpoch, PartitionIndex, PartitionName, TopicId, admin::TopicDescription};
 use protocol::{
     ids::Offset,
-    internal::{DamageReport, RepairStatus},
+    internal::{DamageReport, DirectoryFault, RepairStatus},
+    messages::{DescribeLogDirsResponse, StrBytes, describe_log_dirs_response::DescribeLogDirsResult},
 };
 
 /// Places a key of one letter as Kafka does.
@@ -104,6 +105,47 @@ fn damage_makes_partition_unavailable_only_on_its_leader() {
     unavailable: one-1 on broker 1 is damaged at offsets 7,20-29, and rejects producers and read_committed consumers: no running replica has an intact copy; bring back broker 3, or give the records up with `gregor topic repair one --partition 1 --accept-data-loss`
     degraded: one-0 on broker 2 is damaged at offsets 7,20-29: free space for a second copy of the log, or move it to another log directory
     degraded: broker 3 is down or fenced
+    ");
+}
+
+#[test]
+fn directory_fault_is_named_before_its_effects_and_low_space_is_warning() {
+    let directory = |path| DescribeLogDirsResult::default().with_log_dir(StrBytes::from_static_str(path));
+    let failed = |path| directory(path).with_error_code(ErrorCode::KafkaStorageError.code());
+    let results = vec![
+        DirectoryFault::Full.add_to(failed("/full")),
+        DirectoryFault::TimedOut.add_to(failed("/hung")),
+        failed("/kafka"),
+        DirectoryFault::Stalled.add_to(directory("/paused")),
+        directory("/low").with_total_bytes(10_000_000).with_usable_bytes(900_000),
+        directory("/fine").with_total_bytes(10_000_000).with_usable_bytes(1_000_000),
+    ];
+    let mut health = cluster("localhost:1", &[(1, "localhost:1", true), (2, "localhost:2", true)]);
+    health.topics.insert("one".into(), topic(&[1, 2], &[1]));
+    health.damage.add(BrokerId(2), &DescribeLogDirsResponse::default().with_results(results));
+    insta::assert_snapshot!(lines(&health), @r"
+    unavailable: log directory /paused of broker 2 is stalled: a read or write on its disk has not returned
+    degraded: log directory /full of broker 2 is offline, because its disk is full: free space, and restart the node
+    degraded: log directory /hung of broker 2 is offline, because its disk has stopped responding: see the broker's log
+    degraded: log directory /kafka of broker 2 is offline: see the broker's log
+    degraded: replicas out of sync in 2 partitions: one-0, one-1
+    ");
+    let low = "log directory /low of broker 2 has only 900.0 KB of 10.0 MB free: free space, or reduce retention";
+    assert_eq!(health.warnings(), [low]);
+}
+
+#[test]
+fn fenced_broker_is_described_by_how_its_address_responds() {
+    let mut health = cluster("localhost:1", &[(1, "localhost:1", true)]);
+    health.topics.insert("one".into(), topic(&[1, 2, 3, 4], &[1]));
+    let silent = Probe { address: "d:1".to_owned(), result: Err(ProbeFailure::Indefinite("no response".to_owned())) };
+    health.fenced =
+        [(BrokerId(2), probe("b:1", true)), (BrokerId(3), probe("c:1", false)), (BrokerId(4), silent)].into();
+    insta::assert_snapshot!(lines(&health), @r"
+    degraded: broker 2 runs, but is fenced: it is cut off from the active controller
+    degraded: broker 3 is down (c:1: connection refused): unless it was killed, the end of its log says why
+    degraded: broker 4 is fenced (d:1: no response): its process is paused or starting, or its host or network is down
+    degraded: replicas out of sync in 2 partitions: one-0, one-1
     ");
 }
 

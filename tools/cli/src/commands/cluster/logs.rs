@@ -20,7 +20,7 @@ const LINE_BYTES_MAX: u64 = 4_096;
 /// The arguments of `gregor cluster logs`.
 #[derive(clap::Args)]
 #[command(
-    after_help = "A node logs warnings and errors. For more, start it with GREGOR_LOG=info.\n\nExamples:\n  gregor \
+    after_help = "A node logs faults, fencings, elections and ISR changes. For more, start it with GREGOR_LOG=debug.\n\nExamples:\n  gregor \
          cluster logs\n  gregor cluster logs -f leader of orders-0"
 )]
 pub struct LogsArgs {

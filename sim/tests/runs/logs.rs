@@ -1,0 +1,133 @@
+//! Tests that the nodes' logs name the cause of each ordinary fault, and are quiet without one (`docs/logs.md`).
+//!
+//! `tools/gregor/tests/cluster/logs.rs` has what needs a real process: a pause, the metrics and `gregor doctor`.
+
+use gregor_sim::{
+    recording::{RecordedEvent, RunPhase},
+    run::{RunOptions, run},
+    scenario::Scenario,
+};
+use tracing::{Dispatch, subscriber::NoSubscriber};
+
+/// Broker 1 leads the only partition. With `acks=1`, it has records to truncate after it was cut off.
+const SCENARIO: &str = r#"
+title = "One fault"
+duration = "12s"
+expect = { lost = { min = 0 }, duplicated = { min = 0 } }
+topic = [{ name = "orders", assignment = [[1, 2, 3]], min_insync_replicas = 2 }]
+workload = [{ kind = "produce", topic = "orders", rate_per_s = 10, properties = { acks = 1 } }]
+cluster.defaults = "short"
+cluster.log_directories = 2
+cluster.properties."gregor.log.dir.io.timeout.ms" = 3000
+cluster.properties."replica.lag.time.max.ms" = 4000
+"#;
+const DEDICATED_CONTROLLERS: &str = "cluster.combined = false";
+
+/// Returns what all nodes have logged by default during a timeline with these steps. `extra` is added to the scenario.
+fn log_of(steps: &str, extra: &str) -> Vec<String> {
+    // With a single subscriber, `tracing` lets another test's thread disable a log statement for all threads.
+    let _second = Dispatch::new(NoSubscriber::new());
+    let text = format!("{SCENARIO}{extra}\ntimeline = [{steps}]");
+    let scenario = Scenario::parse(&text).expect("the scenario is valid");
+    let outcome = run(&scenario, 1, RunOptions { record: true, ..RunOptions::default() });
+    assert!(outcome.failure.is_none(), "{steps}: {:?}", outcome.failure);
+
+    let mut lines = Vec::new();
+    let mut is_in_timeline = false;
+    for entry in outcome.recorded {
+        if let RecordedEvent::Phase { phase } = entry.what {
+            is_in_timeline = phase == RunPhase::Timeline;
+        } else if let RecordedEvent::Log { level, target, message } = entry.what
+            && is_in_timeline
+            && level != "debug"
+            && target.starts_with("gregor_")
+        {
+            lines.push(message);
+        }
+    }
+    lines
+}
+
+#[track_caller]
+fn assert_once(log: &[String], start: &str) {
+    assert_eq!(log.iter().filter(|line| line.starts_with(start)).count(), 1, "{start}: {log:#?}");
+}
+
+/// Asserts that each text is part of a line, and that no election is called unclean.
+#[track_caller]
+fn assert_names(log: &[String], texts: &[&str]) {
+    for text in texts {
+        assert!(log.iter().any(|line| line.contains(*text)), "{text}: {log:#?}");
+    }
+    assert!(!log.iter().any(|line| line.contains("uncleanly")), "{log:#?}");
+}
+
+#[test]
+fn healthy_cluster_logs_nothing_under_load() {
+    assert_eq!(log_of("", ""), Vec::<String>::new());
+}
+
+#[test]
+fn log_has_each_step_of_failover_once_when_leader_is_killed() {
+    let log = log_of("{ at = '1s', fault = 'kill', node = 1, duration = '3s' }", DEDICATED_CONTROLLERS);
+    assert_once(&log, "broker fenced: its process has exited without a controlled shutdown broker_id=1");
+    assert_once(&log, "leader elected topic=orders partition=0 leader=2 previous_leader=1");
+    assert_once(&log, "broker registered: it has restarted after an unclean shutdown broker_id=1");
+    assert_once(&log, "broker unfenced");
+    assert_once(&log, "ISR expanded topic=orders partition=0");
+    assert_names(&log, &["reason=broker 1 was fenced: its process has exited", "was not shut down cleanly"]);
+}
+
+#[test]
+fn log_names_cause_when_processes_stop() {
+    let log = log_of("{ at = '1s', fault = 'kill', node = 'active controller', duration = '5s' }", "");
+    assert_names(&log, &["active one: the previous one has stopped responding", "cannot reach another controller"]);
+
+    let log = log_of("{ at = '1s', fault = 'power-loss', node = 1, duration = '5s' }", "");
+    assert_names(&log, &["broker fenced: its session expired", "was not shut down cleanly"]);
+
+    let log = log_of("{ at = '1s', fault = 'kill', node = 'all', duration = '1s' }", "");
+    assert_names(&log, &["partition lost its leader", "leader elected after all in-sync replicas crashed"]);
+}
+
+#[test]
+fn log_names_cause_when_network_fails() {
+    let log = log_of("{ at = '1s', fault = 'isolate', node = 1, duration = '7s' }", "");
+    assert_once(&log, "broker cannot reach an active controller");
+    assert_once(&log, "broker reaches an active controller again");
+    assert_names(&log, &["broker fenced: its session expired", "follower truncated"]);
+
+    let held = "{ at = '1s', fault = 'hold-requests', api = 'Fetch', node = 3, delay = '9s', duration = '9s' }";
+    assert_names(&log_of(held, DEDICATED_CONTROLLERS), &["left_isr=3 reason=a follower has fallen behind"]);
+
+    let slow = "{ at = '1s', fault = 'slow-link', node = 1, other = 'all controllers', delay = '600ms' }";
+    assert_once(&log_of(slow, DEDICATED_CONTROLLERS), "heartbeats are slow");
+
+    let dns = "{ at = '1s', fault = 'dns-failure', node = 1, duration = '6s' }";
+    let restart = "{ at = '2s', fault = 'kill', node = 1, duration = '1s' }";
+    assert_names(&log_of(&format!("{dns}, {restart}"), ""), &["DNS lookup failed"]);
+}
+
+#[test]
+fn log_names_cause_when_disks_fail() {
+    let log = log_of("{ at = '1s', fault = 'disk-full', node = 1, duration = '4s' }", DEDICATED_CONTROLLERS);
+    assert_names(&log, &["log directory failed: its disk is full", "reason=a log directory of broker 1 has failed"]);
+
+    let log = log_of("{ at = '1s', fault = 'directory-hang', node = 1, duration = '8s' }", DEDICATED_CONTROLLERS);
+    assert_names(&log, &["log directory is slow", "log directory failed: its disk has stopped responding"]);
+
+    let log = log_of("{ at = '1s', fault = 'disk-replaced', node = 1, duration = '3s' }", DEDICATED_CONTROLLERS);
+    assert_names(&log, &["or with a replaced disk broker_id=1"]);
+}
+
+#[test]
+fn log_names_maintenance_and_no_fault() {
+    let log = log_of("{ at = '1s', fault = 'rolling-restart', node = 'all', delay = '500ms' }", "");
+    assert_names(&log, &["reason=broker 1 is shutting down", "the previous one has handed over", "a clean shutdown"]);
+    let mut fencings = log.iter().filter(|line| line.starts_with("broker fenced"));
+    assert!(fencings.all(|line| line.contains("it has completed a controlled shutdown")), "{log:#?}");
+
+    let old_level = "cluster.properties.'gregor.transaction.version.initial' = 1";
+    let log = log_of("{ at = '1s', operation = 'finalize transaction.version=2' }", old_level);
+    assert_once(&log, "feature level finalized feature=transaction.version from=1 to=2");
+}
