@@ -134,6 +134,23 @@ tests:
           - { labels: '{alertname="GregorCertificateExpiring",instance="a"}', value: 1 }
           - { labels: '{alertname="GregorFileDescriptorsLow",instance="a"}', value: 1 }
 
+  - name: a disk is nearly full or fills up, but one that has room or has had a burst of writes is no alert
+    interval: 1m
+    input_series:
+      - { series: 'gregor_disk_free_bytes{instance="low",logDirectory="/data"}', values: 90x30 }
+      - { series: 'gregor_disk_size_bytes{instance="low",logDirectory="/data"}', values: 1000x30 }
+      - { series: 'gregor_disk_free_bytes{instance="filling",logDirectory="/data"}', values: 300-5x30 }
+      - { series: 'gregor_disk_size_bytes{instance="filling",logDirectory="/data"}', values: 1000x30 }
+      - { series: 'gregor_disk_free_bytes{instance="steady",logDirectory="/data"}', values: 150x30 }
+      - { series: 'gregor_disk_size_bytes{instance="steady",logDirectory="/data"}', values: 1000x30 }
+      - { series: 'gregor_disk_free_bytes{instance="burst",logDirectory="/data"}', values: 1000-20x30 }
+      - { series: 'gregor_disk_size_bytes{instance="burst",logDirectory="/data"}', values: 1000x30 }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorDiskSpaceLow",instance="low"}', value: 1 }
+          - { labels: '{alertname="GregorDiskFillingUp",instance="filling"}', value: 1 }
+
   - name: a group is behind in time, but a large lag that it works off in a minute is no alert
     interval: 1m
     input_series:

@@ -44,6 +44,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have a replica outside the ISR. Do not restart another broker."
       - alert: GregorUncleanLeaderElection
+        # A recovery that has compared all replicas which had the committed records does not count.
         expr: sum by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m])) > 0
         labels: { severity: critical }
         annotations:
@@ -129,6 +130,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A log directory of {{ $labels.instance }} is offline. After an I/O error, check the disk and restart the node."
+      - alert: GregorDiskSpaceLow
+        expr: gregor_disk_free_bytes / gregor_disk_size_bytes < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} has under 10 % free. Free space, or reduce retention."
+      - alert: GregorDiskFillingUp
+        # The second term ignores a burst of writes to a disk that has plenty of room.
+        expr: |
+          predict_linear(gregor_disk_free_bytes[30m], 3600) < 0
+          and gregor_disk_free_bytes / gregor_disk_size_bytes < 0.25
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} will be full within an hour, and then goes offline."
       - alert: GregorLogRepairBlocked
         # Only a replica that needs a repair has the series, and its value may be 0.
         expr: gregor_log_damaged_offsets{status!="Rebuilding"}

@@ -12,8 +12,8 @@ clusterId: ""
 config: {}
 
 logging:
-  # Such as `info` or `gregor_broker=debug,info`.
-  filter: warn
+  # Such as `warn` or `gregor_broker=debug,info`. By default a node logs faults, fencings, elections and ISR changes.
+  filter: ""
   # text or json
   format: text
 

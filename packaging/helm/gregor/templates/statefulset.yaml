@@ -110,8 +110,10 @@ spec:
             - name: EXTERNAL_ADDRESSES
               value: {{ join " " . | quote }}
             {{- end }}
+            {{- with .Values.logging.filter }}
             - name: GREGOR_LOG
-              value: {{ .Values.logging.filter | quote }}
+              value: {{ . | quote }}
+            {{- end }}
             - name: GREGOR_LOG_FORMAT
               value: {{ .Values.logging.format }}
             # For the console, the schema registry and commands in `kubectl exec`.
