@@ -16,6 +16,7 @@
 
 mod builder;
 mod compaction;
+mod invalid_records;
 mod marker;
 pub mod mirroring;
 mod partitioner;
@@ -26,6 +27,7 @@ pub mod varint;
 
 pub use builder::BatchBuilder;
 pub use compaction::{DecompressedBatch, empty_batch};
+pub use invalid_records::{InvalidRecords, NAMED_RECORDS_MAX, RecordDefect};
 pub use marker::EndTransactionMarker;
 pub use partitioner::{murmur2, partition_for_key};
 pub use recompression::recompress;
@@ -185,19 +187,9 @@ pub enum BatchError {
         /// The topic's limit, in bytes.
         limit: usize,
     },
-    /// The producer set the timestamp type to LogAppendTime, or a timestamp is outside the range that the topic
-    /// accepts.
-    #[error("timestamp {timestamp} is not acceptable")]
-    BadTimestamp {
-        /// The rejected timestamp.
-        timestamp: WallMillis,
-    },
-    /// A record for a compacted topic has no key.
-    #[error("record {index} of a compacted topic has no key")]
-    NoKey {
-        /// The index of the record in the batch.
-        index: i32,
-    },
+    /// The batch is well-formed, but the topic does not accept some of its records.
+    #[error("{0}")]
+    InvalidRecords(Box<InvalidRecords>),
     /// A record is malformed.
     #[error("record {index} is malformed: {what}")]
     BadRecord {
@@ -243,11 +235,10 @@ impl BatchError {
             | Self::ControlBatch
             | Self::DeleteHorizon
             | Self::BadSequence { .. }
-            | Self::NoKey { .. }
             | Self::BadRecord { .. } => ErrorCode::InvalidRecord,
             Self::UnsupportedCompression { .. } => ErrorCode::UnsupportedCompressionType,
             Self::TooLarge { .. } | Self::OverBudget { .. } => ErrorCode::MessageTooLarge,
-            Self::BadTimestamp { .. } => ErrorCode::InvalidTimestamp,
+            Self::InvalidRecords(records) => records.error_code(),
         }
     }
 }

@@ -49,7 +49,7 @@ use protocol::{
             BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
         },
     },
-    record_batch::{BatchError, BatchHeader, mirroring::is_mirror_append},
+    record_batch::{BatchError, BatchHeader, NAMED_RECORDS_MAX, RecordDefect, mirroring::is_mirror_append},
     topic_name::is_internal,
 };
 use runtime::{
@@ -221,6 +221,7 @@ async fn append(
     let version = context.api_version;
     let mut validator = BatchValidator::new(&services.validation_slots, &context, timeout_ms);
     let mut response = ProduceResponse::default();
+    let mut named_records = 0;
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.batches.len());
         for (partition, records) in topic.batches {
@@ -236,10 +237,16 @@ async fn append(
                     Err(rejection) => Some(Err(rejection)),
                 },
             };
-            partitions.push(match outcome {
+            let mut result = match outcome {
                 Some(outcome) => append_result(partition, position, outcome, version, &mut pending),
                 None => partition_result(partition),
-            });
+            };
+            // A client takes the records that a partial list omits for valid.
+            if named_records + result.record_errors.len() > NAMED_RECORDS_MAX {
+                result.record_errors = Vec::new();
+            }
+            named_records += result.record_errors.len();
+            partitions.push(result);
         }
         let result = TopicProduceResponse::default()
             .with_name(TopicName(topic.name))
@@ -367,27 +374,26 @@ fn partition_result(partition: PartitionIndex) -> PartitionProduceResponse {
 }
 
 fn error_result(partition: PartitionIndex, rejection: Rejection, version: i16) -> PartitionProduceResponse {
-    let (code, message, record) = match &rejection {
-        Rejection::Code(code) => (*code, None, None),
-        Rejection::Batch(error) => {
-            let record = match error {
-                BatchError::NoKey { index } | BatchError::BadRecord { index, .. } => Some(*index),
-                _ => None,
-            };
-            (error.error_code(), Some(error.to_string()), record)
-        }
-        Rejection::Append(error) => (error.error_code(), Some(error.to_string()), None),
-        Rejection::Unverified(code, error) => (*code, Some(error.to_string()), None),
+    let (code, message) = match &rejection {
+        Rejection::Code(code) => (*code, None),
+        Rejection::Batch(error) => (error.error_code(), Some(error.to_string())),
+        Rejection::Append(error) => (error.error_code(), Some(error.to_string())),
+        Rejection::Unverified(code, error) => (*code, Some(error.to_string())),
     };
-    let result = partition_result(partition).with_error_code(code.code());
+    let mut result = partition_result(partition).with_error_code(code.code());
     if version < RECORD_ERRORS_SINCE {
         return result;
     }
-    let message = message.map(StrBytes::from_string);
-    let record = record.map(|index| {
-        BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(message.clone())
-    });
-    result.with_error_message(message).with_record_errors(record.into_iter().collect())
+
+    if let Rejection::Batch(BatchError::InvalidRecords(invalid)) = &rejection {
+        result.record_errors = invalid.named().iter().map(|&(index, defect)| record_error(index, defect)).collect();
+    }
+    result.with_error_message(message.map(StrBytes::from_string))
+}
+
+fn record_error(index: i32, defect: RecordDefect) -> BatchIndexAndErrorMessage {
+    let message = StrBytes::from_static_str(defect.message());
+    BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(Some(message))
 }
 
 fn finish(services: &Services, context: &RequestContext, mut response: ProduceResponse, acks: i16) -> ResponseAction {

@@ -161,9 +161,18 @@ fn invalid_produce_returns_error_code_and_appends_nothing() {
         assert_eq!(list_offset(&connection, "orders", -1, 7).await, (0, 0));
 
         let keyed = connect_to_leader(&connection, "keyed").await;
-        let response = produce(&keyed, "keyed", 0, batch(&["no key"]), 1).await;
+        let response = produce(&keyed, "keyed", 0, batch(&["no key", "none either"]), 1).await;
         assert_eq!(ErrorCode::from_wire(response.error_code), ErrorCode::InvalidRecord);
-        assert_eq!(response.record_errors[0].batch_index, 0);
+        assert_eq!(Vec::from_iter(response.record_errors.iter().map(|error| error.batch_index)), [0, 1]);
+
+        // The second batch would take the response beyond the records that it may name.
+        let mut request = produce_request("keyed", 0, batch(&vec![""; 60_000]), 1);
+        let first = request.topic_data[0].partition_data[0].clone();
+        request.topic_data[0].partition_data.push(first);
+        let response = keyed.call_at(9, &request).await.unwrap();
+        let results = response.responses[0].partition_responses.iter();
+        let named = results.map(|result| (ErrorCode::from_wire(result.error_code), result.record_errors.len()));
+        assert_eq!(Vec::from_iter(named), [(ErrorCode::InvalidRecord, 60_000), (ErrorCode::InvalidRecord, 0)]);
     });
 }
 

@@ -67,18 +67,13 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// Returns the index of the first record in a decompressed payload whose body has more than `limit` bytes.
-pub(super) fn first_larger_than(mut payload: &[u8], limit: usize) -> Option<i32> {
-    let mut index = 0;
-    while payload.len() > limit {
+/// Returns the size in bytes of each record's body in a decompressed payload, up to the first record that is cut off.
+pub(super) fn record_sizes(mut payload: &[u8]) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
         let length = usize::try_from(take_i32(&mut payload)?).ok()?;
-        if length > limit {
-            return Some(index);
-        }
         payload = payload.get(length..)?;
-        index += 1;
-    }
-    None
+        Some(length)
+    })
 }
 
 /// An iterator over the records of a batch. It ends after the first error.

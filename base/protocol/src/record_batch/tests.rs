@@ -34,6 +34,13 @@ fn rejection_code(batch: &[u8], limits: &ProduceLimits) -> ErrorCode {
     validate_produced(batch, limits).unwrap_err().error_code()
 }
 
+fn named_records(batch: &[u8], limits: &ProduceLimits) -> Vec<(i32, RecordDefect)> {
+    match validate_produced(batch, limits) {
+        Err(BatchError::InvalidRecords(invalid)) => invalid.named().to_vec(),
+        other => panic!("{other:?}"),
+    }
+}
+
 #[test]
 fn crc32c_matches_castagnoli_check_value() {
     assert_eq!(crc32c(b"123456789"), 0xe306_9283);
@@ -129,7 +136,41 @@ fn validation_requires_keys_for_compacted_topic() {
         assert!(validate_produced(&keyed, &compacted).is_ok(), "{codec:?}");
         builder.push(WallMillis(0), None, Some(b"v"), &[]);
         let keyless = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
-        assert_eq!(validate_produced(&keyless, &compacted), Err(BatchError::NoKey { index: 1 }), "{codec:?}");
+        assert_eq!(named_records(&keyless, &compacted), [(1, RecordDefect::NoKey)], "{codec:?}");
+    }
+}
+
+#[test]
+fn validation_names_every_invalid_record() {
+    use RecordDefect::{NoKey, TooEarly, TooLarge, TooLate};
+    let timestamps = TimestampRule::CreateTime { now: WallMillis(1_000), before_ms_max: 10, after_ms_max: 10 };
+    let strict = ProduceLimits { keys_required: true, max_record_bytes: 50, timestamps, ..limits() };
+    let key: Option<&[u8]> = Some(b"k");
+    let value = [0; 51];
+    // The timestamp, the key, and the size of the value.
+    let pushed = [
+        (990, key, 1),
+        (1_000, None, 1),
+        (989, key, 1),
+        (-1, key, 1),
+        (1_011, key, 1),
+        (1_000, key, 51),
+        (1_010, key, 1),
+        (1_011, None, 1),
+        (1_000, key, 51),
+    ];
+
+    for codec in Compression::ALL {
+        let mut builder = BatchBuilder::new(codec);
+        for (timestamp, key, size) in pushed {
+            builder.push(WallMillis(timestamp), key, Some(&value[..size]), &[]);
+        }
+        let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+
+        let mut expected = vec![(1, NoKey), (2, TooEarly), (4, TooLate), (5, TooLarge), (7, NoKey), (8, TooLarge)];
+        expected.retain(|(_, defect)| *defect != TooLarge || codec != Compression::None);
+        assert_eq!(named_records(&batch, &strict), expected, "{codec:?}");
+        assert_eq!(rejection_code(&batch, &strict), ErrorCode::InvalidTimestamp, "{codec:?}");
     }
 }
 

@@ -4,7 +4,8 @@
 //! order. The leader parses every record of a produced batch, because a consumer cannot read past a malformed one. A
 //! follower checks only headers and CRCs.
 
-use super::records::{RecordViews, batch_error};
+use super::invalid_records::{InvalidRecords, RecordDefect};
+use super::records::{RecordViews, batch_error, record_sizes};
 use super::{BatchError, BatchHeader, HEADER_BYTES, RECORD_BYTES_MIN, TimestampType, batches, check_crc};
 use crate::compression::{Compression, with_decompressed};
 use crate::ids::{Offset, WallMillis};
@@ -28,6 +29,23 @@ pub enum TimestampRule {
         /// `message.timestamp.after.max.ms`: the maximum time by which a timestamp may exceed `now`.
         after_ms_max: i64,
     },
+}
+
+impl TimestampRule {
+    /// Returns why a record may not have this timestamp. -1 means "no timestamp", and is always accepted.
+    fn defect_of(self, timestamp: WallMillis) -> Option<RecordDefect> {
+        let Self::CreateTime { now, before_ms_max, after_ms_max } = self else { return None };
+        let ahead_ms = i128::from(timestamp.0) - i128::from(now.0);
+        if timestamp.0 == -1 {
+            None
+        } else if -ahead_ms > i128::from(before_ms_max) {
+            Some(RecordDefect::TooEarly)
+        } else if ahead_ms > i128::from(after_ms_max) {
+            Some(RecordDefect::TooLate)
+        } else {
+            None
+        }
+    }
 }
 
 /// The constraints that a produced batch must satisfy.
@@ -56,7 +74,8 @@ pub struct ProduceLimits {
 /// bypass `delete.retention.ms`.
 ///
 /// # Errors
-/// The first check that fails. [`BatchError::error_code`] gives the error code for the response.
+/// The first check of the header that fails, else the first malformed record, else all invalid records.
+/// [`BatchError::error_code`] gives the error code for the response.
 pub fn validate_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<BatchHeader, BatchError> {
     let mut unlimited = usize::MAX;
     validate_produced_within(bytes, limits, &mut unlimited)
@@ -90,25 +109,17 @@ pub fn validate_produced_within(
     if header.has_producer_id() && header.base_sequence.0 < 0 {
         return Err(BatchError::BadSequence { producer_id: header.producer_id, base_sequence: header.base_sequence });
     }
-    if header.timestamp_type() == TimestampType::LogAppendTime {
-        return Err(BatchError::BadTimestamp { timestamp: header.max_timestamp });
-    }
-    let check = |payload: &[u8]| check_records(&header, payload, limits.keys_required);
     let stored = &bytes[HEADER_BYTES..];
     let limit = (*budget).min(decompression_budget(limits.max_message_bytes));
-    let (earliest, latest) = match header.compression().unwrap_or_default() {
-        Compression::None => check(stored)?,
+    let latest = match header.compression().unwrap_or_default() {
+        Compression::None => check_records(&header, stored, limits, usize::MAX)?,
         codec => {
-            let check = |payload: &[u8]| match super::records::first_larger_than(payload, limits.max_record_bytes) {
-                Some(index) => Err(BatchError::BadRecord { index, what: "it exceeds max.decompressed.message.bytes" }),
-                None => check(payload),
-            };
+            let check = |payload: &[u8]| check_records(&header, payload, limits, limits.max_record_bytes);
             let checked = with_decompressed(codec, stored, limit, |payload| (payload.len(), check(payload)));
             *budget -= checked.as_ref().map_or(limit, |(size, _)| *size);
             checked.map_err(|error| batch_error(error, limit))?.1?
         }
     };
-    check_timestamps(earliest, latest, limits.timestamps)?;
     Ok(BatchHeader { max_timestamp: latest, ..header })
 }
 
@@ -153,42 +164,85 @@ fn check_count(header: &BatchHeader) -> Result<(), BatchError> {
     }
 }
 
-fn check_timestamps(first: WallMillis, last: WallMillis, rule: TimestampRule) -> Result<(), BatchError> {
-    let TimestampRule::CreateTime { now, before_ms_max, after_ms_max } = rule else { return Ok(()) };
-    // A timestamp of -1 means "no timestamp" and is always accepted.
-    if first.0 != -1 && i128::from(now.0) - i128::from(first.0) > i128::from(before_ms_max) {
-        return Err(BatchError::BadTimestamp { timestamp: first });
-    }
-    if last.0 != -1 && i128::from(last.0) - i128::from(now.0) > i128::from(after_ms_max) {
-        return Err(BatchError::BadTimestamp { timestamp: last });
-    }
-    Ok(())
-}
-
-/// Validates every record. Offset deltas must increase and [`check_count`] rules out gaps, so they are 0, 1, 2 and so
-/// on. Returns a lower bound on the timestamps (exact if a record has the base timestamp) and the largest timestamp.
+/// Validates every record, and returns the largest timestamp. One fast pass clears nearly every valid batch, and only
+/// the others are read again, to find all their invalid records.
 fn check_records(
     header: &BatchHeader,
     payload: &[u8],
-    keys_required: bool,
-) -> Result<(WallMillis, WallMillis), BatchError> {
+    limits: &ProduceLimits,
+    record_bytes_max: usize,
+) -> Result<WallMillis, BatchError> {
+    let summary = summarize_records(header, payload, limits.keys_required)?;
+    let has_large_record =
+        payload.len() > record_bytes_max && record_sizes(payload).any(|size| size > record_bytes_max);
+    let is_cleared = header.timestamp_type() != TimestampType::LogAppendTime
+        && !has_large_record
+        && !summary.lacks_required_key
+        && limits.timestamps.defect_of(summary.earliest).is_none()
+        && limits.timestamps.defect_of(summary.latest).is_none();
+
+    if !is_cleared && let Some(invalid) = find_invalid_records(header, payload, limits, record_bytes_max) {
+        return Err(BatchError::InvalidRecords(Box::new(invalid)));
+    }
+    Ok(summary.latest)
+}
+
+/// What one pass over the records of a batch has found.
+struct RecordSummary {
+    /// A lower bound on the timestamps, which is exact if a record has the base timestamp.
+    earliest: WallMillis,
+    /// The largest timestamp.
+    latest: WallMillis,
+    lacks_required_key: bool,
+}
+
+/// Parses every record. Offset deltas must increase and [`check_count`] rules out gaps, so they are 0, 1, 2 and so on.
+fn summarize_records(header: &BatchHeader, payload: &[u8], keys_required: bool) -> Result<RecordSummary, BatchError> {
     let base = header.base_timestamp.0;
     let mut records = RecordViews::new(header, payload);
     // With a base timestamp in this range, a short delta can neither overflow nor yield -1.
     let (skipped, delta) = if (0..1 << 62).contains(&base) { records.skip_simple(keys_required) } else { (0, 0) };
     let (mut earliest, mut latest) = if skipped > 0 { (base, base + delta) } else { (i64::MAX, i64::MIN) };
-    for (index, record) in (skipped..).zip(records) {
+    let mut lacks_key = false;
+    for record in records {
         let record = record?;
-        if record.key.is_none() && keys_required {
-            return Err(BatchError::NoKey { index });
-        }
+        lacks_key |= record.key.is_none();
         let timestamp = base.wrapping_add(record.timestamp_delta);
         latest = latest.max(timestamp);
         if timestamp != -1 {
             earliest = earliest.min(timestamp);
         }
     }
-    Ok((WallMillis(earliest.min(latest)), WallMillis(latest)))
+    Ok(RecordSummary {
+        earliest: WallMillis(earliest.min(latest)),
+        latest: WallMillis(latest),
+        lacks_required_key: lacks_key && keys_required,
+    })
+}
+
+/// Checks each record of a well-formed batch by itself (`LogValidator.validateRecord`).
+#[cold]
+fn find_invalid_records(
+    header: &BatchHeader,
+    payload: &[u8],
+    limits: &ProduceLimits,
+    record_bytes_max: usize,
+) -> Option<InvalidRecords> {
+    let records = RecordViews::new(header, payload).map_while(Result::ok);
+    let defects = records.zip(record_sizes(payload)).filter_map(|(record, size)| {
+        let defect = if header.timestamp_type() == TimestampType::LogAppendTime {
+            RecordDefect::LogAppendTime
+        } else if size > record_bytes_max {
+            RecordDefect::TooLarge
+        } else if limits.keys_required && record.key.is_none() {
+            RecordDefect::NoKey
+        } else {
+            let timestamp = header.base_timestamp.0.wrapping_add(record.timestamp_delta);
+            limits.timestamps.defect_of(WallMillis(timestamp))?
+        };
+        Some((record.offset_delta, defect))
+    });
+    InvalidRecords::collect(defects)
 }
 
 /// Validates the batches that a follower fetched from its leader: they must be intact and in offset order, starting at

@@ -40,6 +40,7 @@ use protocol::{
 use std::cmp::Ordering;
 
 const LOG_START_OFFSET_SINCE: i16 = 5;
+const RECORD_ERRORS_SINCE: i16 = 8;
 const ABORTABLE_SINCE: i16 = 11;
 const TRANSACTION_V2_SINCE: i16 = 12;
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -319,13 +320,25 @@ impl PendingBatch {
         log.is_leader() && is_steady(ledger, log, served.received_at) && !may_be_injected
     }
 
+    fn judge_named_records(&self, code: ErrorCode, result: &PartitionProduceResponse) -> Result<(), String> {
+        let named: Vec<i32> = result.record_errors.iter().map(|error| error.batch_index).collect();
+        let may_name_records = matches!(code, ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp);
+        let is_right = if may_name_records && self.version >= RECORD_ERRORS_SINCE && !self.validations.is_empty() {
+            self.validations.iter().any(|validation| validation.allows_named_records(&self.sent, &named))
+        } else {
+            named.is_empty()
+        };
+        if is_right { Ok(()) } else { Err(format!("returns {code}, and names the wrong records {named:?}")) }
+    }
+
     fn judge(&self, ledger: &Ledger, served: &ServedRequest, result: &PartitionProduceResponse) -> Result<(), String> {
         let code = ErrorCode::from_wire(result.error_code);
         if code == ErrorCode::NotLeaderOrFollower && self.must_be_served(ledger, served) {
             return Err(format!("returns {code}, but is the undisturbed leader"));
         }
         if code != ErrorCode::None {
-            return judge_error(code, self.appended.is_some(), &self.allowed);
+            judge_error(code, self.appended.is_some(), &self.allowed)?;
+            return self.judge_named_records(code, result);
         }
 
         let base_offset = Offset(result.base_offset);

@@ -66,6 +66,11 @@ fn error(code: ErrorCode) -> PartitionProduceResponse {
     PartitionProduceResponse::default().with_error_code(code.code())
 }
 
+fn error_naming(code: ErrorCode, records: &[i32]) -> PartitionProduceResponse {
+    let named = records.iter().map(|index| BatchIndexAndErrorMessage::default().with_batch_index(*index));
+    error(code).with_record_errors(named.collect())
+}
+
 fn produce(fixture: Fixture, sent: Bytes, appended: Option<Bytes>, result: PartitionProduceResponse) -> Fixture {
     let data = PartitionProduceData::default().with_records(Some(sent));
     let topic = TopicProduceData::default().with_name(topic_name("orders")).with_partition_data(vec![data]);
@@ -139,6 +144,24 @@ fn retry_is_appended_again_only_after_truncation_or_expiry() {
 }
 
 #[test]
+fn rejection_names_exactly_the_invalid_records() {
+    let verdict = |named: &[i32]| {
+        let mut builder = BatchBuilder::new(Compression::None);
+        for key in [None, Some(b"k".as_slice()), None] {
+            builder.push(WallMillis(0), key, Some(b"v"), &[]);
+        }
+        let sent = builder.finish(ProducerId(7), ProducerEpoch(1), Sequence(7));
+        let compacted = written().configure(ConfigResource::Topic("orders".into()), "cleanup.policy", Some("compact"));
+        produce(compacted, sent, None, error_naming(ErrorCode::InvalidRecord, named)).verdict
+    };
+
+    assert_eq!(verdict(&[0, 2]), Ok(()));
+    for named in [vec![], vec![0], vec![2, 0], vec![0, 1, 2], vec![0, 2, 3]] {
+        assert_violation(verdict(&named), "names the wrong records");
+    }
+}
+
+#[test]
 fn topic_config_decides_error() {
     for (name, value, code) in [
         ("max.message.bytes", "68", ErrorCode::MessageTooLarge),
@@ -146,7 +169,8 @@ fn topic_config_decides_error() {
         ("message.timestamp.before.max.ms", "1", ErrorCode::InvalidTimestamp),
     ] {
         let configured = || written().configure(ConfigResource::Topic("orders".into()), name, Some(value));
-        assert_eq!(produce(configured(), batch(1, 7), None, error(code)).verdict, Ok(()));
+        let rejection = if code == ErrorCode::MessageTooLarge { error(code) } else { error_naming(code, &[0]) };
+        assert_eq!(produce(configured(), batch(1, 7), None, rejection).verdict, Ok(()));
         assert_violation(accept(configured(), batch(1, 7)).verdict, "the model allows [Reject");
         assert_violation(produce(written(), batch(1, 7), None, error(code)).verdict, "the model allows [Append]");
     }

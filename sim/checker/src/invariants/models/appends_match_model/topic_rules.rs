@@ -2,7 +2,8 @@
 //! `UnifiedLog.analyzeAndValidateRecords`, `Partition.appendRecordsToLeader`).
 //!
 //! The configs are those of the metadata that the leader has applied. A batch with several defects may get the error of
-//! any of them, because no client depends on the order of the checks.
+//! any of them, because no client depends on the order of the checks. If the batch is well-formed, the response must
+//! name exactly its invalid records (KIP-467).
 
 use super::{ReplicaId, allow};
 use crate::{invariants::Ledger, ledger::Replica};
@@ -119,11 +120,23 @@ pub(super) struct Validation {
     timestamps: Option<(i64, i64)>,
     /// Whether they have been within their bounds at any time since the request arrived.
     was_timely: bool,
+    /// The lowest and the highest reading of the leader's clock since then.
+    clock_range: Option<[WallMillis; 2]>,
+    /// Whether the header is valid, and all records can be parsed.
+    is_well_formed: bool,
 }
 
 impl Validation {
     pub fn new(limits: BatchLimits, sent: &Bytes, version: i16) -> Self {
-        let mut validation = Self { limits, errors: Vec::new(), stored: None, timestamps: None, was_timely: false };
+        let mut validation = Self {
+            limits,
+            errors: Vec::new(),
+            stored: None,
+            timestamps: None,
+            was_timely: false,
+            clock_range: None,
+            is_well_formed: false,
+        };
         match BatchHeader::parse(sent) {
             Ok(header) if header.size() <= sent.len() => {
                 validation.check_header(&header, sent, version);
@@ -147,13 +160,43 @@ impl Validation {
 
     /// Compares the timestamps with a reading of the leader's clock (KIP-937).
     pub fn check_timestamps(&mut self, now: WallMillis) {
-        let mut is_timely = true;
-        if let Some(((earliest, latest), (before_max, after_max))) = self.timestamps.zip(self.limits.timestamp_bounds) {
-            is_timely = i128::from(now.0) - i128::from(earliest) <= before_max.as_millis() as i128
-                && i128::from(latest) - i128::from(now.0) <= after_max.as_millis() as i128;
-        }
+        let [lowest, highest] = self.clock_range.unwrap_or([now; 2]);
+        self.clock_range = Some([lowest.min(now), highest.max(now)]);
+
+        let is_timely = self.timestamps.is_none_or(|(earliest, latest)| {
+            self.limits.is_timely(earliest, now) && self.limits.is_timely(latest, now)
+        });
         self.was_timely |= is_timely;
         self.reject_if(!is_timely, ErrorCode::InvalidTimestamp);
+    }
+
+    /// Returns whether the response that rejects the batch `sent` may name exactly the records at these indexes.
+    pub fn allows_named_records(&self, sent: &[u8], named: &[i32]) -> bool {
+        if !self.is_well_formed {
+            return named.is_empty();
+        }
+        let header = BatchHeader::parse(sent).expect("the batch is well-formed");
+        let batch = DecompressedBatch::decompress(sent, self.limits.bytes_max * DECOMPRESSION_FACTOR);
+        let batch = batch.expect("the batch is well-formed");
+        let clock_range = self.clock_range.expect("each poll compares the timestamps with the clock");
+
+        let mut named = named.iter().copied().peekable();
+        for record in batch.records().map_while(Result::ok) {
+            let timestamp = header.base_timestamp.0.wrapping_add(record.timestamp_delta);
+            let is_timely = clock_range.map(|now| self.limits.is_timely(timestamp, now));
+            let is_invalid = header.timestamp_type() == TimestampType::LogAppendTime
+                || record.key.is_none() && self.limits.needs_keys
+                || !is_timely.contains(&true);
+            let may_be_invalid =
+                is_invalid || is_timely.contains(&false) || self.limits.may_exceed_record_size(&header, &batch);
+
+            let is_named = named.next_if_eq(&record.offset_delta).is_some();
+            let is_right = if is_named { may_be_invalid } else { !is_invalid };
+            if !is_right {
+                return false;
+            }
+        }
+        named.next().is_none()
     }
 
     fn reject_if(&mut self, has_defect: bool, code: ErrorCode) {
@@ -176,10 +219,10 @@ impl Validation {
             ErrorCode::InvalidRecord,
         );
         self.reject_if(header.has_producer_id() && header.base_sequence.0 < 0, ErrorCode::InvalidRecord);
-        self.reject_if(header.timestamp_type() == TimestampType::LogAppendTime, ErrorCode::InvalidTimestamp);
     }
 
     fn check_records(&mut self, header: &BatchHeader, sent: &[u8]) {
+        self.reject_if(header.timestamp_type() == TimestampType::LogAppendTime, ErrorCode::InvalidTimestamp);
         let batch = match DecompressedBatch::decompress(sent, self.limits.bytes_max * DECOMPRESSION_FACTOR) {
             Ok(batch) => batch,
             Err(BatchError::OverBudget { .. }) => return self.errors.push(ErrorCode::MessageTooLarge),
@@ -197,9 +240,10 @@ impl Validation {
             }
         }
 
-        // The codec does not report the encoded size of a record, so such a batch may be accepted or rejected.
-        let is_compressed = header.compression() != Some(Compression::None);
-        if self.errors.is_empty() && is_compressed && batch.size() > self.limits.decompressed_record_bytes_max {
+        self.is_well_formed = true;
+
+        // Such a batch may be accepted or rejected.
+        if self.errors.is_empty() && self.limits.may_exceed_record_size(header, &batch) {
             self.convert(header, sent);
             self.errors.push(ErrorCode::InvalidRecord);
         }
@@ -225,6 +269,18 @@ impl Validation {
 }
 
 impl BatchLimits {
+    /// Returns whether a record may have this timestamp when the leader's clock shows `now` (KIP-937).
+    fn is_timely(&self, timestamp: i64, now: WallMillis) -> bool {
+        let Some((before_max, after_max)) = self.timestamp_bounds else { return true };
+        let allowed = -(before_max.as_millis() as i128)..=after_max.as_millis() as i128;
+        timestamp == NO_TIMESTAMP || allowed.contains(&(i128::from(timestamp) - i128::from(now.0)))
+    }
+
+    /// The codec does not report the encoded size of a record, so this goes by the size of all of them.
+    fn may_exceed_record_size(&self, header: &BatchHeader, batch: &DecompressedBatch<'_>) -> bool {
+        header.compression() != Some(Compression::None) && batch.size() > self.decompressed_record_bytes_max
+    }
+
     fn resolve(ledger: &Ledger, broker: BrokerId, topic: &str) -> Self {
         let configs = ledger.configs();
         let number = |key| configs.topic_value::<i32>(broker, topic, key);
