@@ -233,5 +233,11 @@ fn controller_rejects_invalid_quotas() {
                 "{entity:?} {key} {value}"
             );
         }
+
+        let entity = EntityData::default().with_entity_type(text("user")).with_entity_name(Some(text("a")));
+        let operation = OpData::default().with_key(text("request_percentage")).with_value(9.0);
+        let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![operation]);
+        let repeated = AlterClientQuotasRequest::default().with_entries(vec![entry; 2]);
+        assert_eq!(error_codes(&admin.call(&repeated).await.unwrap()), [ErrorCode::InvalidRequest; 2]);
     });
 }

@@ -1,7 +1,7 @@
 //! Pure. Sets and deletes client quotas (`ClientQuotaControlManager`).
 
 use super::{configs::ApiError, draft::MetadataDraft, features::check_security_request, slices::size};
-use collections::{SortedMap, SortedSet};
+use collections::SortedMap;
 use metadata::record::Record;
 use protocol::{
     error_code::ErrorCode,
@@ -14,14 +14,19 @@ use protocol::{
     security_errors::quota_result,
 };
 
-/// Alters each entity completely or not at all.
+/// Alters each entity completely or not at all. Every entry of a repeated entity fails, because the Java client reports
+/// the first result that it finds for an entity.
 pub(super) fn alter(
     draft: &mut MetadataDraft<'_>,
     request: &AlterClientQuotasRequest,
 ) -> Result<AlterClientQuotasResponse, ApiError> {
     check_security_request(request.entries.len(), size(request, 1))?;
-    let mut seen = SortedSet::new();
-    let entries = request.entries.iter().map(|entry| match alter_entity(draft, entry, &mut seen) {
+    let mut occurrences: SortedMap<QuotaEntity, usize> = SortedMap::new();
+    for entity in request.entries.iter().filter_map(|entry| entity_of(entry).ok()) {
+        *occurrences.entry(entity).or_default() += 1;
+    }
+
+    let entries = request.entries.iter().map(|entry| match alter_entity(draft, entry, &occurrences) {
         Ok(()) => quota_result(entry),
         Err(why) => quota_result(entry)
             .with_error_code(ErrorCode::InvalidRequest.code())
@@ -32,15 +37,18 @@ pub(super) fn alter(
     Ok(response)
 }
 
+fn entity_of(entry: &EntryData) -> Result<QuotaEntity, String> {
+    QuotaEntity::from_wire(entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())))
+}
+
 fn alter_entity(
     draft: &mut MetadataDraft<'_>,
     entry: &EntryData,
-    seen: &mut SortedSet<QuotaEntity>,
+    occurrences: &SortedMap<QuotaEntity, usize>,
 ) -> Result<(), String> {
-    let entity =
-        QuotaEntity::from_wire(entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())))?;
-    if !seen.insert(entity.clone()) {
-        return Err("Ignoring duplicate entity".to_owned());
+    let entity = entity_of(entry)?;
+    if occurrences[&entity] > 1 {
+        return Err("Ignoring duplicate entity: put all of its changes into one entry".to_owned());
     }
     let mut changes = SortedMap::new();
     for operation in &entry.ops {
