@@ -6,10 +6,14 @@
 //! that changes nothing, which only the true leader can commit. It is thus as available as an offset commit. Kafka
 //! responds from memory, as gregor does without `require_stable`.
 //!
-//! librdkafka repeats an OffsetFetch after `COORDINATOR_LOAD_IN_PROGRESS`. After `NOT_COORDINATOR` or
-//! `COORDINATOR_NOT_AVAILABLE` it does not, and its consumer never starts (`rd_kafka_handle_OffsetFetch`). So a broker
-//! that cannot serve the group returns the first of these, unless its metadata names another coordinator. The other APIs
-//! keep Kafka's codes, after which librdkafka's consumers and producers try again.
+//! Such a fetch can wait through a fault, so the response of a broker that cannot serve the group must keep each client
+//! going. The other APIs keep Kafka's responses, after which the clients try again.
+//!
+//! - The Java client looks up the coordinator again only after `NOT_COORDINATOR`, but librdkafka's admin client crashes
+//!   on that code. So the broker returns it only if another broker may be the coordinator ([`error_for_client`]).
+//! - librdkafka's consumer looks up the coordinator after that code too, but never repeats the request, unless a
+//!   partition has `UNSTABLE_OFFSET_COMMIT` (`rd_kafka_handle_OffsetFetch`). So each requested partition has that code.
+//!   Other clients ignore the partitions of a group with an error.
 
 use super::{
     Services,
@@ -31,7 +35,7 @@ use protocol::{
     ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::{
         GroupId, OffsetFetchRequest, OffsetFetchResponse, StrBytes, TopicName,
-        offset_fetch_request::OffsetFetchRequestGroup,
+        offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
         offset_fetch_response::{
             OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
             OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -49,6 +53,12 @@ const GROUPS_SINCE: i16 = 8;
 const TOPIC_IDS_SINCE: i16 = 10;
 /// The first version with a group-level error code.
 const GROUP_ERROR_SINCE: i16 = 2;
+/// The first version whose clients know `UNSTABLE_OFFSET_COMMIT` (KIP-447).
+const UNSTABLE_SINCE: i16 = 7;
+/// The offset of a partition whose group the broker cannot serve: librdkafka's `RD_KAFKA_OFFSET_STORED`. If its
+/// assignment has changed during the request, it starts from the returned offset (`rd_kafka_assignment_apply_offsets`).
+/// With this one it asks again, and with -1 it would apply `auto.offset.reset`.
+const UNSERVED_OFFSET: i64 = -1_000;
 
 /// The requested partitions by topic; `None` selects all partitions with a committed offset.
 type PartitionFilter = Option<Vec<(TopicName, Vec<i32>)>>;
@@ -87,6 +97,10 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 Ok(fetched) => (fetched, ErrorCode::None),
                 // Versions without a group-level error code return the error for each partition.
                 Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
+                Err(error) if is_unavailable(error) && context.api_version >= UNSTABLE_SINCE => {
+                    let unserved = topics.into_iter().flatten().map(|(name, indexes)| unserved_topic(name, &indexes));
+                    return context.respond(&response().with_error_code(error.code()).with_topics(unserved.collect()));
+                }
                 Err(error) => (Vec::new(), error),
             };
         let topics = fetched.into_iter().map(|(name, partitions)| {
@@ -97,15 +111,25 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     }))
 }
 
-/// Returns the code for an error of the coordinator: the client must ask again here, or else ask another broker.
+/// Returns whether an error means that this broker cannot serve the group now.
+fn is_unavailable(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress
+    )
+}
+
+/// Returns the code for an error of the coordinator: the client must ask again here, or else look up the coordinator.
 fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> ErrorCode {
-    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
-    if !matches!(error, NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress) {
+    if !is_unavailable(error) {
         return error;
     }
     let local = services.partitions.context().local;
     let coordinator = coordinator_of(&services.metadata.image(), group.as_str());
-    if coordinator.is_some_and(|coordinator| coordinator != local) { NotCoordinator } else { CoordinatorLoadInProgress }
+    let is_elsewhere = coordinator.is_some_and(|coordinator| coordinator != local);
+    // A broker that is cut off does not learn of its successor (`GroupCoordinatorService.handleOffsetFetchException`).
+    let may_be_fenced = !services.lifecycle.has_controller_within(services.server_config.session_timeout);
+    if is_elsewhere || may_be_fenced { ErrorCode::NotCoordinator } else { ErrorCode::CoordinatorLoadInProgress }
 }
 
 /// Serves one group of a request that has several. Offsets and permissions refer to topic names, so one image translates
@@ -120,13 +144,13 @@ async fn fetch_group(
     let image = services.metadata.image();
     let has_ids = context.api_version >= TOPIC_IDS_SINCE;
     let mut unknown = Vec::new();
-    let requested = group.topics.map(|topics| {
+    let requested = group.topics.as_ref().map(|topics| {
         let mut named = Vec::new();
         for topic in topics {
             if !has_ids {
-                named.push((topic.name, topic.partition_indexes));
+                named.push((topic.name.clone(), topic.partition_indexes.clone()));
             } else if let Some(found) = image.topic(TopicId(topic.topic_id)) {
-                named.push((topic_name(&found.name), topic.partition_indexes));
+                named.push((topic_name(&found.name), topic.partition_indexes.clone()));
             } else {
                 let errors = topic.partition_indexes.iter().map(|index| (*index, Err(ErrorCode::UnknownTopicId)));
                 unknown.push(topic_result(errors.collect()).with_topic_id(topic.topic_id));
@@ -146,6 +170,10 @@ async fn fetch_group(
     let result = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
     match fetched {
         Ok(fetched) => result.with_topics(fetched.into_iter().filter_map(topic).chain(unknown).collect()),
+        Err(error) if is_unavailable(error) => {
+            let unserved = group.topics.into_iter().flatten().map(unserved_topic_of_group);
+            result.with_error_code(error.code()).with_topics(unserved.collect())
+        }
         Err(error) => result.with_error_code(error.code()),
     }
 }
@@ -295,6 +323,24 @@ fn topic_result(partitions: FetchedPartitions) -> OffsetFetchResponseTopics {
             .with_error_code(error)
     };
     OffsetFetchResponseTopics::default().with_partitions(partitions.into_iter().map(partition).collect())
+}
+
+/// Returns the result for a topic of a group that the broker cannot serve, in version 7.
+fn unserved_topic(name: TopicName, indexes: &[i32]) -> OffsetFetchResponseTopic {
+    let partition = |index: &i32| {
+        partition_result(*index, Err(ErrorCode::UnstableOffsetCommit)).with_committed_offset(UNSERVED_OFFSET)
+    };
+    OffsetFetchResponseTopic::default().with_name(name).with_partitions(indexes.iter().map(partition).collect())
+}
+
+/// Like [`unserved_topic`], for the versions with several groups. A version has either the name or the id.
+fn unserved_topic_of_group(topic: OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+    let errors = topic.partition_indexes.iter().map(|index| (*index, Err(ErrorCode::UnstableOffsetCommit)));
+    let mut result = topic_result(errors.collect());
+    for partition in &mut result.partitions {
+        partition.committed_offset = UNSERVED_OFFSET;
+    }
+    result.with_name(topic.name).with_topic_id(topic.topic_id)
 }
 
 #[cfg(test)]

@@ -20,7 +20,10 @@ use protocol::{
         topic_name,
     },
 };
-use runtime::{simulation::disk::FileCorruption, task, time};
+use runtime::{
+    simulation::{disk::FileCorruption, net},
+    task, time,
+};
 use std::time::Duration;
 
 fn group(name: &str) -> GroupId {
@@ -201,21 +204,49 @@ fn broker_is_not_coordinator_before_it_knows_offsets_topic() {
 }
 
 /// Fetches the offset of `orders-0` for the group `g` in each version, stable where the version allows it. Checks that
-/// each response has this error.
+/// each response has this error, and from version 7 on what makes librdkafka ask again.
 async fn assert_fetches_fail(connection: &Connection, expected: ErrorCode) {
+    let ask_again = (ErrorCode::UnstableOffsetCommit.code(), -1_000);
     for version in 1..=7 {
         let topic = OffsetFetchRequestTopic::default().with_name(topic_name("orders")).with_partition_indexes(vec![0]);
         let request = OffsetFetchRequest::default().with_group_id(group("g")).with_topics(Some(vec![topic]));
         let response = connection.call_at(version, &request.with_require_stable(version == 7)).await.unwrap();
         let code = if version == 1 { response.topics[0].partitions[0].error_code } else { response.error_code };
         assert_eq!(ErrorCode::from_wire(code), expected, "version {version}");
+        if version == 7 {
+            let partition = &response.topics[0].partitions[0];
+            assert_eq!((partition.error_code, partition.committed_offset), ask_again);
+        }
     }
     for version in 8..=10 {
+        let name = topic_name(if version < 10 { "orders" } else { "" });
+        let topic = OffsetFetchRequestTopics::default().with_name(name.clone()).with_partition_indexes(vec![0]);
+        let wanted = OffsetFetchRequestGroup::default().with_group_id(group("g")).with_topics(Some(vec![topic]));
+        let request = OffsetFetchRequest::default().with_groups(vec![wanted]).with_require_stable(true);
+        let response = connection.call_at(version, &request).await.unwrap().groups.remove(0);
+        assert_eq!(ErrorCode::from_wire(response.error_code), expected, "version {version}");
+        assert_eq!(response.topics[0].name, name, "version {version}");
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!((partition.error_code, partition.committed_offset), ask_again, "version {version}");
+    }
+}
+
+#[test]
+fn coordinator_redirects_stable_fetch_when_it_is_cut_off() {
+    run(30, || async {
+        let cluster = cluster(3).await;
+        let (id, connection) = coordinator(1, "g", None).await;
+        for other in (1..=3).filter(|other| *other != id) {
+            net::block(cluster.host(id), cluster.host(other));
+            net::block(cluster.host(other), cluster.host(id));
+        }
+        time::sleep(Duration::from_secs(10)).await;
+
         let wanted = OffsetFetchRequestGroup::default().with_group_id(group("g")).with_topics(None);
         let request = OffsetFetchRequest::default().with_groups(vec![wanted]).with_require_stable(true);
-        let response = connection.call_at(version, &request).await.unwrap();
-        assert_eq!(ErrorCode::from_wire(response.groups[0].error_code), expected, "version {version}");
-    }
+        let response = connection.call_at(9, &request).await.unwrap();
+        assert_eq!(ErrorCode::from_wire(response.groups[0].error_code), ErrorCode::NotCoordinator);
+    });
 }
 
 #[test]

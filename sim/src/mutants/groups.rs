@@ -156,7 +156,7 @@ pub const ALL: &[Mutant] = &[
     Mutant {
         name: "offset-fetch-is-not-retriable",
         source: "librdkafka's rd_kafka_handle_OffsetFetch",
-        about: "a coordinator that cannot commit fails an OffsetFetch with a code after which librdkafka gives up",
+        about: "a coordinator that cannot commit fails an OffsetFetch with a code after which some clients give up",
         expected: &["group_coordinator_matches_model"],
         seeds_max: 500,
     },

@@ -14,7 +14,7 @@ use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent, NamedPartit
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use collections::SortedMap;
 use groups::record::CommittedOffset;
-use protocol::{api, ids::BrokerId};
+use protocol::{api, error_code::ErrorCode, ids::BrokerId};
 
 /// Detects offset fetches that return an offset of a deleted topic of the same name.
 pub const INVARIANT: Invariant = Invariant {
@@ -36,7 +36,11 @@ type KnownPartition = (NamedPartition, Vec<BrokerId>);
 impl OffsetsBelongToTopic {
     /// Leaves out the partitions whose topic was unknown to a broker that has returned offsets of their group.
     fn note_response(&mut self, exchange: &Exchange) {
-        for answer in exchange.answers().iter().filter(|answer| answer.partition.is_some()) {
+        for answer in exchange.answers() {
+            // A broker that does not serve the group lists its partitions with this error.
+            if answer.partition.is_none() || answer.error() == ErrorCode::UnstableOffsetCommit {
+                continue;
+            }
             for ((member, _), (_, all)) in &mut self.pending {
                 if answer.group == Some(member.group.as_str()) {
                     all.retain(|(_, brokers)| brokers.contains(&exchange.broker));

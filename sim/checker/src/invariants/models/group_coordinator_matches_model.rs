@@ -10,7 +10,7 @@
 //!
 //! Other invariants judge the assignments that an assignor computes, the times at which members and offsets expire, the
 //! producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists. For OffsetFetch, the model does decide which
-//! code a broker must return if it cannot serve the group.
+//! response a broker must give if it cannot serve the group.
 
 mod classic;
 mod consumer;

@@ -2,7 +2,7 @@
 //! from these times, and an error after them needs another cause.
 
 use crate::{ledger::Ledger, time::SimTime};
-use metadata::{image::Image, record::LeaderRecoveryState};
+use metadata::{config::broker_keys, image::Image, record::LeaderRecoveryState};
 use protocol::ids::{BrokerId, TopicPartition};
 
 /// Combines the disturbances of a run with the roles of its nodes.
@@ -15,6 +15,17 @@ impl<'a> Availability<'a> {
     /// Returns the image that a broker had published at the time `at`, if it had one that is still kept.
     pub fn image_when(self, broker: BrokerId, at: SimTime) -> Option<&'a Image> {
         self.ledger.metadata.image_at(self.ledger.health.published_at(broker, at)?)
+    }
+
+    /// Returns whether, at some time since `from`, no controller may have answered a broker for its session timeout.
+    /// This is slow.
+    pub fn may_lack_controller(self, broker: BrokerId, from: SimTime) -> bool {
+        let health = &self.ledger.health;
+        let Some((_, active_since)) = health.active_controller else { return true };
+        let nodes: Vec<BrokerId> = health.voters.iter().copied().chain([broker]).collect();
+        let reachable_since = health.undisturbed_since(&nodes).max(health.injects_until).max(active_since);
+        let session_timeout = health.timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS);
+        reachable_since >= from.saturating_sub(session_timeout) || self.ledger.setup.has_heavy_load
     }
 
     /// Returns whether a partition has a coordinator that its leader has not loaded in the current leader epoch.

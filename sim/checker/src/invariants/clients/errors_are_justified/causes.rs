@@ -131,6 +131,10 @@ impl<'a> ErrorResponse<'a> {
                     && ledger.faults.error_injected_at >= Some(from)
             }
             Cause::OldIdentity => ledger.sessions.is_outdated(exchange),
+            Cause::OffsetFetchWithoutController => {
+                exchange.is(&[api::OFFSET_FETCH]) && ledger.availability().may_lack_controller(exchange.broker, from)
+            }
+            Cause::UnservedGroup => exchange.is(&[api::OFFSET_FETCH]) && self.has_group_error(),
             Cause::InjectedDelay
             | Cause::RestoredMetadata
             | Cause::OffsetFetchAfterRestore
@@ -200,6 +204,13 @@ impl<'a> ErrorResponse<'a> {
     fn may_not_lead(&self) -> bool {
         let Some(served) = self.served() else { return false };
         served.is_none_or(|tp| self.leading_since(tp) >= self.from)
+    }
+
+    /// Returns whether the response has an error for the whole group of a partition's entry.
+    fn has_group_error(&self) -> bool {
+        let is_own_group = |other: &Entry<'_>| other.group == self.entry.group && other.partition.is_none();
+        self.entry.partition.is_some()
+            && self.exchange.answers().iter().any(|other| is_own_group(other) && !other.error().is_none())
     }
 
     fn is_former_leader(&self) -> bool {

@@ -89,6 +89,10 @@ pub(super) enum Cause {
     RestoredMetadata,
     /// The same for an OffsetFetch, which gets `COORDINATOR_LOAD_IN_PROGRESS` in place of the other coordinator errors.
     OffsetFetchAfterRestore,
+    /// An OffsetFetch has reached a broker that may have lost the controller, and so may have been replaced.
+    OffsetFetchWithoutController,
+    /// The partition's group has an error of its own. `group_coordinator_matches_model` checks the code.
+    UnservedGroup,
     /// The partition may have lost a batch of the producer.
     LostBatch,
     /// The coordinator may have lost a record of the member.
@@ -153,7 +157,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     // `fetches_match_log` checks the offset.
     (&[E::OffsetOutOfRange], &[AnswerOf(&[api::FETCH, api::DELETE_RECORDS])]),
     // Coordinators.
-    (&[E::NotCoordinator], &[NotLeading, CoordinatorUnreachable, RestoredMetadata]),
+    (&[E::NotCoordinator], &[NotLeading, CoordinatorUnreachable, OffsetFetchWithoutController, RestoredMetadata]),
     // A broker also has to get its first block of producer ids. TxnOffsetCommit uses it for a failed verification.
     (
         &[E::CoordinatorLoadInProgress],
@@ -212,7 +216,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
             api::DELETE_SHARE_GROUP_OFFSETS,
         ])],
     ),
-    (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, LostOutcome]),
+    (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, UnservedGroup, LostOutcome]),
     // Share groups. `share_delivery_is_exact` judges sessions and acknowledgements.
     (&[E::ShareSessionNotFound, E::InvalidShareSessionEpoch], &[AnswerOf(&[api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE])]),
     (&[E::ShareSessionLimitReached], &[ShareSessionLimit]),

@@ -27,6 +27,11 @@ use protocol::{
     topic_name::OFFSETS_TOPIC,
 };
 
+/// The first version of OffsetFetch with `UNSTABLE_OFFSET_COMMIT`.
+const UNSTABLE_SINCE: i16 = 7;
+/// The code and the offset with which librdkafka asks for a partition again, whatever the error of its group.
+const UNSERVED_PARTITION: (ErrorCode, i64) = (ErrorCode::UnstableOffsetCommit, -1_000);
+
 /// The fields of an offset record that a request determines.
 #[derive(Debug, PartialEq)]
 struct StoredOffset<'a> {
@@ -158,22 +163,39 @@ fn fetched<'a>(group: &'a Group, topic: &str, index: i32, require_stable: bool) 
     (ErrorCode::None, in_effect.map_or(Position::NONE, |record| (&record.value).into()))
 }
 
-/// Checks the code for a group of an OffsetFetch that the broker has not served. It must be `NOT_COORDINATOR` if the
-/// broker's metadata names another coordinator, and else `COORDINATOR_LOAD_IN_PROGRESS`, which librdkafka retries.
+/// Checks the response for a group of an OffsetFetch that the broker has not served. Its code must be `NOT_COORDINATOR`
+/// if the broker's metadata names another coordinator, and else `COORDINATOR_LOAD_IN_PROGRESS`. A broker that has lost
+/// the controller returns the former, but no event shows when it notices that, so both pass while it may have.
 pub(super) fn check_unserved_fetch(decision: Decision<'_>, polls: &[Poll]) -> Result<(), String> {
     // `check_fetch` reports a response that lacks the group.
     let Ok(Some(fetch)) = Fetch::new(decision) else { return Ok(()) };
     let error = ErrorCode::from_wire(fetch.code);
+    if !is_unavailable(error) {
+        return Ok(());
+    }
+
+    let Decision { ledger, served, group_id, .. } = decision;
     let expected = |poll: &Poll| {
         let topic = poll.image.topic_by_name(OFFSETS_TOPIC);
-        let state = topic.and_then(|topic| topic.partition(partition_for(decision.group_id, topic.partition_count())));
+        let state = topic.and_then(|topic| topic.partition(partition_for(group_id, topic.partition_count())));
         match state.and_then(|state| state.leader) {
-            Some(leader) if leader != decision.served.node => ErrorCode::NotCoordinator,
+            Some(leader) if leader != served.node => ErrorCode::NotCoordinator,
             Some(_) | None => ErrorCode::CoordinatorLoadInProgress,
         }
     };
-    if is_unavailable(error) && polls.iter().all(|poll| expected(poll) != error) {
-        return Err(format!("returned {error} instead of {} for {}", expected(decision.poll), decision.group_id));
+    let is_right = polls.iter().any(|poll| expected(poll) == error)
+        || error == ErrorCode::NotCoordinator
+            && ledger.availability().may_lack_controller(served.node, served.received_at);
+    if !is_right {
+        return Err(format!("returned {error} instead of {} for {group_id}", expected(decision.poll)));
+    }
+
+    if served.version() >= UNSTABLE_SINCE {
+        let asked: SortedSet<_> = fetch.partitions.iter().flatten().copied().collect();
+        require_equal("asked to repeat the fetch of", fetch.results.keys().copied().collect(), asked)?;
+        for (code, position) in fetch.results.values() {
+            require_equal("returned", (*code, position.offset), UNSERVED_PARTITION)?;
+        }
     }
     Ok(())
 }

@@ -238,26 +238,63 @@ fn fetch_returns_last_offset_in_log_order_that_has_taken_effect() {
     assert_violation(group(vec![]).serve(1, fetches(false, 7)).verdict, "answered for");
 }
 
+/// Judges the response to an OffsetFetch of version 7, a minute after the last election of a controller.
+fn judge_unserved(
+    mut fixture: Fixture,
+    broker: i32,
+    request: &OffsetFetchRequest,
+    response: OffsetFetchResponse,
+) -> Result<(), String> {
+    fixture.ledger.health.active_controller = Some((protocol::ids::BrokerId(1), fixture.ledger.now));
+    let next = fixture.ledger.metadata.image.offset();
+    let informed = fixture.wait(60).replica(broker, ReplicaEvent::MetadataImage { next, digest: 0 });
+    informed.serve(broker, messages(7, request, Some(response))).verdict
+}
+
 #[test]
-fn unserved_fetch_is_redirected_only_to_another_coordinator() {
+fn unserved_fetch_is_redirected_only_if_another_broker_may_be_coordinator() {
     use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
-    let verdict = |fixture: Fixture, broker, error: ErrorCode| {
+    let verdict = |fixture: Fixture, broker: i32, error: ErrorCode| {
         let request = OffsetFetchRequest::default().with_group_id(readers()).with_topics(None);
-        let response = OffsetFetchResponse::default().with_error_code(error.code());
-        let next = fixture.ledger.metadata.image.offset();
-        let informed = fixture.replica(broker, ReplicaEvent::MetadataImage { next, digest: 0 });
-        informed.serve(broker, messages(7, &request, Some(response))).verdict
+        judge_unserved(fixture, broker, &request, OffsetFetchResponse::default().with_error_code(error.code()))
     };
     let without_topic = || Fixture::new(INVARIANT).cluster();
+    let stressed = || {
+        let mut fixture = unloaded();
+        fixture.ledger.health.injects_until = crate::time::SimTime::NEVER;
+        fixture
+    };
     let loading = "instead of COORDINATOR_LOAD_IN_PROGRESS";
 
     assert_eq!(verdict(unloaded(), 1, CoordinatorLoadInProgress), Ok(()));
     assert_violation(verdict(unloaded(), 1, CoordinatorNotAvailable), loading);
     assert_violation(verdict(unloaded(), 1, NotCoordinator), loading);
+    assert_eq!(verdict(stressed(), 1, NotCoordinator), Ok(()));
+    assert_violation(verdict(stressed(), 1, CoordinatorNotAvailable), loading);
     assert_eq!(verdict(without_topic(), 1, CoordinatorLoadInProgress), Ok(()));
     assert_violation(verdict(without_topic(), 1, NotCoordinator), loading);
     assert_eq!(verdict(unloaded(), 2, NotCoordinator), Ok(()));
     assert_violation(verdict(unloaded(), 2, CoordinatorLoadInProgress), "instead of NOT_COORDINATOR");
+}
+
+#[test]
+fn unserved_fetch_makes_librdkafka_ask_again_for_each_partition() {
+    let verdict = |offset: Option<i64>| {
+        let topic = offset_fetch_request::OffsetFetchRequestTopic::default().with_name(topic_name("orders"));
+        let topics = vec![topic.with_partition_indexes(vec![0])];
+        let request = OffsetFetchRequest::default().with_group_id(readers()).with_topics(Some(topics));
+
+        let unstable = ErrorCode::UnstableOffsetCommit.code();
+        let partition = offset_fetch_response::OffsetFetchResponsePartition::default().with_error_code(unstable);
+        let partitions = Vec::from_iter(offset.map(|offset| partition.with_committed_offset(offset)));
+        let topic = offset_fetch_response::OffsetFetchResponseTopic::default().with_name(topic_name("orders"));
+        let response = OffsetFetchResponse::default().with_error_code(ErrorCode::NotCoordinator.code());
+        judge_unserved(unloaded(), 2, &request, response.with_topics(vec![topic.with_partitions(partitions)]))
+    };
+
+    assert_eq!(verdict(Some(-1_000)), Ok(()));
+    assert_violation(verdict(Some(-1)), "instead of (UnstableOffsetCommit, -1000)");
+    assert_violation(verdict(None), "asked to repeat the fetch of");
 }
 
 #[test]
