@@ -27,6 +27,9 @@ use protocol::{
 };
 use std::borrow::Cow;
 
+/// `DescribeConfigsResponse.ConfigType.UNKNOWN`.
+const UNKNOWN_TYPE: i8 = 0;
+
 /// The `ConfigResource.Type` of a topic.
 pub const TOPIC: i8 = 2;
 /// That of a node, or of the defaults of all brokers.
@@ -191,7 +194,7 @@ fn select_entries(
             .with_read_only(entry.read_only)
             .with_config_source(entry.source.code())
             .with_is_sensitive(entry.sensitive)
-            .with_config_type(entry.kind.code())
+            .with_config_type(entry.kind.map_or(UNKNOWN_TYPE, |kind| kind.code()))
             .with_documentation(
                 entry.documentation.filter(|_| request.include_documentation).map(StrBytes::from_static_str),
             )

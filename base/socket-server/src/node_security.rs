@@ -5,7 +5,7 @@
 //! needs them to obtain the metadata.
 
 use metadata::{
-    config::{BrokerKey, Properties, broker_keys},
+    config::{BrokerKey, Properties, broker_keys, dynamic::is_listener_store},
     image::Image,
     record::ConfigResource,
 };
@@ -225,7 +225,9 @@ impl NodeSecurity {
     }
 
     fn dynamic_configs<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.resource.iter().flat_map(|own| image.configs.for_resource(own))
+        let all = self.resource.iter().flat_map(|own| image.configs.for_resource(own));
+        // A client can store any unknown name, which must not reach the security settings.
+        all.filter(|(name, _)| is_listener_store(name))
     }
 
     fn settings<'a>(&'a self, dynamic: impl IntoIterator<Item = (&'a str, &'a str)>) -> SecuritySettings {

@@ -128,8 +128,6 @@ pub struct ServerListener {
 /// The limits that cannot change while a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServerLimits {
-    /// `max.connections`, applied to the clients of all listeners.
-    pub connections_max: usize,
     /// `connections.max.idle.ms`; `None` if it is negative: idle connections are never closed.
     pub idle_max: Option<Duration>,
     /// `socket.request.max.bytes`
@@ -176,7 +174,6 @@ impl ServerLimits {
     pub fn new(properties: &Properties) -> Self {
         let queued_bytes_default = properties.memory_limit.scale(QUEUED_BYTES_DEFAULT);
         Self {
-            connections_max: properties.value(broker_keys::MAX_CONNECTIONS),
             idle_max: u64::try_from(properties.value(broker_keys::CONNECTIONS_MAX_IDLE_MS))
                 .ok()
                 .map(Duration::from_millis),

@@ -1,5 +1,6 @@
 //! Tests of framing, response order, connection limits and the conditions that close a connection.
 
+use crate::configs;
 use crate::support::{
     Cluster, RELAXED_LIMITS, RawConnection, batch, connect_to_leader, create_topic, leader, metadata, produce_request,
     run,
@@ -183,6 +184,25 @@ fn broker_closes_connections_above_per_ip_limit() {
         assert!(matches!(fourth.read(&mut buffer).await, Ok(0) | Err(_)));
         drop(raw);
         metadata(&Cluster::connect(1).await, &[]).await;
+    });
+}
+
+#[test]
+fn client_waits_until_dynamic_connection_limit_is_raised() {
+    run(6, || async {
+        const BROKER: i8 = 4;
+        let cluster = Cluster::start(1);
+        let admin = cluster.connect_when_ready().await;
+        for (broker, key) in [("", "max.connections"), ("1", "listener.name.plaintext.max.connections")] {
+            assert_eq!(configs::set(&admin, BROKER, broker, key, Some("1")).await, ErrorCode::None, "{key}");
+            time::sleep(Duration::from_secs(1)).await;
+            let mut waiting = RawConnection::connect(&Cluster::address(1)).await;
+            waiting.send_request(1, 4, &api_versions()).await;
+            assert!(time::timeout(Duration::from_secs(2), waiting.next()).await.is_err(), "{key}");
+
+            assert_eq!(configs::set(&admin, BROKER, broker, key, Some("9")).await, ErrorCode::None, "{key}");
+            assert!(waiting.next().await.is_some(), "{key}");
+        }
     });
 }
 

@@ -192,13 +192,10 @@ fn alter_one(
                 .and_then(|()| limits::check_topic_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
         }
-        ConfigResource::Broker(None) if after.keys().any(|name| dynamic::is_listener_store(name)) => {
-            let why = "Cannot update key stores and trust stores at the cluster level: specify a broker id";
-            return Err((ErrorCode::InvalidRequest, why.to_owned()));
-        }
         // Kafka also returns INVALID_REQUEST for an invalid broker config (KAFKA-13609).
         ConfigResource::Broker(broker) => {
-            check_cordon(draft.image(), *broker, &after)?;
+            check_per_broker_keys(*broker, &after)?;
+            check_cordon(draft.image(), &after)?;
             dynamic::validate(&after)
                 .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
@@ -222,16 +219,24 @@ fn alter_one(
     Ok(())
 }
 
+/// Checks that the defaults of all brokers have no key that needs a broker id (`DynamicBrokerConfig.perBrokerConfigs`).
+fn check_per_broker_keys(broker: Option<BrokerId>, after: &SortedMap<String, String>) -> Result<(), ApiError> {
+    let needs_broker = |name: &&str| *name == cordon::KEY || dynamic::is_per_broker(name);
+    let names: Vec<&str> = after.keys().map(String::as_str).filter(needs_broker).collect();
+    if broker.is_some() || names.is_empty() {
+        return Ok(());
+    }
+    let names = names.join(", ");
+    let why = format!("Cannot update these configs at default cluster level, broker id must be specified: [{names}]");
+    Err((ErrorCode::InvalidRequest, why))
+}
+
 /// Checks that `cordoned.log.dirs` can take effect (`ConfigurationControlManager.isCordonedLogDirsDisabled`).
-fn check_cordon(image: &Image, broker: Option<BrokerId>, after: &SortedMap<String, String>) -> Result<(), ApiError> {
+fn check_cordon(image: &Image, after: &SortedMap<String, String>) -> Result<(), ApiError> {
     let key = cordon::KEY;
     let level = cordon::METADATA_VERSION_MIN;
     if !after.contains_key(key) {
         return Ok(());
-    }
-    if broker.is_none() {
-        let why = format!("Cannot update these configs at default cluster level, broker id must be specified: [{key}]");
-        return Err((ErrorCode::InvalidRequest, why));
     }
     if image.features.metadata_version() < level {
         let why = format!("{key} requires metadata.version {level}: run `gregor cluster upgrade` first");

@@ -1,7 +1,7 @@
 //! Pure. Builds DescribeConfigs entries: the effective value of each config, its source and its synonyms.
 
 use super::Properties;
-use super::dynamic::{is_dynamic, is_listener_store};
+use super::dynamic::{is_dynamic, is_read_only};
 use super::effective::{
     ConfigCandidate, ConfigLayers, ConfigSource, broker_candidates, broker_synonyms, topic_candidates,
 };
@@ -25,8 +25,8 @@ pub struct DescribedConfig {
     pub read_only: bool,
     /// Whether the value is hidden, as for a password.
     pub sensitive: bool,
-    /// The type of the value.
-    pub kind: ConfigType,
+    /// The type of the value, or `None` if the key is unknown.
+    pub kind: Option<ConfigType>,
     /// A short description of the config.
     pub documentation: Option<&'static str>,
     /// All values that apply to the config, in order of precedence.
@@ -38,7 +38,8 @@ impl DescribedConfig {
     /// DescribeConfigs does that for topics and groups (`ConfigDef.convertToString`).
     #[must_use]
     pub fn with_canonical_value(mut self) -> Self {
-        self.value = self.value.map(|value| canonical(self.kind, &value).unwrap_or(value));
+        let Some(kind) = self.kind else { return self };
+        self.value = self.value.map(|value| canonical(kind, &value).unwrap_or(value));
         if matches!(self.source, ConfigSource::DynamicTopic | ConfigSource::DynamicGroup)
             && let Some(overridden) = self.synonyms.first_mut()
         {
@@ -118,7 +119,7 @@ pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) 
             described.push(describe(key, candidates.into_iter().next(), synonyms, !is_dynamic(key)));
         }
     }
-    described.extend(broker.into_iter().flat_map(|broker| listener_overrides(image, properties, broker)));
+    described.extend(other_configs(image, properties, broker));
     for config in &mut described {
         hide_provided(properties, &config.name, config.source, &mut config.value);
         for synonym in &mut config.synonyms {
@@ -138,26 +139,62 @@ fn hide_provided(properties: &Properties, name: &str, source: ConfigSource, valu
     }
 }
 
-/// Describes the keys with a listener's prefix that are set.
-fn listener_overrides(image: &Image, properties: &Properties, broker: BrokerId) -> Vec<DescribedConfig> {
-    let resource = ConfigResource::Broker(Some(broker));
-    let dynamic = image.configs.for_resource(&resource).map(|(name, value)| (name, value, ConfigSource::DynamicBroker));
-    let fixed = properties.iter().map(|(name, property)| (name, property.value.as_str(), ConfigSource::StaticBroker));
-    let mut by_name: SortedMap<&str, (&'static ConfigKey, Vec<ConfigCandidate>)> = SortedMap::new();
-    for (name, value, source) in dynamic.chain(fixed) {
-        if let Some(key) = keys::find_for_listener(name) {
-            by_name.entry(name).or_insert((key, Vec::new())).1.push(ConfigCandidate::new(key, value, source));
+/// Describes the names that are set but are no broker keys: those with a listener's prefix, and unknown dynamic ones.
+fn other_configs(image: &Image, properties: &Properties, broker: Option<BrokerId>) -> Vec<DescribedConfig> {
+    let own = broker.map(|broker| ConfigResource::Broker(Some(broker)));
+    let of_cluster = ConfigResource::Broker(None);
+    let mut set: Vec<(&str, &str, ConfigSource)> = Vec::new();
+    if let Some(own) = &own {
+        set.extend(image.configs.for_resource(own).map(|(name, value)| (name, value, ConfigSource::DynamicBroker)));
+    }
+    for (name, value) in image.configs.for_resource(&of_cluster) {
+        set.push((name, value, ConfigSource::DynamicDefaultBroker));
+    }
+    for (name, property) in properties.iter() {
+        if broker.is_some() && keys::find_for_listener(name).is_some() {
+            set.push((name, property.value.as_str(), ConfigSource::StaticBroker));
         }
     }
-    let describe_key = |(name, (key, candidates)): (&str, (_, Vec<ConfigCandidate>))| {
-        let mut described = describe(key, candidates.first().cloned(), candidates, !is_listener_store(name));
-        described.name = name.to_owned().into();
-        for synonym in &mut described.synonyms {
-            synonym.name.clone_from(&described.name);
+
+    let mut by_name: SortedMap<&str, Vec<(&str, ConfigSource)>> = SortedMap::new();
+    for (name, value, source) in set {
+        if keys::find(ConfigScope::Broker, name).is_none() {
+            by_name.entry(name).or_default().push((value, source));
         }
-        described
+    }
+    let describe_name = |(name, values): (&str, Vec<(&str, ConfigSource)>)| match keys::find_for_listener(name) {
+        Some(key) => describe_for_listener(name, key, &values),
+        None => describe_unknown(name, &values),
     };
-    by_name.into_iter().map(describe_key).collect()
+    by_name.into_iter().map(describe_name).collect()
+}
+
+/// Describes a key with a listener's prefix. `values` are in order of precedence.
+fn describe_for_listener(name: &str, key: &'static ConfigKey, values: &[(&str, ConfigSource)]) -> DescribedConfig {
+    let candidates: Vec<_> = values.iter().map(|&(value, source)| ConfigCandidate::new(key, value, source)).collect();
+    let mut described = describe(key, candidates.first().cloned(), candidates, is_read_only(name));
+    described.name = name.to_owned().into();
+    for synonym in &mut described.synonyms {
+        synonym.name.clone_from(&described.name);
+    }
+    described
+}
+
+/// Describes an unknown key without its value, which may be a password (`ConfigHelper.createBrokerConfigEntry`).
+fn describe_unknown(name: &str, values: &[(&str, ConfigSource)]) -> DescribedConfig {
+    let name: Cow<'static, str> = name.to_owned().into();
+    let synonyms = values.iter().map(|&(_, source)| DescribedSynonym { name: name.clone(), value: None, source });
+    let synonyms: Vec<DescribedSynonym> = synonyms.collect();
+    DescribedConfig {
+        name,
+        value: None,
+        source: synonyms[0].source,
+        read_only: true,
+        sensitive: true,
+        kind: None,
+        documentation: Some(NO_EFFECT_DOC),
+        synonyms,
+    }
 }
 
 /// Describes the configs of a group, which need not exist. A group override takes precedence over the broker key with
@@ -195,7 +232,7 @@ fn candidate(key: &'static ConfigKey, value: Option<&str>, source: ConfigSource)
     value.map(|value| ConfigCandidate::new(key, value, source))
 }
 
-/// The description of an ignored Kafka key that has no specific documentation.
+/// The description of an unknown key, and of an ignored one that has no specific documentation.
 const NO_EFFECT_DOC: &str = "Accepted for compatibility with Kafka; has no effect.";
 
 fn describe(
@@ -216,7 +253,7 @@ fn describe(
         value: effective.and_then(|candidate| show(candidate.value)),
         read_only,
         sensitive: key.is_sensitive(),
-        kind: key.kind,
+        kind: Some(key.kind),
         documentation: Some(if key.documentation.is_empty() { NO_EFFECT_DOC } else { key.documentation }),
         synonyms: synonyms.into_iter().map(synonym).collect(),
     }

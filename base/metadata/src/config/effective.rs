@@ -179,6 +179,15 @@ pub fn broker_value<T: ConfigValue>(layers: &ConfigLayers<'_>, key: BrokerKey<T>
     key.read(candidates.first().map(|candidate| candidate.value.as_str()))
 }
 
+/// Returns a listener's own value of a broker key, if it has one: that of `listener.name.<listener>.<key>`.
+pub fn listener_value<T: ConfigValue>(layers: &ConfigLayers<'_>, listener: &str, key: BrokerKey<T>) -> Option<T> {
+    let name = format!("listener.name.{}.{key}", listener.to_lowercase());
+    let of_broker = layers.dynamic(&ConfigResource::Broker(layers.broker), &name);
+    let of_cluster = layers.dynamic(&ConfigResource::Broker(None), &name);
+    let fixed = layers.properties.get(&name).map(|property| property.value.as_str());
+    key.parse(of_broker.or(of_cluster).or(fixed)?)
+}
+
 /// Converts a synonym's value to the unit of the topic key. Returns `None` if it is not a number or overflows.
 fn convert(raw: &str, conversion: UnitConversion) -> Option<String> {
     let millis_each = match conversion {

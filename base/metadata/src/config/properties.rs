@@ -287,12 +287,6 @@ impl Properties {
     pub fn wire_millis(&self, key: BrokerKey<Duration>) -> i32 {
         i32::try_from(self.value(key).as_millis()).unwrap_or(i32::MAX)
     }
-
-    /// Returns a listener's own value of a key: that of `listener.name.<listener>.<key>`.
-    pub fn listener_value<T: ConfigValue>(&self, listener: &str, key: BrokerKey<T>) -> Option<T> {
-        let name = format!("listener.name.{}.{key}", listener.to_lowercase());
-        key.parse(&self.get(&name)?.value)
-    }
 }
 
 /// Returns whether `name` is a broker key, or declares a config provider. As in Kafka, a listener's prefix counts only

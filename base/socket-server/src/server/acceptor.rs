@@ -10,8 +10,7 @@ use super::{
     connection::{CloseReason, ServerConnection},
     pending::{self, PendingConnections, PendingTicket},
 };
-use crate::{authorizer::Principal, quotas::Quota};
-use metadata::config::broker_keys;
+use crate::authorizer::Principal;
 use metadata::record::SecurityProtocol;
 use runtime::{net::Stream, task, time};
 use std::{
@@ -34,7 +33,6 @@ const OVERFLOW_GRACE: Duration = Duration::from_millis(50);
 struct Acceptor {
     shared: Arc<Shared>,
     listener: ServerListener,
-    creation_rate: Option<Quota>,
     handshakes: Arc<PendingConnections>,
     overflow: Arc<PendingConnections>,
     /// Whether the last connection was refused for lack of file descriptors, which has been logged.
@@ -52,9 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: ServerListener) {
     {
         tracing::warn!(listener = &*name, "listener does not authenticate: its clients need ACLs for User:ANONYMOUS");
     }
-    let rate = options.properties.listener_value(&name, broker_keys::MAX_CONNECTION_CREATION_RATE);
     let mut acceptor = Acceptor {
-        creation_rate: rate.map(|rate| options.handler.quotas().unshared(rate.max(1) as f64)),
         handshakes: PendingConnections::new(HANDSHAKES_MAX, HANDSHAKE_GRACE),
         overflow: PendingConnections::new(OVERFLOW_MAX, OVERFLOW_GRACE),
         is_refusing: false,
@@ -115,7 +111,7 @@ impl Acceptor {
             return Err(reason);
         }
         let refusal = refusal.or(is_short.then_some("too many open files"));
-        let mut rates: Vec<Quota> = registry.creation_rate().into_iter().chain(self.creation_rate.clone()).collect();
+        let mut rates = registry.creation_rates(&listener.name);
         if role == ListenerRole::Clients {
             refusal.map_or(Ok(()), Err)?;
             wait_for_rates(&std::mem::take(&mut rates)).await;

@@ -1,15 +1,20 @@
 //! The open connections of a server, and the limits on their number (`ConnectionQuotas`).
+//!
+//! All limits are dynamic. As in Kafka, a lower one closes no connection that is open.
 
 use super::ServerOptions;
 use crate::quotas::Quota;
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
-use metadata::config::effective::{ConfigLayers, broker_value};
+use metadata::config::effective::{ConfigLayers, broker_value, listener_value};
 use runtime::sync::{Lock, LockRank, Notify};
-use std::{net::IpAddr, pin::pin, sync::Arc};
+use runtime::time;
+use std::{net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 /// The number of addresses of nodes that are remembered.
 const NODE_ADDRESSES_MAX: usize = 4_096;
+/// How often a connection that waits for a slot checks whether `max.connections` has been raised.
+const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The connections of all listeners.
 pub(super) struct ConnectionRegistry {
@@ -28,8 +33,8 @@ struct OpenConnections {
     slots: SortedMap<Arc<str>, usize>,
     /// The addresses from which a node has authenticated.
     node_addresses: SortedSet<IpAddr>,
-    /// The value of `max.connection.creation.rate`, and its usage.
-    creation_rate: Option<(i64, Quota)>,
+    /// The value of `max.connection.creation.rate` and its usage, for the node (`None`) and for each listener.
+    creation_rates: SortedMap<Option<Arc<str>>, (i64, Quota)>,
     is_closing: bool,
 }
 
@@ -69,14 +74,32 @@ impl ConnectionRegistry {
         self.open.lock().node_addresses.contains(&ip.to_canonical())
     }
 
-    /// Returns the node's `max.connection.creation.rate`, if it is set.
-    pub(super) fn creation_rate(&self) -> Option<Quota> {
-        let rate = self.with_config(|config| broker_value(config, broker_keys::MAX_CONNECTION_CREATION_RATE));
-        (rate < i64::from(i32::MAX)).then(|| {
-            let current = &mut self.open.lock().creation_rate;
-            current.take_if(|(before, _)| *before != rate);
-            current.get_or_insert_with(|| (rate, self.options.handler.quotas().unshared(rate.max(1) as f64))).1.clone()
-        })
+    /// Returns the node's and the listener's `max.connection.creation.rate`, as far as they are set.
+    pub(super) fn creation_rates(&self, listener: &Arc<str>) -> Vec<Quota> {
+        let key = broker_keys::MAX_CONNECTION_CREATION_RATE;
+        let of_node = self.with_config(|config| broker_value(config, key));
+        let of_listener = self.with_config(|config| listener_value(config, listener, key));
+
+        let mut quotas = Vec::new();
+        quotas.extend(self.creation_quota(None, of_node));
+        quotas.extend(of_listener.and_then(|rate| self.creation_quota(Some(listener.clone()), rate)));
+        quotas
+    }
+
+    /// Returns the usage of a rate in connections per second, unless it is unlimited. A changed rate starts unused.
+    fn creation_quota(&self, listener: Option<Arc<str>>, rate: i64) -> Option<Quota> {
+        if rate >= i64::from(i32::MAX) {
+            return None;
+        }
+        let mut open = self.open.lock();
+        if let Some((before, quota)) = open.creation_rates.get(&listener)
+            && *before == rate
+        {
+            return Some(quota.clone());
+        }
+        let quota = self.options.handler.quotas().unshared(rate.max(1) as f64);
+        open.creation_rates.insert(listener, (rate, quota.clone()));
+        Some(quota)
     }
 
     fn with_config<T>(&self, read: impl FnOnce(&ConfigLayers<'_>) -> T) -> T {
@@ -142,14 +165,15 @@ impl ConnectionEntry {
 
     /// Takes a slot under the node's and the listener's `max.connections`. Returns whether the connection has one.
     pub(super) fn try_acquire_slot(&mut self) -> bool {
-        let ServerOptions { properties, limits, .. } = &*self.registry.options;
         if !self.has_slot {
-            let listener_max =
-                properties.listener_value(&self.listener, broker_keys::MAX_CONNECTIONS).unwrap_or(usize::MAX);
+            let key = broker_keys::MAX_CONNECTIONS;
+            let node_max = self.registry.with_config(|config| broker_value(config, key));
+            let listener_max = self.registry.with_config(|config| listener_value(config, &self.listener, key));
+
             let slots = &mut self.registry.open.lock().slots;
-            let is_below_total = slots.values().sum::<usize>() < limits.connections_max;
+            let is_below_total = slots.values().sum::<usize>() < node_max;
             let taken = slots.entry(self.listener.clone()).or_default();
-            self.has_slot = is_below_total && *taken < listener_max;
+            self.has_slot = is_below_total && *taken < listener_max.unwrap_or(usize::MAX);
             *taken += usize::from(self.has_slot);
         }
         self.has_slot
@@ -157,7 +181,10 @@ impl ConnectionEntry {
 
     /// Waits until the connection has a slot.
     pub(super) async fn acquire_slot(&mut self) {
-        self.registry.clone().wait_until(|| self.try_acquire_slot()).await;
+        let registry = self.registry.clone();
+        while !self.try_acquire_slot() {
+            let _ = time::timeout(SLOT_POLL_INTERVAL, registry.wait_until(|| self.try_acquire_slot())).await;
+        }
     }
 
     /// Stops counting the connection of a node at `ip` towards any limit.

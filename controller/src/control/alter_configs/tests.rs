@@ -215,6 +215,8 @@ fn incremental_alter_returns_kafka_error_code_when_value_violates_limit() {
         (TOPIC, "orders", "cleanup.policy", "delete,,compact", "INVALID_CONFIG"),
         (BROKER, "", "log.segment.bytes", "1048575", "INVALID_REQUEST"),
         (BROKER, "", "max.connections.per.ip", "0", "INVALID_REQUEST"),
+        (BROKER, "", "sasl.kerberos.service.name", "kafka", "INVALID_REQUEST"),
+        (BROKER, "", "listener.name.a.ssl.keystore.location", "a.pem", "INVALID_REQUEST"),
         (BROKER, "1", "log.retention.ms", "0", "INVALID_REQUEST"),
         (BROKER, "1", "log.cleaner.threads", "0", "INVALID_REQUEST"),
         (BROKER, "1", "log.cleaner.dedupe.buffer.size", "1000", "INVALID_REQUEST"),

@@ -257,6 +257,9 @@ async fn alter(
     changes: AlterConfigOps,
     format: OutputFormat,
 ) -> Result<(), CliError> {
+    if matches!(resource, ConfigResource::Broker(_)) {
+        reject_misspelt_keys(&changes)?;
+    }
     require(session, &resource).await?;
     let target = name(&resource);
     let object = json!({ "resource": target, "keys": changes.keys().collect::<Vec<_>>() });
@@ -265,6 +268,19 @@ async fn alter(
         outcome.map_err(|error| CliError::new(format!("{target}: {error}")))?;
     }
     output::print_changes(format, [Ok((format!("updated the configuration of {target}"), object))])
+}
+
+/// A broker stores any unknown key, so it would not report a typing error.
+fn reject_misspelt_keys(changes: &AlterConfigOps) -> Result<(), CliError> {
+    for (key, change) in changes {
+        if !matches!(change, AlterConfigOp::Delete)
+            && keys::find(ConfigScope::Broker, key).is_none()
+            && let Some(nearest) = keys::did_you_mean(ConfigScope::Broker, key)
+        {
+            return Err(CliError::usage(format!("unknown broker config '{key}': did you mean {nearest}?")));
+        }
+    }
+    Ok(())
 }
 
 /// The placeholder that is printed instead of a sensitive value.

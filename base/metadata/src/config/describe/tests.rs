@@ -152,6 +152,20 @@ fn broker_description_lists_listener_overrides_and_hides_their_secrets() {
 }
 
 #[test]
+fn broker_description_lists_cluster_wide_listener_limit_and_hides_value_of_unknown_key() {
+    let limit = "listener.name.a.max.connections";
+    let image = Fixture::default()
+        .record(set(ConfigResource::Broker(None), limit, "5"))
+        .record(set(ConfigResource::Broker(None), "key.of.a.plugin", "secret"))
+        .0;
+    for id in [None, Some(BrokerId(1))] {
+        let configs = broker(&image, &Properties::new(), id);
+        assert_eq!(with_synonyms(&configs, limit), format!("3:5 3:{limit}=5"));
+        assert_eq!(with_synonyms(&configs, "key.of.a.plugin"), "3:null 3:key.of.a.plugin=null");
+    }
+}
+
+#[test]
 fn broker_description_has_no_text_from_config_provider() {
     let mut properties = Properties::new();
     for (name, text) in [("broker.rack", "secret"), ("ssl.key.password", "secret"), ("num.partitions", "7")] {

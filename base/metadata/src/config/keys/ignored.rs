@@ -48,6 +48,7 @@ keys! { KEYS in BrokerScope
     public ignored "group.consumer.assignment.interval.ms", Int, Some("1000"), Any, "";
     internal ignored "group.consumer.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public ignored "group.coordinator.append.linger.ms", Int, Some("5"), Any, "";
+    public ignored "group.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524288), "";
     public ignored "group.coordinator.threads", Int, Some("4"), Any, "";
     internal ignored "group.share.assignor.offload.enable", Boolean, Some("true"), Any, "";
     internal ignored "group.share.enable", Boolean, Some("false"), Any, "";
@@ -88,6 +89,7 @@ keys! { KEYS in BrokerScope
     public ignored "remote.log.manager.expiration.thread.pool.size", Int, Some("10"), Any, "";
     public ignored "remote.log.manager.fetch.quota.window.num", Int, Some("11"), Any, "";
     public ignored "remote.log.manager.fetch.quota.window.size.seconds", Int, Some("1"), Any, "";
+    public ignored "remote.log.manager.follower.thread.pool.size", Int, Some("2"), Any, "";
     internal ignored "remote.log.manager.task.retry.backoff.max.ms", Long, Some("30000"), Any, "";
     internal ignored "remote.log.manager.task.retry.backoff.ms", Long, Some("500"), Any, "";
     internal ignored "remote.log.manager.task.retry.jitter", Double, Some("0.2"), Any, "";

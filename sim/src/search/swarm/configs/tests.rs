@@ -135,6 +135,7 @@ const UNCHANGED_BROKER_KEYS: Reasons = &[
             "gregor.producer.ids.max",
             "log.message.timestamp.after.max.ms",
             "log.message.timestamp.before.max.ms",
+            "max.connections",
             "max.connections.",
             "max.decompressed.message.bytes",
         ],
