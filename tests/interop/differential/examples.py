@@ -141,6 +141,13 @@ def fetch_limit_cuts_batch(s):
 
 
 @script
+def offsets_are_fetched_from_another_broker(s):
+    wanted = {"GroupId": s.group, "Topics": [{"Name": s.topic, "PartitionIndexes": [0]}]}
+    for version in 7, 9:
+        s.pair.call("OffsetFetch", wanted | {"Groups": [wanted]}, broker=2, version=version)
+
+
+@script
 def offset_is_pending(s):
     def fetch_stable_offsets():
         wanted = {"GroupId": s.group, "Topics": None}
