@@ -274,13 +274,25 @@ async fn alter(
 fn reject_misspelt_keys(changes: &AlterConfigOps) -> Result<(), CliError> {
     for (key, change) in changes {
         if !matches!(change, AlterConfigOp::Delete)
-            && keys::find(ConfigScope::Broker, key).is_none()
-            && let Some(nearest) = keys::did_you_mean(ConfigScope::Broker, key)
+            && let Some(intended) = intended_broker_key(key)
         {
-            return Err(CliError::usage(format!("unknown broker config '{key}': did you mean {nearest}?")));
+            return Err(CliError::usage(format!("unknown broker config '{key}': did you mean {intended}?")));
         }
     }
     Ok(())
+}
+
+/// Returns the broker key that `name` misspells, or whose name it is for a topic.
+fn intended_broker_key(name: &str) -> Option<String> {
+    if keys::find(ConfigScope::Broker, name).is_some() || keys::find_for_listener(name).is_some() {
+        return None;
+    }
+    if let Some((listener, key)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) {
+        let nearest = keys::did_you_mean(ConfigScope::Broker, key)?;
+        return Some(format!("listener.name.{listener}.{nearest}"));
+    }
+    let of_topic_key = keys::synonyms(name).first().map(|synonym| synonym.name);
+    of_topic_key.or_else(|| keys::did_you_mean(ConfigScope::Broker, name)).map(str::to_owned)
 }
 
 /// The placeholder that is printed instead of a sensitive value.
@@ -344,6 +356,21 @@ fn ignored_rows(properties: &Properties) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unknown_broker_key_is_corrected_unless_it_resembles_none() {
+        for (name, intended) in [
+            ("log.retention.ms", None),
+            ("listener.name.a.max.connections", None),
+            ("key.of.a.plugin", None),
+            ("log.retenton.ms", Some("log.retention.ms")),
+            ("retention.ms", Some("log.retention.ms")),
+            ("max.message.bytes", Some("message.max.bytes")),
+            ("listener.name.a.ssl.keystore.locaton", Some("listener.name.a.ssl.keystore.location")),
+        ] {
+            assert_eq!(intended_broker_key(name).as_deref(), intended, "{name}");
+        }
+    }
 
     #[test]
     fn fallback_names_its_key_only_when_that_differs() {
