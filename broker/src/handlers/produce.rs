@@ -386,7 +386,9 @@ fn error_result(partition: PartitionIndex, rejection: Rejection, version: i16) -
     }
 
     if let Rejection::Batch(BatchError::InvalidRecords(invalid)) = &rejection {
-        result.record_errors = invalid.named().iter().map(|&(index, defect)| record_error(index, defect)).collect();
+        let named =
+            mutated!("names-first-invalid-record", invalid.named(), invalid.named().get(..1).unwrap_or_default());
+        result.record_errors = named.iter().map(|&(index, defect)| record_error(index, defect)).collect();
     }
     result.with_error_message(message.map(StrBytes::from_string))
 }

@@ -39,6 +39,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "names-first-invalid-record",
+        source: "KIP-467",
+        about: "a leader names only the first invalid record of a batch, so a client takes the others for valid",
+        expected: &["appends_match_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "produce-never-times-out",
         source: "smoke",
         about: "a produce request with acks=all ignores its timeout while it waits for the ISR",
