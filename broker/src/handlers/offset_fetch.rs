@@ -12,8 +12,10 @@
 //! - The Java client looks up the coordinator again only after `NOT_COORDINATOR`, but librdkafka's admin client crashes
 //!   on that code. So the broker returns it only if another broker may be the coordinator ([`error_for_client`]).
 //! - librdkafka's consumer looks up the coordinator after that code too, but never repeats the request, unless a
-//!   partition has `UNSTABLE_OFFSET_COMMIT` (`rd_kafka_handle_OffsetFetch`). So each requested partition has that code.
-//!   Other clients ignore the partitions of a group with an error.
+//!   partition has `UNSTABLE_OFFSET_COMMIT` (`rd_kafka_handle_OffsetFetch`). So each partition of a stable fetch has
+//!   that code. The other clients that fetch stable offsets ignore the partitions of a group with an error.
+//! - Sarama does not fetch stable offsets. It prefers the code of a partition to that of its group, and gives up after
+//!   this one (`fetchInitialOffset`). So any other fetch gets no partitions, as from Kafka.
 
 use super::{
     Services,
@@ -53,8 +55,6 @@ const GROUPS_SINCE: i16 = 8;
 const TOPIC_IDS_SINCE: i16 = 10;
 /// The first version with a group-level error code.
 const GROUP_ERROR_SINCE: i16 = 2;
-/// The first version whose clients know `UNSTABLE_OFFSET_COMMIT` (KIP-447).
-const UNSTABLE_SINCE: i16 = 7;
 /// The offset of a partition whose group the broker cannot serve: librdkafka's `RD_KAFKA_OFFSET_STORED`. If its
 /// assignment has changed during the request, it starts from the returned offset (`rd_kafka_assignment_apply_offsets`).
 /// With this one it asks again, and with -1 it would apply `auto.offset.reset`.
@@ -97,7 +97,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 Ok(fetched) => (fetched, ErrorCode::None),
                 // Versions without a group-level error code return the error for each partition.
                 Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
-                Err(error) if is_unavailable(error) && context.api_version >= UNSTABLE_SINCE => {
+                Err(error) if require_stable && is_unavailable(error) => {
                     let unserved = topics.into_iter().flatten().map(|(name, indexes)| unserved_topic(name, &indexes));
                     return context.respond(&response().with_error_code(error.code()).with_topics(unserved.collect()));
                 }
@@ -128,7 +128,8 @@ fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> E
     let coordinator = coordinator_of(&services.metadata.image(), group.as_str());
     let is_elsewhere = coordinator.is_some_and(|coordinator| coordinator != local);
     // A broker that is cut off does not learn of its successor (`GroupCoordinatorService.handleOffsetFetchException`).
-    let may_be_fenced = !services.lifecycle.has_controller_within(services.server_config.session_timeout);
+    let has_controller = services.lifecycle.has_controller_within(services.server_config.session_timeout);
+    let may_be_fenced = mutated!("unserved-fetch-is-always-redirected", !has_controller, true);
     if is_elsewhere || may_be_fenced { ErrorCode::NotCoordinator } else { ErrorCode::CoordinatorLoadInProgress }
 }
 
@@ -170,7 +171,7 @@ async fn fetch_group(
     let result = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
     match fetched {
         Ok(fetched) => result.with_topics(fetched.into_iter().filter_map(topic).chain(unknown).collect()),
-        Err(error) if is_unavailable(error) => {
+        Err(error) if require_stable && is_unavailable(error) => {
             let unserved = group.topics.into_iter().flatten().map(unserved_topic_of_group);
             result.with_error_code(error.code()).with_topics(unserved.collect())
         }
@@ -338,7 +339,7 @@ fn unserved_topic_of_group(topic: OffsetFetchRequestTopics) -> OffsetFetchRespon
     let errors = topic.partition_indexes.iter().map(|index| (*index, Err(ErrorCode::UnstableOffsetCommit)));
     let mut result = topic_result(errors.collect());
     for partition in &mut result.partitions {
-        partition.committed_offset = UNSERVED_OFFSET;
+        partition.committed_offset = mutated!("unserved-fetch-has-no-offset", UNSERVED_OFFSET, Offset::UNKNOWN.0);
     }
     result.with_name(topic.name).with_topic_id(topic.topic_id)
 }

@@ -204,18 +204,20 @@ fn broker_is_not_coordinator_before_it_knows_offsets_topic() {
 }
 
 /// Fetches the offset of `orders-0` for the group `g` in each version, stable where the version allows it. Checks that
-/// each response has this error, and from version 7 on what makes librdkafka ask again.
+/// each response has this error, and a stable one also what makes librdkafka ask again. Any other must list no
+/// partition, whose code Sarama would prefer.
 async fn assert_fetches_fail(connection: &Connection, expected: ErrorCode) {
     let ask_again = (ErrorCode::UnstableOffsetCommit.code(), -1_000);
     for version in 1..=7 {
         let topic = OffsetFetchRequestTopic::default().with_name(topic_name("orders")).with_partition_indexes(vec![0]);
         let request = OffsetFetchRequest::default().with_group_id(group("g")).with_topics(Some(vec![topic]));
-        let response = connection.call_at(version, &request.with_require_stable(version == 7)).await.unwrap();
+        let response = connection.call_at(version, &request.clone().with_require_stable(version == 7)).await.unwrap();
         let code = if version == 1 { response.topics[0].partitions[0].error_code } else { response.error_code };
         assert_eq!(ErrorCode::from_wire(code), expected, "version {version}");
         if version == 7 {
             let partition = &response.topics[0].partitions[0];
             assert_eq!((partition.error_code, partition.committed_offset), ask_again);
+            assert!(connection.call_at(version, &request).await.unwrap().topics.is_empty());
         }
     }
     for version in 8..=10 {
@@ -228,6 +230,9 @@ async fn assert_fetches_fail(connection: &Connection, expected: ErrorCode) {
         assert_eq!(response.topics[0].name, name, "version {version}");
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.error_code, partition.committed_offset), ask_again, "version {version}");
+
+        let response = connection.call_at(version, &request.with_require_stable(false)).await.unwrap();
+        assert!(response.groups[0].topics.is_empty(), "version {version}");
     }
 }
 

@@ -161,6 +161,20 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 500,
     },
     Mutant {
+        name: "unserved-fetch-is-always-redirected",
+        source: "librdkafka's rd_kafka_handle_OffsetFetch",
+        about: "a coordinator that cannot commit, but has its controller, returns NOT_COORDINATOR to an OffsetFetch",
+        expected: &["group_coordinator_matches_model", "errors_are_justified"],
+        seeds_max: 3000,
+    },
+    Mutant {
+        name: "unserved-fetch-has-no-offset",
+        source: "librdkafka's rd_kafka_assignment_apply_offsets",
+        about: "a broker that cannot serve a group lists its partitions with offset -1, so librdkafka may reset",
+        expected: &["group_coordinator_matches_model"],
+        seeds_max: 500,
+    },
+    Mutant {
         name: "commit-drops-leader-epoch",
         source: "KIP-320",
         about: "a coordinator stores a committed offset without its leader epoch",

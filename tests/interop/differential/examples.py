@@ -144,7 +144,7 @@ def fetch_limit_cuts_batch(s):
 def offsets_are_fetched_from_another_broker(s):
     wanted = {"GroupId": s.group, "Topics": [{"Name": s.topic, "PartitionIndexes": [0]}]}
     for version in 7, 9:
-        s.pair.call("OffsetFetch", wanted | {"Groups": [wanted]}, broker=2, version=version)
+        s.pair.call("OffsetFetch", wanted | {"Groups": [wanted], "RequireStable": True}, broker=2, version=version)
 
 
 @script

@@ -10,7 +10,8 @@
 //!
 //! Other invariants judge the assignments that an assignor computes, the times at which members and offsets expire, the
 //! producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists. For OffsetFetch, the model does decide which
-//! response a broker must give if it cannot serve the group.
+//! response a broker must give if it cannot serve the group. Only while the broker may have lost the controller does it
+//! accept two codes, because no event shows when the broker notices that.
 
 mod classic;
 mod consumer;

@@ -27,8 +27,8 @@ use protocol::{
     topic_name::OFFSETS_TOPIC,
 };
 
-/// The first version of OffsetFetch with `UNSTABLE_OFFSET_COMMIT`.
-const UNSTABLE_SINCE: i16 = 7;
+/// The first version of OffsetFetch with an error code for the group.
+const GROUP_ERROR_SINCE: i16 = 2;
 /// The code and the offset with which librdkafka asks for a partition again, whatever the error of its group.
 const UNSERVED_PARTITION: (ErrorCode, i64) = (ErrorCode::UnstableOffsetCommit, -1_000);
 
@@ -190,12 +190,14 @@ pub(super) fn check_unserved_fetch(decision: Decision<'_>, polls: &[Poll]) -> Re
         return Err(format!("returned {error} instead of {} for {group_id}", expected(decision.poll)));
     }
 
-    if served.version() >= UNSTABLE_SINCE {
+    if fetch.require_stable {
         let asked: SortedSet<_> = fetch.partitions.iter().flatten().copied().collect();
         require_equal("asked to repeat the fetch of", fetch.results.keys().copied().collect(), asked)?;
         for (code, position) in fetch.results.values() {
             require_equal("returned", (*code, position.offset), UNSERVED_PARTITION)?;
         }
+    } else if served.version() >= GROUP_ERROR_SINCE && !fetch.results.is_empty() {
+        return Err(format!("listed partitions with {error} for {group_id}, although the fetch was not stable"));
     }
     Ok(())
 }

@@ -278,11 +278,12 @@ fn unserved_fetch_is_redirected_only_if_another_broker_may_be_coordinator() {
 }
 
 #[test]
-fn unserved_fetch_makes_librdkafka_ask_again_for_each_partition() {
-    let verdict = |offset: Option<i64>| {
+fn unserved_fetch_makes_librdkafka_ask_again_for_each_partition_only_if_stable() {
+    let verdict = |is_stable: bool, offset: Option<i64>| {
         let topic = offset_fetch_request::OffsetFetchRequestTopic::default().with_name(topic_name("orders"));
         let topics = vec![topic.with_partition_indexes(vec![0])];
         let request = OffsetFetchRequest::default().with_group_id(readers()).with_topics(Some(topics));
+        let request = request.with_require_stable(is_stable);
 
         let unstable = ErrorCode::UnstableOffsetCommit.code();
         let partition = offset_fetch_response::OffsetFetchResponsePartition::default().with_error_code(unstable);
@@ -292,9 +293,11 @@ fn unserved_fetch_makes_librdkafka_ask_again_for_each_partition() {
         judge_unserved(unloaded(), 2, &request, response.with_topics(vec![topic.with_partitions(partitions)]))
     };
 
-    assert_eq!(verdict(Some(-1_000)), Ok(()));
-    assert_violation(verdict(Some(-1)), "instead of (UnstableOffsetCommit, -1000)");
-    assert_violation(verdict(None), "asked to repeat the fetch of");
+    assert_eq!(verdict(true, Some(-1_000)), Ok(()));
+    assert_violation(verdict(true, Some(-1)), "instead of (UnstableOffsetCommit, -1000)");
+    assert_violation(verdict(true, None), "asked to repeat the fetch of");
+    assert_eq!(verdict(false, None), Ok(()));
+    assert_violation(verdict(false, Some(-1_000)), "the fetch was not stable");
 }
 
 #[test]
