@@ -300,16 +300,15 @@ impl Broker {
         Service, or check /readyz?exclude=reachability";
 
     /// Returns why a rolling restart must not proceed past this broker, or `None` if it may: the broker serves clients,
-    /// has all its log directories, the active controller responds to it, and since it started it has rejoined its ISRs
-    /// and other brokers have reached it. Until it has rejoined them, a call visits every partition.
+    /// the active controller responds to it, and since it started it has rejoined its ISRs and other brokers have reached
+    /// it. Until it has rejoined them, a call visits every partition.
+    ///
+    /// An offline log directory is no reason: Docker Swarm would kill the node, and with it the other directories.
     pub fn not_ready_reason(&self) -> Option<&'static str> {
         let Services { lifecycle, server_config, .. } = &*self.services;
         let image = self.image();
         if !*self.serving.borrow() || !image.is_active(self.node_id()) {
             return Some("the broker is not registered and unfenced yet");
-        }
-        if self.services.partitions.has_offline_directory() {
-            return Some("a log directory is offline: the node's log says why");
         }
         if !lifecycle.has_controller_within(server_config.session_timeout) {
             return Some("no active controller responds to the broker");

@@ -230,7 +230,7 @@ impl ReplicaManager {
     }
 
     /// Returns whether a log directory has failed, or was unusable at startup.
-    pub fn has_offline_directory(&self) -> bool {
+    fn has_offline_directory(&self) -> bool {
         !self.unusable.is_empty() || self.directories.iter().any(LogDirectory::has_failed)
     }
 
@@ -547,7 +547,8 @@ impl LogDirectory {
 
     /// Returns the cause of a directory that has failed.
     fn failure(&self) -> DirectoryFault {
-        if self.disk.has_timed_out() {
+        // A disk may also hang after its error, and the node then does not restart for it.
+        if !self.has_io_error.load(Ordering::Acquire) {
             DirectoryFault::TimedOut
         } else if self.has_run_out_of_space.load(Ordering::Relaxed) {
             DirectoryFault::Full

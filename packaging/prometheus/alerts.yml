@@ -44,7 +44,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have a replica outside the ISR. Do not restart another broker."
       - alert: GregorUncleanLeaderElection
-        # A recovery that has compared all replicas which had the committed records does not count.
+        # A recovery that has compared the whole ELR and LastKnownELR does not count.
         expr: sum by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m])) > 0
         labels: { severity: critical }
         annotations:

@@ -328,7 +328,7 @@ async fn open_directory(
     };
     let creations = Semaphore::new(disk.commit_concurrency());
     let ignores_case = directory::ignores_case(&disk);
-    let origins = LogOrigins::read(&disk, shutdown.is_some().then_some(&checkpoints.topic_ids));
+    let origins = LogOrigins::read(&disk, checkpoints.topic_ids.clone());
     let started_nearly_full = directory::is_nearly_full(&disk);
     let directory = LogDirectory {
         disk,

@@ -8,6 +8,7 @@ use client::Connection;
 use protocol::{
     error_code::ErrorCode,
     ids::{ProducerEpoch, ProducerId, Sequence, TopicId},
+    internal::DirectoryFault,
     messages::{DeleteTopicsRequest, topic_name},
 };
 use runtime::{simulation::disk::DiskFaults, time};
@@ -68,22 +69,22 @@ fn broker_does_not_restart_for_resumed_directory_when_another_has_had_io_error()
         let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 3, 1, &[]).await;
         time::sleep(Duration::from_secs(2)).await;
-        assert_eq!(cluster.broker(1).not_ready_reason(), None);
 
         cluster.set_third_disk_faults(1, DiskFaults { offline: true, ..DiskFaults::default() });
         for index in 0..3 {
             produce(&connection, "orders", index, batch(&["a"]), 1).await;
         }
         cluster.set_second_disk_faults(1, DiskFaults { hung: true, ..DiskFaults::default() });
+        cluster.set_third_disk_faults(1, DiskFaults { hung: true, ..DiskFaults::default() });
         time::sleep(Duration::from_secs(4)).await;
         cluster.set_second_disk_faults(1, DiskFaults::default());
         cluster.set_third_disk_faults(1, DiskFaults::default());
         time::sleep(Duration::from_secs(20)).await;
 
         let broker = cluster.broker(1);
-        assert_eq!(broker.partitions().failed_directories().len(), 2);
-        let reason = broker.not_ready_reason();
-        assert!(reason.is_some_and(|reason| reason.starts_with("a log directory is offline")), "{reason:?}");
+        let faults: Vec<_> = broker.partitions().describe_directories().iter().map(|it| it.fault).collect();
+        assert_eq!(faults, [None, Some(DirectoryFault::TimedOut), Some(DirectoryFault::IoError)]);
+        assert_eq!(broker.not_ready_reason(), None);
     });
 }
 

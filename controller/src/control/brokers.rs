@@ -233,7 +233,9 @@ fn write_registration(
     let trusted = runtime::mutated!("last-replica-standing", proof.is_some(), true);
     let trusted = runtime::mutated!("clean-restart-leaves-elr", trusted, false);
     remove_broker(draft, broker_id, if trusted { RemovalKind::Clean } else { RemovalKind::Unclean });
+    draft.set_cause(ChangeCause::LogDamaged(broker_id));
     remove_corrupt(draft, broker_id, &proof.map(|proof| proof.corrupt_logs).unwrap_or_default());
+    draft.set_cause(ChangeCause::Restarted(broker_id));
     let broker_epoch = BrokerEpoch(draft.next_offset().0);
     draft.push(record);
     directories::mark_unassigned_offline(draft, broker_id, &directories_before);

@@ -133,7 +133,7 @@ pub enum ChangeCause {
     DirectoryFailed(BrokerId),
     /// This broker cannot open its log, or has created it again.
     LogLost(BrokerId),
-    /// This leader has reported damage.
+    /// This broker has reported a log that is damaged, or has lost records since a clean shutdown.
     LogDamaged(BrokerId),
     /// The leader has removed a follower from the ISR.
     FollowerBehind,
@@ -145,7 +145,7 @@ pub enum ChangeCause {
     LeaderBalance,
     /// An ElectLeaders request.
     OperatorRequest,
-    /// Unclean recovery has compared the intact logs of all replicas that had the committed records.
+    /// Unclean recovery has compared the intact logs of the whole ELR and LastKnownELR.
     AllMembersCompared,
     /// Unclean recovery has gone on without such a log.
     MemberMissing,
@@ -171,7 +171,7 @@ impl fmt::Display for ChangeCause {
             Self::Reassignment => f.write_str("the partition is being reassigned"),
             Self::LeaderBalance => f.write_str("the preferred leader is in sync (auto.leader.rebalance.enable)"),
             Self::OperatorRequest => f.write_str("an operator has requested the election"),
-            Self::AllMembersCompared => f.write_str("all replicas that had the committed records were compared"),
+            Self::AllMembersCompared => f.write_str("the logs of the whole ELR and LastKnownELR were compared"),
             Self::MemberMissing => f.write_str("a log that had the committed records is unavailable or incomplete"),
             Self::Restore => f.write_str("the metadata was restored from a backup"),
             Self::Configuration => f.write_str("the configuration has changed"),
@@ -185,7 +185,7 @@ pub enum PartitionChangeKind {
     /// A replica of the ISR or the ELR becomes the leader.
     Election,
     /// All of those have crashed, and the new leader has every committed record that any of them still has. The metadata
-    /// marks it like an unclean election, but it gives up no record.
+    /// marks it like an unclean election.
     Recovery,
     /// The new leader may lack committed records that another replica has.
     UncleanElection,
@@ -272,6 +272,8 @@ impl PartitionChange {
             let is_recovery =
                 cause == ChangeCause::AllMembersCompared || compares_logs && is_only_copy(before, elected);
             if is_recovery { PartitionChangeKind::Recovery } else { PartitionChangeKind::UncleanElection }
+        } else if compares_logs && is_only_copy_damaged(before, cause) {
+            PartitionChangeKind::UncleanElection
         } else if leader != before.leader {
             if leader.is_some() { PartitionChangeKind::Election } else { PartitionChangeKind::Offline }
         } else if !left.is_empty() {
@@ -305,6 +307,12 @@ fn without(brokers: &[BrokerId], excluded: &[BrokerId]) -> Vec<BrokerId> {
 /// LastKnownELR (`controller/src/control/partitions/lost.rs`).
 fn is_only_copy(state: &PartitionImage, replica: BrokerId) -> bool {
     state.replicas == [replica] && state.last_known_elr == [replica]
+}
+
+/// Returns whether the only replica reports at its registration that it has lost records. That counts at once, because
+/// its election, when it is unfenced, looks like one after a crash.
+fn is_only_copy_damaged(state: &PartitionImage, cause: ChangeCause) -> bool {
+    matches!(cause, ChangeCause::LogDamaged(replica) if state.replicas == [replica])
 }
 
 #[cfg(test)]

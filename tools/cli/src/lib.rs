@@ -46,7 +46,10 @@ pub struct Program {
 pub fn main(program: &Program) -> ExitCode {
     allocator::limit_arenas();
     output::exit_on_broken_pipe();
-    let code = run(program).unwrap_or_else(|failure| {
+    let result = run(program);
+    // The reason for the exit must be the last line: that is where people and the local cluster look for it.
+    logging::summarise();
+    let code = result.unwrap_or_else(|failure| {
         logging::announce(tracing::Level::ERROR, &failure.message);
         ExitCode::from(failure.code)
     });

@@ -108,13 +108,8 @@ pub fn write_in_background() -> io::Result<()> {
     Ok(())
 }
 
-/// Logs the last summaries, and waits until the queued log lines are written, for at most `FLUSH_TIMEOUT`.
+/// Waits until the queued log lines are written, for at most `FLUSH_TIMEOUT`.
 pub fn flush() {
-    summarise();
-    wait_until_written();
-}
-
-fn wait_until_written() {
     if let Some(writer) = BACKGROUND.get() {
         writer.flush(FLUSH_TIMEOUT);
     }
@@ -129,8 +124,8 @@ fn log_panics() {
     panic::set_hook(Box::new(|panic| {
         let trace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         announce(Level::ERROR, &trace.map_or_else(|| panic.to_string(), |trace| format!("{panic}\n{trace}")));
-        // The process may not survive the panic. This thread may have panicked within the logger, so it logs nothing more.
-        wait_until_written();
+        // The process may not survive the panic.
+        flush();
     }));
 }
 

@@ -167,6 +167,7 @@ pub fn restart_process() -> CliError {
     // Linux reports a path that does not exist after the binary was replaced or deleted, but its link still works.
     let running = PathBuf::from("/proc/self/exe");
     let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or(running);
+    logging::summarise();
     logging::flush();
     let mut arguments = std::env::args_os();
     Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec().into()
@@ -222,6 +223,7 @@ impl Drop for ExitOnSignal {
 }
 
 fn exit(level: Level, message: &str, code: i32) {
+    logging::summarise();
     announce(level, message);
     logging::flush();
     std::process::exit(code);

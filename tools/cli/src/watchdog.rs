@@ -83,7 +83,7 @@ fn report(directory: &str, state: DiskState) {
         DiskState::Responds => {}
         DiskState::FallsSilent => {
             add(SILENCE_MIN);
-            tracing::warn!(directory, since = ?SILENCE_MIN, "disk does not respond: a call waits, and no sync completes");
+            tracing::warn!(directory, since = ?SILENCE_MIN, "disk is slow or hangs: a call has not returned");
         }
         DiskState::StaysSilent => add(TICK),
         DiskState::RespondsAgain(after) => tracing::info!(directory, ?after, "disk responds again"),

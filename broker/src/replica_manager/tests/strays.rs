@@ -42,6 +42,7 @@ fn log_is_not_reported_when_its_topic_was_deleted_while_broker_was_down() {
     for is_clean in [false, true] {
         run(move || async move {
             let (mut fixture, _) = with_record().await;
+            fixture.partitions().checkpoint_topic_ids(0).await;
             fixture.partitions().write_metadata_checkpoint(0).await;
             if is_clean {
                 fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -72,11 +73,30 @@ fn log_is_reported_when_restored_metadata_lacks_its_topic() {
 }
 
 #[test]
-fn log_is_reported_when_broker_did_not_have_it_at_its_shutdown() {
+fn log_is_reported_when_operator_has_added_it() {
+    // Without a broker epoch, the shutdown writes the checkpoints but no clean shutdown file.
+    for broker_epoch in [None, Some(BrokerEpoch(7))] {
+        run(move || async move {
+            let (mut fixture, _) = with_record().await;
+            fixture.partitions().shutdown(broker_epoch).await;
+            Disk::simulated(fixture.disk.clone()).rename("orders-0", "imported-0").unwrap();
+
+            fixture.start().await;
+            fixture.delete_topic(1);
+            fixture.register();
+            assert_stray(&fixture, StrayKind::OnlyCopy);
+        });
+    }
+}
+
+#[test]
+fn log_is_reported_when_operator_has_put_it_in_place_of_another() {
     run(|| async {
         let (mut fixture, _) = with_record().await;
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
-        Disk::simulated(fixture.disk.clone()).rename("orders-0", "imported-0").unwrap();
+        let disk = Disk::simulated(fixture.disk.clone());
+        let of_other_cluster = format!("version: 0\ntopic_id: {}\n", topic_id(2));
+        disk.write_atomically("orders-0/partition.metadata", of_other_cluster.as_bytes()).await.unwrap();
 
         fixture.start().await;
         fixture.delete_topic(1);

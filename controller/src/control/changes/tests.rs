@@ -4,7 +4,8 @@ use super::{ChangeCause, ClusterChange, FencingReason, PartitionChangeKind, Rest
 use crate::control::fixture::{Fixture, TIMEOUT};
 use crate::control::operations::BalanceLeaders;
 use protocol::error_code::ErrorCode;
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerEpoch, BrokerId, PartitionIndex};
+use protocol::internal::CleanShutdownProof;
 use protocol::messages::AssignReplicasToDirsRequest;
 use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use uuid::Uuid;
@@ -102,7 +103,7 @@ fn recovery_is_unclean_only_when_member_was_not_compared() {
 }
 
 #[test]
-fn election_of_only_replica_is_unclean_only_when_its_disk_was_replaced() {
+fn election_of_only_replica_is_unclean_when_its_disk_was_replaced() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     fixture.topic("orders", &[&[1]], &[]);
     fixture.restart(1, 2, None);
@@ -123,4 +124,20 @@ fn election_of_only_replica_is_unclean_only_when_its_disk_was_replaced() {
         .with_directories(vec![DirectoryData::default().with_id(new_disk).with_topics(vec![topic])]);
     fixture.decide(request);
     assert_eq!(reported(&fixture), [(PartitionChangeKind::UncleanElection, ChangeCause::LogLost(ONE))]);
+}
+
+#[test]
+fn election_of_only_replica_is_unclean_when_it_has_lost_records_since_clean_shutdown() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    fixture.topic("orders", &[&[1]], &[]);
+    fixture.topic("intact", &[&[1]], &[]);
+    let broker_epoch = BrokerEpoch(fixture.epoch(1));
+    fixture.fence(1);
+    fixture.wait(TIMEOUT);
+
+    let mut request = fixture.registration(1, 2, None);
+    let corrupt_logs = vec![("orders".to_owned(), PartitionIndex(0))];
+    CleanShutdownProof { broker_epoch, corrupt_logs }.add_to(&mut request);
+    fixture.decide(request);
+    assert_eq!(reported(&fixture), [(PartitionChangeKind::UncleanElection, ChangeCause::LogDamaged(ONE))]);
 }

@@ -143,7 +143,7 @@ pub(super) fn choose_now(
     Some(most_complete(&candidates).map_or(Election::Unclean, |best| Election::Recovery(best.broker_id)))
 }
 
-/// Returns whether the election of `leader` gives up no committed record that any replica still has: all members have
+/// Returns whether the election of `leader` gives up no committed record that any member still has: all of them have
 /// reported intact logs, and none of them is better. Only the log and the metrics depend on this.
 pub(super) fn has_compared_all_members(
     image: &Image,

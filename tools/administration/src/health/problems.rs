@@ -324,7 +324,9 @@ impl ClusterHealth {
             return format!("broker {id} is {state}");
         };
         match result {
-            Ok(_) => format!("broker {id} runs, but is fenced: it is cut off from the active controller"),
+            Ok(_) => format!(
+                "broker {id} runs, but is fenced: it is cut off from the active controller, or is starting or stopping"
+            ),
             Err(ProbeFailure::Definite(cause)) => {
                 format!("broker {id} is down ({address}: {cause}): unless it was killed, the end of its log says why")
             }

@@ -134,8 +134,9 @@ fn node_exits_for_its_supervisor_when_hung_directory_answers_again() {
     fs::write(folder.join("hang"), "").expect("the file is created");
     assert_ne!(produce(&mut stream, &[0, 1]), [ErrorCode::None; 2]);
     let probe = |path: &str| http_get(nodes.base_port + 552, path);
-    eventually("the node is not ready", || probe("/readyz").contains("a log directory is offline"));
+    eventually("the directory is offline", || probe("/metrics").contains(r#"reason="timed_out"} 1"#));
     assert!(probe("/livez").ends_with("ok\n"));
+    eventually("the node is ready", || probe("/readyz").ends_with("ok\n"));
 
     fs::remove_file(folder.join("hang")).expect("the file is removed");
     eventually("the node exits", || node.0.try_wait().expect("the status is available").is_some());

@@ -142,7 +142,7 @@ fn fenced_broker_is_described_by_how_its_address_responds() {
     health.fenced =
         [(BrokerId(2), probe("b:1", true)), (BrokerId(3), probe("c:1", false)), (BrokerId(4), silent)].into();
     insta::assert_snapshot!(lines(&health), @r"
-    degraded: broker 2 runs, but is fenced: it is cut off from the active controller
+    degraded: broker 2 runs, but is fenced: it is cut off from the active controller, or is starting or stopping
     degraded: broker 3 is down (c:1: connection refused): unless it was killed, the end of its log says why
     degraded: broker 4 is fenced (d:1: no response): its process is paused or starting, or its host or network is down
     degraded: replicas out of sync in 2 partitions: one-0, one-1
