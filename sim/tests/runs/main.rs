@@ -4,4 +4,5 @@ mod doubts;
 mod explanations;
 mod fault_effects;
 mod guarantees;
+mod logs;
 mod racks;

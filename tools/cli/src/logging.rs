@@ -8,6 +8,8 @@
 
 mod limit;
 
+pub use limit::summarise;
+
 use limit::RateLimit;
 use runtime::{
     log_writer::LogWriter,
@@ -82,14 +84,10 @@ impl LogOptions {
         // The simulator's dependencies enable colors, which break searches in log files.
         let logs = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).with_writer(|| LogOutput);
         match self.format.unwrap_or(LogFormat::Text) {
-            LogFormat::Text => logs.with_timer(RuntimeClock).finish().with(RateLimit::default()).init(),
+            LogFormat::Text => logs.with_timer(RuntimeClock).finish().with(RateLimit).init(),
             LogFormat::Json => {
                 let _ = IS_JSON.set(());
-                logs.fmt_fields(JsonFields::new())
-                    .event_format(json_format())
-                    .finish()
-                    .with(RateLimit::default())
-                    .init();
+                logs.fmt_fields(JsonFields::new()).event_format(json_format()).finish().with(RateLimit).init();
                 log_panics();
                 crate::output::exit_on_broken_pipe();
             }

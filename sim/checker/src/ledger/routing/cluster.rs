@@ -54,6 +54,7 @@ impl Ledger {
             ClusterEvent::Operation(_)
             | ClusterEvent::FutureLog { .. }
             | ClusterEvent::JoinedSecondQuorum { .. }
+            | ClusterEvent::DisksResumed { .. }
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }
             | ClusterEvent::Stalled { .. }
