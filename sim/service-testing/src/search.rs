@@ -20,6 +20,7 @@ use scenario::{
     condition::{Measure, StepCondition},
     fault::FaultKind,
 };
+use serde::Deserialize;
 use sim::{external::ServiceProfile, search::swarm::KeyedRng};
 
 /// The name of the failure of a service that makes no progress.
@@ -160,6 +161,20 @@ fn is_outage(step: &TimelineStep) -> bool {
     step.fault == Some(FaultKind::RejectRequest) && step.duration.is_some()
 }
 
+/// What a search tries, and what it keeps. Each field is set by the option of `gregor sim service` with its name.
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SearchOptions {
+    /// Whether the input of some runs has aborted transactions even if the service does not promise exactly-once.
+    pub aborted_input: bool,
+    /// How long an API is out, if not for its default time.
+    pub outage: Option<TimeSpan>,
+    /// Whether the search goes on after a failure.
+    pub keep_going: bool,
+    /// Whether a run that passes gets a directory too.
+    pub keep_runs: bool,
+}
+
 /// Derives plans from a scenario with a service, and from the requests of its run without faults.
 #[derive(Clone, Copy)]
 pub struct Planner<'a> {
@@ -167,10 +182,8 @@ pub struct Planner<'a> {
     pub base: &'a Scenario,
     /// The requests of the run without faults.
     pub profile: &'a ServiceProfile,
-    /// Whether the input has aborted transactions even if the service does not promise exactly-once.
-    pub aborts_input: bool,
-    /// How long an API is out, if not for its default time.
-    pub outage: Option<TimeSpan>,
+    /// What the user has asked of the search.
+    pub options: &'a SearchOptions,
 }
 
 impl Planner<'_> {
@@ -208,12 +221,12 @@ impl Planner<'_> {
     /// Returns whether the search writes aborted input.
     pub fn tries_aborted_input(&self) -> bool {
         let service = self.service();
-        !service.topic.is_empty() && (self.aborts_input || service.delivers == DeliverySemantics::ExactlyOnce)
+        !service.topic.is_empty() && (self.options.aborted_input || service.delivers == DeliverySemantics::ExactlyOnce)
     }
 
     /// Returns how long the requests of an API fail in its outage.
     pub fn outage_of(&self, api: &StepApi) -> TimeSpan {
-        self.outage.unwrap_or(TimeSpan::millis(OUTAGES_MS[usize::from(*api != StepApi::Kafka(api::PRODUCE))]))
+        self.options.outage.unwrap_or(TimeSpan::millis(OUTAGES_MS[usize::from(*api != StepApi::Kafka(api::PRODUCE))]))
     }
 
     fn with_timeline(&self, timeline: Vec<TimelineStep>) -> Scenario {
@@ -555,6 +568,7 @@ impl Planner<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::LazyLock;
 
     fn base(instances: i32) -> Scenario {
         let text = format!(
@@ -581,7 +595,8 @@ mod tests {
     }
 
     fn planner<'a>(base: &'a Scenario, profile: &'a ServiceProfile) -> Planner<'a> {
-        Planner { base, profile, aborts_input: false, outage: None }
+        static OPTIONS: LazyLock<SearchOptions> = LazyLock::new(SearchOptions::default);
+        Planner { base, profile, options: &OPTIONS }
     }
 
     #[test]

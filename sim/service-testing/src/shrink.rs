@@ -1,6 +1,6 @@
 //! Pure. Proposes smaller scenarios for a service that fails, and ones in which its failure may repeat more often.
 
-use crate::search::Planner;
+use crate::search::{Planner, SearchOptions};
 use scenario::{OutputCounts, ProduceWorkload, Scenario, TimelineStep, Workload, condition::Measure, fault::FaultKind};
 use sim::external::ServiceProfile;
 
@@ -79,7 +79,8 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
         }
     });
     let steady = in_lockstep.as_ref().unwrap_or(base);
-    let planner = Planner { base: steady, profile, aborts_input: false, outage: None };
+    let options = SearchOptions::default();
+    let planner = Planner { base: steady, profile, options: &options };
     let is_alike = |step: &TimelineStep| {
         let holds_until_commit = step.fault == Some(FaultKind::HoldRequests) && step.until.is_some();
         holds_until_commit

@@ -10,13 +10,13 @@ use crate::{
         ServiceRunner, blame_baseline, distinguish_outputs, expect_outputs_of, failure_name, is_unusable,
         without_faults,
     },
-    search::{Plan, Planner, STALLED},
+    search::{Plan, Planner, STALLED, SearchOptions},
 };
 use futures_util::{FutureExt, StreamExt, future::try_join_all, stream::FuturesUnordered};
 use load::{HostLoad, SAMPLE_INTERVAL};
 use results::{SearchEnding, SearchedRun, ServiceSearchReport};
 use runtime::{task, time};
-use scenario::{Scenario, TimeSpan};
+use scenario::Scenario;
 use sim::{
     batch::{BatchError, folder},
     external::{ServiceProfile, ServiceSummary},
@@ -51,22 +51,14 @@ pub struct SearchLimits {
     pub time: Option<Duration>,
 }
 
-/// What a search tries, and what it keeps.
-pub struct SearchOptions<'a> {
+/// What a search may use of the host.
+pub struct SearchResources<'a> {
     /// The number of concurrent runs, or `None` for as many as the host has room for.
     pub parallel: Option<usize>,
     /// The most concurrent runs if their number follows the room on the host.
     pub parallel_max: usize,
     /// The directory for the run directories.
     pub out: &'a Path,
-    /// Whether the input of some runs includes aborted transactions.
-    pub aborts_input: bool,
-    /// How long an API is out, if not for its default time.
-    pub outage: Option<TimeSpan>,
-    /// Whether the search goes on after a failure.
-    pub keeps_going: bool,
-    /// Whether a run that passes gets a directory too.
-    pub keeps_runs: bool,
 }
 
 /// What a search reports while it runs.
@@ -86,7 +78,8 @@ pub enum SearchEvent<'a> {
 }
 
 struct Search<'a> {
-    options: &'a SearchOptions<'a>,
+    options: &'a SearchOptions,
+    resources: &'a SearchResources<'a>,
     on_event: &'a dyn Fn(SearchEvent<'_>),
     runner: ServiceRunner,
     /// After this, only the first run of a kind of fault starts.
@@ -103,7 +96,8 @@ struct Search<'a> {
 /// A process cannot be started, or a temporary file cannot be written.
 pub async fn run(
     (name, mut scenario): (&str, Scenario),
-    options: &SearchOptions<'_>,
+    options: &SearchOptions,
+    resources: &SearchResources<'_>,
     limits: &SearchLimits,
     on_event: &dyn Fn(SearchEvent<'_>),
 ) -> Result<(ServiceSearchReport, SearchEnding), BatchError> {
@@ -112,10 +106,11 @@ pub async fn run(
     let further = limits.time.map(|limit| limit - LAST_RUNS_TIME.min(limit / 3));
     let search = Search {
         options,
+        resources,
         on_event,
         runner: ServiceRunner::new(name)?,
         last_start: further.or(limits.seeds.is_none().then_some(FURTHER_RUNS_TIME)).map(|time| started_at + time),
-        jobs: Cell::new(options.parallel),
+        jobs: Cell::new(resources.parallel),
         numbered: Cell::new(0),
         report: RefCell::new(ServiceSearchReport::new(name, &scenario)),
     };
@@ -164,8 +159,8 @@ impl Search<'_> {
         };
         self.report.borrow_mut().baseline_time = started_at.elapsed();
 
-        let SearchOptions { aborts_input, outage, .. } = *self.options;
-        let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, aborts_input, outage });
+        let options = self.options;
+        let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, options });
         let enumerated = planner.enumerate(&alone);
         let seeds = limits.seeds.or(limits.time.is_none().then_some(SEEDS));
         self.report.borrow_mut().plan(&planner, &enumerated, limits.seeds);
@@ -188,15 +183,15 @@ impl Search<'_> {
     }
 
     async fn run_as(&self, number: usize, scenario: &Scenario, plan: Option<&Plan>) -> Result<SearchedRun, BatchError> {
-        let folder: Option<PathBuf> = (plan.is_some() || self.options.keeps_runs || number == 1)
-            .then(|| folder::unused_path(self.options.out, &format!("{}-{number}", self.runner.name), |_| false));
+        let folder: Option<PathBuf> = (plan.is_some() || self.options.keep_runs || number == 1)
+            .then(|| folder::unused_path(self.resources.out, &format!("{}-{number}", self.runner.name), |_| false));
         let title = format!("{}: {}", scenario.title, plan.map_or("no fault", |plan| &plan.name));
         if let Some(plan) = &plan {
             self.notify(SearchEvent::Doing(&format!("run {number}: {}", plan.name)));
         }
         let scenario = Scenario { title, ..scenario.clone() };
         let started_at = time::now();
-        let done = self.runner.run(&scenario, folder.as_deref(), self.options.keeps_runs).await?;
+        let done = self.runner.run(&scenario, folder.as_deref(), self.options.keep_runs).await?;
         self.report.borrow_mut().unfinished.remove(&number);
         let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
         Ok(SearchedRun::new(number, (scenario, plan), done, folder, started_at.elapsed()))
@@ -206,7 +201,8 @@ impl Search<'_> {
     async fn conclude(&self, mut run: SearchedRun) {
         let outcome = &mut run.done.outcome;
         let output = std::mem::take(&mut outcome.service.get_or_insert_default().output);
-        let folder = folder::unused_path(self.options.out, &format!("{}-{}", self.runner.name, run.number), |_| false);
+        let folder =
+            folder::unused_path(self.resources.out, &format!("{}-{}", self.runner.name, run.number), |_| false);
         crate::attach_output(outcome, &output);
         crate::keep_output(&run.scenario, outcome, &output, Some(&folder)).await;
         self.report.borrow_mut().runs.push(run);
@@ -276,7 +272,7 @@ impl Search<'_> {
         loop {
             let is_late = self.last_start.is_some_and(|last| time::now() > last);
             while self.jobs.get().map_or_else(
-                || running.len() < self.options.parallel_max && load.has_room(running.len()),
+                || running.len() < self.resources.parallel_max && load.has_room(running.len()),
                 |jobs| running.len() < jobs,
             ) {
                 let untried = plans.iter().position(|plan| self.report.borrow().needs(plan));
@@ -300,7 +296,7 @@ impl Search<'_> {
             self.notify(SearchEvent::Finished(&run));
             let is_decisive = run.is_failure() && failure_name(&run.done.outcome) != Some(STALLED);
             self.report.borrow_mut().runs.push(run);
-            if is_decisive && !self.options.keeps_going {
+            if is_decisive && !self.options.keep_going {
                 self.report.borrow_mut().unfinished.clear();
                 return Ok(SearchEnding::Failed);
             }

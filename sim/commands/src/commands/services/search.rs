@@ -9,10 +9,12 @@ use crate::{
 };
 use cli::output::CliError;
 use runtime::{task::block_on_real, time};
+use serde::Serialize;
 use service_testing::{
     Overlap,
     jobs::is_unusable,
-    sweep::{self, SearchEvent, SearchLimits, SearchOptions},
+    search::SearchOptions,
+    sweep::{self, SearchEvent, SearchLimits, SearchResources},
 };
 use sim::{
     batch::selection::ScenarioSelection,
@@ -55,6 +57,21 @@ pub struct ServiceSearchArgs {
     /// Seed of the first combination
     #[arg(long, help_heading = SEARCH, value_name = "SEED", default_value = "1", value_parser = seed_number)]
     first_seed: u64,
+    #[command(flatten)]
+    flags: SearchFlags,
+    /// Number of parallel runs (default: as many as the host has room for)
+    #[arg(long, short, help_heading = SEARCH, value_name = "COUNT")]
+    jobs: Option<usize>,
+    /// With a scenario, list the keys of properties files that have no effect on a run, and why
+    #[arg(long, short, help_heading = SEARCH, conflicts_with = "command")]
+    verbose: bool,
+    #[command(flatten, next_help_heading = "Results")]
+    batch: BatchArgs,
+}
+
+/// The options that set the field with their name in `SearchOptions`.
+#[derive(clap::Args, Serialize)]
+struct SearchFlags {
     /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
     #[arg(long, help_heading = SEARCH)]
     aborted_input: bool,
@@ -67,14 +84,13 @@ pub struct ServiceSearchArgs {
     /// Write a run directory for each run, not only for those that fail
     #[arg(long, help_heading = SEARCH)]
     keep_runs: bool,
-    /// Number of parallel runs (default: as many as the host has room for)
-    #[arg(long, short, help_heading = SEARCH, value_name = "COUNT")]
-    jobs: Option<usize>,
-    /// With a scenario, list the keys of properties files that have no effect on a run, and why
-    #[arg(long, short, help_heading = SEARCH, conflicts_with = "command")]
-    verbose: bool,
-    #[command(flatten, next_help_heading = "Results")]
-    batch: BatchArgs,
+}
+
+impl SearchFlags {
+    fn options(&self) -> SearchOptions {
+        let fields = serde_json::to_value(self).expect("a struct becomes an object");
+        serde_json::from_value(fields).expect("each option has the name and the type of a field of SearchOptions")
+    }
 }
 
 fn hide_in_summary_if_under_heading(argument: clap::Arg) -> clap::Arg {
@@ -132,7 +148,7 @@ impl ServiceSearchArgs {
         Ok((selected.name.clone(), selected.scenario.clone()))
     }
 
-    fn options(&self, scenario: &Scenario) -> Result<SearchOptions<'_>, CliError> {
+    fn resources(&self, scenario: &Scenario) -> Result<SearchResources<'_>, CliError> {
         let overlap = Overlap::of(scenario);
         let parallel = match overlap {
             Overlap::Impossible(why) if self.jobs > Some(1) => {
@@ -142,20 +158,13 @@ impl ServiceSearchArgs {
             Overlap::Impossible(_) => Some(1),
             Overlap::Limited | Overlap::Unlimited => self.jobs.map(|jobs| jobs.max(1)),
         };
-        Ok(SearchOptions {
-            parallel,
-            parallel_max: overlap.runs_max(),
-            out: &self.batch.out,
-            aborts_input: self.aborted_input,
-            outage: self.outage,
-            keeps_going: self.keep_going,
-            keeps_runs: self.keep_runs,
-        })
+        Ok(SearchResources { parallel, parallel_max: overlap.runs_max(), out: &self.batch.out })
     }
 
     fn search(&self, name: &str, scenario: Scenario) -> Result<u8, CliError> {
         let batch = &self.batch;
-        let options = self.options(&scenario)?;
+        let options = self.flags.options();
+        let resources = self.resources(&scenario)?;
         let limits =
             SearchLimits { from: self.first_seed, seeds: self.seeds, time: self.time_limit.map(|limit| limit.0) };
         let files = batch.open_files()?;
@@ -177,10 +186,35 @@ impl ServiceSearchArgs {
             };
             progress.suspend(|| batch.print_status(lines.trim_end()));
         };
-        let searching = sweep::run((name, scenario), &options, &limits, &show);
+        let searching = sweep::run((name, scenario), &options, &resources, &limits, &show);
         let (report, ending) = block_on_real(searching).map_err(cli_error)?;
         drop(progress);
 
         search_report::finish(report, ending, started_at.elapsed(), (batch, files))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        flags: SearchFlags,
+    }
+
+    fn parse(options: &str) -> SearchOptions {
+        CommandLine::parse_from(format!("service {options}").split_whitespace()).flags.options()
+    }
+
+    #[test]
+    fn each_option_of_the_search_sets_the_field_with_its_name() {
+        assert_eq!(parse(""), SearchOptions::default());
+
+        let outage = Some(TimeSpan::millis(90_000));
+        let expected = SearchOptions { outage, keep_going: true, ..SearchOptions::default() };
+        assert_eq!(parse("--outage 1m30s --keep-going"), expected);
     }
 }
