@@ -58,8 +58,8 @@ impl ShareGroupTrace {
             (ShareAction::AcknowledgeInvoked(_, AcknowledgeType::Reject), Some(tag)) => {
                 self.poison.insert(tag, true);
             }
-            (ShareAction::AcknowledgeCompleted { reply: AcknowledgeReply::Refused(error), .. }, _)
-                if error.contains(ErrorCode::InvalidRecordState.name()) =>
+            (ShareAction::AcknowledgeCompleted { reply: AcknowledgeReply::Refused { code, .. }, .. }, _)
+                if *code == Some(ErrorCode::InvalidRecordState) =>
             {
                 self.lost_locks.push(at);
             }
@@ -93,6 +93,21 @@ mod tests {
     use super::*;
     use history::{event::ShareDelivery, transactions::script::named_partition};
     use protocol::ids::{BrokerId, PartitionIndex};
+
+    #[test]
+    fn lock_is_lost_by_the_error_code_and_not_by_the_message() {
+        let mut trace = ShareGroupTrace::default();
+        for (at_ms, code, error) in [
+            (1, ErrorCode::InvalidRecordState, "too late"),
+            (2, ErrorCode::ShareSessionNotFound, "INVALID_RECORD_STATE"),
+        ] {
+            let reply = AcknowledgeReply::Refused { code: Some(code), error: error.into() };
+            let action =
+                ShareAction::AcknowledgeCompleted { from: named_partition(), offsets: SortedMap::new(), reply };
+            trace.observe(SimTime::from_millis(at_ms), &"m".into(), &action);
+        }
+        assert_eq!(trace.lost_locks, [SimTime::from_millis(1)]);
+    }
 
     #[test]
     fn delivery_is_no_progress_when_its_count_repeats() {

@@ -251,7 +251,9 @@ impl<'a> ShareMember<'a> {
 fn completed(result: &AcknowledgementResult) -> ShareAction {
     let reply = match &result.outcome {
         AcknowledgementOutcome::Confirmed => AcknowledgeReply::Confirmed,
-        AcknowledgementOutcome::Refused(error) => AcknowledgeReply::Refused(error.to_string()),
+        AcknowledgementOutcome::Refused(error) => {
+            AcknowledgeReply::Refused { code: error.code(), error: error.to_string() }
+        }
         AcknowledgementOutcome::Unknown(_) => AcknowledgeReply::Unknown,
     };
     let from = NamedPartition::new(result.partition.clone(), result.topic_id);

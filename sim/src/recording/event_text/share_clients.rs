@@ -21,7 +21,7 @@ pub(super) fn describe(event: &ShareClientEvent) -> EventText {
             let records = counted(offsets.len(), "record") + &first;
             match reply {
                 AcknowledgeReply::Confirmed => (false, format!("has acknowledged {records}")),
-                AcknowledgeReply::Refused(error) => (true, format!("cannot acknowledge {records}: {error}")),
+                AcknowledgeReply::Refused { error, .. } => (true, format!("cannot acknowledge {records}: {error}")),
                 AcknowledgeReply::Unknown => (true, format!("may or may not have acknowledged {records}")),
             }
         }

@@ -3,6 +3,7 @@
 use super::{NamedPartition, PartitionName, RecordTag};
 use collections::SortedMap;
 use protocol::{
+    error_code::ErrorCode,
     ids::{BrokerId, Offset},
     share::AcknowledgeType,
 };
@@ -42,8 +43,13 @@ pub struct ShareDelivery {
 pub enum AcknowledgeReply {
     /// The leader has confirmed it.
     Confirmed,
-    /// It has not taken effect, for this reason.
-    Refused(String),
+    /// It has not taken effect.
+    Refused {
+        /// The error of Kafka's protocol, if that is the reason.
+        code: Option<ErrorCode>,
+        /// The reason, for people to read.
+        error: String,
+    },
     /// It may have taken effect, or may still do so.
     Unknown,
 }
