@@ -4,6 +4,7 @@ use crate::{CallApi, as_text::serde_as_text, error::unknown};
 use protocol::{
     api::{self, API_TABLE, ApiKey},
     error_code::ErrorCode,
+    wording,
 };
 use std::{fmt, str::FromStr};
 
@@ -62,24 +63,31 @@ pub enum InjectedError {
     Status(u16),
 }
 
+/// Returns the errors of Kafka's protocol that a message offers.
+fn retriable_errors() -> Vec<&'static str> {
+    ErrorCode::ALL.iter().filter(|code| code.is_retriable()).map(|code| code.name()).collect()
+}
+
 /// Describes a word that names no error of Kafka's protocol.
 pub(crate) fn unknown_error_code(word: &str) -> String {
-    let retriable = ErrorCode::ALL.iter().filter(|code| code.is_retriable());
-    unknown("error", word, retriable.map(|code| code.name()))
+    unknown("error", word, retriable_errors())
 }
 
 impl FromStr for InjectedError {
     type Err = String;
 
+    /// Parses the name of an error, or a status. The step's `api` is not known here, so the advice covers both.
     fn from_str(text: &str) -> Result<Self, String> {
-        match text.parse::<u16>() {
-            Ok(status @ 400..=599) => Ok(Self::Status(status)),
-            Ok(_) => Err(STATUS_ADVICE.into()),
-            Err(_) => {
-                let code = ErrorCode::ALL.iter().copied().find(|code| code.name() == text && !code.is_none());
-                code.map(Self::Code).ok_or_else(|| unknown_error_code(text))
-            }
+        if let Ok(status @ 400..=599) = text.parse::<u16>() {
+            return Ok(Self::Status(status));
         }
+        if let Some(code) = ErrorCode::ALL.iter().copied().find(|code| code.name() == text && !code.is_none()) {
+            return Ok(Self::Code(code));
+        }
+
+        let names = retriable_errors();
+        let advice = format!("for a webhook, {STATUS_ADVICE}; for Kafka, write one of {}", names.join(", "));
+        Err(wording::unknown("error", text, names, &advice))
     }
 }
 
@@ -109,8 +117,10 @@ mod tests {
     }
 
     #[test]
-    fn error_is_rejected_when_it_would_report_success() {
-        assert_eq!("200".parse::<InjectedError>(), Err(STATUS_ADVICE.into()));
-        assert_eq!("NONE".parse::<InjectedError>(), Err(unknown_error_code("NONE")));
+    fn invalid_error_is_rejected_with_advice_for_a_webhook_and_for_kafka() {
+        for text in ["200", "NONE", "5xx"] {
+            let message = text.parse::<InjectedError>().unwrap_err();
+            assert!(message.contains(STATUS_ADVICE) && message.contains("NOT_COORDINATOR"), "{message}");
+        }
     }
 }

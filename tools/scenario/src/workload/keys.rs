@@ -14,6 +14,7 @@ use crate::{
     ignored::{NOT_FOR_THIS_KIND, NoEffect},
     schema::{self, KindSchema},
 };
+use protocol::wording::nearest;
 use serde::de::DeserializeOwned;
 use toml::{
     Spanned,
@@ -40,7 +41,12 @@ fn check_keys(workload: &Spanned<DeValue<'_>>, text: &str) -> Result<&'static Ki
     let of_workload = |message: &str| Spanned::new(workload.span(), message.to_owned());
     let table =
         workload.get_ref().as_table().ok_or_else(|| of_workload("write each workload as a table with a 'kind'"))?;
-    let written = table.get("kind").ok_or_else(|| of_workload("the key 'kind' is missing"))?;
+    let Some(written) = table.get("kind") else {
+        return Err(match table.keys().find(|key| nearest(key.get_ref(), ["kind"]).is_some()) {
+            Some(key) => Spanned::new(key.span(), unknown_key(key.get_ref(), ["kind"])),
+            None => of_workload("the key 'kind' is missing"),
+        });
+    };
     let name = written.get_ref().as_str().unwrap_or(&text[written.span()]);
     let Some(kind) = schema::kinds().iter().find(|kind| kind.name == name) else {
         let message = unknown("value", name, kinds_for_users().map(|kind| kind.name));
@@ -152,6 +158,13 @@ mod tests {
             let error = error(kind, key);
             assert!(error.line == Some(LINE) && error.message.contains(expected), "{key}: {error}");
         }
+    }
+
+    #[test]
+    fn misspelt_key_kind_is_reported_with_its_line() {
+        let message = |keys: &str| Scenario::parse(&format!("[[workload]]\n{keys}")).unwrap_err().to_string();
+        assert_eq!(message("topic = 'a'\nknd = 'group'"), "line 3: unknown key 'knd': did you mean 'kind'?");
+        assert_eq!(message("topic = 'a'"), "line 1: the key 'kind' is missing");
     }
 
     #[test]
