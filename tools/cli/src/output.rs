@@ -26,6 +26,11 @@ impl CliError {
     pub fn usage(message: impl Into<String>) -> Self {
         Self { message: message.into(), code: 2 }
     }
+
+    /// Returns whether the command line is invalid.
+    pub fn is_usage(&self) -> bool {
+        self.code == 2
+    }
 }
 
 impl fmt::Display for CliError {

@@ -163,6 +163,7 @@ impl Findings for VerifyReport {
 impl VerifyArgs {
     /// Runs the verification and prints its report. Exits with code 1 unless the report is clean.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        self.faults.check_length(self.length)?;
         match self.transactions.transactions {
             true => block_on_real(self.on_new_topics(&["", "-output"], Self::verify_transactions)),
             false => block_on_real(self.on_new_topics(&[""], Self::verify)),
@@ -184,7 +185,12 @@ impl VerifyArgs {
             }
             result = Box::pin(verify(self, &target)) => result,
         };
-        let keeps = self.keep || result.as_ref().map_or_else(|error| error.code != INTERRUPTED, |it| !it.is_clean());
+        let has_failed = match &result {
+            Ok(report) => !report.is_clean(),
+            // Whether the selector of a fault is wrong shows only when the fault is due.
+            Err(error) => error.code != INTERRUPTED && !error.is_usage(),
+        };
+        let keeps = self.keep || has_failed;
         let cleaned = time::timeout(CLEAN_UP_TIMEOUT, Box::pin(target.clean_up(keeps))).await;
         let cleaned = cleaned.unwrap_or_else(|_| Err(CliError::new("timed out")));
         if let Err(error) = &cleaned {

@@ -142,7 +142,10 @@ fn commands_find_local_cluster_and_name_its_failed_nodes() {
     let settled = (0..600).map(|_| run("cluster status")).find(|status| status.code != Some(1));
     settled.expect("the failover completes").prints(3, &format!("degraded: {down}\n"));
     run("verify -b localhost:1 --fault kill").fails(2, "localhost:1 is not a broker of the local cluster in ");
-    run(&format!("verify -b 127.0.0.1:{second} --for 200ms -p 1 -r 2 --fault kill --every 1h")).prints(0, "verify: ");
+    run("verify --for 2s --fault kill").fails(2, "the first fault is due after 2500 ms, when --for is over");
+    // The only line shows that no topic is kept.
+    let verify = format!("verify -b 127.0.0.1:{second} --for 200ms -p 1 -r 2 --every 200ms");
+    finish(command(&nodes.folder, &verify).args(["--fault", "kill 9"])).fails(2, "there is no node 9");
     run("verify --fault rolling-restart").fails(1, "node 1 is down, and --fault rolling-restart needs all nodes");
     run("verify --fault isolate").fails(1, "isolate needs the proxy");
     let status = run("cluster status");

@@ -73,6 +73,25 @@ impl FaultArgs {
         }
     }
 
+    /// Checks that the first fault is due while the command produces, which it does for `length`.
+    ///
+    /// # Errors
+    /// It is not, so the result would say nothing about the fault.
+    pub(super) fn check_length(&self, length: Duration) -> Result<(), CliError> {
+        if self.fault.is_some() && length <= self.quiet_time() {
+            return Err(CliError::usage(format!(
+                "the first fault is due after {} ms, when --for is over: write a longer --for, or a shorter --every",
+                self.quiet_time().as_millis()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns the time for which the cluster is left alone before each fault.
+    fn quiet_time(&self) -> Duration {
+        self.every / 2
+    }
+
     /// Checks that the fault can be injected into this cluster.
     ///
     /// # Errors
@@ -120,7 +139,8 @@ impl VerifyArgs {
         let injector = Injector { target, cluster, supervisor, monitor: ClusterMonitor::start(cluster)? };
 
         let mut count = 0;
-        while time::timeout(self.faults.every / 2, stopping.requested()).await.is_err() {
+        // A slow start must not leave a verification without any fault.
+        while time::timeout(self.faults.quiet_time(), stopping.requested()).await.is_err() || count == 0 {
             ledger.lock().gap_since_fault = Duration::ZERO;
             let controller = cluster.active_controller().await;
             let ids = injector.select(repeated, controller, count).await?;
