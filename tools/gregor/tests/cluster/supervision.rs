@@ -139,7 +139,8 @@ fn assert_commands_find_cluster_from_subdirectory(project: &Path, nodes: &TestCl
 
     expect(run("topic list"), 0, "orders");
     expect(run("topic list --dir elsewhere"), 2, "`export GREGOR_CLUSTER_DIR=DIR`");
-    expect(run("cluster start"), 0, &format!("note: using the cluster in {folder};"));
+    let advice = "for another one in this directory, write --dir gregor-data/cluster --free-ports";
+    expect(run("cluster start"), 0, &format!("note: using the cluster in {folder}; {advice}\n"));
     expect(run("cluster start --tls"), 1, "`gregor cluster purge`, or choose another --dir");
     expect(run("cluster stop"), 0, &format!("note: using the cluster in {folder}\n"));
     expect(run("cluster purge"), 0, &format!("deleted the cluster in {folder}\n"));

@@ -204,7 +204,7 @@ impl StartArgs {
         directory.check_owner()?;
         let dir = directory.path.as_path();
         if directory.origin == DirectoryOrigin::Above {
-            let advice = format!("for another one in this directory, write --dir {DEFAULT_DIRECTORY}");
+            let advice = format!("for another one in this directory, write --dir {DEFAULT_DIRECTORY} --free-ports");
             eprintln!("note: using the cluster in {}; {advice}", dir.display());
         }
 
