@@ -488,7 +488,7 @@ impl Planner<'_> {
         let scenario = self.with_timeline(steps.clone());
         let mut plan = Plan { stage: Stage::Combinations, kind: None, name, may_not_fire: false, scenario };
         plan.scenario.seeds = vec![seed];
-        plan.scenario.generated = Some(Generated { budget: Budget::Within });
+        plan.scenario.generated = Some(Generated { budget: Budget::Within, pinned: false });
         let rate_per_s = (self.base.input_count() as u32).div_ceil(3);
         for load in &mut plan.scenario.workloads {
             match load {

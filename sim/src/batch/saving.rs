@@ -2,7 +2,7 @@
 
 use super::{BatchError, folder, runner::ScenarioRunner};
 use crate::loading;
-use scenario::{RunFailure, Scenario, TimelineStep, fault::FaultKind};
+use scenario::{Generated, RunFailure, Scenario, TimelineStep, fault::FaultKind};
 use std::path::Path;
 
 /// Returns for each step whether it is one of the first, which meet a healthy cluster.
@@ -21,7 +21,7 @@ fn first_steps(timeline: &[TimelineStep]) -> Vec<bool> {
 /// The caller must know that the failure needs those, because the scenario is minimal or from [`needs_first_steps`].
 /// Otherwise a run could pass with nothing but a harmless step.
 pub fn allowing_a_fix(mut scenario: Scenario) -> Scenario {
-    // The steps of a generated timeline are all optional.
+    // The fault budget could withhold an optional step: see `requiring_its_faults`.
     if scenario.generated.is_some() {
         return scenario;
     }
@@ -59,6 +59,29 @@ pub async fn needs_first_steps(scenario: &Scenario, failure: &RunFailure) -> Res
     let runner = ScenarioRunner { parallel: 1, mutant: None };
     let outcome = runner.run(&[Scenario { timeline: later, ..scenario.clone() }], &|_| {}).await?.remove(0);
     Ok(outcome.failure.is_none_or(|other| other.name != failure.name))
+}
+
+/// Requires each step of a sweep's timeline that happens now, which one run shows. Otherwise a later run would pass
+/// without its fault, as when weaker properties make the fault budget withhold it.
+///
+/// gregor's own regressions stay as they are, because they must also run with other seeds and after any change of the
+/// code. So do the steps for a service, whose runs differ.
+///
+/// # Errors
+/// The process of the run cannot be started.
+pub async fn requiring_its_faults(mut scenario: Scenario) -> Result<Scenario, BatchError> {
+    let tests_gregor = scenario.stress || !scenario.pins.is_empty();
+    if !scenario.may_skip_any_step() || tests_gregor || scenario.service().is_some() {
+        return Ok(scenario);
+    }
+
+    let runner = ScenarioRunner { parallel: 1, mutant: None };
+    let outcome = runner.run(std::slice::from_ref(&scenario), &|_| {}).await?.remove(0);
+    for omitted in &outcome.omitted_steps {
+        scenario.timeline[omitted.step].optional = true;
+    }
+    scenario.generated = Some(Generated { budget: scenario.budget(), pinned: true });
+    Ok(scenario)
 }
 
 /// Makes a scenario name its properties files from a new file at `path`. Their paths start at the working directory of

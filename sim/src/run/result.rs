@@ -42,7 +42,7 @@ pub struct RunOutcome {
     pub doubts: RunDoubts,
     /// What else limits the result, besides the open doubts.
     pub caveats: Vec<Caveat>,
-    /// Each optional step that did not happen, with the reason. In a generated timeline, all steps are optional.
+    /// Each optional step that did not happen, with the reason. All steps of a sweep are optional.
     pub omitted_steps: Vec<OmittedStep>,
     /// How many of those steps the fault budget withheld, by the kind of fault.
     pub withheld_faults: SortedMap<String, u64>,

@@ -114,7 +114,7 @@ fn base(draws: &KeyedRng) -> Scenario {
         seeds: vec![seed],
         duration: TimeSpan::millis(draws.between("duration", 0, DURATION_MS.0, DURATION_MS.1)),
         stress: true,
-        generated: Some(Generated { budget }),
+        generated: Some(Generated { budget, pinned: false }),
         cluster,
         topics: vec![topic],
         workloads: vec![Workload::Produce(producers)],

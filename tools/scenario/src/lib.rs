@@ -184,6 +184,9 @@ pub struct Scenario {
 pub struct Generated {
     /// Whether the faults must leave enough replicas intact for Kafka's durability guarantee.
     pub budget: Budget,
+    /// Whether a run fails if it skips a step that is not `optional`. `gregor sim pin` and `shrink` write this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pinned: bool,
 }
 
 /// The fault budget of a generated timeline.
@@ -221,6 +224,11 @@ impl Scenario {
     /// Returns the limit on the faults. A scripted timeline has none.
     pub fn budget(&self) -> Budget {
         self.generated.map_or(Budget::Beyond, |generated| generated.budget)
+    }
+
+    /// Returns whether a run may skip any step, because the timeline is random and has not been pinned.
+    pub fn may_skip_any_step(&self) -> bool {
+        self.generated.is_some_and(|generated| !generated.pinned)
     }
 
     /// Returns the topic with this name.

@@ -288,7 +288,7 @@ impl<F: PlayedFault> Schedule<F> {
     fn record(&mut self, step: usize, kind: OmissionKind, at: u64, predicate: &str) {
         let written = &self.steps()[step];
         let at_seconds = self.seconds(at);
-        let is_optional = written.optional || self.scenario.generated.is_some();
+        let is_optional = written.optional || self.scenario.may_skip_any_step();
         let description = format!("step {} ({written}) {predicate}", step + 1);
         let index = self.omitted.partition_point(|earlier| earlier.at_seconds <= at_seconds);
         self.omitted.insert(index, OmittedStep { step, kind, at_seconds, is_optional, description });
@@ -391,6 +391,21 @@ mod tests {
     fn repeated_step_may_wait_at_the_end_only_after_one_repetition_has_finished() {
         let omitted = |until| play(&format!("at = '2s', every = '4s', until = 'isr(a-0) {until}'"), 0, None).1.len();
         assert_eq!([omitted("changes"), omitted(">= 50")], [0, 3]);
+    }
+
+    #[test]
+    fn generated_step_is_optional_unless_timeline_is_pinned() {
+        let is_optional = |(pinned, optional): (bool, bool)| {
+            let scenario = Scenario::parse(&format!(
+                "title = 't'\nduration = '10s'\ntopic = [{{ name = 'a' }}]\n\
+                 generated = {{ budget = 'within', pinned = {pinned} }}\n\
+                 timeline = [{{ at = '1s', fault = 'pause', node = 1, optional = {optional} }}]"
+            ));
+            let mut schedule = Schedule::<Option<RollingRestart>>::new(&scenario.unwrap(), 0);
+            schedule.omit_as(0, OmissionKind::Withheld, SECOND, "it would exceed the fault budget");
+            schedule.omitted()[0].is_optional
+        };
+        assert_eq!([(false, false), (true, false), (true, true)].map(is_optional), [true, false, true]);
     }
 
     #[test]

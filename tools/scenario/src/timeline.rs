@@ -325,7 +325,7 @@ impl fmt::Display for TimelineStep {
 }
 
 impl Scenario {
-    /// Checks a step. A generated step may have a target or a time that never comes, because it is optional.
+    /// Checks a step. A generated step may have a target or a time that never comes: a run then skips it.
     pub(crate) fn check_step(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
         step.check_syntax()?;
         self.check_step_of_service(step)?;

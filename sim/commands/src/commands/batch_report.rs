@@ -346,13 +346,17 @@ impl<'a> BatchReport<'a> {
             .collect()
     }
 
-    /// Returns a sentence for each step that did not happen, and one for all those of generated timelines.
+    /// Returns a sentence for each step that did not happen, and one for all those that a random timeline may skip.
     fn omissions(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         let mut generated = 0;
+        let mut withheld = SortedMap::<&str, u64>::new();
         for runs in self.variants() {
-            if self.is_sweep() || runs[0].selected.is_none_or(|selected| selected.scenario.generated.is_some()) {
+            if self.is_sweep() || runs[0].selected.is_none_or(|selected| selected.scenario.may_skip_any_step()) {
                 generated += runs.iter().map(|run| run.done.outcome.omitted_steps.len()).sum::<usize>();
+                for (kind, count) in runs.iter().flat_map(|run| &run.done.outcome.withheld_faults) {
+                    *withheld.entry(kind).or_default() += count;
+                }
                 continue;
             }
             let mut steps = SortedMap::<_, Vec<_>>::new();
@@ -365,10 +369,6 @@ impl<'a> BatchReport<'a> {
                 runs.dedup_by_key(|run| run.done.job.seed);
             }
             sentences.extend(steps.iter().map(|(step, runs)| format!("Omitted in {}: {step}.", describe_runs(runs))));
-        }
-        let mut withheld = SortedMap::<&str, u64>::new();
-        for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.withheld_faults) {
-            *withheld.entry(kind).or_default() += count;
         }
         let without_target = generated.saturating_sub(withheld.values().sum::<u64>() as usize);
         if without_target > 0 {

@@ -86,6 +86,7 @@ impl PinArgs {
         {
             scenario = saving::allowing_a_fix(scenario);
         }
+        let scenario = block_on_real(saving::requiring_its_faults(scenario)).map_err(cli_error)?;
         let saved = block_on_real(run.save(&scenario, &path, &format!("# Pinned from {}.\n", run.describe())))?;
         println!("saved {}", path.display());
         for warning in &saved.warnings {
@@ -96,12 +97,19 @@ impl PinArgs {
             outcome = block_on_real(runner.run(&[saved.scenario], &|_| {})).map_err(cli_error)?.remove(0);
         }
         let command = format!("`gregor sim run {}`", results::quoted(&parent.to_string_lossy()));
+        let untested = outcome.service.as_ref().and_then(|summary| summary.inconclusive.as_deref());
         let prospect = match (&outcome.failure, &run.job.mutant) {
             (Some(_), _) => format!("{} {command} fails in CI until that is fixed.", outcome.verdict()),
+            (None, None) if outcome.is_inconclusive() => {
+                format!("{} {command} says why, and fails in CI until that is settled.", outcome.verdict())
+            }
             (None, Some(mutant)) => {
                 format!("It passes. `gregor sim selftest pins` checks that it still catches {mutant}.")
             }
-            (None, None) => format!("It passes. {command} fails in CI if that changes."),
+            (None, None) => match untested {
+                Some(why) => format!("Inconclusive: {why}."),
+                None => format!("It passes. {command} fails in CI if that changes."),
+            },
         };
         print!("{}", results::wrap(&prospect, ""));
         if is_builtin {

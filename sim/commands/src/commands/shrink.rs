@@ -95,6 +95,7 @@ impl ShrinkArgs {
         let is_complete = search.reduce(&mut shrinker, &show).await.map_err(cli_error)?;
         let best = folder::with_run(shrinker.best.clone(), job);
         let best = if is_complete { saving::allowing_a_fix(best) } else { best };
+        let best = saving::requiring_its_faults(best).await.map_err(cli_error)?;
         let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
         let saved = run.save(&minimized, &self.out_file, "").await?;
         progress.suspend(|| {

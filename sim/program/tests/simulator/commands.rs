@@ -186,6 +186,46 @@ fn fault_stays_required_when_a_harmless_step_precedes_it() {
     }
 }
 
+/// As a sweep would record it. The last step finds its node down.
+const SWEPT_DISK_LOSS: &str = r#"
+title = "A leader loses its disk"
+duration = "4s"
+generated = { budget = "within" }
+cluster = { defaults = "gregor", combined = false, config = "server.properties" }
+topic = [{ name = "orders", replicas = 3 }]
+workload = [{ kind = "produce", topic = "orders" }]
+timeline = [
+  { at = "1s", fault = "disk-replaced", node = 1, duration = "2s" },
+  { at = "2s", fault = "kill", node = 1, duration = "500ms" },
+]
+expect = { leader_changes = 0 }
+"#;
+
+#[test]
+fn shrunk_and_pinned_failure_of_sweep_fails_when_its_fault_is_withheld() {
+    let project = Project::new();
+    project.write("ci/server.properties", "min.insync.replicas=2\n");
+    project.write("ci/swept.toml", SWEPT_DISK_LOSS);
+    project.sim("shrink ci/swept.toml --for 0s --out-file scenarios/shrunk.toml", 0);
+    project.sim("pin ci/swept.toml --name whole", 0);
+    let (output, _) = project.sim("run scenarios --no-advice", 1);
+    assert_eq!(output.matches("misses an expectation: leader_changes").count(), 2, "{output}");
+    assert_eq!(output.matches("step 2 (kill of 1)").count(), 2, "{output}");
+
+    project.write("ci/server.properties", "min.insync.replicas=1\n");
+    let (output, _) = project.sim("run scenarios --no-advice", 1);
+    assert_eq!(output.matches("did not run as written: step 1").count(), 2, "{output}");
+}
+
+#[test]
+fn pin_does_not_say_that_inconclusive_run_passes() {
+    let project = Project::new();
+    project.write("ci/orders.toml", &ISOLATED_LEADER.replace(", library = \"java\"", ""));
+    let (output, _) = project.sim("pin ci/orders.toml --variant producer.acks=all --name safe", 0);
+    assert!(output.contains("Inconclusive: ") && !output.contains("It passes"), "{output}");
+    project.sim("run scenarios", 7);
+}
+
 #[test]
 fn advice_omits_acks_all_where_the_leader_is_the_only_in_sync_replica() {
     let project = Project::new();

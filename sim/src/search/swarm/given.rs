@@ -35,7 +35,7 @@ const DURATION_MS_MIN: u64 = 500;
 /// including the default ones.
 pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
     let draws = KeyedRng { seed };
-    let generated = Some(Generated { budget: Budget::Within });
+    let generated = Some(Generated { budget: Budget::Within, pinned: false });
     let mut scenario =
         Scenario { seeds: vec![seed], pins: Vec::new(), generated, compare_outages: false, ..given.clone() };
     for name in OutcomeName::ALL {

@@ -58,7 +58,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         title: format!("swarm variation of {name} with seed {:x}", draws.seed),
         seeds: vec![draws.seed],
         pins: Vec::new(),
-        generated: Some(Generated { budget }),
+        generated: Some(Generated { budget, pinned: false }),
         timeline,
         workloads,
         // The original's expectations need not hold for a variation. All invariants still apply.
