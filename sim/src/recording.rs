@@ -378,9 +378,8 @@ impl Recording {
                 self.add(at, *broker, RecordedEvent::notable("node-lost", None, "is permanently lost".into()));
             }
             ClusterEvent::DisksResumed { broker } => {
-                let event = "disks-resumed".to_owned();
                 let description = "has disks that answer again".to_owned();
-                self.add(at, *broker, RecordedEvent::Observed { event, partition: None, description, notable: true });
+                self.add(at, *broker, RecordedEvent::notable("disks-resumed", None, description));
             }
             ClusterEvent::Exited { broker, .. } => {
                 self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Exited });
