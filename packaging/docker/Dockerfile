@@ -19,7 +19,8 @@ COPY packaging/docker/scripts/ /etc/kafka/docker/
 RUN /etc/kafka/docker/install
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/kafka/bin
 ENV KAFKA_HOME=/opt/kafka
-ENV KAFKA_GREGOR_HTTP_LISTENER=0.0.0.0:9644
+# Without a host, it accepts IPv4 and IPv6.
+ENV KAFKA_GREGOR_HTTP_LISTENER=:9644
 USER 1000:1000
 VOLUME /var/lib/kafka/data
 EXPOSE 9092 9644
