@@ -26,6 +26,7 @@ BENCH = $(CARGO) run $(BENCH_BUILD) --release --
 THREADS_MANIFEST = --manifest-path tests/threads/Cargo.toml
 THREADS_BUILD = $(THREADS_MANIFEST) --target-dir target/threads --locked
 STATIC = $(shell uname -m)-unknown-linux-gnu
+CHART_FILES = packaging/helm/gregor/files
 # The files of a release.
 DIST = target/dist
 VERSION = $(shell packaging/version)
@@ -34,7 +35,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
-	check-production check-docs check-alerts deny scenarios sweep score mutants interop calibrate upgrade-test deb \
+	check-production check-chart check-docs check-alerts deny scenarios sweep score mutants interop calibrate upgrade-test deb \
 	book testkit bench bench-partitions bench-cold-reads soak check-bench fmt fix bless verify clean
 
 # A line that starts with `##@` is a heading, and the text after `##` describes a target.
@@ -88,6 +89,8 @@ fmt: ## Format the code
 	$(CARGO) fmt $(THREADS_MANIFEST) --all
 
 bless: build ## Accept changed snapshots; review them first
+	cp packaging/prometheus/alerts.yml $(CHART_FILES)/alerts.yml
+	cp packaging/grafana/gregor.json $(CHART_FILES)/dashboard.json
 	INSTA_UPDATE=always GREGOR_BLESS=1 $(CARGO) test $(DEVELOPMENT) --quiet
 
 verify: check test test-slow test-threads scenarios ## Run everything that should pass before a push
@@ -140,12 +143,17 @@ score: ## Count the held-out mutants that the search catches in 20 CPU minutes, 
 
 ##@ Checks and upkeep
 
-check: check-format check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
+check: check-format check-chart check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
 
 check-format:
 	$(CARGO) fmt --all --check
 	$(CARGO) fmt $(BENCH_MANIFEST) --check
 	$(CARGO) fmt $(THREADS_MANIFEST) --all --check
+
+# Users copy the chart's folder, so it has copies of these files and no links. `make bless` renews them.
+check-chart:
+	cmp packaging/prometheus/alerts.yml $(CHART_FILES)/alerts.yml
+	cmp packaging/grafana/gregor.json $(CHART_FILES)/dashboard.json
 
 check-production:
 	$(CARGO) clippy --quiet -- -D warnings
@@ -167,7 +175,7 @@ check-alerts: ## Check the Prometheus alerting rules and run their tests; needs 
 check-workflows: ## Check the workflows and the scripts of a release; needs actionlint and shellcheck
 	actionlint .github/workflows/*.yml sim/deployment-check/src/init/workflow.yml
 	shellcheck $(addprefix packaging/,archive cache-key check check-path gate install packages sha256 strip version) \
-		.cargo/rustc testkit/build testkit/node/bin/gregor sim/with-mutants packaging/helm/gregor/files/*.sh
+		.cargo/rustc testkit/build testkit/node/bin/gregor sim/with-mutants $(CHART_FILES)/*.sh
 
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
 	$(CARGO) deny check

@@ -9,6 +9,7 @@ controllers: 3
 clusterId: ""
 
 # Kafka's configuration keys, such as `log.retention.hours: 24`. A change restarts one pod after the other.
+# Put a number of 16 digits or more in quotes, unless it is 9223372036854775807.
 config: {}
 
 logging:
@@ -48,7 +49,7 @@ rack:
   image: docker.io/curlimages/curl:8.10.1
 
 tls:
-  # A Secret with tls.crt, tls.key and ca.crt. It turns TLS on for all Kafka listeners.
+  # A Secret with tls.crt, tls.key and ca.crt. It turns TLS on for all Kafka listeners, unless `external` differs.
   existingSecret: ""
   # Whether clients need a certificate: none, requested or required.
   clientAuth: none
@@ -64,12 +65,18 @@ sasl:
 external:
   # One HOST:PORT for each broker, which then gets a Service with that port.
   addresses: []
-  # LoadBalancer, NodePort or ClusterIP
+  # LoadBalancer, NodePort or ClusterIP. Node ports require that clients log in.
   type: LoadBalancer
   # For each Service. {host} in a value stands for the host of its address.
   annotations: {}
   # Required for load balancers unless clients must log in.
   loadBalancerSourceRanges: []
+  # existingSecret and clientAuth for this listener, if they differ from those in `tls`. An empty name turns TLS off.
+  # The Secret needs ca.crt only for client certificates.
+  tls: {}
+  # existingSecret for this listener, if it differs from that in `sasl`. An empty name turns SASL off.
+  # The Secret needs neither `node` nor `admin`.
+  sasl: {}
 
 metrics:
   # These two need the Prometheus Operator, and the labels by which your Prometheus selects them.
@@ -104,6 +111,16 @@ networkPolicy:
 podDisruptionBudget:
   # Lets Kubernetes evict a ready pod only while all others are ready.
   enabled: true
+
+scaleDownCheck:
+  # A hook that refuses an upgrade or a rollback to a replicaCount which removes a broker with replicas.
+  enabled: true
+  resources:
+    requests:
+      cpu: 100m
+      memory: 128Mi
+    limits:
+      memory: 512Mi
 
 # The time in which a stopping node must hand over its partitions and flush its logs.
 terminationGracePeriodSeconds: 120

@@ -1,7 +1,7 @@
 """Stands in for the kubelets and for DNS: runs the scheduled pods in Linux namespaces, and reports their readiness.
 
 Every container runs in gregor's image with a read-only root, and every pod gets a new address. A container that exits by
-itself fails the test. There are no cluster IPs, network policies or resource limits.
+itself fails the test, unless its pod is never restarted. There are no cluster IPs, network policies or resource limits.
 """
 
 import base64
@@ -150,9 +150,12 @@ class Pod:
             return False
 
         assert self.process.returncode == 0, self.log.read_text()
+        self.remove_network()
+        return True
+
+    def remove_network(self):
         self.sandbox.kill()
         self.sandbox.communicate()
-        return True
 
 
 class Kubelet:
@@ -163,6 +166,8 @@ class Kubelet:
         self.image = image
         self.work = work
         self.pods = {}
+        #: The output of each pod that has run to its end.
+        self.outputs = {}
         #: The address of each pod in DNS, and its names there.
         self.records = {}
         self.numbers = itertools.count(2)
@@ -180,7 +185,7 @@ class Kubelet:
         while not condition():
             assert time.monotonic() < deadline, [event["message"] for event in self.api.call("GET", "events")["items"]]
             for manifest in self.api.call("GET", "pods")["items"]:
-                if "nodeName" in manifest["spec"]:
+                if "nodeName" in manifest["spec"] and manifest["status"]["phase"] in ("Pending", "Running"):
                     self.reconcile(manifest)
             self.publish_names()
             time.sleep(0.5)
@@ -199,12 +204,23 @@ class Kubelet:
             return
 
         pod = self.pods[name]
+        if pod.spec["restartPolicy"] == "Never":
+            if pod.process.poll() is not None:
+                self.finish(pod)
+            return
         assert pod.process.poll() is None, pod.log.read_text()
         is_ready = pod.passes("livenessProbe") and pod.passes("readinessProbe")
         if is_ready != pod.is_ready:
             pod.is_ready = is_ready
             status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
             self.api.call("PATCH", f"pods/{name}/status", {"status": status})
+
+    def finish(self, pod):
+        del self.pods[pod.name]
+        pod.remove_network()
+        self.outputs[pod.name] = pod.log.read_text()
+        status = {"phase": "Failed" if pod.process.returncode else "Succeeded"}
+        self.api.call("PATCH", f"pods/{pod.name}/status", {"status": status})
 
     def publish_names(self):
         services = self.api.call("GET", "services")["items"]

@@ -3,11 +3,14 @@
 set -euo pipefail
 
 chart=/etc/gregor/chart
-tls=/etc/gregor/tls
 users=/etc/gregor/users
+external_users=/etc/gregor/external-users
 # This volume is in memory, and `gregor server --container` looks for server.properties in it.
 config=/mnt/shared/config
 id=${POD_NAME##*-}
+
+# shellcheck source-path=SCRIPTDIR source=credentials.sh
+source $chart/credentials.sh
 
 fail() {
   echo "gregor: $1" >&2
@@ -39,53 +42,55 @@ pod_properties() {
   [[ ! -f $config/rack ]] || echo "broker.rack=$(<$config/rack)"
 }
 
-# Prints the password of the user $1, with the escapes of JAAS and then with those of a properties file.
-password() {
-  sed -e 's/["\]/\\&/g' -e 's/\\/\\\\/g' "$users/$1"
+# Fails unless each of these files has a password. $1 is the value that names their Secret.
+require_passwords() {
+  local file
+  for file in "${@:2}"; do
+    [[ -f $file && $(<"$file") =~ ^[^[:cntrl:]]+$ ]] ||
+      fail "the Secret of $1 needs a password of one line in its key ${file##*/}"
+  done
 }
 
-login() {
-  echo "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"$1\" password=\"$(password "$1")\""
+# Prints the property that admits the users in the directory $2 to the listener $1. No client may log in as node.
+client_users() {
+  local file user entries=''
+  for file in "$2"/*; do
+    user=${file##*/}
+    [[ $user == node ]] || entries+=" user_$user=\"$(password "$file")\""
+  done
+  echo "listener.name.$1.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required$entries;"
 }
 
 sasl_properties() {
-  local file user listener clients=''
-  for file in "$users"/{node,admin} "$users"/*; do
-    [[ -f $file && $(<"$file") =~ ^[^[:cntrl:]]+$ ]] ||
-      fail "the Secret of sasl.existingSecret needs a password of one line in its key ${file##*/}"
-  done
-  for file in "$users"/*; do
-    user=${file##*/}
-    [[ $user == node ]] || clients+=" user_$user=\"$(password "$user")\""
-  done
-
-  for listener in broker controller; do
-    echo "listener.name.$listener.plain.sasl.jaas.config=$(login node) user_node=\"$(password node)\";"
-  done
-  for listener in client external; do
-    echo "listener.name.$listener.plain.sasl.jaas.config=$(login admin)$clients;"
-  done
-}
-
-# A key store is one file, but a Secret has the key and the certificate in two. The node reloads the file if it changes.
-write_key_store() {
-  awk 1 $tls/tls.key $tls/tls.crt >$config/node.pem.new || return
-  cmp -s $config/node.pem.new $config/node.pem || mv $config/node.pem.new $config/node.pem
+  local listener
+  if [[ -d $users ]]; then
+    require_passwords sasl.existingSecret $users/{node,admin} $users/*
+    for listener in broker controller; do
+      echo "listener.name.$listener.plain.sasl.jaas.config=$(login node) user_node=\"$(password $users/node)\";"
+    done
+    client_users client $users
+  fi
+  if [[ -d $external_users ]]; then
+    require_passwords external.sasl.existingSecret $external_users/*
+    client_users external $external_users
+  fi
 }
 
 umask 077
 cat $chart/server.properties >$config/server.properties
-cat $chart/client.properties >$config/client.properties
 pod_properties >>$config/server.properties
+sasl_properties >>$config/server.properties
+client_properties "$(<$chart/client.properties)" >$config/client.properties
 
-if [[ -d $users ]]; then
-  sasl_properties >>$config/server.properties
-  echo "sasl.jaas.config=$(login admin);" >>$config/client.properties
+if [[ -d /etc/gregor/tls || -d /etc/gregor/external-tls ]]; then
+  write_key_stores
+  while sleep 5; do write_key_stores || true; done &
 fi
 
-if [[ -d $tls ]]; then
-  write_key_store
-  while sleep 5; do write_key_store || true; done &
+# The registry needs an IP address. That of IPv6 also accepts IPv4, but only a kernel with IPv6 has it.
+if [[ ${SCHEMA_REGISTRY_PORT-} ]]; then
+  export GREGOR_SCHEMA_REGISTRY_LISTENER=0.0.0.0:$SCHEMA_REGISTRY_PORT
+  [[ ! -e /proc/net/if_inet6 ]] || GREGOR_SCHEMA_REGISTRY_LISTENER="[::]:$SCHEMA_REGISTRY_PORT"
 fi
 
 # The platform may choose another user for the next pod, which then has only the group in common with this one.

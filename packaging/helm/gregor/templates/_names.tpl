@@ -22,6 +22,10 @@
 {{ include "gregor.name" . }}.{{ include "gregor.serviceDomain" . }}:9092
 {{- end }}
 
+{{- define "gregor.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
 {{/* A random id would change whenever a tool such as Argo CD renders the chart, or when a new release finds old volumes. */}}
 {{- define "gregor.clusterId" -}}
 {{- $hash := printf "%s/%s" .Release.Namespace (include "gregor.name" .) | sha256sum -}}
@@ -30,6 +34,12 @@
 
 {{- define "gregor.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* The hooks of scale-down-check.yaml have another name, so that nothing takes them for brokers. */}}
+{{- define "gregor.checkSelector" -}}
+app.kubernetes.io/name: {{ printf "%s-scale-down-check" .Chart.Name | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 

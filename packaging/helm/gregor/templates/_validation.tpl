@@ -7,6 +7,7 @@ controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . 
 {{- define "gregor.validate" -}}
 {{- $name := include "gregor.name" . -}}
 {{- $brokers := int .Values.replicaCount -}}
+{{- $external := include "gregor.externalSecurity" . | fromYaml -}}
 
 {{- if not .Values.image.repository -}}
 {{- fail "gregor has no public image: push the result of `make image` to your registry, and set image.repository" -}}
@@ -37,22 +38,32 @@ controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . 
 {{- fail (printf "Kubernetes does not understand the persistence.size %s: write it like 100Gi" .Values.persistence.size) -}}
 {{- end -}}
 
-{{- /* A cloud gives a load balancer a public address by default. */ -}}
-{{- $hasLogin := or .Values.sasl.existingSecret (eq .Values.tls.clientAuth "required") -}}
-{{- $hasLoadBalancers := and .Values.external.addresses (eq .Values.external.type "LoadBalancer") -}}
-{{- if and $hasLoadBalancers (not $hasLogin) (not .Values.external.loadBalancerSourceRanges) -}}
-{{- fail "the load balancers would admit anyone: set sasl.existingSecret, or external.loadBalancerSourceRanges" -}}
+{{- /* A cloud gives a load balancer a public address by default, and a node port is open on all addresses of all nodes. */ -}}
+{{- if and .Values.external.addresses (not (include "gregor.hasLogin" $external)) -}}
+{{- if and (eq .Values.external.type "LoadBalancer") (not .Values.external.loadBalancerSourceRanges) -}}
+{{- fail "the load balancers would admit anyone: set external.sasl.existingSecret, or external.loadBalancerSourceRanges" -}}
+{{- else if eq .Values.external.type "NodePort" -}}
+{{- fail "the node ports would admit anyone: set external.sasl.existingSecret" -}}
+{{- end -}}
+{{- end -}}
+
+{{- if and .Values.external.loadBalancerSourceRanges (ne .Values.external.type "LoadBalancer") -}}
+{{- fail "external.loadBalancerSourceRanges limits only load balancers: remove it, or set external.type=LoadBalancer" -}}
 {{- end -}}
 
 {{- if and (ne .Values.tls.clientAuth "none") (not .Values.tls.existingSecret) -}}
 {{- fail "tls.clientAuth needs TLS: set tls.existingSecret" -}}
 {{- end -}}
 
-{{- if and .Values.sasl.superUsers (not .Values.sasl.existingSecret) -}}
+{{- if and (ne $external.tls.clientAuth "none") (not $external.tls.existingSecret) -}}
+{{- fail "client certificates need TLS: set external.tls.existingSecret, or external.tls.clientAuth=none" -}}
+{{- end -}}
+
+{{- if and .Values.sasl.superUsers (not .Values.sasl.existingSecret) (not $external.sasl.existingSecret) -}}
 {{- fail "sasl.superUsers needs SASL: set sasl.existingSecret" -}}
 {{- end -}}
 
-{{- $isSecured := ne (include "gregor.protocol" .) "PLAINTEXT" -}}
+{{- $isSecured := ne (include "gregor.protocol" .Values) "PLAINTEXT" -}}
 {{- if and $isSecured .Values.schemaRegistry.enabled (not .Values.schemaRegistry.existingSecret) -}}
 {{- fail "with TLS or SASL, the schema registry needs a password: set schemaRegistry.existingSecret" -}}
 {{- end -}}

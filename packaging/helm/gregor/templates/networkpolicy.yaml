@@ -24,6 +24,14 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if .Values.scaleDownCheck.enabled }}
+    - ports:
+        - port: 9092
+      from:
+        - podSelector:
+            matchLabels:
+              {{- include "gregor.checkSelector" . | nindent 14 }}
+    {{- end }}
     {{- if .Values.external.addresses }}
     - ports:
         - port: 9094

@@ -1,5 +1,6 @@
 {{- include "gregor.validate" . -}}
 {{- $name := include "gregor.name" . -}}
+{{- $external := include "gregor.externalSecurity" . | fromYaml -}}
 {{- $hasRegistryPassword := and .Values.schemaRegistry.enabled .Values.schemaRegistry.existingSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -91,7 +92,7 @@ spec:
       {{- end }}
       containers:
         - name: gregor
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          image: {{ include "gregor.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [bash, /etc/gregor/chart/start.sh]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -126,8 +127,8 @@ spec:
               value: 127.0.0.1:9642
             {{- end }}
             {{- if .Values.schemaRegistry.enabled }}
-            - name: GREGOR_SCHEMA_REGISTRY_LISTENER
-              value: 0.0.0.0:8081
+            - name: SCHEMA_REGISTRY_PORT
+              value: "8081"
             {{- end }}
             {{- if $hasRegistryPassword }}
             - name: GREGOR_SCHEMA_REGISTRY_PASSWORD_FILE
@@ -173,6 +174,12 @@ spec:
             {{- if .Values.sasl.existingSecret }}
             - {name: users, mountPath: /etc/gregor/users}
             {{- end }}
+            {{- if $external.tls.existingSecret }}
+            - {name: external-tls, mountPath: /etc/gregor/external-tls}
+            {{- end }}
+            {{- if $external.sasl.existingSecret }}
+            - {name: external-users, mountPath: /etc/gregor/external-users}
+            {{- end }}
             {{- if $hasRegistryPassword }}
             - {name: registry, mountPath: /etc/gregor/registry}
             {{- end }}
@@ -200,6 +207,16 @@ spec:
         {{- end }}
         {{- with .Values.sasl.existingSecret }}
         - name: users
+          secret:
+            secretName: {{ . }}
+        {{- end }}
+        {{- with $external.tls.existingSecret }}
+        - name: external-tls
+          secret:
+            secretName: {{ . }}
+        {{- end }}
+        {{- with $external.sasl.existingSecret }}
+        - name: external-users
           secret:
             secretName: {{ . }}
         {{- end }}
