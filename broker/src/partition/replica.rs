@@ -93,6 +93,8 @@ pub struct Replica {
     agreed_epoch: Option<LeaderEpoch>,
     /// The number of the log's truncations when the empty log was last seeded with the leader's producer state.
     producers_seeded: Option<u64>,
+    /// The leader epoch in which this mirror has appended a lead-in that is not committed yet, and the offset after it.
+    pending_lead_in: Option<(LeaderEpoch, Offset)>,
     producer_share: ProducerShare,
     throttled: ThrottledRoles,
 
@@ -163,6 +165,7 @@ impl Partition {
                 remote: None,
                 agreed_epoch: None,
                 producers_seeded: None,
+                pending_lead_in: None,
                 producer_share: context.producers.new_share(),
                 throttled: ThrottledRoles::default(),
                 purgatory: Purgatory::new(id),

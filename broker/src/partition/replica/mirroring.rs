@@ -1,13 +1,17 @@
 //! Leader appends to a mirror, whose batches come from `gregor mirror` with their offsets.
 //!
 //! The first batch must start at the log end offset. So a retry, a late request or a second copier duplicates nothing.
+//!
+//! A *lead-in* is a gap marker without a source epoch. It stands for offsets below the source's log start offset. A consumer
+//! that read it would pass them without an error. So the leader moves its own log start offset past a lead-in as it commits
+//! it, under the same lock. A new leader does not know of the lead-in, and leaves that to the copier's DeleteRecords.
 
 use super::Replica;
 use super::appending::{AppendError, LogAppendResult};
 use crate::partition::acknowledgement::Acks;
 use crate::partition::rejection::AppendRejection;
 use protocol::ids::Offset;
-use protocol::record_batch::BatchHeader;
+use protocol::record_batch::{BatchHeader, mirroring::source_epoch};
 use runtime::mutated;
 use std::ops::Range;
 use storage::producer_state::AppendSource;
@@ -52,7 +56,26 @@ impl Replica {
             }
             bytes.end += header.size();
         }
-        self.append_from(AppendSource::Mirror, &mut batches[bytes], &headers[first..], Acks::All)
+        let appended = self.append_from(AppendSource::Mirror, &mut batches[bytes], &headers[first..], Acks::All)?;
+
+        let last = &headers[headers.len() - 1];
+        if last.is_control() && mutated!("mirror-starts-after-any-marker", source_epoch(last).is_none(), true) {
+            self.pending_lead_in = Some((appended.leader_epoch, appended.last_offset.plus(1)));
+            self.delete_committed_lead_in();
+        }
+        Ok(appended)
+    }
+
+    /// Moves the log start offset past the pending lead-in, if the high watermark has passed it.
+    pub(super) fn delete_committed_lead_in(&mut self) {
+        let high_watermark = self.state.high_watermark();
+        let Some((leader_epoch, end)) = self.pending_lead_in.take_if(|(_, end)| *end <= high_watermark) else { return };
+        // In another leader epoch, records may have taken the place of the lead-in.
+        if leader_epoch == self.state.leader_epoch() && !self.log.is_offline() {
+            // A topic that is only compacted refuses, and keeps its lead-in. The copier learns of any other error from
+            // its own request.
+            let _ = self.delete_records(Some(end));
+        }
     }
 
     /// Returns the offsets of the log, at whose end a copier goes on.

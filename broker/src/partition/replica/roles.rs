@@ -244,6 +244,7 @@ impl Replica {
         }
         self.purgatory.wake_consumers();
         self.purgatory.notify_followers_behind(high_watermark);
+        self.delete_committed_lead_in();
     }
 
     fn propose(&self, proposal: IsrProposal) {

@@ -33,6 +33,57 @@ fn copy(fixture: &Fixture, boundaries: &[i64]) -> Result<i64, ErrorCode> {
     appended.map(|appended| appended.last_offset.0 + 1).map_err(|error| error.error_code())
 }
 
+fn lead_in(fixture: &Fixture, from: i64, to: i64) {
+    let mut bytes = gap_marker(Offset(from)..Offset(to), LeaderEpoch::UNKNOWN, WallMillis(-1));
+    let headers = validate_mirrored(&bytes).unwrap();
+    let appended = fixture.partition.locked().append_mirrored(&mut bytes, &headers);
+    assert_eq!(appended.unwrap().last_offset, Offset(to - 1));
+}
+
+/// Returns whether a consumer gets a batch at this offset.
+fn serves(fixture: &Fixture, offset: i64) -> Result<bool, ErrorCode> {
+    let (position, reader) = consumer_at(offset);
+    let read = fixture.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::First);
+    read.map(|read| read.records.is_some()).map_err(|error| error.error_code())
+}
+
+#[test]
+fn consumer_at_end_of_mirror_is_out_of_range_and_never_reads_lead_in() {
+    run(|| async {
+        let fixture = mirror(&[1, 2]).await;
+        assert_eq!(copy(&fixture, &[0, 5]), Ok(5));
+        fixture.fetch(2, 5);
+        lead_in(&fixture, 5, 40);
+        assert_eq!(serves(&fixture, 0), Ok(true));
+        assert_eq!(serves(&fixture, 5), Ok(false));
+
+        assert_eq!(fixture.fetch(2, 40).log_start_offset, Offset(40));
+        assert_eq!(serves(&fixture, 5), Err(ErrorCode::OffsetOutOfRange));
+    });
+}
+
+#[test]
+fn only_replica_of_mirror_starts_after_lead_in_at_once() {
+    run(|| async {
+        let fixture = mirror(&[1]).await;
+        assert_eq!(copy(&fixture, &[0, 5]), Ok(5));
+        lead_in(&fixture, 5, 40);
+        assert_eq!(fixture.partition.locked().mirrored_offsets(), Ok(Offset(40)..Offset(40)));
+    });
+}
+
+#[test]
+fn lead_in_of_earlier_leader_epoch_deletes_nothing() {
+    run(|| async {
+        let fixture = mirror(&[1, 2]).await;
+        lead_in(&fixture, 0, 40);
+        fixture.update(2, 1, 1, &[1, 2]);
+        fixture.elect(2, 2, &[1, 2]).finish().await;
+        fixture.fetch(2, 40);
+        assert_eq!(fixture.partition.locked().mirrored_offsets(), Ok(Offset(0)..Offset(40)));
+    });
+}
+
 #[test]
 fn mirror_appends_only_at_its_log_end() {
     run(|| async {
