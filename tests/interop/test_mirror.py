@@ -279,7 +279,8 @@ def test_copy_that_cannot_go_on_stops_and_deletes_nothing(gregor, kafka, cluster
         sizes[topic] = segments[topic].stat().st_size
         write(kafka.bootstrap, topic, "cd")
     originals = {topic: read(kafka.bootstrap, topic) for topic in reasons}
-    with running(mirror("run", "--topic", ".*"), work / "copier.log"):
+    # With the source's retention, a mirror that is overtaken would go on.
+    with running(mirror("run", "--topic", ".*", "--topic-config", "retention.ms=-1"), work / "copier.log"):
         wait_until("all is copied", lambda: {topic: read(cluster.bootstrap, topic) for topic in reasons} == originals)
 
     kafka.control("kill")
@@ -314,13 +315,12 @@ def test_streams_application_moves_with_exact_counts(kafka, cluster, mirror, jav
 
     kafka.create_topic("lines", 2)
     kafka.create_topic("counts", 2)
-    selection = ["--topic", ".*", "--exclude", ".*-repartition"]
+    selection = ["--topic", ".*"]
     with running(mirror("run", *selection), work / "copier.log"):
         write(kafka.bootstrap, "lines", lines[:100])
         count_words(kafka.bootstrap, "state-on-kafka", 100)
         write(kafka.bootstrap, "lines", lines[100:200])
         wait_until("the killed member has expired", lambda: attempt(mirror("promote", *selection)).returncode == 0)
-    run(*mirror("copy", "--topic", ".*-repartition", "--groups", ".*"))
 
     write(cluster.bootstrap, "lines", lines[200:])
     count_words(cluster.bootstrap, "state-on-gregor", 300)

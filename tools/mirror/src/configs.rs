@@ -31,11 +31,13 @@ pub(crate) struct ConfigPlan {
     pub copied: SortedMap<String, String>,
     /// What the source's topic sets and the mirror does not, as `KEY=VALUE`.
     pub left_out: Vec<String>,
+    /// What the source's brokers set for all their topics and the mirror does not, as `KEY=VALUE`.
+    pub not_inherited: Vec<String>,
 }
 
 impl ConfigPlan {
     pub fn new(source: &DescribedConfigs, options: &MirrorOptions) -> Self {
-        let mut plan = Self { copied: options.configs.clone(), left_out: Vec::new() };
+        let mut plan = Self { copied: options.configs.clone(), ..Self::default() };
         if options.purpose == MirrorPurpose::OneTimeCopy {
             for key in [topic_keys::RETENTION_MS, topic_keys::RETENTION_BYTES] {
                 plan.copied.entry(key.name().to_owned()).or_insert_with(|| "-1".to_owned());
@@ -44,12 +46,20 @@ impl ConfigPlan {
 
         for (key, entry) in source {
             let Some(value) = &entry.value else { continue };
-            let is_wanted = entry.source == ConfigSource::DynamicTopic.code() || ALWAYS_COPIED.contains(&key.as_str());
-            if !is_wanted || key == mirror::KEY || plan.copied.contains_key(key) {
+            if key == mirror::KEY || plan.copied.get(key) == Some(value) {
                 continue;
             }
+            let is_wanted = entry.source == ConfigSource::DynamicTopic.code() || ALWAYS_COPIED.contains(&key.as_str());
+            if !is_wanted {
+                if entry.source != ConfigSource::Default.code() {
+                    plan.not_inherited.push(format!("{key}={value}"));
+                }
+                continue;
+            }
+
             let is_valid = lookup_key(ConfigScope::Topic, key).is_ok_and(|known| known.check(value).is_ok());
-            if is_valid && !OF_CLUSTER.iter().any(|start| key.starts_with(*start)) {
+            let is_overridden = plan.copied.contains_key(key);
+            if is_valid && !is_overridden && !OF_CLUSTER.iter().any(|start| key.starts_with(*start)) {
                 plan.copied.insert(key.clone(), value.clone());
             } else {
                 plan.left_out.push(format!("{key}={value}"));
@@ -80,8 +90,10 @@ pub(crate) fn tombstone_lifetime_ms(configs: &DescribedConfigs) -> Option<i64> {
 /// A topic's `retention.ms` and `retention.bytes`, as far as they limit it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Retention {
-    ms: Option<i64>,
-    bytes: Option<i64>,
+    /// Whether `cleanup.policy` includes `delete`. Otherwise the log start offset cannot move.
+    pub deletes: bool,
+    pub ms: Option<i64>,
+    pub bytes: Option<i64>,
 }
 
 impl Retention {
@@ -90,13 +102,23 @@ impl Retention {
             return Self::default();
         }
         let limit = |key: &str| value(configs, key)?.parse::<i64>().ok().filter(|limit| *limit >= 0);
-        Self { ms: limit(topic_keys::RETENTION_MS.name()), bytes: limit(topic_keys::RETENTION_BYTES.name()) }
+        Self {
+            deletes: true,
+            ms: limit(topic_keys::RETENTION_MS.name()),
+            bytes: limit(topic_keys::RETENTION_BYTES.name()),
+        }
     }
 
     /// Returns the timestamp before which records have expired, if any have.
     pub fn cutoff(self, now: WallMillis) -> Option<WallMillis> {
         let cutoff = now.0.saturating_sub(self.ms?);
         (cutoff > 0).then_some(WallMillis(cutoff))
+    }
+
+    /// Returns whether neither limit of this topic is higher than the source's.
+    pub fn is_within(self, source: Self) -> bool {
+        let is_within = |own: Option<i64>, source: Option<i64>| own.unwrap_or(i64::MAX) <= source.unwrap_or(i64::MAX);
+        is_within(self.ms, source.ms) && is_within(self.bytes, source.bytes)
     }
 
     /// Returns whether both topics are limited by size, and this one keeps no less. No lookup then shows which records of
@@ -117,6 +139,7 @@ mod tests {
         for (key, value, source) in [
             ("retention.ms", "1000", ConfigSource::StaticBroker),
             ("segment.ms", "2000", ConfigSource::StaticBroker),
+            ("flush.ms", "3000", ConfigSource::Default),
             ("compression.type", "lz4", ConfigSource::DynamicTopic),
             ("min.insync.replicas", "2", ConfigSource::DynamicTopic),
             ("confluent.tier.enable", "true", ConfigSource::DynamicTopic),
@@ -139,11 +162,12 @@ mod tests {
         let plan = plan(MirrorPurpose::ContinuousCopy);
         assert_eq!(plan.missing_in(&DescribedConfigs::new()), ["compression.type=lz4", "retention.ms=1000"]);
         assert_eq!(plan.left_out, ["confluent.tier.enable=true", "min.insync.replicas=2"]);
+        assert_eq!(plan.not_inherited, ["segment.ms=2000"]);
     }
 
     #[test]
     fn retention_explains_later_start_only_within_limits_of_source() {
-        let source = Retention { ms: Some(100), bytes: Some(50) };
+        let source = Retention { deletes: true, ms: Some(100), bytes: Some(50) };
         assert_eq!(source.cutoff(WallMillis(300)), Some(WallMillis(200)));
         assert_eq!(source.cutoff(WallMillis(99)), None);
 
@@ -155,8 +179,19 @@ mod tests {
     }
 
     #[test]
-    fn one_time_copy_has_unlimited_retention() {
-        let copied = plan(MirrorPurpose::OneTimeCopy).missing_in(&DescribedConfigs::new());
+    fn retention_is_within_that_of_source_only_if_both_limits_are() {
+        let source = Retention { deletes: true, ms: Some(100), bytes: Some(50) };
+        assert!(source.is_within(source));
+        assert!(source.is_within(Retention::default()));
+        assert!(!Retention { ms: Some(101), ..source }.is_within(source));
+        assert!(!Retention { ms: Some(1), bytes: None, ..source }.is_within(source));
+    }
+
+    #[test]
+    fn one_time_copy_has_unlimited_retention_and_names_that_of_source() {
+        let plan = plan(MirrorPurpose::OneTimeCopy);
+        let copied = plan.missing_in(&DescribedConfigs::new());
         assert_eq!(copied, ["compression.type=lz4", "retention.bytes=-1", "retention.ms=-1"]);
+        assert_eq!(plan.left_out, ["confluent.tier.enable=true", "min.insync.replicas=2", "retention.ms=1000"]);
     }
 }

@@ -4,8 +4,8 @@
 //! |---|---|
 //! | Committed records | The same batch without its producer. It is not decompressed. |
 //! | Markers and aborted records | One gap marker for each run of them |
-//! | Offsets that compaction has removed | The next batch starts earlier. Without one, or if they are many, a gap marker |
-//! | The offsets before the first copied one | The *lead-in*: gap markers without a source epoch |
+//! | Offsets that compaction has removed | The next batch starts earlier. A gap marker if there is none, or for over 2^30 |
+//! | The offsets before the source's start | The *lead-in*: gap markers without a source epoch |
 //!
 //! Markers are avoided where the source has none, because kafka-go's `Reader` returns them as messages.
 
@@ -22,8 +22,6 @@ use protocol::{
 use runtime::mutated;
 use std::cmp::Reverse;
 
-/// The most removed offsets that a batch takes over. A share group acquires them as if they had records.
-const ADOPTED_OFFSETS_MAX: i64 = 1 << 20;
 const NO_TIMESTAMP: WallMillis = WallMillis(-1);
 
 /// Where a mirror ends, and with what.
@@ -53,6 +51,8 @@ pub(crate) struct MirroredBatches {
     pub bytes: Bytes,
     /// The mirror's end once they are appended.
     pub end: MirrorEnd,
+    /// Where the next fetch starts then. Compaction has removed the offsets from `end` up to there.
+    pub position: MirrorEnd,
     /// Whether compaction has removed any of their records from the source.
     pub has_removals: bool,
 }
@@ -61,15 +61,19 @@ pub(crate) struct MirroredBatches {
 pub(crate) fn lead_in(from: Offset, start: Offset) -> MirroredBatches {
     let to = from.plus(OFFSETS_MAX.min(start.0 - from.0));
     let bytes = gap_marker(from..to, LeaderEpoch::UNKNOWN, NO_TIMESTAMP).freeze();
-    MirroredBatches { bytes, end: MirrorEnd::without_batch(to), has_removals: false }
+    let end = MirrorEnd::without_batch(to);
+    MirroredBatches { bytes, end, position: end, has_removals: false }
 }
 
-/// Converts the records of a fetch at the mirror's end, or as many as one append can span.
+/// Converts the records of a fetch at `position`, or as many as one append can span, for a mirror that ends at `from`.
+/// `stable_end` is the source's last stable offset.
 ///
 /// # Errors
 /// A batch is corrupt, or has an old format.
 pub(crate) fn convert(
     from: MirrorEnd,
+    position: MirrorEnd,
+    stable_end: Offset,
     fetched: &[u8],
     aborted: &[AbortedTransaction],
 ) -> Result<MirroredBatches, BatchError> {
@@ -79,7 +83,8 @@ pub(crate) fn convert(
     }
 
     let mut transactions = AbortTracker::new(aborted);
-    let mut writer = BatchWriter { bytes: BytesMut::new(), written: from, read: from, has_passed_transaction: false };
+    let mut writer =
+        BatchWriter { bytes: BytesMut::new(), written: from, read: position, has_passed_transaction: false };
     let mut has_removals = false;
     for batch in batches(fetched) {
         let (header, batch) = batch?;
@@ -96,7 +101,10 @@ pub(crate) fn convert(
         has_removals |= header.base_offset > writer.read.offset;
         has_removals |= !header.is_control() && record_count <= last_offset_delta;
         if header.next_offset().0 - from.offset.0 > OFFSETS_MAX {
-            writer.skip_to(header.base_offset.min(from.offset.plus(OFFSETS_MAX)), &header);
+            if writer.bytes.is_empty() {
+                writer.skip_to(header.base_offset.min(from.offset.plus(OFFSETS_MAX)), &header);
+                writer.mark_gap();
+            }
             break;
         }
         if record_count == 0 {
@@ -109,8 +117,11 @@ pub(crate) fn convert(
         }
     }
 
-    writer.mark_gap();
-    Ok(MirroredBatches { bytes: writer.bytes.freeze(), end: writer.written, has_removals })
+    // A response often ends with a batch that the cleaner has emptied. Its offsets wait for the next batch, if there is one.
+    if writer.has_passed_transaction || writer.read.offset >= stable_end {
+        writer.mark_gap();
+    }
+    Ok(MirroredBatches { bytes: writer.bytes.freeze(), end: writer.written, position: writer.read, has_removals })
 }
 
 /// Kafka writes -1 if it has converted a batch from an old format. In a mirror, that would mean a lead-in.
@@ -153,10 +164,7 @@ impl BatchWriter {
     }
 
     fn copy(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
-        if header.base_offset.0 - self.written.offset.0 > ADOPTED_OFFSETS_MAX {
-            self.skip_to(header.base_offset, header);
-            self.mark_gap();
-        } else if self.has_passed_transaction {
+        if self.has_passed_transaction {
             self.mark_gap();
         }
 

@@ -19,6 +19,20 @@ impl ClusterRole {
     pub(crate) fn failed(self, action: &str, error: ClientError) -> MirrorError {
         MirrorError::Request { action: action.to_owned(), cluster: self, error: Box::new(error) }
     }
+
+    /// Like [`Self::failed`], for a request that concerns only the source's topic of this name, or its mirror.
+    pub(crate) fn failed_for(self, topic: &str, action: &str, error: ClientError) -> MirrorError {
+        let failure = self.failed(action, error.clone());
+        if failure.is_retriable() {
+            return failure;
+        }
+        MirrorError::TopicRefused {
+            topic: topic.to_owned(),
+            action: action.to_owned(),
+            cluster: self,
+            error: Box::new(error),
+        }
+    }
 }
 
 impl fmt::Display for ClusterRole {
@@ -42,9 +56,18 @@ pub enum StopReason {
     /// The source has lost committed records, as in an unclean election.
     #[error("the source has lost records that the mirror has: {}", START_AGAIN)]
     Diverged,
-    /// The source's log starts after this offset, at which the mirror ends.
-    #[error("the source has deleted offset {0} before it was copied: {advice}", advice = START_AGAIN)]
+    /// The source's log starts after this offset, at which the mirror ends, and the mirror has a longer retention.
+    #[error(
+        "the source has deleted offset {0} before it was copied, and the mirror has a longer retention: give \
+         --accept-missed-records to delete its records and go on, or promote it with --accept-data-loss to keep them"
+    )]
     Overtaken(Offset),
+    /// The source's log starts after this offset, and the mirror's `cleanup.policy` does not let its start follow.
+    #[error(
+        "the source has deleted offset {0} before it was copied, and the mirror is only compacted: {advice}",
+        advice = START_AGAIN
+    )]
+    OvertakenWithoutDeletion(Offset),
     /// Compaction has removed records that were not copied, and one may have been an expired tombstone.
     #[error(
         "the copy has lagged for longer than delete.retention.ms, and may keep keys that the source has deleted: delete \
@@ -70,6 +93,18 @@ pub enum MirrorError {
     /// A request has failed.
     #[error("cannot {action} in {cluster}: {error}")]
     Request {
+        /// What the request was for.
+        action: String,
+        /// Where it was sent.
+        cluster: ClusterRole,
+        /// Its result.
+        error: Box<ClientError>,
+    },
+    /// A request for one topic has failed with an error that a retry does not end.
+    #[error("cannot {action} in {cluster} ({error}): correct that, or name {topic} in --exclude")]
+    TopicRefused {
+        /// The topic's name in the source.
+        topic: String,
         /// What the request was for.
         action: String,
         /// Where it was sent.
@@ -124,6 +159,15 @@ impl MirrorError {
         // Another copier has been faster, or a response was lost. The next look at the target shows the result.
         let is_done = matches!(error.code(), Some(ErrorCode::TopicAlreadyExists | ErrorCode::InvalidPartitions));
         is_done || is_temporary(error)
+    }
+
+    /// Returns the source's topic that a cluster keeps from being copied, if the others can be.
+    pub(crate) fn blocked_topic(&self) -> Option<String> {
+        match self {
+            Self::TopicRefused { topic, .. } => Some(topic.clone()),
+            Self::Stopped(name, _) => Some(name.topic.to_string()),
+            _ => None,
+        }
     }
 }
 

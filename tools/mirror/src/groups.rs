@@ -1,4 +1,10 @@
 //! Copies the committed offsets of consumer groups.
+//!
+//! An offset in the target is never lowered, because its consumers may have moved there and gone on. So a group that an
+//! operator rewinds in the source stays ahead in the target too. The copier cannot distinguish the two, and names both.
+//!
+//! Kafka has no conditional commit. If a consumer commits and leaves in the moment between the copier's read and its commit,
+//! the group still goes back to its offset in the source.
 
 use crate::{
     ClusterRole::{Source, Target},
@@ -11,14 +17,63 @@ use client::{
     consumer::group::offset_commit::OffsetMap,
 };
 use collections::{SortedMap, SortedSet};
+use protocol::ids::Offset;
 use runtime::mutated;
+use std::{fmt, ops::Range};
 
 /// The partitions, by their names in the source.
 type Partitions = SortedMap<PartitionName, PartitionProgress>;
 
+/// A group of the source that reads a mirrored topic.
+struct SourceGroup {
+    has_members: bool,
+    /// Its offsets in the mirrored topics.
+    offsets: OffsetMap,
+}
+
+/// Where a group stands in its move. Each change gets a note.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GroupStatus {
+    /// Its offsets in the target will still rise.
+    Following,
+    /// It has no members in the source, and the target has its offsets.
+    Ready,
+    /// It has members in the target, which refuses the copier's commit.
+    InUse,
+    /// It has a higher offset in the target than in the source.
+    Ahead,
+}
+
+/// A partition in which a group has different offsets in the two clusters.
+struct OffsetDifference {
+    name: PartitionName,
+    in_target: Offset,
+    in_source: Offset,
+}
+
+impl fmt::Display for OffsetDifference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "at offset {} of {}, and at {} in the source", self.in_target, self.name, self.in_source)
+    }
+}
+
+/// What to do about one group's offsets. Of each kind of difference, it has the first.
+#[derive(Default)]
+struct GroupPlan {
+    commits: OffsetMap,
+    /// Whether an offset of the source has to wait for its records, or for a partition that has an obstacle.
+    is_incomplete: bool,
+    /// The group keeps a higher offset.
+    ahead: Option<OffsetDifference>,
+    /// The group has a lower offset until the commit.
+    behind: Option<OffsetDifference>,
+    /// The group gets the start of this mirror, which is after its offset in the source.
+    skipping: Option<PartitionName>,
+}
+
 impl Mirror {
     /// Commits the offsets that the selected groups have in the source, as far as the records are copied. A group that has
-    /// members in the target keeps its offsets.
+    /// members in the target keeps its offsets, and any other keeps those that are higher.
     ///
     /// # Errors
     /// The last failure; earlier ones become notes. For a promotion, a group with members in the source is one.
@@ -30,8 +85,9 @@ impl Mirror {
         let groups = Box::pin(self.selected_groups()).await?;
         let mut failures = Vec::new();
         for groups in groups.chunks(ENTRIES_MAX) {
-            let wanted = Box::pin(self.wanted_offsets(groups, &mut failures)).await?;
-            Box::pin(self.commit(wanted, &mut failures)).await;
+            let groups = Box::pin(self.read_groups(groups, &mut failures)).await;
+            let partitions = partitions_to_commit(self.progress.partitions(), self.options.purpose)?;
+            Box::pin(self.copy_groups(groups, &partitions, &mut failures)).await;
         }
         self.last_of(failures)
     }
@@ -63,71 +119,166 @@ impl Mirror {
         Ok(selected)
     }
 
-    /// Returns the offsets for the groups that read a mirrored partition, by their names in the target.
-    async fn wanted_offsets(
+    /// Returns the groups that read a mirrored topic, by their names in the target.
+    async fn read_groups(
         &mut self,
         groups: &[GroupListing],
         failures: &mut Vec<MirrorError>,
-    ) -> Result<SortedMap<String, OffsetMap>, MirrorError> {
+    ) -> SortedMap<String, SourceGroup> {
         let names = SortedSet::from_iter(groups.iter().map(|group| group.group_id.clone()));
         let mut results = admin(&self.source).list_group_offsets(&names).await;
-        let partitions = partitions_to_commit(self.progress.partitions(), self.options.purpose)?;
+        let mirrored = SortedSet::from_iter(self.topics.borrow().keys().cloned());
 
-        let mut wanted = SortedMap::new();
+        let mut read = SortedMap::new();
         for GroupListing { group_id, state, .. } in groups {
-            let result = results.remove(group_id).expect("every requested group has a result");
-            let has_members = !matches!(state, Some(GroupState::Empty | GroupState::Dead));
-            if let Ok(committed) = &result
-                && let Some(name) = first_skipping(committed, &partitions)
-            {
-                self.note(format!("the group {group_id} skips offsets where a mirror starts after them, as in {name}"));
-            }
-            match result.map(|committed| in_target(committed, &partitions)) {
-                Err(error) => failures.push(Source.failed(&format!("read the offsets of {group_id}"), error)),
-                Ok(offsets) if offsets.is_empty() => {}
-                Ok(_) if has_members && self.options.purpose == MirrorPurpose::Promotion => {
-                    failures.push(MirrorError::ActiveGroup(group_id.clone()));
+            let mut offsets = match results.remove(group_id).expect("every requested group has a result") {
+                Ok(offsets) => offsets,
+                Err(error) => {
+                    failures.push(Source.failed(&format!("read the offsets of {group_id}"), error));
+                    continue;
                 }
-                Ok(offsets) => drop(wanted.insert(self.options.name_in_target(group_id), offsets)),
-            }
-        }
-        Ok(wanted)
-    }
-
-    async fn commit(&mut self, wanted: SortedMap<String, OffsetMap>, failures: &mut Vec<MirrorError>) {
-        if wanted.is_empty() {
-            return;
-        }
-        let target = admin(&self.target);
-        let names = SortedSet::from_iter(wanted.keys().cloned());
-        let present = target.list_group_offsets(&names).await;
-
-        for (group, mut offsets) in wanted {
-            // The last commit also renews the offsets, which expire in a group without members.
-            if let Some(Ok(present)) = present.get(&group)
-                && self.options.purpose == MirrorPurpose::ContinuousCopy
-            {
-                offsets.retain(|tp, offset| present.get(tp) != Some(&*offset));
-            }
+            };
+            let topics = SortedSet::from_iter(offsets.keys().map(|name| name.topic.to_string()));
+            offsets.retain(|name, _| mirrored.contains(&*name.topic));
             if offsets.is_empty() {
                 continue;
             }
 
-            let results = target.alter_group_offsets(&group, &offsets).await;
-            match results.and_then(|results| results.into_values().collect::<Result<(), _>>()) {
-                Ok(()) => self.note(format!("copied the offsets of the group {group}")),
+            let others = Vec::from_iter(topics.difference(&mirrored).cloned()).join(", ");
+            if !others.is_empty() {
+                self.note(format!(
+                    "the group {group_id} also has offsets in {others}, which this command does not copy"
+                ));
+            }
+            let has_members = !matches!(state, Some(GroupState::Empty | GroupState::Dead));
+            if has_members && self.options.purpose == MirrorPurpose::Promotion {
+                failures.push(MirrorError::ActiveGroup(group_id.clone()));
+            } else {
+                read.insert(self.options.name_in_target(group_id), SourceGroup { has_members, offsets });
+            }
+        }
+        read
+    }
+
+    async fn copy_groups(
+        &mut self,
+        groups: SortedMap<String, SourceGroup>,
+        partitions: &Partitions,
+        failures: &mut Vec<MirrorError>,
+    ) {
+        if groups.is_empty() {
+            return;
+        }
+        let target = admin(&self.target);
+        let names = SortedSet::from_iter(groups.keys().cloned());
+        let mut results = target.list_group_offsets(&names).await;
+
+        for (name, group) in groups {
+            let present = match results.remove(&name).expect("every requested group has a result") {
+                Ok(present) => present,
+                Err(error) => {
+                    failures.push(Target.failed(&format!("read the offsets of {name}"), error));
+                    continue;
+                }
+            };
+            let mut plan = GroupPlan::new(group.offsets, &present, partitions);
+            // The last commit also renews the offsets, which expire in a group without members.
+            if self.options.purpose == MirrorPurpose::ContinuousCopy {
+                plan.commits.retain(|tp, offset| present.get(tp) != Some(&*offset));
+            }
+
+            let mut committed = Ok(());
+            if !plan.commits.is_empty() {
+                let results = target.alter_group_offsets(&name, &plan.commits).await;
+                committed = results.and_then(|results| results.into_values().collect::<Result<(), _>>());
+            }
+            match committed {
+                Ok(()) if group.has_members || plan.is_incomplete => self.report(name, &plan, GroupStatus::Following),
+                Ok(()) => self.report(name, &plan, GroupStatus::Ready),
                 Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => {
-                    self.note(format!("the group {group} has members in the target, and keeps its offsets there"));
+                    self.report(name, &plan, GroupStatus::InUse);
                 }
                 Err(error) => {
                     let is_unreachable = error.code().is_none();
-                    failures.push(Target.failed(&format!("commit the offsets of {group}"), error));
+                    failures.push(Target.failed(&format!("commit the offsets of {name}"), error));
                     if is_unreachable {
                         return;
                     }
                 }
             }
         }
+    }
+
+    /// Notes what has become of a group's plan. `status` holds unless the group is ahead.
+    fn report(&mut self, group: String, plan: &GroupPlan, status: GroupStatus) {
+        if status != GroupStatus::InUse
+            && let Some(name) = &plan.skipping
+        {
+            self.note(format!("the group {group} skips offsets where a mirror starts after them, as in {name}"));
+        }
+
+        let current = if plan.ahead.is_some() { GroupStatus::Ahead } else { status };
+        if self.group_statuses.insert(group.clone(), current) == Some(current) {
+            return;
+        }
+        let line = if let Some(ahead) = &plan.ahead {
+            format!("the group {group} is ahead in the target, and keeps its offsets there: it is {ahead}")
+        } else if status == GroupStatus::InUse {
+            let behind = plan.behind.as_ref().map(|behind| format!(": it is {behind}")).unwrap_or_default();
+            format!("the group {group} has members in the target, and keeps its offsets there{behind}")
+        } else if self.options.purpose != MirrorPurpose::ContinuousCopy {
+            format!("copied the offsets of the group {group}")
+        } else if status == GroupStatus::Ready {
+            format!("the group {group} is ready to move: it has no members in the source, and its offsets are copied")
+        } else {
+            format!("the group {group} is not ready to move: it has members in the source, or is ahead of the copy")
+        };
+        (self.listener)(&line);
+    }
+}
+
+impl GroupPlan {
+    /// Takes the group's offsets in the source and in the target.
+    fn new(committed: OffsetMap, present: &OffsetMap, partitions: &Partitions) -> Self {
+        let mut plan = Self::default();
+        for (name, commit) in committed {
+            if let Some(partition) = partitions.get(&name)
+                && let Some(copied) = &partition.status.offsets
+            {
+                let kept = present.get(&partition.target).map(|kept| kept.offset);
+                plan.add(&partition.target, copied, commit, kept);
+            } else {
+                plan.is_incomplete = true;
+            }
+        }
+        plan
+    }
+
+    /// An offset outside the mirror would make a consumer reset its position, by default to the end. With the source's
+    /// leader epoch, it would wait for metadata that never comes (KIP-320).
+    fn add(&mut self, name: &PartitionName, copied: &Range<Offset>, commit: OffsetAndMetadata, kept: Option<Offset>) {
+        let in_source = commit.offset;
+        let difference = |in_target| OffsetDifference { name: name.clone(), in_target, in_source };
+        let offset = in_source.max(copied.start);
+        let offset = mutated!("mirror-commits-past-its-end", offset.min(copied.end), offset);
+
+        if let Some(kept) = kept.filter(|kept| mutated!("mirror-rewinds-moved-group", *kept > offset, false)) {
+            // Otherwise only this copier's view of the mirror's end is behind.
+            if kept > in_source {
+                self.ahead.get_or_insert(difference(kept));
+            }
+            self.is_incomplete |= kept < in_source;
+            return;
+        }
+
+        if let Some(kept) = kept.filter(|kept| *kept < in_source) {
+            self.behind.get_or_insert(difference(kept));
+        }
+        if offset > in_source {
+            self.skipping.get_or_insert(name.clone());
+        }
+        self.is_incomplete |= offset < in_source;
+        self.commits.insert(name.clone(), OffsetAndMetadata { offset, leader_epoch: None, ..commit });
     }
 }
 
@@ -148,58 +299,71 @@ fn partitions_to_commit(all: Vec<PartitionProgress>, purpose: MirrorPurpose) -> 
     Ok(partitions)
 }
 
-/// Returns a partition whose mirror starts after the group's offset.
-fn first_skipping(committed: &OffsetMap, partitions: &Partitions) -> Option<PartitionName> {
-    for (name, commit) in committed {
-        let copied = partitions.get(name).and_then(|partition| partition.status.offsets.as_ref());
-        if copied.is_some_and(|copied| commit.offset < copied.start) {
-            return Some(name.clone());
-        }
-    }
-    None
-}
-
-/// Converts a group's offsets. One outside the mirror would make a consumer reset its position, by default to the end. With
-/// the source's leader epoch, it would wait for metadata that never comes (KIP-320).
-fn in_target(committed: OffsetMap, partitions: &Partitions) -> OffsetMap {
-    let mut converted = OffsetMap::new();
-    for (name, committed) in committed {
-        let Some(partition) = partitions.get(&name) else { continue };
-        let Some(copied) = &partition.status.offsets else { continue };
-        let offset = committed.offset.max(copied.start);
-        let offset = mutated!("mirror-commits-past-its-end", offset.min(copied.end), offset);
-        converted.insert(partition.target.clone(), OffsetAndMetadata { offset, leader_epoch: None, ..committed });
-    }
-    converted
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{CopyStatus, Obstacle, StopReason};
-    use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset, PartitionIndex};
+    use protocol::ids::{LeaderEpoch, MonotonicMillis, PartitionIndex};
+
+    fn name(topic: &str) -> PartitionName {
+        PartitionName::new(topic, PartitionIndex(0))
+    }
+
+    fn commit(offset: i64, leader_epoch: Option<LeaderEpoch>) -> OffsetAndMetadata {
+        OffsetAndMetadata { offset: Offset(offset), leader_epoch, metadata: "note".to_owned() }
+    }
+
+    /// The mirror has the offsets 10 to 19.
+    fn plan(in_source: i64, in_target: Option<i64>) -> GroupPlan {
+        let status = CopyStatus { offsets: Some(Offset(10)..Offset(20)), ..CopyStatus::default() };
+        let progress = PartitionProgress { source: name("a"), target: name("copy-a"), status };
+        let committed = OffsetMap::from([(name("a"), commit(in_source, Some(LeaderEpoch(7))))]);
+        let present = OffsetMap::from_iter(in_target.map(|offset| (name("copy-a"), commit(offset, None))));
+        GroupPlan::new(committed, &present, &Partitions::from([(name("a"), progress)]))
+    }
 
     #[test]
     fn offset_is_clamped_and_keeps_its_metadata_but_not_its_epoch() {
-        let [source, target, other] = ["a", "copy-a", "b"].map(|topic| PartitionName::new(topic, PartitionIndex(0)));
-        let status = CopyStatus { offsets: Some(Offset(10)..Offset(20)), ..CopyStatus::default() };
-        let progress = PartitionProgress { source: source.clone(), target: target.clone(), status };
-        let partitions = Partitions::from([(source.clone(), progress)]);
-
         for (offset, expected) in [(3, 10), (15, 15), (99, 20)] {
-            let leader_epoch = Some(LeaderEpoch(7));
-            let commit = OffsetAndMetadata { offset: Offset(offset), leader_epoch, metadata: "note".to_owned() };
-            let committed = OffsetMap::from([(source.clone(), commit.clone()), (other.clone(), commit.clone())]);
-            assert_eq!(first_skipping(&committed, &partitions).is_some(), offset < expected);
-            let expected = OffsetAndMetadata { offset: Offset(expected), leader_epoch: None, ..commit };
-            assert_eq!(in_target(committed, &partitions), OffsetMap::from([(target.clone(), expected)]));
+            let plan = plan(offset, None);
+            assert_eq!(plan.commits, OffsetMap::from([(name("copy-a"), commit(expected, None))]));
+            assert_eq!(plan.skipping.is_some(), offset < expected);
+            assert_eq!(plan.is_incomplete, offset > expected);
         }
     }
 
+    #[test]
+    fn offset_in_target_rises_but_never_falls() {
+        for (in_source, in_target, committed, is_ahead) in [
+            (15, 12, Some(15), false),
+            (15, 15, Some(15), false),
+            (15, 16, None, true),
+            (3, 10, Some(10), false),
+            (3, 16, None, true),
+            (99, 25, None, false),
+        ] {
+            let plan = plan(in_source, Some(in_target));
+            let offset = plan.commits.get(&name("copy-a")).map(|commit| commit.offset.0);
+            assert_eq!((offset, plan.ahead.is_some()), (committed, is_ahead), "from {in_source} to {in_target}");
+        }
+    }
+
+    #[test]
+    fn moved_group_skips_nothing_when_its_offset_in_source_has_expired() {
+        let plan = plan(3, Some(16));
+        assert_eq!(plan.skipping, None);
+        assert_eq!(plan.ahead.unwrap().to_string(), "at offset 16 of copy-a-0, and at 3 in the source");
+    }
+
+    #[test]
+    fn group_is_incomplete_while_partition_is_put_off() {
+        let committed = OffsetMap::from([(name("a"), commit(15, None))]);
+        assert!(GroupPlan::new(committed, &OffsetMap::new(), &Partitions::new()).is_incomplete);
+    }
+
     fn count_to_commit(obstacle: Option<Obstacle>, purpose: MirrorPurpose) -> Option<usize> {
-        let name = PartitionName::new("a", PartitionIndex(0));
         let status = CopyStatus { obstacle, verified_at: Some(MonotonicMillis(1)), ..CopyStatus::default() };
-        let progress = PartitionProgress { source: name.clone(), target: name, status };
+        let progress = PartitionProgress { source: name("a"), target: name("a"), status };
         partitions_to_commit(vec![progress], purpose).ok().map(|partitions| partitions.len())
     }
 

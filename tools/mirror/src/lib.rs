@@ -33,13 +33,14 @@ pub use partition::{CopyStatus, Obstacle, PartitionProgress};
 pub use promotion::promote_without_source;
 
 use client::{Admin, Cluster};
-use collections::SortedSet;
+use collections::{SortedMap, SortedSet};
+use groups::GroupStatus;
 use protocol::{
     acl::{AclFilter, AclPermission},
     wording::counted,
 };
 use runtime::{sync::watch, task};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use topics::MirroredTopics;
 
 /// The timeout of one attempt at a step, such as an admin call.
@@ -47,6 +48,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Receives a line about something that was done or left out.
 pub type NoteListener = Box<dyn Fn(&str) + Send + Sync>;
+type SharedListener = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Copies the records of the topics that [`Self::sync_topics`] has found, until it is dropped.
 pub struct Mirror {
@@ -55,18 +57,39 @@ pub struct Mirror {
     options: MirrorOptions,
     topics: watch::Sender<MirroredTopics>,
     progress: MirrorProgress,
-    listener: NoteListener,
+    listener: SharedListener,
     notes: SortedSet<String>,
+    /// What the listener has last heard about each group, by its name in the target.
+    group_statuses: SortedMap<String, GroupStatus>,
+    /// The topics without which a one-time copy goes on, each with its first failure.
+    blocked_topics: SortedMap<String, MirrorError>,
 }
 
 impl Mirror {
-    /// Starts the copier's task, which has no topics yet. The listener gets each note once.
+    /// Starts the copier's task, which has no topics yet. The listener gets no note about something that has not changed.
     pub fn new(source: Cluster, target: Cluster, options: MirrorOptions, listener: NoteListener) -> Self {
         let (topics, wanted) = watch::channel(MirroredTopics::new());
-        let clusters = round::CopyContext { source: source.clone(), target: target.clone(), since: options.since };
-        let (copier, progress) = copier::Copier::new(clusters, wanted);
+        let listener: SharedListener = Arc::from(listener);
+        let context = round::CopyContext {
+            source: source.clone(),
+            target: target.clone(),
+            since: options.since,
+            accepts_missed_records: options.accepts_missed_records,
+            listener: listener.clone(),
+        };
+        let (copier, progress) = copier::Copier::new(context, wanted);
         task::spawn("mirror-copier", copier.run());
-        Self { source, target, options, topics, progress, listener, notes: SortedSet::new() }
+        Self {
+            source,
+            target,
+            options,
+            topics,
+            progress,
+            listener,
+            notes: SortedSet::new(),
+            group_statuses: SortedMap::new(),
+            blocked_topics: SortedMap::new(),
+        }
     }
 
     /// Returns a view of the partitions that stays current.
@@ -79,6 +102,10 @@ impl Mirror {
     /// # Errors
     /// A cluster does not respond, refuses, or has no authorizer.
     pub async fn sync_acls(&mut self) -> Result<(), MirrorError> {
+        if self.options.purpose != MirrorPurpose::OneTimeCopy {
+            let acls = if self.options.copies_acls { "" } else { ", and ACLs only with --acls" };
+            self.note(format!("users and quotas are not copied{acls}"));
+        }
         if !self.options.copies_acls {
             return Ok(());
         }

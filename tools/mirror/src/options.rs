@@ -1,7 +1,7 @@
 //! Pure. What to copy, and how.
 
 use collections::SortedMap;
-use protocol::{ids::WallMillis, topic_name::is_internal};
+use protocol::ids::WallMillis;
 use regex::Regex;
 use std::time::Duration;
 
@@ -37,6 +37,9 @@ pub struct MirrorOptions {
     pub configs: SortedMap<String, String>,
     /// Whether the source's ACLs are added to the target.
     pub copies_acls: bool,
+    /// Whether a mirror with a longer retention than the source's gives up its records when the source has deleted the
+    /// next one to copy.
+    pub accepts_missed_records: bool,
     /// Whether a compacted topic's copy goes on although it may keep keys that the source has deleted.
     pub accepts_missed_tombstones: bool,
     /// Whether a mirror is promoted although it lacks the oldest records that the source retains.
@@ -58,6 +61,7 @@ impl MirrorOptions {
             replicas: None,
             configs: SortedMap::new(),
             copies_acls: false,
+            accepts_missed_records: false,
             accepts_missed_tombstones: false,
             accepts_later_start: false,
             patience: Duration::from_secs(60),
@@ -97,10 +101,13 @@ impl NamePatterns {
         self.0.iter().any(|(_, regex)| regex.is_match(name))
     }
 
-    /// A topic such as `_schemas` belongs to a tool, and needs a pattern that starts with an underscore too.
-    pub(crate) fn matches_topic(&self, name: &str) -> bool {
-        let mut applicable = self.0.iter().filter(|(pattern, _)| pattern.starts_with('_') || !name.starts_with('_'));
-        !is_internal(name) && applicable.any(|(_, regex)| regex.is_match(name))
+    /// A topic such as `_schemas` belongs to a tool, and a wildcard does not select it. A pattern must have its name, or
+    /// match it only with the underscore.
+    pub(crate) fn selects_topic(&self, name: &str) -> bool {
+        let Some(rest) = name.strip_prefix('_') else { return self.matches(name) };
+        let without_underscore = format!("x{rest}");
+        let mut matching = self.0.iter().filter(|(_, regex)| regex.is_match(name));
+        matching.any(|(pattern, regex)| pattern.contains(name) || !regex.is_match(&without_underscore))
     }
 
     /// Returns the patterns that ask for particular names, and not for whatever there is.
@@ -125,11 +132,14 @@ mod tests {
 
     #[test]
     fn pattern_matches_whole_names_and_topics_of_tools_only_on_request() {
-        assert!(pattern("a|orders").matches_topic("orders"));
-        assert!(!pattern("a|orders").matches_topic("all-orders"));
-        assert!(!pattern(".*").matches_topic("_schemas"));
-        assert!(pattern("_.*").matches_topic("_schemas"));
-        assert!(!pattern("_.*").matches_topic("__consumer_offsets"));
+        assert!(pattern("a|orders").selects_topic("orders"));
+        assert!(!pattern("a|orders").selects_topic("all-orders"));
+        for text in ["_schemas", "_.*", "orders|_schemas", "(orders|_sch.*)", ".*|_schemas", "^_schemas$"] {
+            assert!(pattern(text).selects_topic("_schemas"), "{text}");
+        }
+        for text in [".*", "[a-z_]+", "_metrics|.*", "_metrics"] {
+            assert!(!pattern(text).selects_topic("_schemas"), "{text}");
+        }
         assert!(NamePatterns::new(&["*".to_owned()]).is_err());
     }
 

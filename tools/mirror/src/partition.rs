@@ -3,9 +3,18 @@
 //! After any failure, the copier asks the target again where the mirror ends. A reason to stop must show in two attempts in
 //! a row, because an outdated broker or another copier can suggest one wrongly. Even then the attempts go on, so that the
 //! copy resumes when an operator has added an ACL.
+//!
+//! A mirror has no holes. If the source deletes the next record to copy, the mirror can go on only by starting where the
+//! source does, without its older records. It does so unasked in two cases:
+//!
+//! - Its retention is no longer than the source's, so it is not meant to keep what the source has deleted.
+//! - This is its *first copy*, which has to race the source's retention. That is any one-time copy, and otherwise lasts from
+//!   an empty mirror until it has what the source had then. Only the copier that has appended the first batch knows how far
+//!   that is. Any other assumes that it is over.
 
 use crate::{
     ClusterRole, StopReason,
+    configs::Retention,
     conversion::{self, MirrorEnd, MirroredBatches},
     error::is_temporary,
     topics::MirroredTopic,
@@ -100,7 +109,7 @@ pub(crate) enum NextStep {
     FindStart,
     /// It fills the mirror up to this offset.
     LeadIn(Offset),
-    /// It deletes the lead-in, which would count as lag of the mirror's consumers.
+    /// It deletes the lead-in and all before it. The leader has done so already, unless it has changed.
     DeleteLeadIn,
     Copy,
 }
@@ -110,12 +119,16 @@ pub(crate) struct PartitionCopy {
     pub index: PartitionIndex,
     pub step: NextStep,
     pub end: MirrorEnd,
+    /// Where the next fetch starts. It is ahead of `end` while removed offsets wait for a batch that takes them over.
+    pub position: MirrorEnd,
     pub status: CopyStatus,
     pub retry_at: MonotonicMillis,
-    /// Whether the current round has appended anything.
+    /// Whether the current round has got any further.
     pub has_advanced: bool,
     /// The source's last stable offset at the last fetch.
     stable_end: Offset,
+    /// The source's last stable offset when this copier appended the first batch to an empty mirror, or else zero.
+    first_copy_end: Offset,
     idle_fetches: u32,
     /// Whether an attempt since the last successful one has found a reason to stop.
     may_stop: bool,
@@ -128,10 +141,12 @@ impl PartitionCopy {
             index,
             step: NextStep::FindEnd,
             end: MirrorEnd::without_batch(Offset::ZERO),
+            position: MirrorEnd::without_batch(Offset::ZERO),
             status: CopyStatus::default(),
             retry_at: MonotonicMillis(0),
             has_advanced: false,
             stable_end: Offset::ZERO,
+            first_copy_end: Offset::ZERO,
             idle_fetches: 0,
             may_stop: false,
         }
@@ -147,14 +162,19 @@ impl PartitionCopy {
 
     /// Returns whether the source is known to have more to copy.
     pub fn is_behind(&self) -> bool {
-        self.end.offset < self.stable_end
+        self.position.offset < self.stable_end
+    }
+
+    fn resume_at(&mut self, end: MirrorEnd) {
+        self.end = end;
+        self.position = end;
     }
 
     pub fn on_offsets_found(&mut self, offsets: Range<Offset>) {
         if offsets.end == self.end.offset && self.end.source_epoch.is_some() {
             self.step = NextStep::Copy;
         } else if offsets.is_empty() {
-            self.end = MirrorEnd::without_batch(offsets.end);
+            self.resume_at(MirrorEnd::without_batch(offsets.end));
             self.step = if offsets.end == Offset::ZERO { NextStep::FindStart } else { NextStep::Copy };
         } else {
             self.step = NextStep::ReadLastBatch(offsets.end);
@@ -173,7 +193,7 @@ impl PartitionCopy {
                 if !is_mirrored {
                     return Err(Obstacle::Stopped(StopReason::ForeignBatch(header.base_offset)));
                 }
-                self.end = MirrorEnd::after_mirrored(&header);
+                self.resume_at(MirrorEnd::after_mirrored(&header));
                 self.step = if is_lead_in { NextStep::FindStart } else { NextStep::Copy };
                 Ok(())
             }
@@ -189,6 +209,29 @@ impl PartitionCopy {
         };
     }
 
+    /// Decides whether the mirror follows the source's log start offset, which has passed its end.
+    pub fn on_overtaken(
+        &mut self,
+        log_start: Offset,
+        own: Retention,
+        source: Retention,
+        is_accepted: bool,
+    ) -> Result<(), StopReason> {
+        let end = self.end.offset;
+        let is_empty = self.end.source_epoch.is_none() || self.status.offsets == Some(end..end);
+        if !is_empty && !own.deletes {
+            return Err(StopReason::OvertakenWithoutDeletion(end));
+        }
+
+        let is_first_copy = self.topic.origin.is_one_time || is_empty || end < self.first_copy_end;
+        let keeps_no_more = mutated!("mirror-ignores-longer-retention", own.is_within(source), true);
+        if !is_first_copy && !keeps_no_more && !is_accepted {
+            return Err(StopReason::Overtaken(end));
+        }
+        self.step = NextStep::LeadIn(mutated!("mirror-starts-after-source", log_start, log_start.plus(1)));
+        Ok(())
+    }
+
     /// Returns the batches for a successful fetch from the source.
     pub fn on_fetched(&mut self, data: &PartitionData, now: WallMillis) -> Result<MirroredBatches, StopReason> {
         // The source has compared the mirror's last epoch with its own log (KIP-595, `Partition.readRecords`).
@@ -200,7 +243,8 @@ impl PartitionCopy {
 
         let fetched = data.records.as_deref().unwrap_or_default();
         let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
-        let converted = conversion::convert(self.end, fetched, aborted).map_err(StopReason::Unreadable)?;
+        let converted = conversion::convert(self.end, self.position, self.stable_end, fetched, aborted);
+        let converted = converted.map_err(StopReason::Unreadable)?;
         if mutated!("mirror-misses-tombstone", converted.has_removals && self.may_have_missed_tombstone(now), false) {
             return Err(StopReason::MissedTombstones);
         }
@@ -208,23 +252,28 @@ impl PartitionCopy {
     }
 
     /// A tombstone lasts for `delete.retention.ms` after the cleaner has removed the values before it (KIP-534). If the
-    /// mirror has such a value, that was after the mirror's creation, and after its last batch was written.
+    /// mirror has such a value, that was after the mirror's creation, and after the last fetched batch was written.
     fn may_have_missed_tombstone(&self, now: WallMillis) -> bool {
         let Some(lifetime_ms) = self.topic.tombstone_lifetime_ms else { return false };
-        let cleaned_after = self.end.timestamp.max(self.topic.origin.created_at);
+        let cleaned_after = self.position.timestamp.max(self.topic.origin.created_at);
         self.end.source_epoch.is_some() && now.0.saturating_sub(cleaned_after.0) >= lifetime_ms
     }
 
-    /// Takes the mirror's offsets after an append of batches that end at `sent`. There may have been none.
-    pub fn on_appended(&mut self, sent: MirrorEnd, offsets: Range<Offset>) {
-        self.has_advanced |= sent.offset > self.end.offset;
-        if offsets.end != sent.offset {
+    /// Takes the mirror's offsets after an append of these batches. There may have been none.
+    pub fn on_appended(&mut self, sent: &MirroredBatches, offsets: Range<Offset>) {
+        self.has_advanced |= sent.position.offset > self.position.offset;
+        if self.end.source_epoch.is_none() && sent.end.source_epoch.is_some() {
+            self.first_copy_end = self.stable_end;
+        }
+        if offsets.end != sent.end.offset {
             self.on_offsets_found(offsets);
             return;
         }
-        self.end = sent;
+
+        self.end = sent.end;
+        self.position = sent.position;
         self.status.offsets = Some(offsets);
-        if self.step == NextStep::LeadIn(sent.offset) {
+        if self.step == NextStep::LeadIn(sent.end.offset) {
             self.step = NextStep::DeleteLeadIn;
         }
     }
@@ -245,6 +294,10 @@ impl PartitionCopy {
 
     pub fn fail(&mut self, obstacle: Obstacle, now: MonotonicMillis) {
         self.step = NextStep::FindEnd;
+        // What the source has lost after the mirror's end is no reason to stop.
+        if matches!(obstacle, Obstacle::Stopped(_)) {
+            self.position = self.end;
+        }
         match obstacle {
             Obstacle::Waiting(_) if self.status.stop_reason().is_some() => {}
             Obstacle::Stopped(_) if !self.may_stop => {
@@ -260,7 +313,7 @@ impl PartitionCopy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::configs::Retention;
+    use bytes::Bytes;
     use metadata::config::mirror::MirrorOrigin;
     use protocol::{
         compression::Compression,
@@ -268,13 +321,20 @@ mod tests {
         record_batch::{BatchBuilder, mirroring::gap_marker},
     };
 
-    /// Returns the copy of a topic whose tombstones last for 100 ms.
+    const HOUR: Retention = Retention { deletes: true, ms: Some(3_600_000), bytes: None };
+    const UNLIMITED: Retention = Retention { deletes: true, ms: None, bytes: None };
+
     fn new_copy() -> PartitionCopy {
+        copy_of_kind("continuous")
+    }
+
+    /// Returns the copy of a topic whose tombstones last for 100 ms.
+    fn copy_of_kind(kind: &str) -> PartitionCopy {
         let topic = MirroredTopic {
             source: "orders".into(),
             target: "orders".into(),
             target_id: TopicId::ZERO,
-            origin: MirrorOrigin::parse("continuous:1000:q1Sh-9_ISia_zwGINzRvyQ:cluster").unwrap(),
+            origin: MirrorOrigin::parse(&format!("{kind}:1000:q1Sh-9_ISia_zwGINzRvyQ:cluster")).unwrap(),
             partitions: 1,
             tombstone_lifetime_ms: Some(100),
             retention: Retention::default(),
@@ -292,12 +352,67 @@ mod tests {
         copy
     }
 
+    fn ending_at(end: MirrorEnd) -> MirroredBatches {
+        MirroredBatches { bytes: Bytes::new(), end, position: end, has_removals: false }
+    }
+
+    /// Copies up to `to` from a source that ends at `stable_end`.
+    fn copy_up_to(copy: &mut PartitionCopy, to: i64, stable_end: i64) {
+        let batch = gap_marker(copy.end.offset..Offset(to), LeaderEpoch(0), WallMillis(0));
+        let data = PartitionData::default().with_records(Some(batch.freeze())).with_last_stable_offset(stable_end);
+        let batches = copy.on_fetched(&data, WallMillis(0)).unwrap();
+        copy.on_appended(&batches, Offset(0)..Offset(to));
+    }
+
+    #[test]
+    fn overtaken_mirror_starts_with_source_unless_it_keeps_more() {
+        for (own, source, is_accepted, expected) in [
+            (HOUR, HOUR, false, Ok(())),
+            (HOUR, UNLIMITED, false, Ok(())),
+            (UNLIMITED, UNLIMITED, false, Ok(())),
+            (UNLIMITED, HOUR, false, Err(StopReason::Overtaken(Offset(10)))),
+            (UNLIMITED, HOUR, true, Ok(())),
+            (Retention::default(), HOUR, true, Err(StopReason::OvertakenWithoutDeletion(Offset(10)))),
+        ] {
+            let mut copy = restarted(7, 0);
+            assert_eq!(copy.on_overtaken(Offset(40), own, source, is_accepted), expected, "{own:?} of {source:?}");
+            assert_eq!(copy.step == NextStep::LeadIn(Offset(40)), expected.is_ok());
+        }
+    }
+
+    #[test]
+    fn first_copy_lasts_until_mirror_has_what_source_had_at_first() {
+        let goes_on = |copy: &mut PartitionCopy| copy.on_overtaken(Offset(40), UNLIMITED, HOUR, false).is_ok();
+        for (kind, outlasts) in [("continuous", false), ("once", true)] {
+            let mut copy = copy_of_kind(kind);
+            assert!(goes_on(&mut copy));
+            copy_up_to(&mut copy, 5, 20);
+            copy_up_to(&mut copy, 19, 30);
+            assert!(goes_on(&mut copy));
+            copy_up_to(&mut copy, 20, 30);
+            assert_eq!(goes_on(&mut copy), outlasts, "{kind}");
+        }
+    }
+
+    #[test]
+    fn position_stays_ahead_of_mirror_until_copy_may_have_to_stop() {
+        let mut copy = restarted(7, 0);
+        let position = MirrorEnd { offset: Offset(15), ..copy.end };
+        copy.on_appended(&MirroredBatches { position, ..ending_at(copy.end) }, Offset(0)..Offset(10));
+        copy.fail(Obstacle::Waiting(String::new()), MonotonicMillis(0));
+        copy.on_offsets_found(Offset(0)..Offset(10));
+        assert_eq!(copy.position.offset, Offset(15));
+
+        copy.fail(Obstacle::Stopped(StopReason::Diverged), MonotonicMillis(0));
+        assert_eq!(copy.position.offset, Offset(10));
+    }
+
     #[test]
     fn copy_chooses_its_start_only_until_lead_in_is_deleted() {
         let mut copy = restarted(-1, -1);
         assert_eq!(copy.step, NextStep::FindStart);
         copy.on_start_found(Offset(25));
-        copy.on_appended(MirrorEnd::without_batch(Offset(25)), Offset(0)..Offset(25));
+        copy.on_appended(&conversion::lead_in(Offset(10), Offset(25)), Offset(0)..Offset(25));
         assert_eq!(copy.step, NextStep::DeleteLeadIn);
 
         let mut copy = new_copy();
@@ -309,7 +424,7 @@ mod tests {
     fn copy_reads_its_source_epoch_after_restart_and_after_partial_append() {
         let mut copy = restarted(7, 0);
         assert_eq!((copy.step, copy.end.source_epoch), (NextStep::Copy, Some(LeaderEpoch(7))));
-        copy.on_appended(MirrorEnd { offset: Offset(30), ..copy.end }, Offset(0)..Offset(20));
+        copy.on_appended(&ending_at(MirrorEnd { offset: Offset(30), ..copy.end }), Offset(0)..Offset(20));
         assert_eq!(copy.step, NextStep::ReadLastBatch(Offset(20)));
     }
 
@@ -358,11 +473,11 @@ mod tests {
     #[test]
     fn idle_copy_follows_start_and_lost_end_of_mirror() {
         let mut copy = restarted(7, 0);
-        copy.on_appended(copy.end, Offset(4)..Offset(10));
+        copy.on_appended(&ending_at(copy.end), Offset(4)..Offset(10));
         assert_eq!(copy.status.offsets, Some(Offset(4)..Offset(10)));
         assert_eq!((copy.step, copy.has_advanced), (NextStep::Copy, false));
 
-        copy.on_appended(copy.end, Offset(4)..Offset(6));
+        copy.on_appended(&ending_at(copy.end), Offset(4)..Offset(6));
         assert_eq!((copy.step, copy.status.end()), (NextStep::ReadLastBatch(Offset(6)), Some(Offset(6))));
     }
 

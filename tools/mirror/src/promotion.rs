@@ -1,10 +1,11 @@
 //! Ends a copy: catches up with the source, copies the groups once more, and makes the mirrors ordinary topics.
 //!
-//! No mirror is promoted until all have passed the checks, so a promotion that fails can be repeated.
+//! No mirror is promoted until all have passed the checks, so a promotion that fails can be repeated. A one-time copy
+//! finishes the other topics if some are blocked, and fails afterwards.
 
 use crate::{
     ClusterRole::{Source, Target},
-    Mirror, MirrorError, MirrorOptions, MirrorPurpose, Obstacle, PartitionProgress, STEP_TIMEOUT, admin,
+    Mirror, MirrorError, MirrorOptions, MirrorPurpose, NoteListener, Obstacle, PartitionProgress, STEP_TIMEOUT, admin,
     requests::{self, ENTRIES_MAX, offset_lookup},
     round,
     topics::{MirroredTopics, find_topics},
@@ -47,6 +48,15 @@ impl Mirror {
         let partitions = self.progress.partitions();
         let topics = self.topics.send_replace(MirroredTopics::new());
         Box::pin(promote_all(&self.target, &topics, &self.options)).await?;
+
+        let blocked = std::mem::take(&mut self.blocked_topics);
+        if !blocked.is_empty() && !topics.is_empty() {
+            let names = Vec::from_iter(blocked.keys().cloned()).join(", ");
+            self.note(format!(
+                "copied all topics but {names}: select only what is missing when you run the command again"
+            ));
+        }
+        self.last_of(blocked.into_values().collect())?;
         Ok(partitions)
     }
 
@@ -166,6 +176,7 @@ impl Mirror {
                 }
             }
 
+            let stopped = self.set_aside_blocked(stopped);
             self.last_of(stopped)?;
             match stall {
                 None => return Ok(()),
@@ -181,19 +192,29 @@ impl Mirror {
 /// What was not copied is lost, and a transaction that spans partitions may be there only in part.
 ///
 /// # Errors
-/// A pattern matches no present or former mirror, or the target does not respond.
-pub async fn promote_without_source(target: &Cluster, options: &MirrorOptions) -> Result<Vec<String>, MirrorError> {
+/// A pattern matches no present or former mirror, or the target refuses or does not respond.
+pub async fn promote_without_source(
+    target: &Cluster,
+    options: &MirrorOptions,
+    listener: NoteListener,
+) -> Result<Vec<String>, MirrorError> {
     let mut patience = Patience::new(options);
-    let found = loop {
+    let mut in_target = loop {
         match Box::pin(find_topics(target, Target, options)).await {
-            Ok(found) => break found,
+            Ok(in_target) => break in_target,
             Err(error) => patience.wait_for_retry(error).await?,
         }
     };
+    for omission in in_target.omissions() {
+        listener(&omission);
+    }
+    if let Some((_, failure)) = in_target.refused.pop_first() {
+        return Err(failure);
+    }
 
     let mut topics = MirroredTopics::new();
     let mut matched = Vec::new();
-    for (name, topic) in &found {
+    for (name, topic) in &in_target.found {
         if let Some(mirror) = topic.as_mirror(name, options) {
             topics.insert(name.clone(), Arc::new(mirror));
         } else if !topic.is_promoted() {

@@ -1,12 +1,13 @@
-//! The copier's requests to one leader. They name topics by id, so that none reaches a recreated topic.
+//! The copier's requests. Fetches and appends go to one leader, and name topics by id, so that none reaches a recreated
+//! topic.
 
-use crate::STEP_TIMEOUT;
+use crate::{STEP_TIMEOUT, admin, configs::DescribedConfigs};
 use bytes::Bytes;
 use client::{
-    ClientError, Cluster, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, PartitionName,
+    ClientError, Cluster, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, PartitionName, admin::ConfigResource,
     cluster::ConnectionPurpose,
 };
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use protocol::{
     ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis},
     messages::{
@@ -163,6 +164,29 @@ pub(crate) async fn first_offsets(
         }
     }
     Ok(offsets)
+}
+
+/// Returns the configs of each topic, or the error for that topic.
+pub(crate) async fn topic_configs(
+    cluster: &Cluster,
+    names: &SortedSet<String>,
+) -> Result<SortedMap<String, Result<DescribedConfigs, ClientError>>, ClientError> {
+    let mut results = SortedMap::new();
+    let mut resources = Vec::new();
+    for name in names {
+        results.insert(name.clone(), Err(ClientError::UnknownTopic { topic: name.clone() }));
+        resources.push(ConfigResource::Topic(name.clone()));
+    }
+
+    for resources in resources.chunks(ENTRIES_MAX) {
+        let described = admin(cluster).describe_configs(resources).await?;
+        for description in described {
+            if let ConfigResource::Topic(name) = description.resource {
+                results.insert(name, description.entries);
+            }
+        }
+    }
+    Ok(results)
 }
 
 /// Returns a consumer that only looks up offsets.

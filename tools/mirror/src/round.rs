@@ -3,14 +3,15 @@
 
 use crate::{
     ClusterRole::{self, Source, Target},
-    Obstacle, StopReason, admin,
+    Obstacle, SharedListener, StopReason, admin,
+    configs::Retention,
     conversion::{self, MirroredBatches},
     partition::{NextStep, PartitionCopy},
     requests::{self, ENTRIES_MAX, FetchEntry},
 };
 use bytes::Bytes;
 use client::{ClientError, Cluster, ErrorCode};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, WallMillis};
 use runtime::time;
 use std::time::Duration;
@@ -33,6 +34,8 @@ pub(crate) struct CopyContext {
     pub source: Cluster,
     pub target: Cluster,
     pub since: Option<WallMillis>,
+    pub accepts_missed_records: bool,
+    pub listener: SharedListener,
 }
 
 pub(crate) fn now() -> MonotonicMillis {
@@ -148,7 +151,7 @@ impl CopyContext {
             tp: copy.id_in(role),
             offset,
             current_leader_epoch: leader.map_or(LeaderEpoch::UNKNOWN, |leader| leader.leader_epoch),
-            last_fetched_epoch: copy.end.source_epoch.filter(|_| role == Source),
+            last_fetched_epoch: copy.position.source_epoch.filter(|_| role == Source),
             expects_records: role == Target || copy.is_behind(),
         }
     }
@@ -233,7 +236,7 @@ impl CopyContext {
     }
 
     async fn copy(&self, route: Route, copies: Vec<&mut PartitionCopy>) {
-        let entries = Vec::from_iter(copies.iter().map(|copy| self.fetch_entry(Source, copy, copy.end.offset)));
+        let entries = Vec::from_iter(copies.iter().map(|copy| self.fetch_entry(Source, copy, copy.position.offset)));
         let fetched_at = now();
         let mut results = requests::fetch(&self.source, route.source, &entries).await;
 
@@ -254,11 +257,58 @@ impl CopyContext {
         for copy in self.append(route, appends).await {
             copy.on_copied(fetched_at);
         }
+
+        let mut overtaken = Vec::new();
         for (copy, log_start) in self.with_first_offsets(out_of_range, None).await {
-            let end = copy.end.offset;
-            let reason = if end < log_start { StopReason::Overtaken(end) } else { StopReason::Diverged };
-            copy.fail(Obstacle::Stopped(reason), now());
+            if copy.end.offset < log_start {
+                overtaken.push((copy, log_start));
+            } else {
+                copy.fail(Obstacle::Stopped(StopReason::Diverged), now());
+            }
         }
+        if !overtaken.is_empty() {
+            Box::pin(self.follow_log_starts(route, overtaken)).await;
+        }
+    }
+
+    /// Lets each mirror start again at the source's log start offset, which has passed its end, or stops its copy.
+    ///
+    /// That deletes records, so it relies on nothing from earlier rounds. While this copier was cut off, an operator may
+    /// have shortened the source's retention, and another copier may have gone on.
+    async fn follow_log_starts(&self, route: Route, overtaken: Vec<(&mut PartitionCopy, Offset)>) {
+        let sources = SortedSet::from_iter(overtaken.iter().map(|(copy, _)| copy.topic.source.to_string()));
+        let mirrors = SortedSet::from_iter(overtaken.iter().map(|(copy, _)| copy.topic.target.to_string()));
+        let entries = Vec::from_iter(overtaken.iter().map(|(copy, _)| (copy.id_in(Target), Bytes::new())));
+        let source_configs = requests::topic_configs(&self.source, &sources).await;
+        let mirror_configs = requests::topic_configs(&self.target, &mirrors).await;
+        let mut ends = requests::append(&self.target, route.target, entries).await;
+
+        for (copy, log_start) in overtaken {
+            let topic = copy.topic.clone();
+            let source = source_configs.as_ref().and_then(|configs| configs[&*topic.source].as_ref());
+            let own = mirror_configs.as_ref().and_then(|configs| configs[&*topic.target].as_ref());
+            match (ends.take(copy.id_in(Target)), own, source) {
+                (Err(error), _, _) => self.fail(copy, Target, error),
+                (_, Err(error), _) => self.fail(copy, Target, error.clone()),
+                (_, _, Err(error)) => self.fail(copy, Source, error.clone()),
+                (Ok(offsets), _, _) if offsets.end != copy.end.offset => copy.on_offsets_found(offsets),
+                (Ok(_), Ok(own), Ok(source)) => {
+                    self.follow_log_start(copy, log_start, Retention::of(own), Retention::of(source));
+                }
+            }
+        }
+    }
+
+    fn follow_log_start(&self, copy: &mut PartitionCopy, log_start: Offset, own: Retention, source: Retention) {
+        if let Err(reason) = copy.on_overtaken(log_start, own, source, self.accepts_missed_records) {
+            copy.fail(Obstacle::Stopped(reason), now());
+            return;
+        }
+        let name = copy.name_in(Source);
+        let missed = format!("offsets {} to {} of {name}", copy.end.offset, log_start.plus(-1));
+        (self.listener)(&format!(
+            "the source has deleted {missed} before they were copied: the mirror now starts at {log_start} too"
+        ));
     }
 
     /// Returns the partitions whose append has succeeded.
@@ -274,7 +324,7 @@ impl CopyContext {
         for (copy, batches) in appends {
             match results.take(copy.id_in(Target)) {
                 Ok(offsets) => {
-                    copy.on_appended(batches.end, offsets);
+                    copy.on_appended(&batches, offsets);
                     appended.push(copy);
                 }
                 Err(error) => self.fail(copy, Target, error),

@@ -2,19 +2,22 @@
 //!
 //! A mirror gets its configs once. A later difference is reported and not copied, so that a mistake in the source, such as
 //! a short retention, deletes nothing in the target.
+//!
+//! A topic that a cluster refuses does not hold up the others. Only a promotion needs all of them.
 
 use crate::{
     ClusterRole::{self, Source, Target},
     Mirror, MirrorError, MirrorOptions, MirrorPurpose, STEP_TIMEOUT, admin,
     configs::{self, ConfigPlan, DescribedConfigs, Retention},
-    requests::{ENTRIES_MAX, FETCH_VERSION_MIN},
+    requests::{self, FETCH_VERSION_MIN},
 };
-use client::{ClientError, Cluster, NewTopic, PartitionName, admin::ConfigResource};
-use collections::SortedMap;
+use client::{ClientError, Cluster, NewTopic, PartitionName};
+use collections::{SortedMap, SortedSet};
 use metadata::config::mirror::{self, MirrorOrigin};
 use protocol::{
     ids::{PartitionIndex, TopicId, TopicPartition, WallMillis},
     messages::FetchRequest,
+    topic_name::is_internal,
     wording::counted,
 };
 use runtime::time;
@@ -84,35 +87,62 @@ impl FoundTopic {
     }
 }
 
-/// Returns the selected topics of a cluster, by their names in the source.
+/// The topics of one cluster that the patterns match, by their names in the source.
+#[derive(Default)]
+pub(crate) struct MatchedTopics {
+    pub found: SortedMap<String, FoundTopic>,
+    /// Those whose configs the cluster refuses to describe.
+    pub refused: SortedMap<String, MirrorError>,
+    /// Those that start with an underscore, and that only a wildcard matches.
+    unselected: Vec<String>,
+}
+
+impl MatchedTopics {
+    /// Returns a note for each topic that is left out although the user has not asked for that.
+    pub fn omissions(&self) -> Vec<String> {
+        let why = "because its name starts with an underscore";
+        let describe = |name: &String| format!("{name} is left out, {why}: add --topic {name}, or --exclude {name}");
+        self.unselected.iter().map(describe).collect()
+    }
+}
+
 pub(crate) async fn find_topics(
     cluster: &Cluster,
     role: ClusterRole,
     options: &MirrorOptions,
-) -> Result<SortedMap<String, FoundTopic>, MirrorError> {
-    let client = admin(cluster);
+) -> Result<MatchedTopics, MirrorError> {
     let prefix = if role == Source { "" } else { options.prefix.as_str() };
-    let mut found = SortedMap::new();
-    let mut resources = Vec::new();
-    let listed = client.list_topics().await;
+    let mut matched = MatchedTopics::default();
+    let mut selected = Vec::new();
+    let listed = admin(cluster).list_topics().await;
     for topic in listed.map_err(|error| role.failed("list the topics", error))? {
-        let Some(name) = topic.name.strip_prefix(prefix) else { continue };
-        if !topic.is_internal && options.topics.matches_topic(name) && !options.excluded_topics.matches(name) {
-            let partitions = topic.partitions as i32;
-            found.insert(name.to_owned(), FoundTopic { id: topic.topic_id, partitions, configs: SortedMap::new() });
-            resources.push(ConfigResource::Topic(topic.name));
+        let Some(name) = topic.name.strip_prefix(prefix).map(str::to_owned) else { continue };
+        if topic.is_internal || is_internal(&name) || options.excluded_topics.matches(&name) {
+            continue;
+        }
+        if options.topics.selects_topic(&name) {
+            selected.push((name, topic));
+        } else if options.topics.matches(&name) {
+            matched.unselected.push(name);
         }
     }
 
-    for resources in resources.chunks(ENTRIES_MAX) {
-        let described = client.describe_configs(resources).await;
-        for description in described.map_err(|error| role.failed("describe the topics", error))? {
-            let ConfigResource::Topic(name) = description.resource else { continue };
-            let Some(topic) = found.get_mut(name.strip_prefix(prefix).unwrap_or_default()) else { continue };
-            topic.configs = description.entries.map_err(|error| role.failed(&format!("describe {name}"), error))?;
+    let names = SortedSet::from_iter(selected.iter().map(|(_, topic)| topic.name.clone()));
+    let described = requests::topic_configs(cluster, &names).await;
+    let mut described = described.map_err(|error| role.failed("describe the topics", error))?;
+    for (name, topic) in selected {
+        let Some(result) = described.remove(&topic.name) else { continue };
+        let action = format!("describe the configs of {}", topic.name);
+        match result.map_err(|error| role.failed_for(&name, &action, error)) {
+            Ok(configs) => {
+                let partitions = topic.partitions as i32;
+                matched.found.insert(name, FoundTopic { id: topic.topic_id, partitions, configs });
+            }
+            Err(failure) if failure.is_retriable() => return Err(failure),
+            Err(failure) => drop(matched.refused.insert(name, failure)),
         }
     }
-    Ok(found)
+    Ok(matched)
 }
 
 /// What must be done about the selected topics.
@@ -136,17 +166,42 @@ impl Mirror {
         let cluster_id = self.source.view().cluster_id().unwrap_or_default().to_owned();
         if !self.options.prefix.is_empty() && self.target.view().cluster_id() == Some(cluster_id.as_str()) {
             // Within one cluster, a pattern can match the mirrors themselves.
-            sources.retain(|name, topic| {
+            sources.found.retain(|name, topic| {
                 !(name.starts_with(&self.options.prefix) && topic.configs.contains_key(mirror::KEY))
             });
         }
 
-        let mut plan = self.plan(sources, &targets, &cluster_id);
+        for omission in sources.omissions() {
+            self.note(omission);
+        }
+
+        let mut plan = self.plan(sources, targets, &cluster_id);
+        plan.failures = self.set_aside_blocked(std::mem::take(&mut plan.failures));
+        plan.mirrors.retain(|name, _| !self.blocked_topics.contains_key(name));
+        plan.to_create.retain(|(name, _)| !self.blocked_topics.contains_key(name));
         if plan.failures.is_empty() || self.options.purpose == MirrorPurpose::ContinuousCopy {
             Box::pin(self.carry_out(&mut plan, &cluster_id)).await;
             self.topics.send_replace(plan.mirrors);
         }
-        self.last_of(plan.failures)
+        let failures = self.set_aside_blocked(plan.failures);
+        self.last_of(failures)
+    }
+
+    /// Lets a one-time copy go on without the topics that these failures block. Returns the failures that remain.
+    pub(crate) fn set_aside_blocked(&mut self, failures: Vec<MirrorError>) -> Vec<MirrorError> {
+        if self.options.purpose != MirrorPurpose::OneTimeCopy {
+            return failures;
+        }
+        let mut remaining = Vec::new();
+        for failure in failures {
+            let Some(name) = failure.blocked_topic() else {
+                remaining.push(failure);
+                continue;
+            };
+            self.topics.send_modify(|topics| drop(topics.remove(&name)));
+            self.blocked_topics.entry(name).or_insert(failure);
+        }
+        remaining
     }
 
     /// Returns the last failure that needs an operator, or else any, and notes the other such failures.
@@ -159,22 +214,17 @@ impl Mirror {
         last.map_or(Ok(()), Err)
     }
 
-    fn plan(
-        &mut self,
-        sources: SortedMap<String, FoundTopic>,
-        targets: &SortedMap<String, FoundTopic>,
-        cluster_id: &str,
-    ) -> TopicPlan {
+    fn plan(&mut self, sources: MatchedTopics, targets: MatchedTopics, cluster_id: &str) -> TopicPlan {
         let purpose = self.options.purpose;
         let is_one_time = purpose == MirrorPurpose::OneTimeCopy;
         let mut plan = TopicPlan::default();
-        for (name, target) in targets {
+        for (name, target) in &targets.found {
             let Some(mut topic) = target.as_mirror(name, &self.options) else { continue };
             // A one-time copy would promote a continuous mirror without its checks, and its own may be only a slice.
             if topic.origin.cluster_id != cluster_id || is_one_time != topic.origin.is_one_time {
                 continue;
             }
-            if let Some(source) = sources.get(name).filter(|source| source.id == topic.origin.topic_id) {
+            if let Some(source) = sources.found.get(name).filter(|source| source.id == topic.origin.topic_id) {
                 topic.tombstone_lifetime_ms = source.tombstone_lifetime_ms(&self.options);
                 topic.source_retention = Retention::of(&source.configs);
                 if source.partitions > topic.partitions {
@@ -190,13 +240,16 @@ impl Mirror {
             plan.mirrors.insert(name.clone(), Arc::new(topic));
         }
 
-        let names = Vec::from_iter(sources.keys().chain(plan.mirrors.keys()).map(String::as_str));
+        let in_source = sources.found.keys().chain(sources.refused.keys());
+        let names = Vec::from_iter(in_source.chain(plan.mirrors.keys()).map(String::as_str));
         if let Some(pattern) = self.options.topics.unmatched(&names) {
             plan.failures.push(MirrorError::NoTopic(pattern));
         }
-        for (name, source) in sources {
+        for (name, source) in sources.found {
             let in_target = self.options.name_in_target(&name);
-            match targets.get(&name) {
+            match targets.found.get(&name) {
+                // The failure is reported below. It hides whether the target's topic is a mirror.
+                None if targets.refused.contains_key(&name) => {}
                 Some(_) if plan.mirrors.contains_key(&name) => {}
                 Some(target) if target.is_promoted() && !is_one_time => {
                     self.note(format!("{in_target} is promoted, and is no longer compared with the source"));
@@ -206,6 +259,8 @@ impl Mirror {
                 None => plan.to_create.push((name, source)),
             }
         }
+        plan.failures.extend(sources.refused.into_values());
+        plan.failures.extend(targets.refused.into_values());
         plan
     }
 
@@ -251,17 +306,21 @@ impl Mirror {
         };
         let target = self.options.name_in_target(name);
         let replicas = self.replicas_for(name).await?;
-        let ConfigPlan { copied, left_out } = ConfigPlan::new(&source.configs, &self.options);
+        let ConfigPlan { copied, left_out, not_inherited } = ConfigPlan::new(&source.configs, &self.options);
         let wanted = NewTopic { configs: copied, ..NewTopic::new(&target, source.partitions, replicas) };
         let wanted = [wanted.with_config(mirror::KEY, &origin.to_string())];
 
         if !left_out.is_empty() {
             self.note(format!("{target} does not get the source's {}", left_out.join(", ")));
         }
+        if !not_inherited.is_empty() {
+            self.note(format!("mirrors do not inherit {} from the source's brokers", not_inherited.join(", ")));
+        }
         let results = admin(&self.target).create_topics(&wanted, false).await;
         let unanswered = ClientError::UnknownTopic { topic: target.clone() };
         let created = results.and_then(|mut results| results.remove(&target).unwrap_or(Err(unanswered)));
-        let created = created.map_err(|error| Target.failed(&format!("create the mirror {target}"), error))?;
+        let created =
+            created.map_err(|error| Target.failed_for(name, &format!("create the mirror {target}"), error))?;
         let size = format!("{} and {}", counted(source.partitions, "partition"), counted(replicas, "replica"));
         (self.listener)(&format!("created the mirror {target} with {size}"));
 
@@ -278,17 +337,22 @@ impl Mirror {
     }
 
     /// A broker that is down counts, so that a restart does not leave a mirror with fewer replicas.
-    async fn replicas_for(&self, name: &str) -> Result<i16, MirrorError> {
+    async fn replicas_for(&mut self, name: &str) -> Result<i16, MirrorError> {
         if let Some(replicas) = self.options.replicas {
             return Ok(replicas);
         }
         let brokers = admin(&self.target).list_brokers().await;
         let brokers = brokers.map_err(|error| Target.failed("list the brokers", error))?;
         let topic = self.source.topic(name, STEP_TIMEOUT).await;
-        let topic = topic.map_err(|error| Source.failed(&format!("describe {name}"), error))?;
+        let topic = topic.map_err(|error| Source.failed_for(name, &format!("describe {name}"), error))?;
 
         // A partition has more replicas while it is reassigned.
         let counts = topic.partitions.values().map(|partition| partition.replicas.len());
-        Ok(counts.fold(brokers.len(), usize::min) as i16)
+        let in_source = counts.min().unwrap_or(brokers.len());
+        if in_source > brokers.len() {
+            let available = counted(brokers.len(), "broker");
+            self.note(format!("{name} has {in_source} replicas in the source, but the target has only {available}"));
+        }
+        Ok(in_source.min(brokers.len()) as i16)
     }
 }

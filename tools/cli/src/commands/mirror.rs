@@ -28,7 +28,7 @@ const SYNC_PERIOD: Duration = Duration::from_secs(5);
 /// The cluster of --from is the source, and is only read. The target is the cluster of --bootstrap, and must be gregor.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --from-time 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*'\n  gregor mirror promote --from kafka:9092 --topic '.*'"
+    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --from-time 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*' --topic _schemas\n  gregor mirror promote --from kafka:9092 --topic '.*' --topic _schemas"
 )]
 pub struct MirrorArgs {
     #[command(flatten)]
@@ -81,7 +81,7 @@ struct SelectionArgs {
     /// Properties file of a Kafka client for the source, like --command-config
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
-    /// Regular expression for whole topic names; can be repeated. A topic that starts with _ needs one that does too
+    /// Regular expression for whole topic names; can be repeated. A wildcard leaves out topics that start with _
     #[arg(long = "topic", value_name = "REGEX", required = true)]
     topics: Vec<String>,
     /// Regular expression for topics to leave out; can be repeated
@@ -96,6 +96,9 @@ struct SelectionArgs {
     /// Put this before the name of each topic and group in the target
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
+    /// Go on after records that the source has deleted, although a mirror with a longer retention then loses all of its own
+    #[arg(long)]
+    accept_missed_records: bool,
     /// Go on with a compacted topic although its mirror may keep keys that the source has deleted
     #[arg(long)]
     accept_missed_tombstones: bool,
@@ -128,6 +131,7 @@ impl SelectionArgs {
             groups: NamePatterns::new(&groups).map_err(CliError::usage)?,
             prefix: self.prefix.clone().unwrap_or_default(),
             copies_acls: self.acls,
+            accepts_missed_records: self.accept_missed_records,
             accepts_missed_tombstones: self.accept_missed_tombstones,
             accepts_later_start: self.accept_later_start,
             patience: defaults.patience.max(target.wait.unwrap_or_default()),
@@ -205,7 +209,8 @@ impl Command {
             }
             Self::Promote { selection, accept_data_loss: true, output } => {
                 let options = selection.options(MirrorPurpose::Promotion, &target)?;
-                let promoted = promote_without_source(&connect(target).await?, &options).await?;
+                let promoted =
+                    promote_without_source(&connect(target).await?, &options, Box::new(report::note)).await?;
                 let changes = promoted.iter().map(|topic| Ok((format!("promoted {topic}"), json!({ "topic": topic }))));
                 output::print_changes(output, changes)
             }

@@ -71,6 +71,41 @@ fn copier_serves_metrics_until_promotion_which_needs_its_groups() {
 }
 
 #[test]
+fn group_moves_before_promotion_and_mirror_follows_start_of_source() {
+    let source = TestCluster::start("mirror-moving-source", 1);
+    let target = TestCluster::start("mirror-moving-target", 1);
+    for topic in ["orders", "events", "_schemas"] {
+        source.ok(&format!("topic create {topic} -p 1"));
+        source.produce(topic, "a\nb\nc\n");
+    }
+    source.ok("group reset-offsets billing --topic orders --to-offset 1 --execute");
+
+    let selection = format!("-b $SERVER --from {} --topic '.*'", source.address());
+    let run = format!("exec gregor mirror run {selection} --topic _schemas");
+    let mut copier = Process(shell(&target, &run).stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = lines_of(copier.0.stderr.take().unwrap());
+    assert!(lines.any(|line| line.contains("the group billing is ready to move")));
+    wait_for(&target, "gregor consume events -b $SERVER --from-beginning --exit", "a\nb\nc\n");
+    drop(copier);
+
+    target.ok("group reset-offsets billing --topic orders --to-offset 2 --execute");
+    source.produce("events", "d\ne\nf\n");
+    source.ok("topic delete-records events -p 0 --before-offset 5");
+
+    let promote = format!("gregor mirror promote {selection}");
+    target.ok("config set retention.ms=-1 --topic events");
+    let errors = errors_of(&target, &promote);
+    assert!(errors.contains("_schemas is left out") && errors.contains("give --accept-missed-records"), "{errors}");
+    assert_eq!(target.ok("consume events --from-beginning --exit"), "a\nb\nc\n");
+
+    let notes = ok(&target, &format!("{promote} --topic _schemas --accept-missed-records"));
+    assert!(notes.contains("offsets 3 to 4 of events-0") && notes.contains("billing is ahead"), "{notes}");
+    assert_eq!(target.ok("consume events --from-beginning --exit"), "f\n");
+    assert_eq!(target.ok("consume orders --group billing -n 1"), "c\n");
+    target.produce("_schemas", "d\n");
+}
+
+#[test]
 fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
     let source = TestCluster::start_with("mirror-secured-source", 1, &["--tls", "--sasl", "scram"]);
     let target = TestCluster::start_with("mirror-secured-target", 1, &["--tls", "--sasl", "scram"]);
@@ -91,10 +126,14 @@ fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
     assert!(errors.contains("has stopped: the target refuses"), "{errors}");
     let consume = format!("gregor consume orders --from-beginning --exit {AS_ADMIN} 2>/dev/null");
     assert_eq!(ok(&target, &consume), "");
-    ok(&target, &format!("gregor acl create alice alter topic:orders {AS_ADMIN} && {as_alice}"));
+
+    // Alice may not create the second topic.
+    ok(&source, &format!("gregor topic create payments -p 1 {AS_ADMIN}"));
+    ok(&target, &format!("gregor acl create alice alter topic:orders {AS_ADMIN}"));
+    let errors = errors_of(&target, &format!("{as_alice} --topic payments"));
+    assert!(errors.contains("copied all topics but payments"), "{errors}");
     assert_eq!(ok(&target, &consume), "a\n");
 
-    ok(&source, &format!("gregor topic create payments -p 1 {AS_ADMIN}"));
     let notes = ok(&target, &format!("{} --acls {AS_ADMIN}", copy.replace("--topic orders", "--topic payments")));
     assert!(notes.contains("added 1 ACL") && notes.contains("keeps 6 ACLs"), "{notes}");
     wait_for(&target, &format!("gregor acl list --user bob {AS_ADMIN}"), "READ");

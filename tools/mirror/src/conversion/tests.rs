@@ -32,8 +32,10 @@ fn emptied(offset: i64) -> Vec<u8> {
     empty_batch(&BatchHeader::parse(&data(offset, 1)).unwrap()).to_vec()
 }
 
+/// The source has more than these batches.
 fn convert_at(offset: i64, fetched: &[Vec<u8>], aborted: &[AbortedTransaction]) -> MirroredBatches {
-    convert(MirrorEnd::without_batch(Offset(offset)), &fetched.concat(), aborted).unwrap()
+    let end = MirrorEnd::without_batch(Offset(offset));
+    convert(end, end, Offset(i64::MAX), &fetched.concat(), aborted).unwrap()
 }
 
 /// Describes the offsets of each batch and of its records. A broker must accept them, and a restart find the same end.
@@ -71,8 +73,21 @@ fn aborted_records_and_markers_become_gaps() {
 #[test]
 fn compacted_offsets_go_to_next_batch() {
     let converted = convert_at(0, &[data(5, 1), emptied(9), data(20, 1), emptied(30)], &[]);
-    assert_eq!(layout(&converted), ["0..7 [5, 6]", "7..22 [20, 21]", "22..32 gap"]);
+    assert_eq!(layout(&converted), ["0..7 [5, 6]", "7..22 [20, 21]"]);
+    assert_eq!(converted.position.offset, Offset(32));
     assert!(converted.has_removals);
+
+    let next = convert(converted.end, converted.position, Offset(5_000_002), &data(5_000_000, 1), &[]).unwrap();
+    assert_eq!(layout(&next), ["22..5000002 [5000000, 5000001]"]);
+}
+
+#[test]
+fn emptied_batch_gets_marker_only_at_end_of_source() {
+    let passed = convert_at(0, &[emptied(9)], &[]);
+    assert!(passed.bytes.is_empty());
+
+    let last = convert(passed.end, passed.position, Offset(32), &emptied(30), &[]).unwrap();
+    assert_eq!(layout(&last), ["0..32 gap"]);
 }
 
 #[test]
@@ -85,19 +100,19 @@ fn copy_starts_inside_batch_and_ignores_incomplete_one() {
 fn huge_gap_takes_several_appends() {
     let fetched = [data(2_000_000_000, 1)];
     assert_eq!(layout(&convert_at(0, &fetched, &[])), ["0..1073741824 gap"]);
-    assert_eq!(
-        layout(&convert_at(OFFSETS_MAX, &fetched, &[])),
-        ["1073741824..2000000000 gap", "2000000000..2000000002 [2000000000, 2000000001]"]
-    );
+    assert_eq!(layout(&convert_at(OFFSETS_MAX, &fetched, &[])), ["1073741824..2000000002 [2000000000, 2000000001]"]);
+    // No marker is needed where only the sum of two gaps is too long.
+    assert_eq!(layout(&convert_at(0, &[data(9, 1), data(OFFSETS_MAX, 1)], &[])), ["0..11 [9, 10]"]);
     assert_eq!(layout(&lead_in(Offset(0), Offset(i64::MAX))), ["0..1073741824 gap"]);
 }
 
 #[test]
 fn corrupt_batch_gets_no_new_crc_and_old_format_is_refused() {
     let start = MirrorEnd::without_batch(Offset(0));
+    let error_of = |fetched: &[u8]| convert(start, start, Offset(2), fetched, &[]).unwrap_err();
     let mut batch = data(0, 1);
     batch[70] ^= 1;
-    assert!(matches!(convert(start, &batch, &[]), Err(BatchError::BadCrc { .. })));
+    assert!(matches!(error_of(&batch), BatchError::BadCrc { .. }));
     batch[MAGIC_AT] = 1;
-    assert_eq!(convert(start, &batch[..40], &[]).unwrap_err(), BatchError::BadMagic { magic: 1 });
+    assert_eq!(error_of(&batch[..40]), BatchError::BadMagic { magic: 1 });
 }
