@@ -17,7 +17,7 @@ pub use history::event::{
     RawReply, RawRequest, RecordKey, RecordTag, RejectionCause, TransactionAction, TransactionEvent, TransactionName,
 };
 pub use inspection::{InspectedDirectory, Inspection, MemoryCounts, segment_base};
-pub use mirror::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
+pub use mirror::{MIRROR_PREFIX, MOVED_GROUP, MOVED_METADATA, MirrorClaim, MirrorEvent};
 pub use operator::OperatorAction;
 pub use scenario::Budget;
 pub use socket_server::event::{HandlerEvent, IncomingRequest, RequestId};

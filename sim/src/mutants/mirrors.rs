@@ -67,4 +67,32 @@ pub const ALL: &[Mutant] = &[
         expected: &["mirrors_end_for_a_reason"],
         seeds_max: 5_000,
     },
+    Mutant {
+        name: "mirror-starts-after-source",
+        source: "smoke",
+        about: "a mirror that the source's start has passed goes on one offset later than that",
+        expected: &["mirrors_match_source"],
+        seeds_max: 20_000,
+    },
+    Mutant {
+        name: "mirror-ignores-longer-retention",
+        source: "smoke",
+        about: "a mirror follows the source's start, although it is meant to keep its records for longer",
+        expected: &["mirrors_match_source"],
+        seeds_max: 20_000,
+    },
+    Mutant {
+        name: "mirror-starts-after-any-marker",
+        source: "smoke",
+        about: "a leader takes the gap marker of a transaction for a lead-in, and deletes the records before it",
+        expected: &["deletion_is_allowed"],
+        seeds_max: 1_000,
+    },
+    Mutant {
+        name: "mirror-rewinds-moved-group",
+        source: "smoke",
+        about: "the copier commits a group's offset of the source over a higher one in the target",
+        expected: &["moved_groups_stay_ahead"],
+        seeds_max: 20_000,
+    },
 ];

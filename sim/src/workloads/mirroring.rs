@@ -1,22 +1,28 @@
 //! The copier of `gregor mirror`, between two topics of the one cluster, and an impatient operator.
 //!
-//! The operator restarts the copier, points a producer at the mirror, and tries to promote it too early, now and then by
-//! force. When the source's producers have stopped, the promotion must succeed, or fail for a true reason.
+//! The operator restarts the copier, points a producer at the mirror, moves a consumer to it, and tries to promote it too
+//! early, now and then by force. When the source's producers have stopped, the promotion must succeed, or fail for a true
+//! reason. One operator in three gives the mirror unlimited retention.
 
 use super::{
     ClientSpec,
     inspect::{TIMEOUT, ask},
 };
-use crate::event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
+use crate::event::{MIRROR_PREFIX, MOVED_GROUP, MOVED_METADATA, MirrorClaim, MirrorEvent};
 use client::{
-    PartitionName,
+    Admin, OffsetAndMetadata, PartitionName,
     cluster::{Cluster, ClusterOptions, ConnectionPurpose},
+    consumer::group::offset_commit::OffsetMap,
 };
+use collections::SortedSet;
 use metadata::config::topic_keys;
-use mirror::{Mirror, MirrorError, MirrorOptions, MirrorPurpose, NamePatterns, StopReason, promote_without_source};
+use mirror::{
+    Mirror, MirrorError, MirrorOptions, MirrorPurpose, NamePatterns, PartitionProgress, StopReason,
+    promote_without_source,
+};
 use protocol::{
     compression::Compression,
-    ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis},
     messages::{
         ProduceRequest,
         produce_request::{PartitionProduceData, TopicProduceData},
@@ -71,6 +77,12 @@ impl Operator {
             topic_keys::LOCAL_RETENTION_BYTES.name(),
         ];
         configs.retain(|key, _| passed_on.contains(&key.as_str()));
+        if rand::range(0..3) == 0 {
+            for key in [topic_keys::RETENTION_MS, topic_keys::RETENTION_BYTES] {
+                configs.insert(key.name().to_owned(), "-1".to_owned());
+            }
+        }
+
         let options = MirrorOptions {
             groups: pattern(".+"),
             prefix: MIRROR_PREFIX.to_owned(),
@@ -94,7 +106,7 @@ impl Operator {
             let _ = copier.sync_topics().await;
             let _ = copier.sync_groups().await;
             match rand::range(0..200) {
-                0 => drop(promote_without_source(cluster, &self.options).await),
+                0 => drop(promote_without_source(cluster, &self.options, Box::new(|_| {})).await),
                 1..6 => drop(self.promote(self.options.clone()).await),
                 6..14 => {
                     drop(copier);
@@ -103,6 +115,10 @@ impl Operator {
                 }
                 14..80 => {
                     self.produce_to_mirror(cluster).await;
+                }
+                80..100 => {
+                    let first = copier.progress().partitions().into_iter().next();
+                    Box::pin(move_consumer(cluster, first)).await;
                 }
                 _ => {}
             }
@@ -165,12 +181,34 @@ impl Operator {
     }
 }
 
+/// Commits the mirror's end as the consumer of [`MOVED_GROUP`] does, and then offset 0 in the source.
+async fn move_consumer(cluster: &Cluster, partition: Option<PartitionProgress>) -> Option<()> {
+    let PartitionProgress { source, target, status } = partition?;
+    let end = status.end().filter(|end| *end > Offset::ZERO)?;
+    let admin = Admin::new(cluster.clone(), TIMEOUT);
+    // A scenario without groups is not set up for their coordinators.
+    let groups = admin.list_groups(&SortedSet::new(), &SortedSet::new()).await.ok()?;
+    if groups.is_empty() {
+        return None;
+    }
+
+    commit(&admin, &format!("{MIRROR_PREFIX}{MOVED_GROUP}"), target, end, MOVED_METADATA).await?;
+    commit(&admin, MOVED_GROUP, source, Offset::ZERO, "").await
+}
+
+async fn commit(admin: &Admin, group: &str, name: PartitionName, offset: Offset, metadata: &str) -> Option<()> {
+    let committed = OffsetAndMetadata { offset, leader_epoch: None, metadata: metadata.to_owned() };
+    let offsets = OffsetMap::from([(name.clone(), committed)]);
+    let mut results = admin.alter_group_offsets(group, &offsets).await.ok()?;
+    results.remove(&name)?.ok()
+}
+
 fn claim_of(error: &MirrorError) -> Option<MirrorClaim> {
     let MirrorError::Stopped(name, reason) = error else { return None };
     Some(match reason {
         StopReason::Deleted | StopReason::Recreated => MirrorClaim::SourceDeleted,
         StopReason::Diverged => MirrorClaim::Diverged(name.partition),
-        StopReason::Overtaken(_) => MirrorClaim::Overtaken(name.partition),
+        StopReason::Overtaken(_) | StopReason::OvertakenWithoutDeletion(_) => MirrorClaim::Overtaken(name.partition),
         StopReason::MissedTombstones => MirrorClaim::MissedTombstones(name.partition),
         StopReason::ForeignBatch(_) | StopReason::Unreadable(_) | StopReason::Refused(..) => {
             MirrorClaim::Failed(error.to_string())

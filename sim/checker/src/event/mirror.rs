@@ -6,6 +6,10 @@ use std::time::Duration;
 
 /// A simulated cluster is both the source and the target. This precedes the names of mirrors and of their groups.
 pub const MIRROR_PREFIX: &str = "copy-";
+/// The group whose consumer moves to a mirror. It commits in the source only after it has in the target, and only offset 0.
+pub const MOVED_GROUP: &str = "moved";
+/// The metadata of that consumer's commits in the target, which distinguishes them from a copier's.
+pub const MOVED_METADATA: &str = "by the consumer";
 
 /// The result of an attempt to promote a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +31,7 @@ pub enum MirrorClaim {
     SourceDeleted,
     /// The source has lost records of this partition.
     Diverged(PartitionIndex),
-    /// The source has deleted records of this partition before they were copied.
+    /// The source has deleted records of this partition before they were copied, and the mirror's start does not follow.
     Overtaken(PartitionIndex),
     /// The source has compacted records of this partition before they were copied.
     MissedTombstones(PartitionIndex),

@@ -11,11 +11,14 @@ mod mirrored_offsets_skip_nothing;
 mod mirrors_end_for_a_reason;
 mod mirrors_have_one_writer;
 mod mirrors_match_source;
+mod moved_groups_stay_ahead;
+mod retention;
 
 pub(super) const ALL: &[Invariant] = &[
     mirrors_have_one_writer::INVARIANT,
     mirrors_match_source::INVARIANT,
     mirrored_offsets_skip_nothing::INVARIANT,
+    moved_groups_stay_ahead::INVARIANT,
     mirrors_end_for_a_reason::INVARIANT,
 ];
 

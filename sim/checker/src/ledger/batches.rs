@@ -44,6 +44,12 @@ impl Batch {
         matches!(self.kind, BatchKind::Control(_)) && self.producer_id == ProducerId::NONE
     }
 
+    /// Returns whether this is a gap marker without a source epoch, with which a mirror passes the offsets below its
+    /// source's log start offset.
+    pub fn is_lead_in(&self) -> bool {
+        self.is_gap_marker() && self.base_sequence == Sequence::NONE
+    }
+
     /// Returns the marker of a control batch.
     pub fn marker(&self) -> Option<EndTransactionMarker> {
         match self.kind {

@@ -28,12 +28,19 @@ pub const COPY: TopicPartition =
     TopicPartition { topic_id: TopicId(Uuid::from_u128(77)), partition: PartitionIndex(0) };
 
 pub fn with_mirror(invariant: Invariant) -> Fixture {
+    with_configured_mirror(invariant, &[])
+}
+
+pub fn with_configured_mirror(invariant: Invariant, configs: &[(&str, &str)]) -> Fixture {
     let origin = format!("continuous:0:{}:cluster", orders().topic_id);
-    Fixture::new(invariant)
+    let mut fixture = Fixture::new(invariant)
         .cluster()
         .record(Record::Topic { name: NAME.into(), topic_id: COPY.topic_id })
-        .configure(ConfigResource::Topic(NAME.into()), mirror::KEY, Some(&origin))
-        .record(partition_of(COPY, &[1, 2, 3]))
+        .configure(ConfigResource::Topic(NAME.into()), mirror::KEY, Some(&origin));
+    for &(key, value) in configs {
+        fixture = fixture.configure(ConfigResource::Topic(NAME.into()), key, Some(value));
+    }
+    fixture.record(partition_of(COPY, &[1, 2, 3]))
 }
 
 pub fn record(offset: i64, value: Option<&str>) -> Vec<u8> {
@@ -87,6 +94,11 @@ impl Fixture {
     pub fn copy_batch(self, batch: &[u8]) -> Self {
         let exchange = messages(13, &as_mirror_append(ProduceRequest::default()), Some(ProduceResponse::default()));
         self.receive(1, 0, Plane::Client, &exchange).write_batch(COPY, batch).complete(1, &exchange)
+    }
+
+    /// Broker 1 raises its log start offset of the mirror.
+    pub fn start_mirror_at(self, offset: i64) -> Self {
+        self.log(1, LogEvent::StartAdvanced { partition: COPY, to: Offset(offset), kept_bytes: 0 })
     }
 
     pub fn promote_mirror(self) -> Self {

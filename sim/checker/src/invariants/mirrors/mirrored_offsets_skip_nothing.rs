@@ -1,7 +1,9 @@
 //! Pure. A group that moves to a mirror skips no record. Its copied offset has no leader epoch, and is not beyond the mirror's
 //! end. Nor is it beyond the highest that the group has had in the source, unless the mirror starts later.
+//!
+//! A consumer that has moved commits what it has read in the mirror. `moved_groups_stay_ahead` is about those commits.
 
-use crate::event::MIRROR_PREFIX;
+use crate::event::{MIRROR_PREFIX, MOVED_METADATA};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
@@ -40,6 +42,9 @@ impl Check for MirroredOffsetsSkipNothing {
 impl MirroredOffsetsSkipNothing {
     fn check_record(&mut self, ledger: &Ledger, record: &Record) -> Result<(), String> {
         let Record::Offset { group, topic, partition, value: Some(commit) } = record else { return Ok(()) };
+        if commit.metadata == MOVED_METADATA {
+            return Ok(());
+        }
         let offset = commit.offset;
         let highest = self.highest.entry((group.clone(), topic.clone(), *partition)).or_default();
         *highest = offset.max(*highest);

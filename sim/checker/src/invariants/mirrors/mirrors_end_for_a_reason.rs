@@ -1,5 +1,6 @@
 //! Pure. What a copier tells its operator is true. After the faults, it completes the mirror, or has stopped for a reason
-//! that the source's history shows.
+//! that the source's history shows. Records that the source has deleted are a reason only if the mirror has a longer
+//! retention, or is only compacted.
 //!
 //! A promotion vouches for the records that are committed during its first two seconds, and for a pause of the source that
 //! is as long. That is not required while a node is disturbed, because a leader that is cut off reports an old end. Any
@@ -7,6 +8,7 @@
 //! open for ever. So it is if a partition that the copier needs is corrupt beyond repair. The nearest mutant is
 //! `mirror-keeps-producer-id`, whose copier fails in an intact cluster.
 
+use super::retention::RetentionHistory;
 use crate::event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::time::SimTime;
@@ -75,7 +77,11 @@ impl MirrorsEndForAReason {
             MirrorClaim::SourceDeleted => ledger.metadata.image.topic(mirror.origin.topic_id).is_none(),
             MirrorClaim::Diverged(index) => ledger.losses.has_loss(source(index)),
             MirrorClaim::Overtaken(index) => {
-                ledger.committed.expired_below(source(index)) > ledger.committed.true_high_watermark(target(index))
+                let own = RetentionHistory::of(ledger, topic.id);
+                let of_source = RetentionHistory::of(ledger, mirror.origin.topic_id);
+                let end = ledger.committed.true_high_watermark(target(index));
+                let is_overtaken = ledger.committed.expired_below(source(index)) > end;
+                is_overtaken && (own.may_exceed(&of_source) || !own.has_always_deleted)
             }
             MirrorClaim::MissedTombstones(index) => {
                 let uncopied = ledger.committed.true_high_watermark(target(index)).0
@@ -134,7 +140,7 @@ mod tests {
     use crate::event::ClusterEvent;
     use crate::invariants::{
         fixture::{Fixture, assert_violation, orders, partition_of},
-        mirrors::fixture::{record, with_mirror},
+        mirrors::fixture::{record, with_configured_mirror, with_mirror},
     };
     use metadata::record::Record;
     use protocol::ids::TopicId;
@@ -169,9 +175,21 @@ mod tests {
     }
 
     #[test]
+    fn overtaken_mirror_stops_only_if_it_keeps_more_than_its_source() {
+        let verdict = |configs: &[(&str, &str)]| {
+            let fixture = with_configured_mirror(INVARIANT, configs).write_batch(orders(), &record(0, Some("a")));
+            claiming(fixture.delete_below(1, 1), MirrorClaim::Overtaken(orders().partition))
+        };
+        assert_eq!(verdict(&[("retention.ms", "-1")]), Ok(()));
+        assert_eq!(verdict(&[("cleanup.policy", "compact")]), Ok(()));
+        assert_violation(verdict(&[]), "reports Overtaken");
+    }
+
+    #[test]
     fn stop_needs_its_cause() {
         let index = orders().partition;
-        assert_eq!(claiming(behind().delete_below(1, 1), MirrorClaim::Overtaken(index)), Ok(()));
+        let archive = with_configured_mirror(INVARIANT, &[("retention.ms", "-1")]);
+        assert_violation(claiming(archive, MirrorClaim::Overtaken(index)), "reports Overtaken");
         for claim in [
             MirrorClaim::SourceDeleted,
             MirrorClaim::Diverged(index),

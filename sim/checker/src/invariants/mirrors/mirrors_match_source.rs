@@ -2,7 +2,12 @@
 //!
 //! - It has no producer, and has the source's leader epoch in place of a sequence number.
 //! - Each record has the timestamp, key, value and headers of the source's, which is committed and not aborted.
-//! - It leaves out a record only if compaction has removed that, or if it was deleted before the copy began.
+//! - It leaves out a record only if compaction has removed that, or as a *lead-in*, which ends at or below the source's log
+//!   start offset.
+//! - A lead-in takes the mirror's records with it. So it follows records only in a first copy, or if the mirror's retention
+//!   is no longer than the source's. No simulated operator asks for more. The nearest mutants are
+//!   `mirror-starts-after-source` and `mirror-ignores-longer-retention`.
+//! - It follows a lead-in only once the mirror starts after that, unless the mirror is only compacted.
 //! - It leaves out no tombstone whose key would otherwise live on in the mirror.
 //! - It does not continue records that the source has lost.
 //!
@@ -10,11 +15,11 @@
 //! tombstones needs true timestamps and one `delete.retention.ms`. It omits those from before the mirror's creation: as a
 //! consumer, the copier may read the value from one replica and miss the tombstone on another.
 
-use super::MirrorWrite;
+use super::{MirrorWrite, retention::RetentionHistory};
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Batches, Visibility, WrittenRecord};
 use crate::time::whole_millis;
-use collections::SortedSet;
+use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;
 use protocol::ids::{Offset, ProducerId, Sequence, TopicPartition};
 use storage::event::BatchKind;
@@ -31,6 +36,8 @@ pub const INVARIANT: Invariant = Invariant {
 struct MirrorsMatchSource {
     /// The partitions that have committed a timestamp before its time.
     postdated: SortedSet<TopicPartition>,
+    /// The source's high watermark when each partition of a mirror was last empty, and got a batch of the source.
+    first_copy_ends: SortedMap<TopicPartition, Offset>,
 }
 
 impl Check for MirrorsMatchSource {
@@ -48,10 +55,22 @@ impl Check for MirrorsMatchSource {
         let Some(committed) = ledger.committed.get(source) else {
             return Err(format!("{}: a copier appends, but {source} has never had a leader", write.tp));
         };
-        let comparison = Comparison { ledger, write: &write, source, log: &committed.log };
+        let first_copy_end = self.first_copy_ends.entry(write.tp).or_default();
+        if !write.batch.is_lead_in() && was_empty(ledger, &write) {
+            *first_copy_end = committed.highest_high_watermark;
+        }
+        let is_first_copy = write.batch.base_offset < *first_copy_end;
+
+        let comparison = Comparison { ledger, write: &write, source, log: &committed.log, is_first_copy };
         let verdict = comparison.check(!self.postdated.contains(&source));
         verdict.map_err(|what| format!("{}: the batch at offset {} {what}", write.tp, write.batch.base_offset))
     }
+}
+
+/// Returns whether the mirror had no batch of the source before this one.
+fn was_empty(ledger: &Ledger, write: &MirrorWrite<'_>) -> bool {
+    let deleted_below = ledger.committed.expired_below(write.tp);
+    write.earlier.last().is_none_or(|last| last.is_lead_in() || last.end() <= deleted_below)
 }
 
 /// Returns the records of these batches, without markers.
@@ -66,6 +85,8 @@ struct Comparison<'a> {
     source: TopicPartition,
     /// The committed log of the source.
     log: &'a Batches,
+    /// Whether the mirror has not yet reached the offset at which the source ended when the copy began.
+    is_first_copy: bool,
 }
 
 impl Comparison<'_> {
@@ -78,8 +99,14 @@ impl Comparison<'_> {
             return self.check_lead_in();
         }
 
-        // A copier that starts cannot know a batch that the mirror's retention has deleted.
         let deleted_below = self.ledger.committed.expired_below(self.write.tp);
+        if self.write.earlier.last().is_some_and(|last| last.is_lead_in() && last.end() > deleted_below)
+            && RetentionHistory::of(self.ledger, self.write.tp.topic_id).has_always_deleted
+        {
+            return Err("follows a lead-in, but the mirror still starts before that".to_owned());
+        }
+
+        // A copier that starts cannot know a batch that the mirror's retention has deleted.
         let previous = self.write.earlier.last().filter(|last| last.end() > deleted_below && last.base_sequence.0 >= 0);
         if self.has_source_epoch(batch) == Some(true)
             && previous.and_then(|last| self.has_source_epoch(last)) == Some(false)
@@ -99,12 +126,22 @@ impl Comparison<'_> {
     }
 
     fn check_lead_in(&self) -> Result<(), String> {
-        let MirrorWrite { batch, earlier, .. } = self.write;
-        let is_first = earlier.iter().all(|earlier| earlier.base_sequence.0 < 0);
-        if is_first && batch.is_gap_marker() && batch.end() <= self.ledger.committed.expired_below(self.source) {
+        let Self { ledger, write, source, .. } = *self;
+        if !write.batch.is_gap_marker() || write.batch.end() > ledger.committed.expired_below(source) {
+            return Err("has no source epoch, but does not lead up to the source's log start offset".to_owned());
+        }
+        if was_empty(ledger, write) {
             return Ok(());
         }
-        Err("has no source epoch, but does not lead up to the source's log start offset".to_owned())
+
+        let own = RetentionHistory::of(ledger, write.tp.topic_id);
+        if !own.has_deleted {
+            return Err("leaves a hole in a mirror that is only compacted".to_owned());
+        }
+        if !self.is_first_copy && !own.may_be_within(&RetentionHistory::of(ledger, source.topic_id)) {
+            return Err("gives up the records of a mirror with a longer retention than its source".to_owned());
+        }
+        Ok(())
     }
 
     fn check_records(&self, has_true_timestamps: bool) -> Result<(), String> {
@@ -164,7 +201,7 @@ mod tests {
     use super::*;
     use crate::invariants::{
         fixture::{Fixture, assert_violation, orders, producer},
-        mirrors::fixture::{COPY, gap, record, record_of_epoch, with_mirror},
+        mirrors::fixture::{COPY, gap, record, record_of_epoch, with_configured_mirror, with_mirror},
     };
     use protocol::transaction::TransactionResult;
     use storage::event::{CleanedBatch, LogEvent};
@@ -192,6 +229,36 @@ mod tests {
     fn lead_in_covers_only_deleted_offsets() {
         assert_eq!(with_records().delete_below(1, 1).copy_batch(&gap(0, 1, -1)).verdict, Ok(()));
         assert_violation(with_records().delete_below(1, 1).copy_batch(&gap(0, 2, -1)).verdict, "no source epoch");
+    }
+
+    /// The source has three records, of which it deletes two. The first was copied when it had `at_first` of them.
+    fn overtaken(configs: &[(&str, &str)], at_first: i64) -> Fixture {
+        let mut fixture = with_configured_mirror(INVARIANT, configs);
+        for offset in 0..3 {
+            fixture = fixture.write_batch(orders(), &record(offset, Some("a")));
+            if offset + 1 == at_first {
+                fixture = fixture.copy_batch(&record(0, Some("a")));
+            }
+        }
+        fixture.delete_below(1, 2)
+    }
+
+    #[test]
+    fn lead_in_follows_records_only_in_first_copy_or_without_longer_retention() {
+        let verdict =
+            |configs: &[(&str, &str)], at_first| overtaken(configs, at_first).copy_batch(&gap(1, 2, -1)).verdict;
+        assert_eq!(verdict(&[], 1), Ok(()));
+        assert_eq!(verdict(&[("retention.ms", "-1")], 2), Ok(()));
+        assert_violation(verdict(&[("retention.ms", "-1")], 1), "a longer retention");
+        assert_violation(verdict(&[("cleanup.policy", "compact")], 2), "leaves a hole");
+        assert_violation(overtaken(&[], 1).copy_batch(&gap(1, 3, -1)).verdict, "does not lead up to");
+    }
+
+    #[test]
+    fn record_follows_lead_in_only_once_mirror_starts_there() {
+        let led_in = || overtaken(&[], 1).copy_batch(&gap(1, 2, -1));
+        assert_eq!(led_in().start_mirror_at(2).copy_batch(&record(2, Some("a"))).verdict, Ok(()));
+        assert_violation(led_in().copy_batch(&record(2, Some("a"))).verdict, "still starts before");
     }
 
     #[test]

@@ -32,6 +32,7 @@ use protocol::{
     messages::{FetchRequest, FetchResponse, fetch_response::PartitionData},
 };
 use sessions::{FetchSessions, SessionPartition, SessionPartitionKey};
+use storage::event::LogEvent;
 
 /// Judges every Fetch response.
 pub const INVARIANT: Invariant = Invariant {
@@ -235,6 +236,16 @@ impl ReferenceModel for Fetches {
                     && let Some(before) = partition.answers.last()
                 {
                     partition.answers.push(before.with_high_watermark_of(log));
+                }
+            }
+            // It has also committed a mirror's lead-in, after which the log now starts.
+            AnyEvent::Log(LogEvent::StartAdvanced { partition: tp, to, .. })
+                if ledger.mirrors.get(tp.topic_id).is_some() =>
+            {
+                if let Some(partition) = fetch.partition_mut(*tp)
+                    && let Some(before) = partition.answers.last()
+                {
+                    partition.answers.push(before.with_log_start(*to));
                 }
             }
             AnyEvent::Replica(ReplicaEvent::ReadCommitted { partition: tp, aborted, .. }) => {

@@ -1,7 +1,8 @@
 //! Pure. Retention and DeleteRecords remove only what they may (KAFKA-5634, KIP-107):
 //!
 //! - A record that is deleted from the start of a log is committed, and is either past retention or covered by a
-//!   request. A mirror's copier also deletes the gap markers before its first record.
+//!   request. A mirror's lead-in is a request to delete it and all before it, and `mirrors_match_source` judges that
+//!   request. No other gap marker is one: see the mutant `mirror-starts-after-any-marker`.
 //! - The log start offset never decreases while the broker runs, unless the log is truncated or reset.
 //! - No replica that was running and in the ISR when DeleteRecords was acknowledged later leads with the deleted records,
 //!   unless it has crashed, or its disk or its log was replaced.
@@ -25,7 +26,7 @@ use metadata::config::{ConfigValue, TopicKey, topic_keys};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use protocol::topic_name::SHARE_STATE_TOPIC;
 use std::time::Duration;
-use storage::event::LogEvent;
+use storage::event::{AppendOrigin, LogEvent};
 
 /// How long after it was sent a DeleteRecords request may take effect. The client retries for 10
 /// seconds, and the network and paused brokers add delay.
@@ -197,7 +198,7 @@ impl DeletionIsAllowed {
         if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
             self.note_request(tp, to);
         }
-        let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to) || is_lead_in(ledger, tp, to);
+        let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to);
         // A follower deletes up to its leader's log start offset, and may keep fewer bytes because its segment
         // boundaries differ.
         let is_first = self.max_deleted.get(&tp).is_none_or(|max_deleted| *max_deleted < to);
@@ -315,12 +316,6 @@ impl DeletionIsAllowed {
     }
 }
 
-/// Returns whether the partition is a mirror's, and has had no record below this offset.
-fn is_lead_in(ledger: &Ledger, tp: TopicPartition, to: Offset) -> bool {
-    let committed = ledger.committed.get(tp).filter(|_| ledger.mirrors.get(tp.topic_id).is_some());
-    committed.is_some_and(|committed| committed.log.between(Offset::ZERO, to).iter().all(|batch| batch.is_gap_marker()))
-}
-
 /// Returns whether the topic's records may have LogAppendTime timestamps.
 fn uses_log_append_time(ledger: &Ledger, tp: TopicPartition) -> bool {
     let types = ledger.configs().all_topic_values(tp.topic_id, topic_keys::MESSAGE_TIMESTAMP_TYPE);
@@ -366,6 +361,15 @@ impl Check for DeletionIsAllowed {
                 }
                 Ok(())
             }
+            AnyEvent::Log(LogEvent::Appended { partition, origin: AppendOrigin::Leader, .. })
+                if ledger.mirrors.get(partition.topic_id).is_some() =>
+            {
+                let appended = ledger.nodes.replica(broker, *partition).and_then(|replica| replica.log.all().last());
+                if let Some(lead_in) = appended.filter(|batch| batch.is_lead_in()) {
+                    self.note_request(*partition, lead_in.end());
+                }
+                Ok(())
+            }
             AnyEvent::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
                 self.check_start_advanced(ledger, broker, *partition, (*to, *kept_bytes))
             }
@@ -408,7 +412,6 @@ mod tests {
     use crate::invariants::fixture::{Fixture, assert_violation, elected, orders, orders_name};
     use metadata::record::ConfigResource;
     use metadata::record::Record;
-    use storage::event::AppendOrigin;
 
     fn to(offset: i64) -> LogEvent {
         leaves(offset, 0)

@@ -171,6 +171,12 @@ impl FetchAnswer {
         answer
     }
 
+    pub fn with_log_start(&self, log_start_offset: Offset) -> Self {
+        let mut answer = self.clone();
+        answer.offsets.log_start_offset = log_start_offset;
+        answer
+    }
+
     /// Compares everything but the records.
     pub fn matches(&self, ledger: &Ledger, fetcher: Fetcher, asked: &SessionPartition, entry: &PartitionData) -> bool {
         let code = ErrorCode::from_wire(entry.error_code);
