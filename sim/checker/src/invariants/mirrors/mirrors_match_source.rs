@@ -179,7 +179,7 @@ impl Comparison<'_> {
     }
 
     fn needs_tombstone(&self, tombstone: &WrittenRecord) -> bool {
-        let Self { ledger, write, source, log } = *self;
+        let Self { ledger, write, source, log, .. } = *self;
         let key = topic_keys::DELETE_RETENTION_MS.in_millis();
         let lifetimes = SortedSet::from_iter(ledger.configs().all_topic_values(source.topic_id, key));
         let policies = ledger.configs().all_topic_values(source.topic_id, topic_keys::CLEANUP_POLICY);
