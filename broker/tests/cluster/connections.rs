@@ -196,7 +196,7 @@ fn client_waits_until_dynamic_connection_limit_is_raised() {
         for (broker, key) in [("", "max.connections"), ("1", "listener.name.plaintext.max.connections")] {
             assert_eq!(configs::set(&admin, BROKER, broker, key, Some("1")).await, ErrorCode::None, "{key}");
             time::sleep(Duration::from_secs(1)).await;
-            let mut waiting = RawConnection::connect(&Cluster::address(1)).await;
+            let mut waiting = RawConnection::connect_at_once(&Cluster::address(1)).await;
             waiting.send_request(1, 4, &api_versions()).await;
             assert!(time::timeout(Duration::from_secs(2), waiting.next()).await.is_err(), "{key}");
 

@@ -483,6 +483,11 @@ impl RawConnection {
     pub async fn connect(address: &str) -> Self {
         // Wait for the listener with a separate connection, so that the test chooses the first request on this one.
         drop(connect(address).await);
+        Self::connect_at_once(address).await
+    }
+
+    /// Connects to a listener that is open, but may not serve another connection.
+    pub async fn connect_at_once(address: &str) -> Self {
         Self { stream: Stream::connect(address).await.unwrap(), buffer: BytesMut::new() }
     }
 

@@ -26,7 +26,7 @@ const BROKER_LAYERS: Layers = &[
     &["partition", "metadata_cache", "fetch_sessions"],
     &["remote_storage", "controller_link", "forwarding", "inter_broker", "config"],
     &["controller_addresses", "batch_validation", "throttle", "topic_configs", "failure", "metrics"],
-    &["clock", "current_image", "delayed_fetch", "expiry"],
+    &["clock", "current_image", "delayed_fetch", "expiry", "not_ready"],
 ];
 
 const SIM_LAYERS: Layers = &[
