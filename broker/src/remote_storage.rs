@@ -4,18 +4,16 @@
 //! - `broker/src/partition/replica/offloading.rs` is a leader's task that applies them to the store.
 //! - `broker/src/partition/replica/tiering.rs` applies them to the local log.
 //! - [`downloads`] serves reads, and [`sweeping`] deletes the folders of deleted topics.
-//! - `broker/src/remote_storage/confirmation.rs` finishes the enabling of tiered storage for an existing topic.
-//! - `broker/src/remote_storage/ownership.rs` keeps a copy of the cluster from changing the store.
+//! - `broker/src/remote_storage/ownership.rs` keeps the cluster from writing to another store than its own.
 //!
 //! No request runs under a lock, and neither a produce request, a follower nor a read of the local log waits for one.
 //!
 //! Replicas call this module, and it never calls them. Work that needs a replica's state or log belongs in `partition`.
 
+mod backoff;
 mod cache;
-mod confirmation;
 pub mod downloads;
 pub(crate) mod ownership;
-mod presence;
 mod quota;
 pub mod sweeping;
 mod wait;
@@ -23,7 +21,9 @@ mod wait;
 pub use quota::TransferQuota;
 pub use wait::RemoteWait;
 
+use crate::clock::monotonic_now;
 use crate::metrics::RemoteMetrics;
+use backoff::StoreBackoff;
 use bytes::Bytes;
 use cache::DownloadCaches;
 use collections::SortedMap;
@@ -31,9 +31,9 @@ use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::tiering::TopicFolder;
 use metadata::config::{Properties, broker_keys};
 use metadata::image::Image;
-use protocol::ids::{BrokerId, TopicId};
+use protocol::ids::{Offset, TopicId};
 use runtime::objects::{ObjectError, ObjectListing, ObjectStore, ObjectVersion, PutCondition};
-use runtime::sync::{Lock, LockRank, OnceCell, Semaphore};
+use runtime::sync::{Lock, LockRank, Notify, OnceCell, Semaphore};
 use runtime::time;
 use std::{ops::Range, sync::Arc, time::Duration};
 use storage::remote::{MANIFEST_NAME, Manifest, RemoteFormatError};
@@ -73,11 +73,29 @@ pub enum RemoteError {
     /// The owner record has a position that this broker's metadata lacks.
     #[error(
         "the objects belong to a cluster with other or newer metadata, so this one only reads them: if you have \
-         restored a backup and no other copy of the cluster runs, delete the object {key}"
+         restored a backup and no other copy of the cluster runs, run `gregor cluster take-store`"
     )]
-    OtherOwner {
-        /// The owner record.
-        key: String,
+    OtherOwner,
+    /// The store lacks the id that the metadata has.
+    #[error(
+        "the leader's remote.log.storage.url is not the cluster's object store, so it copies nothing: correct the URL or \
+         the mount, or if the old store is lost, run `gregor cluster take-store`"
+    )]
+    OtherStore,
+    /// The controller has not accepted the id of the store.
+    #[error("cannot record the id of the object store in the metadata: {0}")]
+    Unregistered(String),
+    /// The manifest does not reach from the log start offset to the local start offset.
+    #[error(
+        "offsets {} to {} are neither on the leader nor in {folder}/manifest, so nothing is copied: put back a newer \
+         manifest with its objects, or give up the records below {} with `gregor topic delete-records`",
+        .offsets.start, .offsets.end.plus(-1), .offsets.end
+    )]
+    Gap {
+        /// The partition's folder.
+        folder: Arc<str>,
+        /// The offsets that neither tier has.
+        offsets: Range<Offset>,
     },
     /// The topic was tiered after the backup from which the metadata is restored.
     #[error(
@@ -91,17 +109,6 @@ pub enum RemoteError {
         folder: TopicFolder,
         /// The verbs that give it its next generation.
         remedy: &'static str,
-    },
-    /// An active broker has never written to this store.
-    #[error(
-        "broker {absent} does not write to the same object store as broker {local}, so all records stay on the disks: \
-         compare their remote.log.storage.url, their credentials and their mounts"
-    )]
-    NotShared {
-        /// This broker.
-        local: BrokerId,
-        /// The other one.
-        absent: BrokerId,
     },
     /// No download has found room for a long time.
     #[error(
@@ -123,7 +130,9 @@ impl RemoteError {
 struct StoreHealth {
     failure: Option<RemoteError>,
     recovered_at: Option<time::Instant>,
-    is_shared: bool,
+    /// The id of the store, once the cluster is known to own it.
+    owned_id: Option<String>,
+    backoff: StoreBackoff,
     forgotten_folders: SortedMap<TopicId, TopicFolder>,
 }
 
@@ -145,7 +154,8 @@ pub struct RemoteStorage {
     downloads: Semaphore,
     searches: Arc<Semaphore>,
     has_kept_contract: OnceCell<()>,
-    is_owner: OnceCell<()>,
+    renewal_wanted: Notify,
+    renewal_ended: Notify,
     health: Lock<StoreHealth>,
     caches: Lock<DownloadCaches>,
 }
@@ -169,7 +179,8 @@ impl RemoteStorage {
             downloads: Semaphore::new(properties.value(broker_keys::REMOTE_LOG_READER_THREADS)),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             has_kept_contract: OnceCell::new(),
-            is_owner: OnceCell::new(),
+            renewal_wanted: Notify::new(),
+            renewal_ended: Notify::new(),
             health: Lock::new(LockRank::Innermost, StoreHealth::default()),
             caches: Lock::new(LockRank::RemoteCache, caches),
             properties,
@@ -217,20 +228,6 @@ impl RemoteStorage {
         Ok(())
     }
 
-    /// Returns whether all active brokers had written to this store when it was last listed.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.health.lock().is_shared
-    }
-
-    fn on_renewal(&self, failure: Option<RemoteError>) {
-        let now = time::now();
-        let mut health = self.health.lock();
-        if health.failure.is_some() && failure.is_none() {
-            health.recovered_at = Some(now);
-        }
-        health.failure = failure;
-    }
-
     fn store(&self) -> Result<&ObjectStore, ObjectError> {
         self.store.as_ref().map_err(Clone::clone)
     }
@@ -242,6 +239,10 @@ impl RemoteStorage {
         bytes: u64,
         request: impl Future<Output = Result<T, ObjectError>>,
     ) -> Result<T, RemoteError> {
+        let failed = |cause| RemoteError::Request { action, key: key.to_owned(), cause };
+        let now = monotonic_now();
+        self.health.lock().backoff.admit(now).map_err(failed)?;
+
         let limit = self.request_timeout + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
         let result = match time::timeout(limit, Box::pin(request)).await {
             Ok(result) => result,
@@ -249,7 +250,8 @@ impl RemoteStorage {
         };
         self.metrics.requests.add(1);
         self.metrics.failed_requests.add(matches!(result, Err(ObjectError::Failed(_))).into());
-        result.map_err(|cause| RemoteError::Request { action, key: key.to_owned(), cause })
+        self.health.lock().backoff.on_result(result.as_ref().err());
+        result.map_err(failed)
     }
 
     /// Checks once that the store honours conditional writes, without which two leaders would overwrite each other.

@@ -233,17 +233,15 @@ tests:
         exp_samples:
           - { labels: '{alertname="GregorLogRepairSlow",instance="a"}', value: 1 }
 
-  - name: tiered storage fails, is behind or has a hole
+  - name: tiered storage fails or is behind
     interval: 1m
     input_series:
       - { series: 'gregor_remote_failing_partitions{instance="a"}', values: 2x30 }
       - { series: 'gregor_remote_failing_partitions{instance="b"}', values: 0x22 2x8 }
       - { series: 'gregor_remote_copy_lag_seconds{instance="a"}', values: 0+60x30 }
       - { series: 'gregor_remote_copy_lag_seconds{instance="b"}', values: 40x30 }
-      - { series: 'gregor_remote_holes{instance="a"}', values: 1x30 }
     promql_expr_test:
       - <<: *firing
         exp_samples:
           - { labels: '{alertname="GregorTieredStorageFailing",instance="a"}', value: 1 }
           - { labels: '{alertname="GregorTieredStorageBehind",instance="a"}', value: 1 }
-          - { labels: '{alertname="GregorTieredStorageHole",instance="a"}', value: 1 }

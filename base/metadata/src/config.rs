@@ -21,6 +21,7 @@ pub mod memory;
 pub mod mirror;
 mod properties;
 pub mod share;
+pub mod store_id;
 pub mod streams;
 pub mod tiering;
 pub mod topic;

@@ -10,7 +10,7 @@ pub use share::{SharePartitionData, ShareResponseData};
 use crate::error_code::ErrorCode;
 use crate::frame::LENGTH_BYTES;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
-use crate::internal::CompactionState;
+use crate::internal::{CompactionState, LogStart};
 use crate::record_batch::varint;
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -76,6 +76,8 @@ pub struct FetchedPartition<S> {
     pub preferred_read_replica: BrokerId,
     /// For a follower, what compaction has removed from the leader's log (specific to gregor, version 12 and later).
     pub compaction: Option<CompactionState>,
+    /// For a follower, the start of a log whose first records are offloaded (specific to gregor, version 12 and later).
+    pub offloaded_start: Option<LogStart>,
     /// The record data, in order. Empty slices are allowed.
     pub records: Vec<S>,
 }
@@ -116,6 +118,7 @@ impl<S> FetchedPartition<S> {
             aborted_transactions: None,
             preferred_read_replica: BrokerId::NONE,
             compaction: None,
+            offloaded_start: None,
             records: Vec::new(),
         }
     }
@@ -251,7 +254,8 @@ impl<S> Writer<S> {
         }
         self.records(partition.records, len);
         if self.flexible {
-            self.partition_tags(partition.diverging_epoch, partition.current_leader, partition.compaction);
+            let FetchedPartition { diverging_epoch, current_leader, compaction, offloaded_start, .. } = partition;
+            self.partition_tags(diverging_epoch, current_leader, compaction, offloaded_start);
         }
     }
 
@@ -275,9 +279,10 @@ impl<S> Writer<S> {
         diverging: Option<EpochEndOffset>,
         leader: Option<(BrokerId, LeaderEpoch)>,
         compaction: Option<CompactionState>,
+        offloaded_start: Option<LogStart>,
     ) {
-        let count = u32::from(diverging.is_some()) + u32::from(leader.is_some()) + u32::from(compaction.is_some());
-        varint::put_unsigned(&mut self.out, count);
+        let are_present = [diverging.is_some(), leader.is_some(), compaction.is_some(), offloaded_start.is_some()];
+        varint::put_unsigned(&mut self.out, are_present.into_iter().map(u32::from).sum());
         if let Some(diverging) = diverging {
             self.tagged(0, |writer| {
                 writer.out.put_i32(diverging.leader_epoch.0);
@@ -290,6 +295,9 @@ impl<S> Writer<S> {
         }
         if let Some(compaction) = compaction {
             self.tagged(CompactionState::TAG.unsigned_abs(), |writer| writer.out.put_slice(&compaction.encode()));
+        }
+        if let Some(start) = offloaded_start {
+            self.tagged(LogStart::TAG.unsigned_abs(), |writer| writer.out.put_slice(&start.encode()));
         }
     }
 

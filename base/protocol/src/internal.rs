@@ -17,6 +17,7 @@ mod directory_fault;
 mod envelope;
 mod leader_term;
 mod log_extent;
+mod log_start;
 mod registration;
 mod remote_tier;
 mod repair;
@@ -34,6 +35,7 @@ pub use envelope::{
 };
 pub use leader_term::{leader_term, quorum_id, with_leader_term, with_quorum_id};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
+pub use log_start::LogStart;
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
 pub use remote_tier::RemoteTierReport;
 pub use repair::{

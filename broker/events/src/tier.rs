@@ -1,6 +1,6 @@
 //! The event of a replica's tiered storage.
 
-use protocol::ids::TopicPartition;
+use protocol::ids::{Offset, TopicPartition};
 use runtime::observe::{Digest, Event};
 use storage::remote::RemoteTier;
 
@@ -9,10 +9,8 @@ use storage::remote::RemoteTier;
 pub struct TierEvent {
     /// The replica's partition.
     pub partition: TopicPartition,
-    /// Whether the replica goes by `remote.storage.enable=true`.
-    pub is_tiered: bool,
-    /// Whether it also knows that the topic has its manifests, and may therefore have offloaded records.
-    pub is_confirmed: bool,
+    /// The offset below which it knows the records to be deleted. `None` unless it goes by `remote.storage.enable=true`.
+    pub log_start_offset: Option<Offset>,
     /// `None` unless it is elected and has read the manifest.
     pub tier: Option<RemoteTier>,
 }
@@ -24,8 +22,7 @@ impl Event for TierEvent {
 
     fn digest(&self, into: &mut Digest) {
         into.i64(self.partition.partition.0.into());
-        into.u64(self.is_tiered.into());
-        into.u64(self.is_confirmed.into());
+        into.i64(self.log_start_offset.unwrap_or(Offset::UNKNOWN).0);
         if let Some(tier) = &self.tier {
             into.i64(tier.log_start_offset().0);
             into.i64(tier.end_offset().0);

@@ -12,6 +12,8 @@ use crate::partition::{
     replica::offset_lookup::{ListedOffset, LookupOrigin, OffsetSpec, REMOTE_WAIT_MAX},
 };
 use collections::SortedMap;
+use futures_util::future::join_all;
+use metadata::config::tiering::TopicFolder;
 use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
@@ -32,6 +34,8 @@ const LEADER_EPOCH_SINCE: i16 = 4;
 const DEBUGGING_REPLICA_ID: i32 = -2;
 /// The wire value for an unknown timestamp.
 const NO_TIMESTAMP: i64 = -1;
+/// The number of partitions that a request for tiered topics searches at a time. Each mostly waits for the object store.
+const TIERED_LOOKUPS_MAX: usize = 64;
 
 /// Waits only for a lookup by timestamp, for the leader of a new partition, or for the object store.
 ///
@@ -69,28 +73,41 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
         1 => LookupOrigin::Client(IsolationLevel::ReadCommitted),
         _ => LookupOrigin::Client(IsolationLevel::ReadUncommitted),
     };
-    let deadline = time::now() + REMOTE_WAIT_MAX;
     let counts = count_occurrences(&request);
     let mut response = ListOffsetsResponse::default();
-    for topic in &request.topics {
+    let mut wanted = Vec::new();
+    let mut concurrency = 1;
+    for (position, topic) in request.topics.iter().enumerate() {
         let name = TopicRef::Name(topic.name.as_str());
         let authorized = if context.is_from_broker() {
             name.find(&image)
         } else {
             name.find_authorized(&context, AclOperation::Describe, &image)
         };
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in super::distinct(topic.partitions.iter().collect(), |partition| partition.partition_index) {
-            let found = if counts[&(topic.name.as_str(), partition.partition_index)] > 1 {
-                Err(ErrorCode::InvalidRequest)
-            } else {
-                lookup(&services, authorized, partition, requester, context.api_version, deadline).await
-            };
-            partitions.push(partition_result(partition, found, context.api_version));
+        if authorized.is_ok_and(|topic| TopicFolder::of(&image, topic).is_some()) {
+            concurrency = TIERED_LOOKUPS_MAX;
         }
-        response
-            .topics
-            .push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions));
+        for partition in super::distinct(topic.partitions.iter().collect(), |partition| partition.partition_index) {
+            let is_duplicate = counts[&(topic.name.as_str(), partition.partition_index)] > 1;
+            wanted.push((position, partition, if is_duplicate { None } else { Some(authorized) }));
+        }
+        response.topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()));
+    }
+
+    let mut deadline = time::now() + REMOTE_WAIT_MAX;
+    for chunk in wanted.chunks(concurrency) {
+        let mut lookups = Vec::new();
+        for &(_, partition, topic) in chunk {
+            lookups.push(lookup(&services, topic, partition, requester, context.api_version, deadline));
+        }
+        let results = join_all(lookups).await;
+        // Only a store that has responded gets more time.
+        if time::now() < deadline && results.iter().all(Result::is_ok) {
+            deadline = time::now() + REMOTE_WAIT_MAX;
+        }
+        for (&(position, partition, _), found) in chunk.iter().zip(results) {
+            response.topics[position].partitions.push(partition_result(partition, found, context.api_version));
+        }
     }
     context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
 }
@@ -119,14 +136,16 @@ fn parse_query(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     }
 }
 
+/// `topic` is `None` for a partition that the request names twice.
 async fn lookup(
     services: &Services,
-    topic: Result<&TopicImage, ErrorCode>,
+    topic: Option<Result<&TopicImage, ErrorCode>>,
     requested: &ListOffsetsPartition,
     requester: LookupOrigin,
     version: i16,
     deadline: Instant,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
+    let topic = topic.ok_or(ErrorCode::InvalidRequest)?;
     let query = parse_query(requested.timestamp, version);
     if query.is_none() && topic.err() != Some(ErrorCode::TopicAuthorizationFailed) {
         return Err(ErrorCode::UnsupportedVersion);

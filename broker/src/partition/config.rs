@@ -47,14 +47,13 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
         retention_ms: config.retention_ms.map_or(-1, signed),
         retention_bytes: config.retention_bytes.map_or(-1, signed),
         tiering: config.tiering.map(|tiering| TieringConfig {
-            generation: tiering.generation,
-            is_confirmed: tiering.is_confirmed,
             copies: tiering.copies,
             local_retention_ms: tiering.local_retention_ms.map_or(-1, signed),
             local_retention_bytes: tiering.local_retention_bytes.map_or(-1, signed),
             copy_lag_ms: tiering.copy_lag_ms.map_or(-1, signed),
             copy_lag_bytes: tiering.copy_lag_bytes.map_or(-1, signed),
         }),
+        tiering_generation: config.tiering_generation,
         deletes: config.cleanup_policy.delete,
         // The broker's default policy may change after a topic was tiered.
         compacts: config.cleanup_policy.compact && config.tiering.is_none(),

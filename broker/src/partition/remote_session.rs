@@ -15,7 +15,7 @@ const READ_FAILURE_SHOWN: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RemoteSessionId {
     pub leader_epoch: LeaderEpoch,
-    /// See [`storage::TieringConfig::generation`].
+    /// See [`storage::LogConfig::tiering_generation`].
     pub generation: i32,
 }
 
@@ -23,7 +23,7 @@ pub(super) struct RemoteSession {
     pub id: RemoteSessionId,
     /// `None` until the manifest has been read.
     pub loaded: Option<LoadedTier>,
-    /// Whether the replica must not lead yet. Its log is empty, and the manifest may say that it starts later.
+    /// Whether the replica must not lead yet. It may lack committed records that the store has.
     pub holds_election: bool,
     /// Why the task's last round failed.
     pub failure: Option<String>,

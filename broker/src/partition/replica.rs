@@ -290,6 +290,7 @@ impl Replica {
 
     /// Runs before each release of the lock, and so sees every change.
     fn before_release(&mut self) {
+        self.apply_tiering_config();
         self.update_remote_session();
         self.end_watches();
         self.publish_summary();

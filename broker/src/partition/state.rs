@@ -17,6 +17,7 @@ use super::rejection::{AppendRejection, FetchRejection};
 use super::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
+use protocol::internal::LogStart;
 use std::time::Duration;
 
 /// The replication role of a replica.
@@ -85,6 +86,7 @@ pub struct PartitionState {
     min_isr_ahead: Option<usize>,
     /// When the leader of this epoch last renewed this follower's lease to serve consumers, unless it was revoked.
     lease_renewed_at: Option<MonotonicMillis>,
+    log_start: LogStart,
     local_start_offset: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
@@ -114,6 +116,7 @@ impl PartitionState {
             min_insync_replicas: 1,
             min_isr_ahead: None,
             lease_renewed_at: None,
+            log_start: LogStart::default(),
             local_start_offset,
             log_end_offset,
             high_watermark,
@@ -163,8 +166,7 @@ impl PartitionState {
         self.high_watermark
     }
 
-    /// Returns the first offset of the local log. Replication and checkpoints know no other start. With tiered storage,
-    /// consumers can read earlier offsets.
+    /// Returns the first offset of the local log. With tiered storage, consumers can read from [`Self::log_start`] on.
     pub fn local_start_offset(&self) -> Offset {
         self.local_start_offset
     }
@@ -449,6 +451,7 @@ impl PartitionState {
         assert!(matches!(self.role, ReplicaRole::Follower), "truncation in role {:?}", self.role);
         assert!(log_end_offset <= self.log_end_offset, "{log_end_offset} <= {}", self.log_end_offset);
         assert!(log_start_offset <= log_end_offset, "{log_start_offset} <= {log_end_offset}");
+        self.log_start.offset = self.log_start.offset.min(log_start_offset);
         self.local_start_offset = log_start_offset;
         self.log_end_offset = log_end_offset;
         self.lease_renewed_at = None;
@@ -459,6 +462,8 @@ impl PartitionState {
     /// Records a full truncation, after which the empty log starts at `offset`.
     pub fn on_restarted_at(&mut self, offset: Offset) {
         assert!(matches!(self.role, ReplicaRole::Follower), "full truncation in role {:?}", self.role);
+        // Only the leader can say whether the earlier records are deleted or offloaded.
+        self.log_start = LogStart::default();
         self.local_start_offset = offset;
         self.log_end_offset = offset;
         self.high_watermark = offset;

@@ -12,12 +12,17 @@ pub(crate) struct ReplicaSummary {
     pub awaits_first_leadership: bool,
     pub throttled: ThrottledRoles,
     pub leader_epoch: LeaderEpoch,
-    pub is_tiered: bool,
-    /// Whether its segments may also be copied by now.
-    pub is_tiering_confirmed: bool,
+    /// The offset below which the replica knows the records to be deleted. `None` unless the topic is tiered.
+    pub tiered_start: Option<Offset>,
     /// -1 while only the manifest of a tiered partition has it.
     pub log_start_offset: Offset,
     pub last_stable_offset: Offset,
     pub high_watermark: Offset,
     pub log_generation: LogGeneration,
+}
+
+impl ReplicaSummary {
+    pub fn is_tiered(&self) -> bool {
+        self.tiered_start.is_some()
+    }
 }

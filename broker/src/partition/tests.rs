@@ -493,6 +493,7 @@ fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
             let data = replicating::LeaderData {
                 records,
                 high_watermark: Offset(0),
+                offloaded_start: None,
                 log_start_offset: Offset(0),
                 compaction: Default::default(),
             };
@@ -519,6 +520,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
         let data = replicating::LeaderData {
             records: &records,
             high_watermark: Offset(0),
+            offloaded_start: None,
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };
@@ -533,6 +535,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
         let late = replicating::LeaderData {
             records: &[],
             high_watermark: Offset(1),
+            offloaded_start: None,
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };

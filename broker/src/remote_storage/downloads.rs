@@ -67,7 +67,8 @@ impl RemoteStorage {
         if self.caches.lock().is_exhausted(now()) {
             return Some(RemoteError::CacheExhausted);
         }
-        self.health.lock().failure.clone()
+        // The leaders report these errors if they are stopped by them.
+        self.health.lock().failure.clone().filter(|error| *error != RemoteError::OtherOwner && !error.is_conflict())
     }
 }
 
@@ -141,7 +142,7 @@ impl RemoteReader {
         let permit = self.storage.searches.clone().acquire_owned().await;
         let scanned = task::blocking(move || {
             let _permit = permit;
-            search.scan(&object, &block)
+            search.scan(&block)
         });
         scanned.await.map_err(|error| RemoteError::Request {
             action: "search",

@@ -1,104 +1,205 @@
-//! Keeps a copy of the cluster, made from its disks or from a backup of its metadata, from changing the object store.
+//! Lets a cluster change only its own object store. The [`OwnerRecord`] in the store answers two questions.
 //!
-//! A copy has all the ids of the original, but lacks the metadata records that the original has written since. There is
-//! one at least every minute. So the brokers keep their position in the metadata log in the [`OwnerRecord`], and a broker
-//! changes nothing in the store until its own metadata contains that position.
+//! **Is this the right store?** The record has a random id, which the metadata has too. The first broker to use a store
+//! writes both. A store without that id gets nothing, whichever brokers have its URL.
 //!
-//! A cluster whose metadata was restored cannot be told from a copy. It waits for an operator to delete the record.
+//! **Is this the right cluster?** A copy of the cluster, made from its disks or from a backup of its metadata, has all the
+//! ids of the original. But it lacks the metadata records that the original has written since, and there is one at least
+//! every minute. So the brokers keep their position in the metadata log in the record, and a broker changes nothing in the
+//! store until its own metadata contains that position.
+//!
+//! A cluster whose metadata was restored cannot be told from a copy, nor a replaced bucket from a wrong URL. Both wait for
+//! `gregor cluster take-store`.
 
-use super::{RemoteError, RemoteStorage, presence::PresenceCheck};
-use crate::{clock::wall_now, current_image::CurrentImage};
+use super::{RemoteError, RemoteStorage};
+use crate::{clock::wall_now, controller_link::ControllerLink, current_image::CurrentImage, forwarding};
 use collections::SortedSet;
+use metadata::config::store_id::{self, StoreId};
 use metadata::config::tiering::TopicFolder;
 use metadata::image::Image;
-use protocol::ids::{BrokerId, TermId};
+use protocol::error_code::ErrorCode;
+use protocol::messages::IncrementalAlterConfigsRequest;
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use runtime::objects::PutCondition;
-use runtime::time;
-use std::time::Duration;
+use runtime::{rand, time};
+use std::{sync::Arc, time::Duration};
 use storage::remote::{OWNER_NAME, OwnerRecord};
 
 /// Another broker may write at the same moment, or have metadata that is about to arrive here.
 const RETRIES: usize = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The pause after a failure, however many leaders wait.
+const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(1);
+const ALTER_CONFIGS_VERSION: i16 = 1;
+const BROKER_RESOURCE: i8 = 4;
 
-/// Fails unless this process has once found that its cluster owns the folder `quorum_id`.
-pub(crate) async fn check(
-    remote: &RemoteStorage,
-    current_image: &CurrentImage,
-    quorum_id: TermId,
-) -> Result<(), RemoteError> {
-    remote.is_owner.get_or_try_init(|| renew(remote, current_image, quorum_id)).await.copied()
+/// Returns whether this process has found that its cluster owns the store.
+pub(crate) fn is_owner(remote: &RemoteStorage, current_image: &CurrentImage) -> bool {
+    let image = current_image.get();
+    remote.health.lock().owned_id.as_ref().is_some_and(|id| StoreId::of(&image).admits(id))
 }
 
-/// Keeps the owner record current for ever, and looks for the other brokers, while the cluster has tiered topics.
-pub(super) async fn keep_renewing(remote: &RemoteStorage, current_image: &CurrentImage, local: BrokerId) {
+/// Fails unless the cluster owns the store. If that is not known, it first waits for a renewal of the owner record.
+pub(crate) async fn check(remote: &RemoteStorage, current_image: &CurrentImage) -> Result<(), RemoteError> {
+    while !is_owner(remote, current_image) {
+        let ended = remote.renewal_ended.notified();
+        remote.renewal_wanted.notify_one();
+        ended.await;
+
+        let failure = remote.health.lock().failure.clone();
+        if let Some(error) = failure.filter(|_| !is_owner(remote, current_image)) {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the owner record current for ever, while the cluster uses the store.
+pub(super) async fn keep_renewing(
+    remote: &RemoteStorage,
+    current_image: &CurrentImage,
+    controllers: &Arc<ControllerLink>,
+) {
     let pause = remote.task_interval().min(RENEWAL_PAUSE_MAX);
-    let mut presence = PresenceCheck::new(local);
+    let mut is_wanted = false;
     loop {
         let image = current_image.get();
-        let mut result = Ok(());
-        if let Some(quorum_id) = image.quorum_id().filter(|_| !used_folders(&image).is_empty()) {
-            result = renew(remote, current_image, quorum_id).await;
-            if result.is_ok() {
-                result = presence.run(remote, current_image, quorum_id, pause + remote.request_timeout).await;
+        if is_wanted || StoreId::of(&image) == StoreId::TakeOver || !used_folders(&image).is_empty() {
+            let owned = renew_and_register(remote, current_image, controllers).await;
+            let has_failed = owned.is_err();
+            on_renewal(remote, owned);
+            if has_failed {
+                time::sleep(pause.min(FAILURE_PAUSE_MAX)).await;
             }
         }
-        if let Err(error) = &result {
-            tracing::warn!(%error, "periodic check of tiered storage failed");
-        }
-
-        // The leaders report the other errors if these stop them.
-        let failure = result.err().filter(|error| {
-            matches!(error, RemoteError::Request { .. } | RemoteError::NotShared { .. }) && !error.is_conflict()
-        });
-        remote.on_renewal(failure);
-        time::sleep(pause).await;
+        is_wanted = time::timeout(pause, remote.renewal_wanted.notified()).await.is_ok();
     }
 }
 
-/// Fails unless the cluster owns the folder `quorum_id` now. Brings the record up to date if the store accepts that.
-pub(super) async fn renew(
+fn on_renewal(remote: &RemoteStorage, owned: Result<String, RemoteError>) {
+    let now = time::now();
+    let mut health = remote.health.lock();
+    let previous = health.failure.take();
+    match owned {
+        Ok(id) => {
+            health.owned_id = Some(id);
+            if previous.is_some() {
+                health.recovered_at = Some(now);
+            }
+        }
+        Err(error) => {
+            // An owner whose metadata lags does not become a copy.
+            if error == RemoteError::OtherStore {
+                health.owned_id = None;
+            }
+            if previous.as_ref() != Some(&error) && !error.is_conflict() {
+                tracing::warn!(%error, "periodic check of tiered storage failed");
+            }
+            health.failure = Some(error);
+        }
+    }
+    drop(health);
+    remote.renewal_ended.notify_waiters();
+}
+
+async fn renew_and_register(
     remote: &RemoteStorage,
     current_image: &CurrentImage,
-    quorum_id: TermId,
-) -> Result<(), RemoteError> {
-    let key = format!("{quorum_id}/{OWNER_NAME}");
+    controllers: &Arc<ControllerLink>,
+) -> Result<String, RemoteError> {
+    let id = renew(remote, current_image).await?;
+    let is_registered = StoreId::of(&current_image.get()) == StoreId::Known(&id);
+    if !is_registered {
+        register(remote, controllers, &id).await.map_err(RemoteError::Unregistered)?;
+    }
+    Ok(id)
+}
+
+/// Has the controller record the id of the store. It refuses if it has another.
+async fn register(remote: &RemoteStorage, controllers: &Arc<ControllerLink>, id: &str) -> Result<(), String> {
+    let config = AlterableConfig::default().with_name(store_id::KEY.into()).with_value(Some(id.to_owned().into()));
+    let resource = AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE).with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+
+    let deadline = time::now() + remote.request_timeout;
+    let sent = forwarding::to_controller(controllers, None, ALTER_CONFIGS_VERSION, &request, deadline).await;
+    let (response, _) = sent.map_err(|code| code.to_string())?;
+    match response.responses.iter().find(|result| result.error_code != ErrorCode::None.code()) {
+        Some(result) => {
+            let code = ErrorCode::from_wire(result.error_code);
+            Err(format!("{code}: {}", result.error_message.as_deref().unwrap_or_default()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the id of the store if the cluster owns it now. Brings the record up to date if the store accepts that.
+pub(super) async fn renew(remote: &RemoteStorage, current_image: &CurrentImage) -> Result<String, RemoteError> {
     for _ in 0..RETRIES {
-        match try_renew(remote, current_image, &key).await {
-            Err(RemoteError::OtherOwner { .. }) => {}
+        match try_renew(remote, current_image).await {
+            Err(RemoteError::OtherOwner) => {}
             Err(error) if error.is_conflict() => {}
             result => return result,
         }
         time::sleep(RETRY_PAUSE).await;
     }
-    try_renew(remote, current_image, &key).await
+    try_renew(remote, current_image).await
 }
 
-async fn try_renew(remote: &RemoteStorage, current_image: &CurrentImage, key: &str) -> Result<(), RemoteError> {
-    let stored = remote.get(key).await?;
+async fn try_renew(remote: &RemoteStorage, current_image: &CurrentImage) -> Result<String, RemoteError> {
+    // An id that this image has was in the store before the read.
     let image = current_image.get();
+    let quorum_id = image.quorum_id().ok_or(RemoteError::OtherOwner)?;
+    let key = format!("{quorum_id}/{OWNER_NAME}");
+    let Some((bytes, version)) = remote.get(&key).await? else {
+        if matches!(StoreId::of(&image), StoreId::Known(_)) {
+            return Err(RemoteError::OtherStore);
+        }
+        let id = rand::uuid().simple().to_string();
+        return write_record(remote, &key, &id, &image, PutCondition::Absent).await.map(|()| id);
+    };
+
+    let record = OwnerRecord::decode(&bytes).map_err(|cause| RemoteError::Format { key: key.clone(), cause })?;
+    let id = record.store_id().to_owned();
+    let image = current_image.get();
+    if !StoreId::of(&image).admits(&id) {
+        return Err(RemoteError::OtherStore);
+    }
+
     let history = image.history();
-
-    let mut condition = PutCondition::Absent;
-    if let Some((bytes, version)) = &stored {
-        let record = OwnerRecord::decode(bytes).map_err(|cause| RemoteError::Format { key: key.to_owned(), cause })?;
-        if !history.contains(record.position()) {
-            return Err(RemoteError::OtherOwner { key: key.to_owned() });
+    let condition = PutCondition::Matches(version);
+    if !history.contains(record.position()) {
+        // A copy of the cluster starts a term of its own, so within one term this broker is only behind another.
+        if record.position().term_id == history.position().term_id {
+            return Ok(id);
         }
-        if record.is_current(history.position(), wall_now()) {
-            return Ok(());
+        if StoreId::of(&image) != StoreId::TakeOver {
+            return Err(RemoteError::OtherOwner);
         }
-        condition = PutCondition::Matches(version.clone());
+        return write_record(remote, &key, &id, &image, condition).await.map(|()| id);
     }
 
-    let folders = used_folders(&image).iter().map(ToString::to_string).collect();
-    let record = OwnerRecord::new(history.position(), folders, wall_now());
-    match remote.put(key, record.encode().into(), condition).await {
-        // The owner must be able to delete topics from a store that is full.
-        Err(error) if stored.is_some() && !error.is_conflict() => Ok(()),
-        written => written.map(drop),
+    // Other errors do not count: the owner must be able to delete topics from a store that is full.
+    if !record.is_current(history.position(), wall_now())
+        && let Err(error) = write_record(remote, &key, &id, &image, condition).await
+        && error.is_conflict()
+    {
+        return Err(error);
     }
+    Ok(id)
+}
+
+async fn write_record(
+    remote: &RemoteStorage,
+    key: &str,
+    store_id: &str,
+    image: &Image,
+    condition: PutCondition,
+) -> Result<(), RemoteError> {
+    let folders = used_folders(image).iter().map(ToString::to_string).collect();
+    let record = OwnerRecord::new(store_id.to_owned(), image.history().position(), folders, wall_now());
+    remote.put(key, record.encode().into(), condition).await.map(drop)
 }
 
 pub(super) fn used_folders(image: &Image) -> SortedSet<TopicFolder> {

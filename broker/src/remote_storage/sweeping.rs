@@ -15,12 +15,12 @@
 //! to it, an empty object whose name has both the folder and the id, until the folder is gone.
 
 use super::ownership::{self, used_folders};
-use super::{RemoteError, RemoteStorage, confirmation};
+use super::{RemoteError, RemoteStorage};
 use crate::clock::SharedExpiryClock;
 use crate::controller_link::ControllerLink;
 use crate::current_image::CurrentImage;
 use collections::{SortedMap, SortedSet};
-use futures_util::future::join4;
+use futures_util::future::join3;
 use metadata::config::tiering::{self, TopicFolder};
 use metadata::delta::MetadataChanges;
 use metadata::image::Image;
@@ -108,23 +108,12 @@ impl FolderSweeper {
         }
     }
 
-    /// Sweeps, renews the owner record and confirms topics for ever. The broker's metadata must have caught up first.
+    /// Sweeps and renews the owner record for ever. The broker's metadata must have caught up first.
     pub(crate) async fn run(&self, controllers: &Arc<ControllerLink>) {
         let sweeping = Box::pin(self.keep_sweeping());
-        let renewing = Box::pin(ownership::keep_renewing(&self.remote, &self.image, self.local));
-        let confirming = Box::pin(self.keep_confirming(controllers));
+        let renewing = Box::pin(ownership::keep_renewing(&self.remote, &self.image, controllers));
         let searching = Box::pin(self.report_forgotten_folders());
-        join4(sweeping, renewing, confirming, searching).await;
-    }
-
-    async fn keep_confirming(&self, controllers: &Arc<ControllerLink>) {
-        loop {
-            time::sleep(self.remote.task_interval()).await;
-            let image = self.image.get();
-            if self.rank(&image) == Some(0) {
-                confirmation::confirm_topics(&self.remote, controllers, &image).await;
-            }
-        }
+        join3(sweeping, renewing, searching).await;
     }
 
     /// Ends when there is no such folder. Only a restore of the metadata makes new ones, and that restarts the broker.
@@ -162,7 +151,7 @@ impl FolderSweeper {
             let used = used_folders(&image);
 
             for (folder, owner) in self.abandoned_folders(&image, &used, rank) {
-                let deleted = self.delete_folder(quorum_id, folder, owner).await;
+                let deleted = self.delete_folder(folder, owner).await;
                 if let Some(watched) = self.watched.lock().get_mut(&folder) {
                     watched.sweeps += usize::from(deleted.is_ok());
                 }
@@ -207,7 +196,7 @@ impl FolderSweeper {
         if names.is_empty() && used_folders(&self.image.get()).is_empty() {
             return Ok(());
         }
-        ownership::check(&self.remote, &self.image, quorum_id).await?;
+        ownership::check(&self.remote, &self.image).await?;
 
         let mut owners = SortedMap::new();
         for name in names {
@@ -232,7 +221,7 @@ impl FolderSweeper {
             }
             let is_left = image.topic(folder.topic_id).is_some();
             if is_left || self.has_expired(&markers, folder, &mut marked).await? {
-                warn_on_failure(self.delete_folder(quorum_id, folder, owner).await);
+                warn_on_failure(self.delete_folder(folder, owner).await);
             }
         }
 
@@ -298,8 +287,8 @@ impl FolderSweeper {
     }
 
     /// Deletes a folder, unless another topic than `owner` has claimed one of its partitions.
-    async fn delete_folder(&self, quorum_id: TermId, folder: TopicFolder, owner: TopicId) -> Result<(), RemoteError> {
-        ownership::renew(&self.remote, &self.image, quorum_id).await?;
+    async fn delete_folder(&self, folder: TopicFolder, owner: TopicId) -> Result<(), RemoteError> {
+        ownership::renew(&self.remote, &self.image).await?;
         let path = folder.to_string();
         let partitions = self.remote.list(&path).await?.folders;
         let partitions: Vec<String> = partitions.iter().map(|index| format!("{path}/{index}")).collect();

@@ -165,7 +165,10 @@ impl ReplicaManager {
             // The most frequent job also checkpoints the topic ids of new logs.
             is_outdated |= matches!(job, Job::LogStarts) && !current.has_topic_id(&partition);
             let Ok(replica) = partition.lock() else { return false };
-            if file(&current).get(partition.topic(), partition.id().partition) != entry(&replica) {
+            let (topic, index) = (partition.topic(), partition.id().partition);
+            let has_other_start = matches!(job, Job::LogStarts)
+                && current.log_starts.offloaded_start(topic, index) != replica.state().offloaded_start();
+            if has_other_start || file(&current).get(topic, index) != entry(&replica) {
                 partition.changes().schedule(job);
                 is_outdated = true;
             }
@@ -240,13 +243,13 @@ impl ReplicaManager {
             return current.log_starts.clone();
         }
         let mut replicas = self.replicas_in(dir_index);
-        let Ok(mut starts) = checkpoint_of(&replicas, log_start_entry) else { return current.log_starts.clone() };
+        let Ok(mut starts) = log_starts_of(&replicas) else { return current.log_starts.clone() };
         let entry = |file: &Checkpoint, partition: &Partition| file.get(partition.topic(), partition.id().partition);
         replicas.retain(|partition| entry(&starts, partition) > entry(&current.log_starts, partition));
         for (partition, synced) in replicas.iter().zip(sync_before_deletion(&replicas).await) {
             if synced.is_none() {
-                let stored = entry(&current.log_starts, partition).unwrap_or(Offset::ZERO);
-                starts.set(partition.topic(), partition.id().partition, stored);
+                starts.set(partition.topic(), partition.id().partition, Offset::ZERO);
+                starts.copy_from(&current.log_starts, partition.topic(), partition.id().partition);
             }
         }
         let Checkpoints { log_starts, unopened, .. } = &mut *current;
@@ -305,8 +308,8 @@ impl ReplicaManager {
             let kept: SortedSet<_> =
                 of_topic.map(|other| other.id().partition).filter(|index| *index != partition).collect();
             let others = current.iter().filter(|(other_topic, index, _)| *other_topic != topic || kept.contains(index));
-            for (other_topic, index, offset) in others {
-                next.set(other_topic, index, offset);
+            for (other_topic, index, _) in others {
+                next.copy_from(current, other_topic, index);
             }
             replace(directory, (current, unopened), next, name).await?;
         }
@@ -400,6 +403,21 @@ fn log_start_entry(replica: &Replica) -> Option<Offset> {
     (start > Offset::ZERO).then_some(start)
 }
 
+/// Like [`checkpoint_of`], with both starts of each replica from one hold of its lock.
+fn log_starts_of(partitions: &[Arc<Partition>]) -> Result<Checkpoint, Stalled> {
+    let mut checkpoint = Checkpoint::default();
+    for partition in partitions {
+        let replica = partition.lock()?;
+        if let Some(offset) = log_start_entry(&replica) {
+            checkpoint.set(partition.topic(), partition.id().partition, offset);
+        }
+        if let Some(start) = replica.state().offloaded_start() {
+            checkpoint.set_offloaded_start(partition.topic(), partition.id().partition, start);
+        }
+    }
+    Ok(checkpoint)
+}
+
 /// Builds a checkpoint with an entry for each replica for which `entry` returns one.
 ///
 /// # Errors
@@ -423,9 +441,7 @@ pub(super) async fn replace(
     name: &str,
 ) -> Result<(), LogError> {
     for (topic, partition) in unopened {
-        if let Some(offset) = current.get(topic, *partition) {
-            next.set(topic, *partition, offset);
-        }
+        next.copy_from(current, topic, *partition);
     }
     if *current != next {
         // The copy must never be the older one, which could have a recovery point from before a truncation.

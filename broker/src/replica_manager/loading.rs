@@ -388,6 +388,7 @@ async fn load_logs(
                 let recovery_point = checkpoints.recovery_points.get(&topic, partition).unwrap_or(Offset::ZERO);
                 let recovery = opened.recovery_mode(&name, recovery_point);
                 let start = checkpoints.log_starts.get(&topic, partition);
+                let offloaded_start = checkpoints.log_starts.offloaded_start(&topic, partition);
                 let high_watermark = checkpoints.high_watermarks.get(&topic, partition);
                 let cleaned = checkpoints.first_dirty_offsets.get(&topic, partition);
                 let defaults = defaults.clone();
@@ -397,7 +398,10 @@ async fn load_logs(
                     let path = name.clone();
                     let opened = task::spawn("log-loading", async move {
                         let log = open_log(&defaults, &disk, &path, recovery, directory_sync, (start, cleaned)).await?;
-                        Ok(Partition::new(log.topic_partition(), topic.into(), number, log, high_watermark, context))
+                        let id = log.topic_partition();
+                        let partition = Partition::new(id, topic.into(), number, log, high_watermark, context);
+                        lock(&partition).restore_log_start(start.unwrap_or_default(), offloaded_start);
+                        Ok(partition)
                     });
                     let opened = opened
                         .await

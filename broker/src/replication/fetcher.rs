@@ -38,7 +38,7 @@ use metadata::config::broker_keys;
 use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use protocol::internal::CompactionState;
+use protocol::internal::{CompactionState, LogStart};
 use protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, StrBytes,
     fetch_request::ReplicaState,
@@ -469,6 +469,7 @@ fn leader_data(data: &PartitionData) -> LeaderData<'_> {
         records: data.records.as_deref().unwrap_or_default(),
         high_watermark: Offset(data.high_watermark),
         log_start_offset: Offset(data.log_start_offset),
+        offloaded_start: LogStart::of_leader(data),
         compaction: CompactionState::of_leader(data),
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn write(out: &mut MetricWriter<'_>, context: &ReplicaContext, replic
 
     let mut by_topic: SortedMap<&str, Vec<RemoteTierReport>> = SortedMap::new();
     let has_folder = |partition: &&Arc<Partition>| {
-        partition.summary().is_tiered || remote.check_not_forgotten(&image, partition.id().topic_id).is_err()
+        partition.summary().is_tiered() || remote.check_not_forgotten(&image, partition.id().topic_id).is_err()
     };
     for partition in replicas.iter().filter(has_folder) {
         if let Some(report) = partition.lock_unless_stalled().ok().and_then(|replica| replica.remote_report()) {
@@ -52,8 +52,6 @@ pub(super) fn write(out: &mut MetricWriter<'_>, context: &ReplicaContext, replic
         "The longest time for which a partition has had segments to copy",
         (lag_ms / 1_000) as usize,
     )?;
-    let holes: usize = reports().map(|report| report.holes.len()).sum();
-    out.gauge("gregor_remote_holes", "Ranges of retained offsets that are in neither tier", holes)?;
     out.gauge("gregor_remote_cache_bytes", "Memory of downloads from the object store", remote.cached_bytes())?;
 
     let metrics = &remote.metrics;

@@ -7,11 +7,15 @@
 //! Kafka's file has no checksum, although one wrong digit can delete a log. gregor adds a last entry,
 //! `#crc32c:<checksum of the text before it> 0 0`, which no topic can have. A file without it is Kafka's, and is
 //! trusted if its count is right: ignoring it would bring deleted records back.
+//!
+//! The entry of a tiered partition in [`LOG_START`] is its local start offset. If its log starts below that, a second entry
+//! has that offset, under the name `<topic>@<generation>`.
 
 use crate::{error::LogError, recovery::read_if_present};
 use collections::SortedMap;
 use protocol::{
     ids::{Offset, PartitionIndex},
+    internal::LogStart,
     record_batch::crc32c,
 };
 use runtime::disk::Disk;
@@ -30,6 +34,7 @@ pub const CLEANER: &str = "cleaner-offset-checkpoint";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkpoint {
     offsets: SortedMap<(String, PartitionIndex), Offset>,
+    offloaded_starts: SortedMap<(String, PartitionIndex), LogStart>,
 }
 
 impl Checkpoint {
@@ -43,6 +48,26 @@ impl Checkpoint {
         self.offsets.insert((topic.to_owned(), partition), offset);
     }
 
+    /// Returns the start of a log whose first records are offloaded.
+    pub fn offloaded_start(&self, topic: &str, partition: PartitionIndex) -> Option<LogStart> {
+        self.offloaded_starts.get(&(topic.to_owned(), partition)).copied()
+    }
+
+    /// Sets that start in memory.
+    pub fn set_offloaded_start(&mut self, topic: &str, partition: PartitionIndex, start: LogStart) {
+        self.offloaded_starts.insert((topic.to_owned(), partition), start);
+    }
+
+    /// Replaces all that this checkpoint has of a partition by what `other` has, unless that is nothing.
+    pub fn copy_from(&mut self, other: &Self, topic: &str, partition: PartitionIndex) {
+        let Some(offset) = other.get(topic, partition) else { return };
+        self.set(topic, partition, offset);
+        self.offloaded_starts.remove(&(topic.to_owned(), partition));
+        if let Some(start) = other.offloaded_start(topic, partition) {
+            self.set_offloaded_start(topic, partition, start);
+        }
+    }
+
     /// Iterates over the entries, ordered by topic and partition.
     pub fn iter(&self) -> impl Iterator<Item = (&str, PartitionIndex, Offset)> {
         self.offsets.iter().map(|((topic, partition), offset)| (topic.as_str(), *partition, *offset))
@@ -50,12 +75,20 @@ impl Checkpoint {
 
     /// Returns the contents of the checkpoint file.
     pub fn encode(&self) -> String {
-        let mut text = format!("0\n{}\n", self.offsets.len() + 1);
+        let mut text = format!("0\n{}\n", self.entry_count() + 1);
         for (topic, partition, offset) in self.iter() {
             writeln!(text, "{topic} {partition} {offset}").expect("writing to a string cannot fail");
         }
+        for ((topic, partition), LogStart { offset, generation }) in &self.offloaded_starts {
+            let generation = generation.map(|generation| generation.to_string()).unwrap_or_default();
+            writeln!(text, "{topic}@{generation} {partition} {offset}").expect("writing to a string cannot fail");
+        }
         let checksum = checksum_entry(&text);
         text + &checksum
+    }
+
+    fn entry_count(&self) -> usize {
+        self.offsets.len() + self.offloaded_starts.len()
     }
 
     /// Parses the contents of a checkpoint file. An empty file has no entries.
@@ -89,9 +122,15 @@ impl Checkpoint {
             if topic.contains(':') {
                 return Err("the checksum is damaged".to_owned());
             }
-            checkpoint.set(topic, PartitionIndex(partition), Offset(offset));
+            match topic.split_once('@') {
+                Some((topic, generation)) => {
+                    let start = LogStart { offset: Offset(offset), generation: generation.parse().ok() };
+                    checkpoint.set_offloaded_start(topic, PartitionIndex(partition), start);
+                }
+                None => checkpoint.set(topic, PartitionIndex(partition), Offset(offset)),
+            }
         }
-        let read = checkpoint.offsets.len() + usize::from(!checksum.is_empty());
+        let read = checkpoint.entry_count() + usize::from(!checksum.is_empty());
         if count.parse() == Ok(read) {
             Ok(checkpoint)
         } else {
@@ -139,6 +178,21 @@ mod tests {
         assert_eq!(checkpoint.encode(), format!("{entries}#crc32c:{:08x} 0 0\n", crc32c(entries.as_bytes())));
         assert_eq!(Checkpoint::parse("0\n2\n__consumer_offsets 0 5\nt1 1 2\n"), Ok(checkpoint));
         assert_eq!(Checkpoint::parse(""), Ok(Checkpoint::default()));
+    }
+
+    #[test]
+    fn both_starts_of_tiered_log_are_stored_and_copied_together() {
+        let mut checkpoint = Checkpoint::default();
+        for (index, generation) in [(0, Some(2)), (1, None)] {
+            checkpoint.set("t", PartitionIndex(index), Offset(50));
+            checkpoint.set_offloaded_start("t", PartitionIndex(index), LogStart { offset: Offset(7), generation });
+        }
+        assert!(checkpoint.encode().starts_with("0\n5\nt 0 50\nt 1 50\nt@2 0 7\nt@ 1 7\n"));
+        assert_eq!(Checkpoint::parse(&checkpoint.encode()).as_ref(), Ok(&checkpoint));
+
+        let mut copy = Checkpoint::default();
+        copy.copy_from(&checkpoint, "t", PartitionIndex(0));
+        assert!(copy.encode().starts_with("0\n3\nt 0 50\nt@2 0 7\n"));
     }
 
     #[test]

@@ -30,6 +30,8 @@ pub struct LogConfig {
     pub retention_bytes: i64,
     /// `None` unless `remote.storage.enable` is true. The two limits above then apply to both tiers together.
     pub tiering: Option<TieringConfig>,
+    /// Rises whenever tiered storage is enabled, which starts with an empty remote tier.
+    pub tiering_generation: i32,
     /// Whether `cleanup.policy` contains `delete`.
     pub deletes: bool,
     /// Whether `cleanup.policy` contains `compact`, in which case there may be offset gaps between batches.
@@ -51,11 +53,7 @@ pub struct LogConfig {
 /// The configuration of a log whose closed segments are copied to an object store. For each limit, -1 means none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TieringConfig {
-    /// Changes whenever tiered storage is enabled again, which starts with an empty remote tier.
-    pub generation: i32,
-    /// Whether the manifests of this generation exist. Until then, all records are in the local log.
-    pub is_confirmed: bool,
-    /// The opposite of `remote.log.copy.disable`.
+    /// Whether segments are copied.
     pub copies: bool,
     /// `local.retention.ms`
     pub local_retention_ms: i64,
@@ -90,6 +88,7 @@ impl Default for LogConfig {
             retention_ms: 7 * 24 * 3_600_000,
             retention_bytes: -1,
             tiering: None,
+            tiering_generation: 0,
             deletes: true,
             compacts: false,
             is_mirror: false,

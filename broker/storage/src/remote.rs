@@ -11,13 +11,15 @@
 //!
 //! Every byte in the store is covered by a checksum, including the fields of batch headers that Kafka's CRC omits.
 
+mod claim;
 mod manifest;
 mod object;
 mod owner;
 mod search;
 mod tier;
 
-pub use manifest::{LocalHistory, MANIFEST_NAME, Manifest, ManifestTopic, ObjectId, RemoteObject};
+pub use claim::{ClaimDecision, Claimant, LocalHistory};
+pub use manifest::{MANIFEST_NAME, Manifest, ManifestTopic, ObjectId, RemoteObject};
 pub use object::{Block, BlockEntry, ObjectBuilder, ObjectIndex};
 pub use owner::{OWNER_NAME, OwnerRecord};
 pub use search::RemoteSearch;

@@ -5,6 +5,7 @@ use crate::data::{fetch_request, values};
 use crate::logs::{admin, delete};
 use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run};
 use client::{Connection, PartitionName};
+use metadata::config::store_id;
 use metadata::config::tiering::{RestoreSource, TopicFolder};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TermId, TopicId, WallMillis};
@@ -19,6 +20,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 const ALL: [&str; 3] = ["a", "b", "c"];
 
@@ -96,6 +98,25 @@ impl Offloaded {
         let partitions = [PartitionName::new("orders", PartitionIndex(0))];
         let reports = admin(3).remote_tiers(leader, &partitions).await.unwrap();
         reports.into_iter().find_map(|(_, report)| report.failure)
+    }
+
+    async fn take_store(&self) {
+        self.set_on_brokers(store_id::KEY, Some(store_id::TAKE_OVER)).await;
+    }
+
+    /// Returns once the store has a copy of this record.
+    async fn copy(&self, value: &str) {
+        let offset = produce(&self.to_leader, "orders", 0, batch(&[value]), -1).await.base_offset;
+        // The next record closes the segment.
+        time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(produce(&self.to_leader, "orders", 0, batch(&["next"]), -1).await.error_code, 0);
+        eventually("a copy", async || self.offset(LATEST_TIERED).await.1 >= offset).await;
+    }
+
+    async fn delete_objects(&self, prefix: &str) {
+        for name in self.objects(self.folder).await.iter().filter(|name| name.starts_with(prefix)) {
+            self.store.delete(&format!("{}/0/{name}", self.folder)).await.unwrap();
+        }
     }
 
     fn owner_key(&self) -> String {
@@ -251,8 +272,6 @@ fn folder_that_restored_metadata_has_forgotten_is_kept_and_reported_until_topic_
         }
         time::sleep(Duration::from_secs(35)).await;
         eventually("no failure", async || orders.reported_failure().await.is_none()).await;
-        eventually("the old log start offset", async || orders.offset(EARLIEST).await == (0, 0)).await;
-        assert_eq!(read(&orders.to_leader, "orders", 0).await, ALL);
     });
 }
 
@@ -311,11 +330,12 @@ fn idle_cluster_leaves_earlier_copies_of_its_metadata_behind() {
 }
 
 #[test]
-fn copy_of_cluster_deletes_nothing_until_owner_record_is_removed() {
+fn copy_of_cluster_deletes_nothing_until_it_takes_store_over() {
     run(9, || async {
         let mut orders = Offloaded::start().await;
         let position = MetadataPosition { term_id: Some(TermId(1)), ..orders.owner().await.position() };
-        let original = OwnerRecord::new(position, Vec::new(), WallMillis(0));
+        let original =
+            OwnerRecord::new(orders.owner().await.store_id().to_owned(), position, Vec::new(), WallMillis(0));
         orders.store.put(&orders.owner_key(), original.encode().into(), PutCondition::Always).await.unwrap();
         orders.restart_all().await;
         let before = orders.objects(orders.folder).await;
@@ -327,7 +347,7 @@ fn copy_of_cluster_deletes_nothing_until_owner_record_is_removed() {
         time::sleep(Duration::from_secs(10)).await;
         assert_eq!(orders.objects(orders.folder).await, before);
 
-        orders.store.delete(&orders.owner_key()).await.unwrap();
+        orders.take_store().await;
         eventually("an empty folder", async || orders.objects(orders.folder).await.is_empty()).await;
     });
 }
@@ -401,32 +421,91 @@ fn retention_goes_on_when_topic_is_tiered_while_store_is_down() {
 }
 
 #[test]
-fn leader_offloads_nothing_while_another_broker_has_not_written_to_its_store() {
+fn store_without_id_of_cluster_gets_nothing_until_it_is_taken_over() {
     run(18, || async {
-        let orders = Offloaded::start().await;
-        let follower = leader(&orders.to_leader, "orders", 0).await % 3 + 1;
-        add_fault(orders.cluster.host(follower), StoreFault::Full);
-        orders.store.delete(&format!("{}/brokers/{follower}", orders.folder.quorum_id)).await.unwrap();
-        time::sleep(Duration::from_secs(2)).await;
+        let mut orders = Offloaded::start().await;
+        orders.store.delete(&orders.owner_key()).await.unwrap();
+        orders.restart_all().await;
+        let before = orders.objects(orders.folder).await;
         assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
-        time::sleep(Duration::from_secs(60)).await;
+        time::sleep(Duration::from_secs(30)).await;
         assert_eq!(orders.offset(EARLIEST_LOCAL).await, (0, 3));
+        assert_eq!(orders.objects(orders.folder).await, before);
         let failure = orders.reported_failure().await.unwrap();
-        assert!(failure.starts_with(&format!("broker {follower} does not write to the same")), "{failure}");
+        assert!(failure.contains("is not the cluster's object store"), "{failure}");
 
-        remove_fault(orders.cluster.host(follower), StoreFault::Full);
+        orders.take_store().await;
         eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 4)).await;
         eventually("no failure", async || orders.reported_failure().await.is_none()).await;
     });
 }
 
 #[test]
-fn partition_without_records_fails_over_while_store_is_full() {
+fn old_manifest_is_an_error_until_the_gap_is_deleted() {
+    run(19, || async {
+        let mut orders = Offloaded::start().await;
+        let key = format!("{}/0/manifest", orders.folder);
+        let (old, _) = orders.store.get(&key).await.unwrap();
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 4)).await;
+        orders.store.put(&key, old.clone(), PutCondition::Always).await.unwrap();
+        let before = orders.objects(orders.folder).await;
+        orders.restart_all().await;
+
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["e"]), -1).await.error_code, 0);
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(read(&orders.to_leader, "orders", 0).await, ALL, "a consumer must not skip the gap");
+        assert_eq!(orders.objects(orders.folder).await, before);
+        assert_eq!(orders.store.get(&key).await.unwrap().0, old);
+        let failure = orders.reported_failure().await.unwrap();
+        assert!(failure.starts_with("offsets 3 to 3 are neither"), "{failure}");
+
+        assert_eq!(delete(&orders.to_leader, "orders", 4).await, ErrorCode::None);
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 5)).await;
+        assert_eq!(read(&orders.to_leader, "orders", 4).await, ["e"]);
+        assert_eq!(orders.reported_failure().await, None);
+    });
+}
+
+#[test]
+fn missing_object_is_copied_again_or_else_reported() {
+    run(20, || async {
+        let mut orders = Offloaded::start().await;
+        orders.set("local.retention.ms", "-2").await;
+        orders.set("segment.ms", "1000").await;
+        orders.copy("d").await;
+        orders.delete_objects("0").await;
+        orders.fail_over().await;
+
+        orders.set("local.retention.ms", "1").await;
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 5)).await;
+        assert_eq!(read(&orders.to_leader, "orders", 3).await, ["d", "next"]);
+        let failure = orders.reported_failure().await.unwrap();
+        assert!(failure.contains("has lost") && failure.contains("records below 3"), "{failure}");
+    });
+}
+
+#[test]
+fn brokers_copy_nothing_while_that_is_disabled_for_all_topics() {
+    run(21, || async {
+        let orders = Offloaded::start().await;
+        orders.set_on_brokers("gregor.remote.log.copy.disable", Some("true")).await;
+        assert_eq!(produce(&orders.to_leader, "orders", 0, batch(&["d"]), -1).await.error_code, 0);
+        time::sleep(Duration::from_secs(15)).await;
+        assert_eq!(orders.offset(LATEST_TIERED).await, (0, 2));
+
+        orders.set_on_brokers("gregor.remote.log.copy.disable", None).await;
+        eventually("an empty local log", async || orders.offset(EARLIEST_LOCAL).await == (0, 4)).await;
+    });
+}
+
+#[test]
+fn partition_without_records_fails_over_while_store_is_down() {
     run(12, || async {
         let mut orders = Offloaded::start().await;
         create_topic(&orders.to_leader, "empty", 1, 3, &[TIERED]).await;
         let old = leader(&orders.to_leader, "empty", 0).await;
-        orders.break_store(StoreFault::Full);
+        orders.break_store(StoreFault::Outage);
         orders.cluster.stop(old).await;
         time::sleep(Duration::from_secs(5)).await;
 

@@ -13,7 +13,7 @@ use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::keys::{self, ConfigScope, ConfigType};
 use metadata::config::tiering::TieringRules;
 use metadata::config::values::parse_list;
-use metadata::config::{broker_keys, client_metrics, cordon, dynamic, group, limits, mirror, topic};
+use metadata::config::{broker_keys, client_metrics, cordon, dynamic, group, limits, mirror, store_id, topic};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
@@ -197,6 +197,7 @@ fn alter_one(
             check_per_broker_keys(*broker, &after)?;
             check_cordon(draft.image(), &after)?;
             dynamic::validate(&after)
+                .and_then(|()| store_id::apply_change(&before, &mut after))
                 .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
         }

@@ -18,7 +18,7 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 300,
     },
     Mutant {
-        name: "manifest-is-not-cut",
+        name: "diverged-log-beats-store",
         source: "KAFKA-15241",
         about: "after an unclean election, objects of the old history count as copies of the new one",
         expected: &["objects_match_log"],
@@ -60,17 +60,10 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
-        name: "empty-leader-ignores-manifest",
+        name: "unclean-leader-ignores-manifest",
         source: "KIP-405",
-        about: "a leader without records starts at offset 0, and cuts off the remote tier",
+        about: "a leader that lacks committed records uses the offsets of the remote tier again",
         expected: &["offloaded_records_are_stored"],
-        seeds_max: 5_000,
-    },
-    Mutant {
-        name: "stale-log-beats-offloaded-log",
-        source: "KIP-966",
-        about: "unclean recovery prefers a longer log that has diverged to one whose records are all offloaded",
-        expected: &["leader_is_complete"],
         seeds_max: 5_000,
     },
     Mutant {
@@ -81,18 +74,11 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
-        name: "offloaded-follower-never-diverges",
-        source: "KIP-101",
-        about: "after an unclean election, a follower without local records continues at its old end offset",
-        expected: &["offloaded_records_are_stored"],
-        seeds_max: 5_000,
-    },
-    Mutant {
-        name: "tiering-is-confirmed-early",
-        source: "KIP-405",
-        about: "a broker confirms that a newly tiered topic has its manifests before the leaders have written them",
-        expected: &["changes_have_causes"],
-        seeds_max: 5_000,
+        name: "follower-takes-offloaded-for-deleted",
+        source: "KAFKA-15351",
+        about: "a follower takes its leader's local start offset for the log start offset",
+        expected: &["deletion_is_allowed"],
+        seeds_max: 100,
     },
     Mutant {
         name: "local-retention-ignores-manifest",

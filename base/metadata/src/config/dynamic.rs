@@ -18,6 +18,8 @@ const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "errors.deadletterqueue.topic.name.prefix",
     "follower.replication.throttled.rate",
     "gregor.producer.ids.max",
+    "gregor.remote.log.copy.disable",
+    "gregor.remote.storage.id",
     "group.consumer.assignment.interval.ms",
     "group.consumer.assignor.offload.enable",
     "group.coordinator.cached.buffer.max.bytes",

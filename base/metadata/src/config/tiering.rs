@@ -4,16 +4,16 @@
 //! so clusters can share a bucket. The generation gives a topic a new folder when tiered storage is enabled again, so
 //! that deleted records never return. A restored topic keeps the folder of its source.
 //!
-//! Two internal configs record this, and cannot be altered. With a third, a broker confirms that the folder is complete.
-//! None of them is described, so that no tool copies them to another topic.
+//! Two internal configs record this, and cannot be altered. They are not described, so that no tool copies them to another
+//! topic. [`super::store_id`] says which store has the folders.
 
-use super::effective::{ConfigLayers, topic_value};
+use super::effective::{ConfigLayers, broker_value, topic_value};
 use super::topic::own_or_default;
 use super::{ConfigError, ConfigValue, Properties, TopicKey, broker_keys, topic_keys};
 use crate::image::{Image, TopicImage};
 use crate::record::ConfigResource;
 use collections::SortedMap;
-use protocol::ids::{LeaderEpoch, TermId, TopicId};
+use protocol::ids::{LeaderEpoch, PartitionIndex, TermId, TopicId};
 use protocol::topic_name;
 use std::fmt;
 
@@ -25,7 +25,6 @@ pub const METADATA_VERSION_MIN: i16 = 33;
 /// tiered storage would tell consumers that they are deleted.
 pub const BROKER_FEATURE: &str = "gregor.remote.storage";
 
-const CONFIRMED: TopicKey<i32> = topic_keys::GREGOR_REMOTE_STORAGE_CONFIRMED;
 const GENERATION: TopicKey<i32> = topic_keys::GREGOR_REMOTE_STORAGE_GENERATION;
 const SOURCE: TopicKey<String> = topic_keys::GREGOR_REMOTE_STORAGE_SOURCE;
 /// The local retention that stands for the total one.
@@ -38,11 +37,7 @@ type Overrides = SortedMap<String, String>;
 /// The effective configuration of a tiered topic. `None` means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicTiering {
-    /// How often tiered storage was enabled after the creation of the topic.
-    pub generation: i32,
-    /// See [`is_confirmed`].
-    pub is_confirmed: bool,
-    /// The opposite of `remote.log.copy.disable`.
+    /// False with `remote.log.copy.disable` or `gregor.remote.log.copy.disable`.
     pub copies: bool,
     /// `local.retention.ms`, or else `retention.ms`.
     pub local_retention_ms: Option<u64>,
@@ -62,9 +57,8 @@ impl TopicTiering {
         let local_retention_ms = local_limit(layers, topic_keys::LOCAL_RETENTION_MS, topic_keys::RETENTION_MS);
         let local_retention_bytes = local_limit(layers, topic_keys::LOCAL_RETENTION_BYTES, topic_keys::RETENTION_BYTES);
         Some(Self {
-            generation: topic_value(layers, GENERATION),
-            is_confirmed: topic_value(layers, CONFIRMED) == topic_value(layers, GENERATION),
-            copies: !topic_value(layers, topic_keys::REMOTE_LOG_COPY_DISABLE),
+            copies: !topic_value(layers, topic_keys::REMOTE_LOG_COPY_DISABLE)
+                && !broker_value(layers, broker_keys::GREGOR_REMOTE_LOG_COPY_DISABLE),
             local_retention_ms,
             local_retention_bytes,
             copy_lag_ms: limit(layers, topic_keys::REMOTE_COPY_LAG_MS).into_iter().chain(local_retention_ms).min(),
@@ -91,7 +85,7 @@ pub struct TopicFolder {
     pub quorum_id: TermId,
     /// The topic for which it did.
     pub topic_id: TopicId,
-    /// See [`TopicTiering::generation`].
+    /// See [`generation`].
     pub generation: i32,
 }
 
@@ -151,6 +145,11 @@ impl RestoreSource {
         Self::parse(&image.configs.of_topic(topic, SOURCE)?)
     }
 
+    /// Returns whether a partition has a manifest in the folder.
+    pub fn has(&self, partition: PartitionIndex) -> bool {
+        (partition.0 as usize) < self.partition_count
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let (folder, numbers) = text.split_once(':')?;
         let (partition_count, first_epoch) = numbers.split_once(':')?;
@@ -169,15 +168,9 @@ impl fmt::Display for RestoreSource {
     }
 }
 
-/// Returns the [`TopicTiering::generation`] that a topic has, or had when it was last tiered.
+/// Returns how often tiered storage was enabled after the creation of a topic.
 pub fn generation(image: &Image, topic: &str) -> i32 {
     image.configs.of_topic(topic, GENERATION).unwrap_or(0)
-}
-
-/// Returns whether each partition of a tiered topic has a manifest, unless its log starts at offset 0. That is false for a
-/// short time after tiered storage is enabled for an existing topic, during which nothing is copied.
-pub fn is_confirmed(image: &Image, topic: &str) -> bool {
-    image.configs.of_topic(topic, CONFIRMED).unwrap_or(0) == generation(image, topic)
 }
 
 /// Returns whether any topic is tiered.
@@ -187,7 +180,7 @@ pub fn is_in_use(image: &Image) -> bool {
 
 /// Returns whether this is one of the internal configs that locate a topic's folder.
 pub fn is_location_key(name: &str) -> bool {
-    [GENERATION.name(), SOURCE.name(), CONFIRMED.name()].contains(&name)
+    [GENERATION.name(), SOURCE.name()].contains(&name)
 }
 
 /// Returns the configs with which a topic is restored. They include the retention that it gets from the broker, because
@@ -228,10 +221,8 @@ impl TieringRules<'_> {
     /// # Errors
     /// If the topic cannot be tiered or restored with these configs.
     pub fn check_creation(self, configs: &Overrides) -> Result<LeaderEpoch, ConfigError> {
-        for name in [GENERATION.name(), CONFIRMED.name()] {
-            if configs.contains_key(name) {
-                return conflict(format!("{name} cannot be set"));
-            }
+        if configs.contains_key(GENERATION.name()) {
+            return conflict(format!("{GENERATION} cannot be set"));
         }
         if is_enabled(configs) {
             self.check_enabling()?;
@@ -253,10 +244,7 @@ impl TieringRules<'_> {
     /// # Errors
     /// If the topic cannot be tiered with these configs, or would lose its remote records without consent.
     pub fn apply_change(self, before: &Overrides, after: &mut Overrides) -> Result<(), ConfigError> {
-        for name in [GENERATION.name(), SOURCE.name(), CONFIRMED.name()] {
-            if name == CONFIRMED.name() && after.get(name) == before.get(GENERATION.name()) {
-                continue;
-            }
+        for name in [GENERATION.name(), SOURCE.name()] {
             if after.contains_key(name) && after.get(name) != before.get(name) {
                 return conflict(format!("{name} cannot be set"));
             }

@@ -114,6 +114,8 @@ pub struct TopicConfig {
     pub segment_ms: u64,
     /// `None` unless `remote.storage.enable` is true.
     pub tiering: Option<TopicTiering>,
+    /// See [`super::tiering::generation`].
+    pub tiering_generation: i32,
     /// The same as [`ElectionConfig::unclean_recovery_strategy`].
     pub unclean_recovery_strategy: RecoveryStrategy,
 }
@@ -222,6 +224,7 @@ impl TopicConfig {
             segment_index_bytes: topic_value(layers, topic_keys::SEGMENT_INDEX_BYTES),
             segment_ms: topic_value(layers, topic_keys::SEGMENT_MS.in_millis()),
             tiering: TopicTiering::from_layers(layers),
+            tiering_generation: topic_value(layers, topic_keys::GREGOR_REMOTE_STORAGE_GENERATION),
             unclean_recovery_strategy: RecoveryStrategy::from_layers(layers),
         }
     }

@@ -22,10 +22,6 @@ pub struct RemoteTierReport {
     pub lag_bytes: u64,
     /// For how long there have always been such segments.
     pub lag_ms: u64,
-    /// The retained offsets that are in neither tier.
-    pub holes: Vec<Range<Offset>>,
-    /// The number of objects that an unclean election has cut off, and that are still kept.
-    pub quarantined_objects: u64,
     /// Why the last round of copying and deleting has failed, or a recent read.
     pub failure: Option<String>,
 }

@@ -30,6 +30,7 @@ pub(super) fn partition(
         aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then_some(fetched.aborted_transactions),
         preferred_read_replica: fetched.preferred_read_replica.unwrap_or(BrokerId::NONE),
         compaction: fetched.compaction,
+        offloaded_start: fetched.offloaded_start,
         records: fetched.records.into_iter().map(|records| records.slice).collect(),
     }
 }

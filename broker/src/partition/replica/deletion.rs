@@ -119,17 +119,16 @@ impl Replica {
         self.check_late_transactions();
         self.expire_transactions();
         self.log.expire_producers(runtime::mutated!("producers-never-expire", now, protocol::ids::WallMillis(0)));
-        let high_watermark = self.state.high_watermark();
-        // Before the confirmation all records are local, and a store that has never worked must not fill the disk.
-        let retired = if self.is_tiering_confirmed() || self.tier().is_some() {
-            self.apply_tiered_retention()
-        } else {
-            self.log.apply_retention(now, high_watermark)
-        };
-        match retired {
+        if self.is_tiered() {
+            return self.apply_tiered_retention().inspect_err(|error| self.fail(error)).unwrap_or(false);
+        }
+        match self.log.apply_retention(now, self.state.high_watermark()) {
             Ok(retired) => {
                 let start = self.log.log_start_offset();
-                self.state.on_log_start(start);
+                if start > self.state.local_start_offset() {
+                    self.state.on_log_start(start);
+                    self.give_up_offloaded_records();
+                }
                 retired
             }
             Err(error) => {

@@ -25,7 +25,7 @@ use crate::remote_storage::RemoteWait;
 use crate::remote_storage::downloads::{RemoteMiss, RemoteRecords};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
-use protocol::internal::CompactionState;
+use protocol::internal::{CompactionState, LogStart};
 use runtime::disk::{CacheMiss, PinMode, Stalled};
 use runtime::{buggify, disk, mutated, observe, sometimes};
 use std::ops::Range;
@@ -80,6 +80,8 @@ pub struct LogReadResult {
     pub last_stable_offset: Offset,
     /// The first offset that this reader can still fetch, or -1 if that is unknown. A follower gets the local one.
     pub log_start_offset: Offset,
+    /// For a follower, the start of the log if that is below the local one.
+    pub offloaded_start: Option<LogStart>,
     /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
     pub max_offset: Offset,
     /// Set if locating the records missed the page cache. The caller should [`Partition::prefetch`] this many bytes and
@@ -206,6 +208,7 @@ impl Replica {
             high_watermark: self.state.high_watermark(),
             last_stable_offset,
             log_start_offset: self.log_start_for(reader),
+            offloaded_start: follower.and_then(|_| self.state.offloaded_start()),
             max_offset,
             uncached_bytes: found.uncached_bytes,
             remote_wait: found.remote_wait,
@@ -414,6 +417,7 @@ impl Partition {
             diverging: None,
             preferred_read_replica: None,
             compaction: None,
+            offloaded_start: None,
             high_watermark,
             last_stable_offset,
             log_start_offset,

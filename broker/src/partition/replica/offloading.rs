@@ -2,31 +2,34 @@
 //!
 //! It is the only writer of the partition's folder, and sends one request at a time. A round has these steps:
 //!
-//! 1. Claim the manifest: read it, cut it to this leader's history, and write it with this leader epoch.
-//! 2. Upload the segments that are due, under new names.
-//! 3. Write the manifest, if it has new objects or the log start offset has moved.
-//! 4. Delete the objects that it no longer lists. Now and then, list the folder to find orphans.
+//! 1. Claim the manifest: read it, compare it with this leader's log, and write it with this leader epoch.
+//! 2. Now and then, list the folder to find orphans and missing objects.
+//! 3. Upload the records of missing objects and the segments that are due, under new names.
+//! 4. Write the manifest, if it has new objects or the log start offset has moved.
+//! 5. Delete the objects that it no longer lists.
 //!
 //! The task may end after any request, and that request may arrive much later. It does no harm then: an object that
 //! nothing lists is an orphan, no name is used again after its deletion, and a manifest fails its condition.
 //!
 //! The first step is repeated only after a write of the manifest has failed. That tells whether the write took effect,
-//! and keeps it from doing so later.
+//! and keeps it from doing so later. [`claiming`] has that step.
+
+mod claiming;
 
 use super::{Partition, Replica};
 use crate::partition::remote_session::RemoteSessionId;
-use crate::remote_storage::{RemoteError, RemoteStorage, downloads::RemoteReader, ownership};
+use crate::remote_storage::{RemoteError, RemoteStorage, ownership};
 use metadata::config::tiering::{self, RestoreSource, TopicFolder};
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, Offset, TermId, WallMillis};
+use protocol::ids::{Offset, TermId};
 use runtime::disk::{self, DiskWork};
 use runtime::objects::{ObjectVersion, PutCondition};
 use runtime::sync::{LockGuard, Notify, Shutdown};
 use runtime::time::{self, Instant};
 use runtime::{buggify, mutated, rand, sometimes, task};
 use std::{ops::Range, sync::Arc, time::Duration};
+use storage::AbortedTransaction;
 use storage::remote::{LocalSegment, Manifest, ManifestTopic, ObjectBuilder, ObjectId, RemoteObject, RemoteTier};
-use storage::{AbortedTransaction, ProducerState};
 
 /// An object is built in memory and sent with one request, so a large segment becomes several objects.
 const OBJECT_BYTES_MAX: usize = 32 << 20;
@@ -42,10 +45,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const URGENT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The pause between two listings doubles up to this. A former leader's upload can arrive at any time.
 const LISTING_PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
-/// How often an empty leader tries to read the producer snapshot before it leads without.
-const SNAPSHOT_ATTEMPTS: u32 = 8;
-/// The wait for the topic's confirmation counts as a failure after this time and one task interval.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 enum OffloadError {
@@ -53,13 +52,20 @@ enum OffloadError {
     Remote(#[from] RemoteError),
     #[error("the manifest in {0} belongs to a later leader, to another copy of the cluster, or to a restored topic")]
     Fenced(Arc<str>),
-    #[error("the object store has no manifest in {0}: check that all brokers have the same remote.log.storage.url")]
+    #[error(
+        "{0} has no manifest, and the partition waits for it: put it back, or disable tiered storage for the topic"
+    )]
     MissingManifest(Arc<str>),
     #[error(
-        "nothing is copied until all partitions of the topic have a manifest: check that each has a leader, and that all \
-         brokers reach the same remote.log.storage.url"
+        "from offset {from} on, the manifest in {folder} has other records than the leader, so nothing is copied or \
+         deleted: check remote.log.storage.url, or give up the records below {end} with `gregor topic delete-records`"
     )]
-    Unconfirmed,
+    Diverged { folder: Arc<str>, from: Offset, end: Offset },
+    #[error(
+        "the object store has lost {key}: put it back, or give up the records below {end} with `gregor topic \
+         delete-records`"
+    )]
+    MissingObject { key: String, end: Offset },
     #[error("the local log is damaged or unavailable")]
     LocalLog,
     /// Nothing is wrong: the leadership, the topic or the log has changed during the round.
@@ -83,7 +89,6 @@ struct Offloader {
     wake: Arc<Notify>,
     /// The version of the manifest that the replica has, unless a later write may have taken effect.
     claim: Option<ObjectVersion>,
-    claimed_at: Instant,
     /// Objects that no manifest will list again.
     garbage: Vec<ObjectId>,
     next_listing: Instant,
@@ -100,7 +105,6 @@ impl Partition {
             session,
             wake,
             claim: None,
-            claimed_at: time::now(),
             garbage: Vec::new(),
             next_listing: time::now(),
             listing_pause: Duration::ZERO,
@@ -137,27 +141,28 @@ impl Offloader {
 
     async fn round(&mut self) -> Result<(), OffloadError> {
         let placement = self.placement().ok_or(OffloadError::Interrupted)?;
+        if !ownership::is_owner(&self.remote, &self.partition.context.image) || self.lock()?.check_no_gap().is_err() {
+            self.claim = None;
+        }
         if self.claim.is_none() {
             self.claim_manifest(&placement).await?;
         }
         // A DeleteRecords request may be waiting.
         self.commit(&placement, &[]).await?;
-        if !self.lock()?.is_tiering_confirmed() {
-            let is_late = self.claimed_at.elapsed() > CONFIRMATION_TIMEOUT + self.remote.task_interval();
-            return if is_late { Err(OffloadError::Unconfirmed) } else { Ok(()) };
-        }
+        let listed = self.list_if_due(&placement).await;
 
         let mut uploaded = Vec::new();
         let copied = self.copy_due_segments(&placement, &mut uploaded).await;
         if copied.is_err() {
-            self.expect_orphans();
+            self.list_again_soon();
         }
         self.commit(&placement, &uploaded).await?;
         self.is_busy |= !uploaded.is_empty();
 
         // A store that is full accepts no upload until objects are deleted.
         let deleted = self.delete_garbage(&placement).await;
-        copied.and(deleted)
+        copied.and(listed).and(deleted)?;
+        self.check_no_object_is_missing(&placement)
     }
 
     /// Locks the replica if this task's session still lasts. Until then its log has only grown at the end.
@@ -169,10 +174,6 @@ impl Offloader {
 
     fn tier(&self) -> Result<RemoteTier, OffloadError> {
         self.lock()?.tier().cloned().ok_or(OffloadError::Interrupted)
-    }
-
-    fn now(&self) -> WallMillis {
-        self.partition.context.expiry.now()
     }
 
     fn report(&self, failure: Option<&OffloadError>) {
@@ -209,108 +210,8 @@ impl Offloader {
                 partition_count: topic.partition_count(),
                 configs: tiering::configs_to_restore(&image, &self.remote.properties, &topic.name),
             },
-            source: RestoreSource::of(&image, &topic.name).filter(|source| (index.0 as usize) < source.partition_count),
+            source: RestoreSource::of(&image, &topic.name).filter(|source| source.has(index)),
         })
-    }
-
-    async fn claim_manifest(&mut self, placement: &Placement) -> Result<(), OffloadError> {
-        let (mut manifest, condition) = match self.remote.read_manifest(&placement.folder).await? {
-            Some((manifest, version)) => (manifest, PutCondition::Matches(version)),
-            None => (self.first_manifest(placement).await?, PutCondition::Absent),
-        };
-        let first_epoch = placement.source.map_or(LeaderEpoch(0), |source| source.first_epoch);
-        if !manifest.admits(placement.topic.id, self.session.leader_epoch, first_epoch) {
-            return Err(OffloadError::Fenced(placement.folder.clone()));
-        }
-        manifest.topic = placement.topic.clone();
-        manifest.leader_epoch = self.session.leader_epoch;
-        manifest.counter += 1;
-
-        let local = self.lock()?.log.local_history();
-        let adopts = self.lock()?.holds_election() && local.offsets.end == Offset::ZERO;
-        if !adopts && let Some(from) = manifest.cut_to(&local, self.now()) {
-            tracing::warn!(
-                partition = self.partition.directory_name(), %from,
-                "leader quarantines records in tiered storage: its log lacks them after an unclean election"
-            );
-        }
-        let manifest = Arc::new(manifest);
-        let reader = RemoteReader { storage: self.remote.clone(), folder: placement.folder.clone() };
-        if !adopts && condition != PutCondition::Absent {
-            self.lock()?.on_manifest_read(manifest.clone(), reader.clone());
-        }
-
-        let claimed = self.write_claim(placement, &manifest, condition).await;
-        // With no records to continue, producers need not wait for a store that is full.
-        if manifest.end_offset() == Offset::ZERO && claimed.as_ref().is_err_and(|error| !error.is_conflict()) {
-            self.lock()?.release_election();
-        }
-        let version = claimed?;
-        if adopts && manifest.end_offset() > Offset::ZERO {
-            self.adopt(placement, &manifest).await?;
-        }
-        self.lock()?.on_manifest_read(manifest.clone(), reader);
-        self.lock()?.on_manifest_written(manifest);
-        self.claim = Some(version);
-        self.claimed_at = time::now();
-        self.expect_orphans();
-        Ok(())
-    }
-
-    async fn write_claim(
-        &self,
-        placement: &Placement,
-        manifest: &Manifest,
-        condition: PutCondition,
-    ) -> Result<ObjectVersion, RemoteError> {
-        let context = &self.partition.context;
-        let probe_folder = format!("{}/probes/{}", placement.quorum_id, context.local);
-        ownership::check(&self.remote, &context.image, placement.quorum_id).await?;
-        self.remote.check_contract(&probe_folder).await?;
-        self.remote.write_manifest(&placement.folder, manifest, condition).await
-    }
-
-    /// Fails if the partition must have had a manifest. A new one would hide its records, and make them orphans.
-    async fn first_manifest(&self, placement: &Placement) -> Result<Manifest, OffloadError> {
-        let log_start_offset = self.lock()?.state.local_start_offset();
-        let has_deleted = log_start_offset > Offset::ZERO && self.lock()?.is_tiering_confirmed();
-        let names = self.remote.list(&placement.folder).await?.objects;
-        let has_objects = names.iter().any(|name| ObjectId::parse(name).is_some());
-        if has_deleted || has_objects || placement.source.is_some() || self.lock()?.tier().is_some() {
-            return Err(OffloadError::MissingManifest(placement.folder.clone()));
-        }
-        Ok(Manifest { topic: placement.topic.clone(), log_start_offset, ..Manifest::default() })
-    }
-
-    /// Continues the empty log at the end of the manifest.
-    async fn adopt(&self, placement: &Placement, manifest: &Manifest) -> Result<(), OffloadError> {
-        let offset = manifest.end_offset();
-        let producers = match manifest.objects.last() {
-            Some(last) => self.read_producers(placement, last).await,
-            None => ProducerState::new(offset),
-        };
-        let synced = self.lock()?.adopt_history(producers).map_err(|_| OffloadError::LocalLog)?;
-        tracing::warn!(partition = self.partition.directory_name(), %offset, "empty leader continues after the records in tiered storage");
-        // A failed sync takes the replica offline, which ends the session.
-        let _ = synced.await;
-        Ok(())
-    }
-
-    async fn read_producers(&self, placement: &Placement, object: &RemoteObject) -> ProducerState {
-        let key = format!("{}/{}", placement.folder, object.id);
-        for attempt in 1..=SNAPSHOT_ATTEMPTS {
-            if let Ok(snapshot) = self.remote.get_range(&key, object.snapshot_positions()).await
-                && let Ok(producers) = object.decode_producers(&snapshot, self.now())
-            {
-                return producers;
-            }
-            time::sleep(BACKOFF_MIN * attempt).await;
-        }
-        tracing::warn!(
-            key,
-            "leader cannot read a producer snapshot: it will not recognize retries of the earlier batches"
-        );
-        ProducerState::new(object.end_offset)
     }
 
     /// Writes the manifest if anything in it has changed.
@@ -318,13 +219,13 @@ impl Offloader {
         // After a failure here, a new claim finds the uploaded objects as orphans.
         let version = self.claim.take().expect("each round begins with a claim");
         let tier = self.tier()?;
-        let quarantined_since = WallMillis(self.now().0.saturating_sub(self.remote.stray_retention_ms()));
-        if uploaded.is_empty() && tier.is_written(quarantined_since) && tier.manifest().topic == placement.topic {
+        let is_written = tier.is_deleted_below(tier.log_start_offset()) && tier.manifest().topic == placement.topic;
+        if uploaded.is_empty() && is_written {
             self.claim = Some(version);
             return Ok(());
         }
 
-        let next = Manifest { topic: placement.topic.clone(), ..tier.next_manifest(uploaded, quarantined_since) };
+        let next = Manifest { topic: placement.topic.clone(), ..tier.next_manifest(uploaded) };
         let condition = mutated!("manifest-is-overwritten", PutCondition::Matches(version), PutCondition::Always);
         let written = self.remote.write_manifest(&placement.folder, &next, condition).await;
         sometimes!(written.is_err(), "a write of a manifest failed");
@@ -356,16 +257,27 @@ impl Offloader {
         Ok(due)
     }
 
+    /// Returns the records of each missing object that the local log still has.
+    fn replaceable_objects(&self) -> Result<Vec<LocalSegment>, OffloadError> {
+        let replica = self.lock()?;
+        let copies = replica.log.config().tiering.is_some_and(|tiering| tiering.copies);
+        let missing = replica.tier().filter(|_| copies).map(RemoteTier::missing_objects).unwrap_or_default();
+        let records = missing.into_iter().map(|(_, records)| records);
+        Ok(records.filter(|records| records.start_offset >= replica.first_local_offset()).collect())
+    }
+
     /// Adds each object to `uploaded`, so that a failure loses none before it.
     async fn copy_due_segments(
         &mut self,
         placement: &Placement,
         uploaded: &mut Vec<RemoteObject>,
     ) -> Result<(), OffloadError> {
-        if self.copyable_segments()?.is_empty() {
+        if self.copyable_segments()?.is_empty() && self.replaceable_objects()?.is_empty() {
             return Ok(());
         }
         let remote = self.remote.clone();
+        // The operator has yet to reach a later generation, and would delete what this one has offloaded.
+        remote.check_not_forgotten(&self.partition.context.image.get(), self.partition.id.topic_id)?;
         let permit = runtime::select! {
             permit = remote.uploads.acquire() => Some(permit),
             () = self.wake.notified() => None,
@@ -375,10 +287,18 @@ impl Offloader {
             return Ok(());
         }
 
+        if let Some(records) = self.replaceable_objects()?.first() {
+            let partition = self.partition.directory_name();
+            let offset = records.start_offset;
+            tracing::warn!(partition, %offset, "leader copies records again: the object store has lost their object");
+            uploaded.push(self.upload(placement, records, usize::MAX).await?);
+            return Ok(());
+        }
+
         let started_at = time::now();
         for mut segment in self.copyable_segments()? {
             while segment.start_offset < segment.end_offset {
-                let object = self.upload(placement, &segment).await?;
+                let object = self.upload(placement, &segment, OBJECT_BYTES_MAX).await?;
                 segment.start_offset = object.end_offset;
                 uploaded.push(object);
 
@@ -392,8 +312,13 @@ impl Offloader {
         Ok(())
     }
 
-    /// Uploads an object with the first batches of `segment`.
-    async fn upload(&self, placement: &Placement, segment: &LocalSegment) -> Result<RemoteObject, OffloadError> {
+    /// Uploads an object with the first batches of `segment`. It ends soon after `bytes_max`.
+    async fn upload(
+        &self,
+        placement: &Placement,
+        segment: &LocalSegment,
+        bytes_max: usize,
+    ) -> Result<RemoteObject, OffloadError> {
         let start_offset = segment.start_offset;
         let id = ObjectId { start_offset, leader_epoch: self.session.leader_epoch, uuid: rand::uuid() };
         let block_bytes_max = if buggify!("small-remote-blocks") { 500 } else { BLOCK_BYTES_MAX };
@@ -401,7 +326,7 @@ impl Offloader {
         let mut builder = ObjectBuilder::new(id, expected_bytes, block_bytes_max);
 
         let mut end_offset = start_offset;
-        while end_offset < segment.end_offset && builder.size() < OBJECT_BYTES_MAX {
+        while end_offset < segment.end_offset && builder.size() < bytes_max {
             let reading = self.partition.read_for_copy(end_offset..segment.end_offset);
             let read = match self.partition.until_stalled(reading).await {
                 Some(Ok(read)) if read.next_offset > end_offset && read.next_offset <= segment.end_offset => read,
@@ -440,21 +365,31 @@ impl Offloader {
     }
 
     /// Schedules listings after something that may have left orphans, or may still do so (KAFKA-17428).
-    fn expect_orphans(&mut self) {
+    fn list_again_soon(&mut self) {
         self.listing_pause = self.remote.task_interval();
         self.next_listing = self.next_listing.min(time::now() + self.listing_pause);
     }
 
-    async fn delete_garbage(&mut self, placement: &Placement) -> Result<(), OffloadError> {
-        if time::now() >= self.next_listing {
-            self.next_listing = time::now() + self.remote.task_interval();
-            let names = self.remote.list(&placement.folder).await?.objects;
-            let local_start_offset = self.lock()?.state.local_start_offset();
-            self.garbage = self.tier()?.orphans(&names, local_start_offset);
-            self.next_listing = time::now() + self.listing_pause;
-            self.listing_pause = (self.listing_pause * 2).min(LISTING_PAUSE_MAX);
+    async fn list_if_due(&mut self, placement: &Placement) -> Result<(), OffloadError> {
+        if time::now() < self.next_listing {
+            return Ok(());
         }
+        let names = self.remote.list(&placement.folder).await?.objects;
+        let orphans = self.lock()?.on_folder_listed(&names);
+        self.garbage = orphans;
+        self.next_listing = time::now() + self.listing_pause;
+        self.listing_pause = (self.listing_pause * 2).min(LISTING_PAUSE_MAX);
+        Ok(())
+    }
 
+    fn check_no_object_is_missing(&mut self, placement: &Placement) -> Result<(), OffloadError> {
+        let Some((id, records)) = self.tier()?.missing_objects().pop() else { return Ok(()) };
+        // An operator may be putting it back.
+        self.list_again_soon();
+        Err(OffloadError::MissingObject { key: format!("{}/{id}", placement.folder), end: records.end_offset })
+    }
+
+    async fn delete_garbage(&mut self, placement: &Placement) -> Result<(), OffloadError> {
         for _ in 0..ROUND_DELETIONS_MAX {
             let Some(id) = self.garbage.last() else { return Ok(()) };
             let key = format!("{}/{id}", placement.folder);

@@ -86,7 +86,7 @@ impl Partition {
         origin: LookupOrigin,
         deadline: Instant,
     ) -> Result<Option<ListedOffset>, FetchError> {
-        let sees_remote_tier = || matches!(origin, LookupOrigin::Client(_)) && self.summary().is_tiered;
+        let sees_remote_tier = || matches!(origin, LookupOrigin::Client(_)) && self.summary().is_tiered();
         let needs_manifest = match spec {
             OffsetSpec::Latest | OffsetSpec::EarliestLocal => false,
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => true,

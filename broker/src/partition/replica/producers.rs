@@ -6,7 +6,7 @@
 //! by `replication::fetcher`; checked by the invariant `one_offset_per_value`.
 
 use super::Replica;
-use crate::partition::position::{FollowerPosition, Truncation};
+use crate::partition::position::FollowerPosition;
 use crate::partition::rejection::FetchRejection;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use runtime::sometimes;
@@ -24,11 +24,10 @@ impl Replica {
         Ok(self.log.producers().iter().map(|(producer_id, entry)| (producer_id, *entry)).collect())
     }
 
-    /// Returns whether the log is empty, has no producer state, and has not been seeded since its last truncation. An
-    /// empty log that may have diverged has no state that counts.
+    /// Returns whether the log is empty, has no producer state, and has not been seeded since its last truncation.
     pub fn needs_producer_state(&self) -> bool {
         let is_seeded = self.producers_seeded == Some(self.activity.generation().truncations);
-        (!is_seeded && self.log.needs_producer_state()) || self.may_have_offloaded_other_history()
+        !is_seeded && self.log.needs_producer_state()
     }
 
     /// Returns the leader's producer state as of `offset`. The state is empty if that offset cannot be committed yet,
@@ -50,7 +49,7 @@ impl Replica {
     }
 
     /// Seeds the empty log with the preceding producer state, unless `position` is stale. Returns the sync to await
-    /// before the next fetch. An empty log that may have diverged starts again like a new replica instead.
+    /// before the next fetch.
     ///
     /// # Errors
     /// If the log is frozen for a move to another log directory; or if the disk fails, which takes the replica offline.
@@ -62,12 +61,6 @@ impl Replica {
         if !self.is_at(position) {
             return Ok(None);
         }
-        if self.may_have_offloaded_other_history() {
-            let restarted = self.apply_truncation(position, Truncation::RestartAt(Offset::ZERO))?;
-            self.agreed_epoch = Some(position.leader_epoch);
-            return Ok(restarted.pending_sync);
-        }
-
         if !producers.is_empty() {
             self.check_not_frozen()?;
             // A future replica in another log directory does not have this state, so its copy must restart.

@@ -89,9 +89,9 @@ impl Partition {
         }
     }
 
-    /// Copies the records starting at `from` to a new `-stray` directory. Returns `None` if the replica is no longer a
-    /// follower.
-    async fn quarantine(&self, from: Offset, kind: StrayKind) -> Result<Option<QuarantinedTail>, LogError> {
+    /// Copies the records starting at `from` to a new `-stray` directory. Returns `None` if the replica is neither a
+    /// follower nor waits for a manifest.
+    pub(super) async fn quarantine(&self, from: Offset, kind: StrayKind) -> Result<Option<QuarantinedTail>, LogError> {
         // Many partitions may truncate at the same time, and they share the disk.
         let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
         let _pause = match self.lock() {
@@ -101,7 +101,7 @@ impl Partition {
         self.prefetch(DiskWork::Maintenance, from..from.plus(1), 1).await;
         let (copy, tail) = {
             let Ok(replica) = self.lock() else { return Ok(None) };
-            if !matches!(replica.state.role(), ReplicaRole::Follower) {
+            if !matches!(replica.state.role(), ReplicaRole::Follower) && !replica.holds_election() {
                 return Ok(None);
             }
             let tail = QuarantinedTail {

@@ -49,6 +49,7 @@ impl Replica {
             diverging: None,
             preferred_read_replica: Some(broker),
             compaction: None,
+            offloaded_start: None,
             high_watermark: self.state.high_watermark(),
             last_stable_offset: self.fetchable_stable_offset(),
             log_start_offset: self.reported_log_start(),

@@ -33,11 +33,23 @@ impl Replica {
         let objects = loaded.tier.objects_from(offsets.start);
         let offloaded = objects.partition_point(|object| object.id.start_offset < self.state.local_start_offset());
         let read = loaded.reader.read(&objects[..offloaded], offsets, bytes_max, at_least_one);
+        if matches!(read, Ok(None)) {
+            self.check_no_gap().map_err(RemoteMiss::Failed)?;
+        }
         sometimes!(matches!(read, Ok(Some(_))), "a consumer read from the remote tier");
         if let Err(RemoteMiss::Failed(error)) = &read {
             self.on_remote_read_failed(error);
         }
         read
+    }
+
+    /// Fails if the loaded remote tier does not reach to the local log.
+    pub(super) fn check_no_gap(&self) -> Result<(), RemoteError> {
+        let Some(loaded) = self.loaded_tier() else { return Ok(()) };
+        match loaded.tier.gap(self.state.local_start_offset()) {
+            Some(offsets) => Err(RemoteError::Gap { folder: loaded.reader.folder.clone(), offsets }),
+            None => Ok(()),
+        }
     }
 
     fn on_remote_read_failed(&mut self, error: &RemoteError) {
@@ -102,6 +114,7 @@ impl Partition {
             let replica = self.lock().map_err(|_| FetchRejection::Offline)?;
             replica.state.check_epoch(None, true)?;
             let start = replica.log_start_offset().ok_or(FetchRejection::RemoteUnavailable)?;
+            replica.check_no_gap().map_err(|_| FetchRejection::RemoteUnavailable)?;
             (start..replica.first_local_offset(), replica.loaded_tier().cloned())
         };
         if mutated!("lookup-skips-remote-tier", offsets.is_empty(), true) {
@@ -125,7 +138,7 @@ impl Partition {
     /// # Errors
     /// If the replica is stalled, or the download fails.
     pub async fn read_offloaded_batch(&self, offset: Offset) -> Result<Option<LogSlice>, FetchRejection> {
-        while self.summary().is_tiered {
+        while self.summary().is_tiered() {
             let read = {
                 let mut replica = self.lock_unless_stalled().map_err(|_| FetchRejection::Offline)?;
                 if !(replica.reported_log_start()..replica.state.local_start_offset()).contains(&offset) {

@@ -15,6 +15,7 @@
 //! A move to another log directory, or the repair of other damage, copies the records back.
 //!
 //! With tiered storage, all this moves only the local start offset, and clients never get `OFFSET_OUT_OF_RANGE` for it.
+//! If the records were not copied, that leaves a gap between the tiers.
 //!
 //! A running broker notices the removal at its next retention check, or when it has to open such a file again.
 

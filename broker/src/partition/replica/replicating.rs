@@ -11,7 +11,7 @@ use crate::partition::position::{EpochEnd, FollowerPosition, Truncation};
 use crate::partition::state::ReplicaRole;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset};
-use protocol::internal::CompactionState;
+use protocol::internal::{CompactionState, LogStart};
 use protocol::record_batch::{BatchError, batches};
 use runtime::{mutated, observe, reachable, sometimes, task};
 use storage::{AppendError, LogError, StrayKind};
@@ -23,8 +23,10 @@ pub struct LeaderData<'a> {
     pub records: &'a [u8],
     /// The offset below which the leader reports all records as committed.
     pub high_watermark: Offset,
-    /// The first offset that the leader still retains.
+    /// The first offset in the leader's local log.
     pub log_start_offset: Offset,
+    /// The start of its log, if the records up to that offset are offloaded.
+    pub offloaded_start: Option<LogStart>,
     /// What compaction has removed from the leader's log.
     pub compaction: CompactionState,
 }
@@ -159,7 +161,7 @@ impl Replica {
         let continued = self.continue_from(data.compaction);
         let Some(compaction) = continued.filter(|_| !self.log.is_read_only()) else {
             // No replica can supply the records that the leader has deleted.
-            self.follow_log_start(data.log_start_offset)?;
+            self.follow_log_start(data)?;
             return Err(FollowerAppendError::Rebuilding);
         };
         self.agreed_epoch = Some(position.leader_epoch);
@@ -190,13 +192,18 @@ impl Replica {
         if self.state.on_follower_append(log_end_offset, data.high_watermark).is_some() {
             self.on_high_watermark_raised();
         }
-        self.follow_log_start(data.log_start_offset)?;
+        self.follow_log_start(data)?;
         Ok(ReplicationResult { is_current: true, flush: self.flush_if_needed(before), pending_sync: None })
     }
 
-    fn follow_log_start(&mut self, leader_start: Offset) -> Result<(), LogError> {
+    fn follow_log_start(&mut self, data: &LeaderData<'_>) -> Result<(), LogError> {
+        let end = self.state.log_end_offset();
+        let offloaded_start = mutated!("follower-takes-offloaded-for-deleted", data.offloaded_start, None);
+        let leader_start = offloaded_start.unwrap_or(LogStart::at(data.log_start_offset));
+        self.set_log_start(self.state.log_start().following(leader_start, self.state.local_start_offset(), end));
+
         // The leader's log start offset is below its high watermark, but this log may end before both.
-        let start = leader_start.min(self.state.log_end_offset());
+        let start = data.log_start_offset.min(end);
         if start > self.state.local_start_offset() {
             self.log.set_log_start_offset(start).inspect_err(|error| self.fail(error))?;
             self.state.on_log_start(start);
@@ -232,7 +239,7 @@ impl Replica {
     }
 
     /// Truncates the log of a follower that is at `position`, and quarantines nothing.
-    pub(super) fn apply_truncation(
+    fn apply_truncation(
         &mut self,
         position: &FollowerPosition,
         truncation: Truncation,

@@ -55,8 +55,7 @@ impl Replica {
         self.producer_share.set(self.log.producers().count());
         let summary = self.summary();
         if summary != self.published {
-            let tiering = |summary: &ReplicaSummary| (summary.is_tiered, summary.is_tiering_confirmed);
-            if tiering(&summary) != tiering(&self.published) {
+            if summary.tiered_start != self.published.tiered_start {
                 self.emit_tier();
             }
             self.published = summary;
@@ -72,8 +71,7 @@ impl Replica {
                 && state.leader_epoch() <= LeaderEpoch(0),
             throttled: self.throttled,
             leader_epoch: state.leader_epoch(),
-            is_tiered: self.is_tiered(),
-            is_tiering_confirmed: self.is_tiering_confirmed(),
+            tiered_start: self.tiered_start(),
             log_start_offset: self.earliest_offset(),
             last_stable_offset: self.log.last_stable_offset(state.high_watermark()),
             high_watermark: state.high_watermark(),

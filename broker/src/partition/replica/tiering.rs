@@ -1,25 +1,28 @@
 //! A replica of a tiered partition (KIP-405): its two start offsets, and both kinds of retention.
 //!
-//! Replication knows only the local tier. The leader advances its local start offset over what the manifest lists, and
-//! followers take that for the log start offset of any other topic: they delete below it, and an empty one begins there.
-//! So a follower applies no retention of its own, and never uses the object store.
+//! The leader advances its local start offset over what the manifest lists, and its log start offset over what is deleted.
+//! Followers get both with each fetch. They apply no retention of their own, and never use the object store.
 //!
-//! Only the manifest has the log start offset. Until a new leader has read it, the leader deletes nothing (KAFKA-20732),
-//! reports -1 as that offset, and serves everything that needs only the local log.
+//! The manifest may start later than a new leader knows. So until a leader with offloaded records has read it, the leader
+//! applies no retention (KAFKA-20732), reports -1 as the log start offset, and serves what needs only the local log.
 
 use super::Replica;
 use crate::clock::wall_now;
 use crate::event::TierEvent;
+use crate::partition::changes::Job;
 use crate::partition::rejection::DeleteRecordsError;
 use crate::partition::remote_session::{LoadedTier, RemoteSession, RemoteSessionId};
-use crate::remote_storage::{RemoteError, RemoteWait, downloads::RemoteReader};
+use crate::partition::state::ReplicaRole;
+use crate::remote_storage::{RemoteWait, downloads::RemoteReader};
+use metadata::config::tiering::RestoreSource;
+use metadata::record::LeaderRecoveryState;
 use protocol::ids::Offset;
-use protocol::internal::RemoteTierReport;
+use protocol::internal::{LogStart, RemoteTierReport};
 use runtime::sync::{Notify, shutdown};
 use runtime::task::JoinHandle;
 use runtime::{mutated, observe, sometimes};
 use std::sync::Arc;
-use storage::remote::{LocalSegment, Manifest, RemoteTier};
+use storage::remote::{LocalSegment, Manifest, ObjectId, RemoteTier};
 use storage::{LogError, ProducerState};
 
 impl Replica {
@@ -27,9 +30,8 @@ impl Replica {
         self.log.config().tiering.is_some()
     }
 
-    /// Returns whether segments may be in the object store (`broker/src/remote_storage/confirmation.rs`).
-    pub(super) fn is_tiering_confirmed(&self) -> bool {
-        self.log.config().tiering.is_some_and(|tiering| tiering.is_confirmed)
+    pub(super) fn tiered_start(&self) -> Option<Offset> {
+        self.is_tiered().then_some(self.state.log_start().offset)
     }
 
     pub(super) fn loaded_tier(&self) -> Option<&LoadedTier> {
@@ -46,7 +48,7 @@ impl Replica {
         match self.tier() {
             Some(tier) => Some(tier.log_start_offset()),
             None => {
-                let is_all_local = !self.is_tiering_confirmed() || local == Offset::ZERO;
+                let is_all_local = !self.is_tiered() || self.state.offloaded_start().is_none();
                 mutated!("unloaded-leader-starts-locally", is_all_local, true).then_some(local)
             }
         }
@@ -57,23 +59,63 @@ impl Replica {
         self.log_start_offset().unwrap_or(Offset::UNKNOWN)
     }
 
-    /// Returns whether this follower has no local record, and an unclean election may have replaced its offloaded ones. No
-    /// fetch would show that, because the log has no leader epoch. It would join the ISR without the leader's records
-    /// below its own start offset, which need not be in the store yet.
-    pub(super) fn may_have_offloaded_other_history(&self) -> bool {
-        if !self.is_tiered() || self.state.local_start_offset() < self.state.log_end_offset() {
-            return false;
+    /// Takes the start of a log that was just opened from its checkpoint, which had this local start offset.
+    pub fn restore_log_start(&mut self, local_start_offset: Offset, offloaded_start: Option<LogStart>) {
+        let stored = offloaded_start.unwrap_or(LogStart::at(local_start_offset));
+        let offset = stored.offset.min(self.state.local_start_offset());
+        // A log that was restarted after the checkpoint may have skipped the records of a later generation.
+        let generation = stored.generation.filter(|_| local_start_offset == self.state.local_start_offset());
+        self.set_log_start(LogStart { offset, generation });
+    }
+
+    pub(super) fn set_log_start(&mut self, start: LogStart) {
+        if start != self.state.log_start() {
+            self.state.set_log_start(start);
+            self.changes.schedule(Job::LogStarts);
         }
+    }
+
+    /// Deletes the offloaded records of a generation that has ended. Only a leader does so: a follower may have copied the
+    /// local start offset of a generation that its metadata does not have yet.
+    pub(super) fn apply_tiering_config(&mut self) {
+        if !self.state.is_elected() {
+            return;
+        }
+        if self.is_tiered() {
+            let generation = self.log.config().tiering_generation;
+            self.set_log_start(self.state.log_start().with_tiering(generation, self.state.local_start_offset()));
+        } else {
+            self.give_up_offloaded_records();
+        }
+    }
+
+    /// Notes that the log of a topic without tiered storage starts with its local records.
+    pub(super) fn give_up_offloaded_records(&mut self) {
+        let generation = self.log.config().tiering_generation;
+        self.set_log_start(self.state.log_start().without_tiering(generation, self.state.local_start_offset()));
+    }
+
+    /// Returns whether this replica is about to lead without being sure to have all committed records: it has no record
+    /// from after an unclean election from which the partition is still recovering, or its topic was just restored.
+    fn may_lack_committed_records(&self) -> bool {
         let image = self.context.image.get();
-        let was_left_out = image.partition(self.id).is_some_and(|state| !state.had_all_committed(self.context.local));
-        mutated!("offloaded-follower-never-diverges", was_left_out && self.may_be_last_copy(), false)
+        let (ReplicaRole::BecomingLeader(_), Some(partition)) = (self.state.role(), image.partition(self.id)) else {
+            return false;
+        };
+        let end = self.state.log_end_offset();
+        let is_unclean = partition.leader_recovery_state == LeaderRecoveryState::Recovering
+            && self.log.epoch_for(end.plus(-1)) < partition.unclean_epoch;
+        let is_restored = end == Offset::ZERO
+            && RestoreSource::of(&image, &self.topic).is_some_and(|source| source.has(self.id.partition));
+        mutated!("unclean-leader-ignores-manifest", is_unclean || is_restored, false)
     }
 
     /// Starts or ends the session after a change of the role or the configuration.
     pub(super) fn update_remote_session(&mut self) {
         let leader_epoch = self.state.leader_epoch();
-        let tiering = self.log.config().tiering.as_ref().filter(|_| self.state.is_elected());
-        let wanted = tiering.map(|tiering| RemoteSessionId { leader_epoch, generation: tiering.generation });
+        let generation = self.log.config().tiering_generation;
+        let wanted =
+            (self.is_tiered() && self.state.is_elected()).then_some(RemoteSessionId { leader_epoch, generation });
         if wanted == self.remote.as_ref().map(|session| session.id) {
             return;
         }
@@ -87,8 +129,7 @@ impl Replica {
         if let Some(id) = wanted {
             let wake = Arc::new(Notify::new());
             let (trigger, stop) = shutdown();
-            let holds_election =
-                mutated!("empty-leader-ignores-manifest", self.state.is_elected_without_history(), false);
+            let holds_election = self.may_lack_committed_records();
             self.remote = Some(Box::new(RemoteSession::new(id, holds_election, wake.clone(), trigger)));
             self.partition().start_offloading(id, wake, stop);
         }
@@ -97,8 +138,7 @@ impl Replica {
     pub(super) fn emit_tier(&self) {
         observe::emit(|| TierEvent {
             partition: self.id,
-            is_tiered: self.is_tiered(),
-            is_confirmed: self.is_tiering_confirmed(),
+            log_start_offset: self.tiered_start(),
             tier: self.tier().cloned(),
         });
     }
@@ -107,13 +147,14 @@ impl Replica {
         self.remote.as_ref().is_some_and(|session| session.holds_election)
     }
 
-    /// Starts the empty log of an elected replica where `producers` ends. Returns the sync that must precede its leadership.
+    /// Restarts the log of an elected replica where `producers` ends. Returns the sync that must precede its leadership.
     pub(super) fn adopt_history(&mut self, producers: ProducerState) -> Result<JoinHandle<()>, LogError> {
         self.check_not_frozen()?;
         let offset = producers.end_offset();
         self.activity.on_truncated();
         let durable = self.log.truncate_fully_with_producers(producers).inspect_err(|error| self.fail(error))?;
         self.state.on_history_adopted(offset);
+        self.update_repair();
         let synced = self.spawn_sync(durable);
 
         let leader_epoch = self.state.leader_epoch();
@@ -121,17 +162,31 @@ impl Replica {
         Ok(synced)
     }
 
-    /// Starts to serve the remote tier by a manifest that agrees with the log, unless the replica already does.
+    /// Serves the remote tier by a manifest that agrees with the log.
     pub(super) fn on_manifest_read(&mut self, manifest: Arc<Manifest>, reader: RemoteReader) {
-        let Some(session) = self.remote.as_mut().filter(|session| session.loaded.is_none()) else { return };
-        session.loaded = Some(LoadedTier { tier: RemoteTier::new(manifest, &self.log.local_history()), reader });
+        let tier = RemoteTier::new(manifest, self.state.log_start().offset, &self.log.local_history());
+        let Some(session) = &mut self.remote else { return };
+        let start = tier.log_start_offset();
+        session.loaded = Some(LoadedTier { tier, reader });
+        self.delete_below(start);
         // The previous leader may have applied retention without writing the manifest.
         self.apply_total_retention();
     }
 
     pub(super) fn on_manifest_written(&mut self, manifest: Arc<Manifest>) {
-        self.change_tier(|tier| tier.on_written(manifest));
-        self.release_election();
+        if let Some(tier) = self.tier_mut() {
+            tier.on_written(manifest);
+        }
+        self.on_tier_changed();
+    }
+
+    /// See [`RemoteTier::on_listed`].
+    pub(super) fn on_folder_listed(&mut self, names: &[String]) -> Vec<ObjectId> {
+        self.tier_mut().map(|tier| tier.on_listed(names)).unwrap_or_default()
+    }
+
+    fn tier_mut(&mut self) -> Option<&mut RemoteTier> {
+        Some(&mut self.remote.as_mut()?.loaded.as_mut()?.tier)
     }
 
     /// Lets the replica lead, if it has waited for the manifest.
@@ -143,24 +198,22 @@ impl Replica {
         }
     }
 
-    /// Changes the remote tier if it is loaded, and makes the local log and the waiting requests follow.
-    fn change_tier(&mut self, change: impl FnOnce(&mut RemoteTier)) {
-        let Some(session) = &mut self.remote else { return };
-        let Some(LoadedTier { tier, .. }) = &mut session.loaded else { return };
-        change(tier);
-        let retained_from = tier.log_start_offset();
-        tier.skip_missing_start(self.state.local_start_offset());
-        let log_start_offset = tier.log_start_offset();
-        if log_start_offset > retained_from {
-            tracing::warn!(
-                partition = %self.id, from = %retained_from, to = %log_start_offset,
-                "leader advances the log start offset: neither its log nor the manifest has these records"
-            );
+    /// Advances the log start offset of both tiers.
+    fn delete_below(&mut self, offset: Offset) {
+        self.set_log_start(self.state.log_start().advanced_to(offset));
+        if let Some(tier) = self.tier_mut() {
+            tier.advance_start(offset);
         }
+        self.on_tier_changed();
+    }
 
-        session.notify_progress();
+    /// Makes the local log and the waiting requests follow.
+    fn on_tier_changed(&mut self) {
+        if let Some(session) = &mut self.remote {
+            session.notify_progress();
+        }
         self.emit_tier();
-        self.advance_local_start(log_start_offset);
+        self.advance_local_start(self.state.log_start().offset);
         self.shared.low_watermark_moved.notify_waiters();
     }
 
@@ -176,7 +229,7 @@ impl Replica {
 
     /// Takes the place of [`storage::Log::apply_retention`], and returns the same.
     pub(super) fn apply_tiered_retention(&mut self) -> Result<bool, LogError> {
-        if self.tier().is_some() {
+        if self.remote.is_some() {
             self.apply_total_retention();
             self.apply_local_retention()?;
         }
@@ -184,21 +237,30 @@ impl Replica {
     }
 
     fn apply_total_retention(&mut self) {
+        let start = self.state.log_start().offset;
+        let mut tier = match self.tier() {
+            Some(tier) => tier.clone(),
+            // All records are local, and a store that has never worked must not fill the disk.
+            None if self.state.offloaded_start().is_none() => {
+                RemoteTier::new(Arc::default(), start, &self.log.local_history())
+            }
+            None => return,
+        };
         let segments = self.log.local_segments();
-        let config = self.log.config().clone();
-        let high_watermark = self.state.high_watermark();
-        let now = self.context.expiry.now();
-        self.change_tier(|tier| tier.apply_retention(&segments, &config, high_watermark, now));
+        tier.apply_retention(&segments, self.log.config(), self.state.high_watermark(), self.context.expiry.now());
+        if tier.log_start_offset() > start {
+            self.delete_below(tier.log_start_offset());
+        }
     }
 
     fn apply_local_retention(&mut self) -> Result<(), LogError> {
         let (Some(tier), Some(config)) = (self.tier(), self.log.config().tiering) else { return Ok(()) };
-        let bound = tier.offloadable_below(self.log.last_stable_offset(self.state.high_watermark()));
+        let last_stable_offset = self.log.last_stable_offset(self.state.high_watermark());
+        let bound = tier.offloadable_below(self.state.local_start_offset(), last_stable_offset);
         let segments = self.log.local_segments();
         let expired = config.beyond_local_retention(&segments, self.context.expiry.now());
 
         let offloaded = expired.iter().map(|segment| segment.end_offset).rfind(|end| *end <= bound);
-        let offloaded = offloaded.filter(|_| self.context.remote.is_shared());
         sometimes!(offloaded.is_some(), "local retention deleted a copied segment");
         let removed = self.first_local_offset().min(bound);
         self.advance_local_start(offloaded.map_or(removed, |end| end.max(removed)));
@@ -224,8 +286,8 @@ impl Replica {
             return Ok(None);
         }
 
-        if self.tier().is_some_and(|tier| tier.log_start_offset() < before) {
-            self.change_tier(|tier| tier.advance_start(before));
+        if self.remote.is_some() && self.state.log_start().offset < before {
+            self.delete_below(before);
         }
         let session = self.remote.as_ref().ok_or(DeleteRecordsError::NotLeader)?;
         let is_stored =
@@ -260,11 +322,7 @@ impl Replica {
         let local_start_offset = self.state.local_start_offset();
         let due = self.due_segments();
         let own_failure = session.failure.as_deref().or(session.recent_read_failure()).map(str::to_owned);
-        let failure = match self.context.remote.failure() {
-            // It explains the partition's own failures.
-            Some(error @ RemoteError::NotShared { .. }) => Some(error.to_string()),
-            of_broker => own_failure.or(of_broker.map(|error| error.to_string())),
-        };
+        let failure = own_failure.or(self.context.remote.failure().map(|error| error.to_string()));
         let mut report = RemoteTierReport {
             local_offsets: local_start_offset..self.state.log_end_offset(),
             lag_segments: due.len() as u64,
@@ -276,8 +334,6 @@ impl Replica {
         if let Some(tier) = self.tier() {
             report.remote_offsets = Some(tier.log_start_offset()..tier.end_offset());
             report.remote_bytes = tier.objects_from(Offset::ZERO).iter().map(|object| object.batch_bytes).sum();
-            report.holes = tier.holes(local_start_offset);
-            report.quarantined_objects = tier.manifest().quarantined.len() as u64;
         }
         Some(report)
     }

@@ -1,28 +1,36 @@
-//! Pure. The election of an empty replica of a tiered partition.
-//!
-//! If all replicas were lost, or the topic was restored, the records are only in the object store. A leader that wrote
-//! from offset 0 again would cut them off, so it first reads the manifest, and continues at its end.
+//! Pure. The start of a log that may have offloaded records, and the restart of a leader's log at the end of the manifest.
 
 use super::{PartitionState, ReplicaRole};
-use protocol::ids::{LeaderEpoch, Offset};
+use protocol::ids::Offset;
+use protocol::internal::LogStart;
 
 impl PartitionState {
-    /// Returns whether this replica is about to lead with no records, although an earlier leader may have had some.
-    pub fn is_elected_without_history(&self) -> bool {
-        matches!(self.role, ReplicaRole::BecomingLeader(_))
-            && self.log_end_offset == Offset::ZERO
-            && self.leader_epoch > LeaderEpoch(0)
+    /// Returns what this replica knows of the start of the log in both tiers.
+    pub fn log_start(&self) -> LogStart {
+        self.log_start
     }
 
-    /// Records that the log of such a replica now starts at `offset`. All earlier records were committed.
+    /// Returns that start if it is below the local start offset. Followers and the checkpoint are told only this.
+    pub fn offloaded_start(&self) -> Option<LogStart> {
+        (self.log_start.offset < self.local_start_offset).then_some(self.log_start)
+    }
+
+    /// Replaces the start. The caller must keep the local start offset from lagging it.
+    pub fn set_log_start(&mut self, start: LogStart) {
+        self.log_start = start;
+    }
+
+    /// Records that the log of an elected replica is now empty, and starts at `offset`. All earlier records were committed.
     pub fn on_history_adopted(&mut self, offset: Offset) {
-        assert!(self.is_elected_without_history(), "{:?} ends at {}", self.role, self.log_end_offset);
-        if let ReplicaRole::BecomingLeader(progress) = &mut self.role {
-            progress.restart_at(offset);
-        }
+        let ReplicaRole::BecomingLeader(progress) = &mut self.role else {
+            panic!("the log restarts at {offset} in role {:?}", self.role)
+        };
+        progress.restart_at(offset);
+        self.log_start.offset = self.log_start.offset.min(offset);
         self.local_start_offset = offset;
         self.log_end_offset = offset;
         self.high_watermark = runtime::mutated!("hw-below-local-start", offset, self.high_watermark);
+        self.unflushed_from = None;
         self.assert_invariants();
     }
 }

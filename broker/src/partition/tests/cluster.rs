@@ -333,6 +333,7 @@ impl TestCluster {
                 let data = LeaderData {
                     records: &records,
                     high_watermark: fetched.high_watermark,
+                    offloaded_start: None,
                     log_start_offset: fetched.log_start_offset,
                     compaction: Default::default(),
                 };

@@ -130,6 +130,7 @@ fn watch_of_follower_ends_when_position_changes() {
         let nothing = LeaderData {
             records: &[],
             high_watermark: Offset(0),
+            offloaded_start: None,
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };

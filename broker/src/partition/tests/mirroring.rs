@@ -128,8 +128,6 @@ fn tiered_mirror_never_reports_its_local_start_as_its_start() {
         assert_eq!(copy(&fixture, &[0, 3, 5]), Ok(5));
         fixture.partition.locked().delete_records(Some(Offset(3))).unwrap();
         let tiering = storage::TieringConfig {
-            is_confirmed: true,
-            generation: 1,
             copies: true,
             local_retention_ms: -1,
             local_retention_bytes: -1,
@@ -139,7 +137,10 @@ fn tiered_mirror_never_reports_its_local_start_as_its_start() {
         let log = LogConfig { is_mirror: true, tiering: Some(tiering), ..LogConfig::default() };
         let config = ReplicaConfig { log, min_insync_replicas: 1, throttled: ThrottledRoles::default() };
         fixture.partition.locked().set_config(config);
+        assert_eq!(fixture.partition.locked().mirrored_offsets(), Ok(Offset(3)..Offset(5)), "nothing is offloaded");
 
+        let offloaded = protocol::internal::LogStart { offset: Offset(0), generation: Some(0) };
+        fixture.partition.locked().restore_log_start(Offset(3), Some(offloaded));
         assert_eq!(fixture.partition.locked().mirrored_offsets(), Err(AppendRejection::StartUnknown));
         assert_eq!(copy(&fixture, &[5, 6]), Err(ErrorCode::OffsetNotAvailable));
     });

@@ -17,6 +17,7 @@ async fn follower() -> Fixture {
     let data = LeaderData {
         records: &records,
         high_watermark: Offset(2),
+        offloaded_start: None,
         log_start_offset: Offset(0),
         compaction: Default::default(),
     };
@@ -135,6 +136,7 @@ fn replica_keeps_records_predating_unclean_election_until_it_follows_new_leader(
         let data = LeaderData {
             records: &[],
             high_watermark: Offset(4),
+            offloaded_start: None,
             log_start_offset: Offset(0),
             compaction: Default::default(),
         };

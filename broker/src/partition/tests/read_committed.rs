@@ -14,6 +14,7 @@ fn replicate(fixture: &Fixture, records: &[u8], high_watermark: i64) {
     let data = LeaderData {
         records,
         high_watermark: Offset(high_watermark),
+        offloaded_start: None,
         log_start_offset: Offset(0),
         compaction: Default::default(),
     };

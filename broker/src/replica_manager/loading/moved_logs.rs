@@ -114,8 +114,8 @@ async fn copy_entries(
     for (left_behind, current, name) in files {
         let mut next = current.clone();
         for (topic, partition) in logs {
-            if let Some(offset) = current.get(topic, *partition).or(left_behind.get(topic, *partition)) {
-                next.set(topic, *partition, offset);
+            if current.get(topic, *partition).is_none() {
+                next.copy_from(left_behind, topic, *partition);
             }
         }
         replace(target, (current, unopened), next, name).await?;

@@ -284,6 +284,7 @@ async fn receive(partition: &Arc<Partition>, offset: i64, compaction: Compaction
     let data = LeaderData {
         records: &records,
         high_watermark: Offset(60),
+        offloaded_start: None,
         log_start_offset: Offset(0),
         compaction: Default::default(),
     };
@@ -369,8 +370,13 @@ fn partial_copy_starts_again_with_other_leader_when_it_ends_inside_transaction()
         builder.push(WallMillis(0), Some(b"key"), Some(b"value"), &[]);
         let mut records = builder.transactional().finish(ProducerId(7), ProducerEpoch(0), Sequence(0)).to_vec();
         protocol::record_batch::patch(&mut records, Offset(1), LeaderEpoch(0));
-        let data =
-            LeaderData { records: &records, high_watermark: Offset(60), log_start_offset: Offset(0), compaction };
+        let data = LeaderData {
+            records: &records,
+            high_watermark: Offset(60),
+            offloaded_start: None,
+            log_start_offset: Offset(0),
+            compaction,
+        };
         let position = partition.locked().follower_position(LeaderEpoch(0)).unwrap();
         partition.locked().append_as_follower(&position, &data).unwrap();
         assert_eq!(receive(&partition, 20, expired(9, 2)).await, 2);
@@ -414,6 +420,7 @@ fn follower_accepts_gap_wider_than_segment_only_below_high_watermark() {
             let data = LeaderData {
                 records: &records,
                 high_watermark,
+                offloaded_start: None,
                 log_start_offset: Offset(0),
                 compaction: Default::default(),
             };

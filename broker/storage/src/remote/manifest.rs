@@ -7,9 +7,8 @@ use super::{RemoteFormatError, seal, unseal};
 use crate::leader_epochs::LeaderEpochs;
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, TopicId, WallMillis};
-use runtime::mutated;
 use serde::{Deserialize, Serialize};
-use std::{fmt, ops::Range};
+use std::fmt;
 use uuid::Uuid;
 
 /// The name of the manifest in the partition's folder.
@@ -26,13 +25,10 @@ pub struct Manifest {
     pub counter: u64,
     /// The offset below which records are deleted from both tiers.
     pub log_start_offset: Offset,
-    /// The leader epochs up to [`Self::end_offset`]. They include that of the last deleted record, which tells a leader
-    /// whether the log start offset belongs to its own history.
+    /// The leader epochs of the records.
     pub epochs: LeaderEpochs,
-    /// In the order of their offsets, which never overlap. A gap between two is a hole.
+    /// In the order of their offsets. Each starts where the previous one ends.
     pub objects: Vec<RemoteObject>,
-    /// The objects that an unclean election has cut off, each with the time of the cut.
-    pub quarantined: Vec<(RemoteObject, WallMillis)>,
 }
 
 /// What it takes to create a topic again.
@@ -64,10 +60,8 @@ pub struct ObjectId {
 pub struct RemoteObject {
     /// Its name, with its first offset.
     pub id: ObjectId,
-    /// The offset after the last one that may be read from it.
+    /// The offset after its last record.
     pub end_offset: Offset,
-    /// Whether it has batches from `end_offset` on, which an unclean election has cut off.
-    pub is_cut: bool,
     /// The largest timestamp of its records, or else the modification time of their segment.
     pub largest_timestamp: WallMillis,
     /// The size of the batches.
@@ -76,15 +70,6 @@ pub struct RemoteObject {
     pub index_bytes: u64,
     /// The size of the producer snapshot.
     pub snapshot_bytes: u64,
-}
-
-/// The offsets and the leader epochs of a leader's local log. The last epoch is its own.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LocalHistory {
-    /// From the local start offset to the log end offset.
-    pub offsets: Range<Offset>,
-    /// The log's leader epoch cache.
-    pub epochs: LeaderEpochs,
 }
 
 impl ObjectId {
@@ -127,66 +112,6 @@ impl Manifest {
 
     /// Returns the objects that must stay in the store.
     pub fn referenced(&self) -> SortedSet<ObjectId> {
-        let quarantined = self.quarantined.iter().map(|(object, _)| object);
-        self.objects.iter().chain(quarantined).map(|object| object.id).collect()
-    }
-
-    /// Returns whether a leader of this topic may claim the manifest. A restored topic, whose leader epochs begin at
-    /// `first_epoch`, takes it over from a topic with earlier ones. That topic can never take it back.
-    pub fn admits(&self, topic_id: TopicId, leader_epoch: LeaderEpoch, first_epoch: LeaderEpoch) -> bool {
-        if self.topic.id == topic_id {
-            mutated!("stale-leader-claims-manifest", self.leader_epoch <= leader_epoch, true)
-        } else {
-            self.leader_epoch < first_epoch
-        }
-    }
-
-    /// Removes what is not in the history of a leader, which takes an unclean election (KAFKA-15241). Returns the offset
-    /// from which records were cut off, if any were.
-    pub fn cut_to(&mut self, local: &LocalHistory, now: WallMillis) -> Option<Offset> {
-        let end = self.end_offset();
-        let shared_end = mutated!("manifest-is-not-cut", self.shared_end(local), end.min(local.offsets.end));
-        if shared_end >= end {
-            return None;
-        }
-
-        let had_records = !self.objects.is_empty();
-        let kept =
-            self.objects.partition_point(|object| object.id.start_offset.max(self.log_start_offset) < shared_end);
-        self.quarantined.extend(self.objects.drain(kept..).map(|object| (object, now)));
-        if let Some(last) = self.objects.last_mut().filter(|last| last.end_offset > shared_end) {
-            self.quarantined.push((*last, now));
-            last.end_offset = shared_end;
-            last.is_cut = true;
-        }
-        self.epochs.truncate_from_end(shared_end);
-        // The leader has other records at deleted offsets, or is going to write them.
-        self.log_start_offset = self.log_start_offset.min(shared_end);
-        // Without an epoch, the next leader could not tell that the deleted records were of its own history.
-        let last_shared = shared_end.plus(-1);
-        if self.epochs.entries().is_empty()
-            && let Some(epoch) = local.epochs.epoch_for(last_shared)
-        {
-            self.epochs.assign(epoch, last_shared);
-        }
-        had_records.then_some(shared_end)
-    }
-
-    /// Two logs with the same leader epoch are equal up to the earlier of its ends (KIP-101). Without such an epoch, only
-    /// what precedes the local log in both offset and epoch can be its past.
-    fn shared_end(&self, local: &LocalHistory) -> Offset {
-        for entry in self.epochs.entries().iter().rev() {
-            let epoch = entry.leader_epoch;
-            if local.epochs.entries().binary_search_by_key(&epoch, |own| own.leader_epoch).is_ok()
-                && let Some(in_manifest) = self.epochs.end_offset_for(epoch, self.end_offset())
-                && let Some(in_log) = local.epochs.end_offset_for(epoch, local.offsets.end)
-            {
-                return in_manifest.end_offset.min(in_log.end_offset);
-            }
-        }
-
-        let first_local = local.epochs.entries().first().map_or(LeaderEpoch(i32::MAX), |entry| entry.leader_epoch);
-        let later = self.epochs.entries().iter().find(|entry| entry.leader_epoch > first_local);
-        later.map_or(local.offsets.start, |entry| entry.start_offset.min(local.offsets.start))
+        self.objects.iter().map(|object| object.id).collect()
     }
 }

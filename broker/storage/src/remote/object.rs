@@ -112,7 +112,6 @@ impl ObjectBuilder {
         let object = RemoteObject {
             id,
             end_offset: producers.end_offset(),
-            is_cut: false,
             largest_timestamp: largest.unwrap_or(segment_timestamp),
             batch_bytes: bytes.len() as u64,
             index_bytes: index.len() as u64,
@@ -137,15 +136,12 @@ impl RemoteObject {
         start..start + self.snapshot_bytes
     }
 
-    /// Returns the producer state for a log that continues this object after all replicas were lost. It has no open
+    /// Returns the producer state for a log that continues this object after a loss of records. It has no open
     /// transaction: each had ended before the upload, and its marker is not written again.
     ///
     /// # Errors
     /// If the snapshot is corrupt.
     pub fn decode_producers(&self, snapshot: &[u8], now: WallMillis) -> Result<ProducerState, RemoteFormatError> {
-        if self.is_cut {
-            return Ok(ProducerState::new(self.end_offset));
-        }
         let decoded = ProducerState::decode_snapshot(snapshot, self.end_offset, now, i64::MAX);
         let mut producers = decoded.map_err(|_| RemoteFormatError::Corrupt)?;
         producers.forget_open_transactions();

@@ -1,4 +1,5 @@
-//! Pure. The *owner record*, in which a cluster says how far its metadata log is, and which folders it uses.
+//! Pure. The *owner record*, which has the id of a store, how far the metadata log of its cluster is, and which folders
+//! that uses.
 //!
 //! It keeps other clusters from deleting those folders: a copy of this one, and one that is asked to restore a topic.
 
@@ -17,6 +18,7 @@ const EXPIRY_MS: i64 = 10 * 60_000;
 /// What a broker of the cluster has last seen of its metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerRecord {
+    store_id: String,
     offset: MetadataOffset,
     term_id: Option<TermId>,
     folders: Vec<String>,
@@ -25,8 +27,8 @@ pub struct OwnerRecord {
 
 impl OwnerRecord {
     /// `folders` has the path of each tiered topic, as of `position`.
-    pub fn new(position: MetadataPosition, folders: Vec<String>, now: WallMillis) -> Self {
-        Self { offset: position.offset, term_id: position.term_id, folders, written_at: now }
+    pub fn new(store_id: String, position: MetadataPosition, folders: Vec<String>, now: WallMillis) -> Self {
+        Self { store_id, offset: position.offset, term_id: position.term_id, folders, written_at: now }
     }
 
     /// Returns the bytes to store.
@@ -40,6 +42,11 @@ impl OwnerRecord {
     /// If they are corrupt, or of a later version.
     pub fn decode(bytes: &[u8]) -> Result<Self, RemoteFormatError> {
         unseal(bytes)
+    }
+
+    /// Returns the random id that the store got with its first record. A copy of the store has the same one.
+    pub fn store_id(&self) -> &str {
+        &self.store_id
     }
 
     /// Returns the position that a broker's metadata must contain before the broker may change the store.
@@ -65,13 +72,13 @@ mod tests {
     const POSITION: MetadataPosition = MetadataPosition { offset: MetadataOffset(3), term_id: Some(TermId(7)) };
 
     fn record() -> OwnerRecord {
-        OwnerRecord::new(POSITION, vec!["a".to_owned()], WallMillis(1))
+        OwnerRecord::new("s".to_owned(), POSITION, vec!["a".to_owned()], WallMillis(1))
     }
 
     #[test]
     fn owner_record_keeps_format_of_version_1() {
         let bytes = record().encode();
-        assert_eq!(bytes[..bytes.len() - 4], [1, 6, 1, 7, 1, 1, b'a', 2]);
+        assert_eq!(bytes[..bytes.len() - 4], [1, 1, b's', 6, 1, 7, 1, 1, b'a', 2]);
         assert_eq!(OwnerRecord::decode(&bytes), Ok(record()));
     }
 

@@ -1,5 +1,5 @@
 //! Pure. A lookup by timestamp in the remote tier. It narrows down from objects to blocks to batches by their largest
-//! timestamps. Those are only upper bounds, because the record may be deleted or cut off, so it may need several of each.
+//! timestamps. Those are only upper bounds, because the record may be deleted, so it may need several of each.
 
 use super::{Block, BlockEntry, ObjectIndex, RemoteObject};
 use crate::cleaner::DECOMPRESSED_BYTES_MAX;
@@ -47,11 +47,10 @@ impl RemoteSearch {
         self.may_improve(block.largest_timestamp, block.offsets.clone())
     }
 
-    /// Looks at the records of a block of `object`. Like the local log, it skips a batch that cannot be decoded.
+    /// Looks at the records of a block. Like the local log, it skips a batch that cannot be decoded.
     #[must_use]
-    pub fn scan(mut self, object: &RemoteObject, block: &Block) -> Self {
+    pub fn scan(mut self, block: &Block) -> Self {
         let mut candidates: Vec<_> = batches(&block.bytes).flatten().collect();
-        candidates.retain(|(header, _)| header.next_offset() <= object.end_offset);
         candidates.sort_by_key(|(header, _)| self.rank(header.max_timestamp, header.base_offset));
 
         for (header, bytes) in candidates {

@@ -11,8 +11,6 @@ use uuid::Uuid;
 
 const NOW: WallMillis = WallMillis(100);
 const TIERING: TieringConfig = TieringConfig {
-    is_confirmed: true,
-    generation: 0,
     copies: true,
     local_retention_ms: -1,
     local_retention_bytes: -1,
@@ -29,7 +27,6 @@ fn object(start: i64, end: i64) -> RemoteObject {
     RemoteObject {
         id: id(start, 1),
         end_offset: Offset(end),
-        is_cut: false,
         largest_timestamp: WallMillis(end),
         batch_bytes: (end - start) as u64,
         index_bytes: 1,
@@ -73,21 +70,36 @@ fn manifest() -> Manifest {
 }
 
 fn unclaimed_tier() -> RemoteTier {
-    RemoteTier::new(Arc::new(manifest()), &local(&[(1, 20), (3, 25)], 70))
+    RemoteTier::new(Arc::new(manifest()), Offset(0), &local(&[(1, 20), (3, 25)], 70))
 }
 
 fn tier() -> RemoteTier {
     let mut tier = unclaimed_tier();
     tier.on_written(Arc::new(manifest()));
+    tier.on_listed(&names(&[id(10, 1), id(20, 1), id(30, 1)]));
     tier
+}
+
+fn names(ids: &[ObjectId]) -> Vec<String> {
+    ids.iter().map(ObjectId::to_string).chain([MANIFEST_NAME.to_owned()]).collect()
+}
+
+fn claimant(entries: &[(i32, i64)], end: i64) -> Claimant {
+    Claimant {
+        topic_id: TopicId::ZERO,
+        leader_epoch: LeaderEpoch(4),
+        first_epoch: LeaderEpoch(0),
+        log_start_offset: Offset(0),
+        local: local(entries, end),
+        may_lack_records: false,
+    }
 }
 
 #[test]
 fn manifest_keeps_format_of_version_1() {
     let bytes = Manifest { objects: vec![object(10, 20)], ..manifest() }.encode();
     let nil = [&[16][..], &[0; 16]].concat();
-    let expected: [&[u8]; 5] =
-        [&[1], &nil, &[0, 0, 0, 6, 0, 20, 2, 2, 18, 6, 50, 1, 20, 2], &nil, &[40, 0, 40, 10, 1, 2, 0]];
+    let expected: [&[u8]; 5] = [&[1], &nil, &[0, 0, 0, 6, 0, 20, 2, 2, 18, 6, 50, 1, 20, 2], &nil, &[40, 40, 10, 1, 2]];
     assert_eq!(bytes[..bytes.len() - 4], expected.concat());
 }
 
@@ -106,34 +118,68 @@ fn manifest_detects_each_flipped_or_missing_byte() {
 #[test]
 fn manifest_admits_only_later_leaders_and_restored_topics() {
     let other = TopicId(Uuid::from_u128(1));
-    let admits = |topic_id, epoch, first| manifest().admits(topic_id, LeaderEpoch(epoch), LeaderEpoch(first));
+    let admits = |topic_id, epoch, first| {
+        let leader_epoch = LeaderEpoch(epoch);
+        let leader = Claimant { topic_id, leader_epoch, first_epoch: LeaderEpoch(first), ..claimant(&[(4, 40)], 40) };
+        leader.decide(&manifest()) != ClaimDecision::Fenced
+    };
     assert!(admits(TopicId::ZERO, 3, 0));
     assert!(!admits(TopicId::ZERO, 2, 0));
     assert!(admits(other, 4, 4));
     assert!(!admits(other, 9, 3));
 }
 
-fn after_cut(local: &LocalHistory) -> (Range<i64>, usize) {
-    let mut manifest = manifest();
-    manifest.cut_to(local, NOW);
-    assert_eq!(manifest.referenced().len(), 3, "a cut deletes nothing");
-    assert_eq!(manifest.cut_to(local, NOW), None, "a second cut changes nothing");
-    (manifest.log_start_offset.0..manifest.end_offset().0, manifest.quarantined.len())
+#[test]
+fn complete_leader_continues_manifest() {
+    let logs = [
+        claimant(&[(1, 0), (3, 25), (4, 40)], 40),
+        claimant(&[(3, 30), (4, 50)], 60),
+        // All its records are offloaded.
+        claimant(&[(4, 40)], 40),
+    ];
+    for leader in logs {
+        assert_eq!(leader.decide(&manifest()), ClaimDecision::Continue, "{leader:?}");
+        assert_eq!(Claimant { may_lack_records: true, ..leader }.decide(&manifest()), ClaimDecision::Continue);
+    }
 }
 
 #[test]
-fn manifest_is_not_cut_after_clean_election() {
-    assert_eq!(after_cut(&local(&[(1, 0), (3, 25), (4, 40)], 40)), (10..40, 0));
-    assert_eq!(after_cut(&local(&[(3, 30), (4, 50)], 60)), (10..40, 0));
-    assert_eq!(after_cut(&local(&[(4, 40)], 40)), (10..40, 0), "all local records are offloaded");
+fn store_wins_against_log_that_is_shorter_or_diverges_unless_that_has_served() {
+    let cases = [
+        ("empty", claimant(&[(4, 0)], 0), 0, 0),
+        ("shorter", claimant(&[(3, 25), (4, 30)], 30), 30, 30),
+        ("longer, but without an epoch", claimant(&[(1, 0), (4, 90)], 90), 25, 25),
+        ("an epoch cannot precede an earlier one", claimant(&[(2, 50), (4, 60)], 60), 25, 50),
+    ];
+    for (case, leader, shared_end, quarantined_from) in cases {
+        assert_eq!(leader.decide(&manifest()), ClaimDecision::Diverged(Offset(shared_end)), "{case}");
+        let unclean = Claimant { may_lack_records: true, ..leader };
+        assert_eq!(unclean.decide(&manifest()), ClaimDecision::Restart(Offset(quarantined_from)), "{case}");
+    }
 }
 
 #[test]
-fn manifest_is_cut_where_it_leaves_history_of_leader() {
-    assert_eq!(after_cut(&local(&[(3, 25), (4, 30)], 90)), (10..30, 1), "the leader has written on");
-    assert_eq!(after_cut(&local(&[(1, 0), (4, 35)], 35)), (10..25, 2), "the leader has missed an epoch");
-    assert_eq!(after_cut(&local(&[(2, 50), (4, 60)], 60)), (10..25, 2), "an epoch cannot precede an earlier one");
-    assert_eq!(after_cut(&local(&[(1, 0), (4, 5)], 90)), (5..5, 3), "new records at deleted offsets stay");
+fn deleting_records_ends_gap_and_divergence() {
+    let deleted_below =
+        |offset, leader: &Claimant| Claimant { log_start_offset: Offset(offset), ..leader.clone() }.decide(&manifest());
+    let ahead = claimant(&[(4, 50)], 60);
+    assert_eq!(deleted_below(0, &ahead), ClaimDecision::Gap(Offset(40)..Offset(50)));
+    assert_eq!(deleted_below(45, &ahead), ClaimDecision::Gap(Offset(45)..Offset(50)));
+    assert_eq!(deleted_below(50, &ahead), ClaimDecision::Continue);
+    assert_eq!(deleted_below(40, &claimant(&[(1, 40), (4, 90)], 90)), ClaimDecision::Continue);
+}
+
+#[test]
+fn manifest_without_records_only_keeps_deleted_offsets_from_being_used_again() {
+    let empty = Manifest { log_start_offset: Offset(40), ..Manifest::default() };
+    let unclean = |end| Claimant { may_lack_records: true, ..claimant(&[(1, 0), (4, end)], end) }.decide(&empty);
+    assert_eq!([unclean(39), unclean(40)], [ClaimDecision::Restart(Offset(39)), ClaimDecision::Continue]);
+}
+
+#[test]
+fn log_starts_at_greater_of_both_starts() {
+    let start = |own| RemoteTier::new(Arc::new(manifest()), Offset(own), &local(&[(3, 30)], 70)).log_start_offset().0;
+    assert_eq!([start(5), start(20)], [10, 20]);
 }
 
 #[test]
@@ -154,10 +200,24 @@ fn total_retention_counts_each_byte_once() {
 }
 
 #[test]
-fn local_log_keeps_what_is_uncopied_unstable_or_unclaimed() {
-    assert_eq!(tier().offloadable_below(Offset(70)), Offset(40));
-    assert_eq!(tier().offloadable_below(Offset(33)), Offset(33));
-    assert_eq!(unclaimed_tier().offloadable_below(Offset(70)), Offset(10));
+fn local_log_keeps_what_is_uncopied_unstable_or_not_yet_listed() {
+    assert_eq!(tier().offloadable_below(Offset(20), Offset(70)), Offset(40));
+    assert_eq!(tier().offloadable_below(Offset(20), Offset(33)), Offset(33));
+    assert_eq!(unclaimed_tier().offloadable_below(Offset(20), Offset(70)), Offset(10));
+}
+
+#[test]
+fn missing_object_stays_local_until_it_is_replaced() {
+    let mut tier = tier();
+    tier.on_listed(&names(&[id(20, 1)]));
+    assert_eq!(tier.offloadable_below(Offset(20), Offset(70)), Offset(30));
+
+    let again = RemoteObject { id: id(30, 3), ..object(30, 40) };
+    let next = tier.next_manifest(&[again, object(40, 50)]);
+    assert_eq!(next.objects, [object(10, 20), object(20, 30), again, object(40, 50)]);
+    tier.on_written(Arc::new(next));
+    assert_eq!(tier.offloadable_below(Offset(20), Offset(70)), Offset(50));
+    assert_eq!(tier.missing_objects().into_iter().map(|(id, _)| id).collect::<Vec<_>>(), [id(10, 1)]);
 }
 
 #[test]
@@ -181,35 +241,28 @@ fn closed_segment_is_due_when_either_lag_is_reached() {
 }
 
 #[test]
-fn deletion_that_overtakes_upload_leaves_only_last_epoch() {
+fn deletion_that_overtakes_upload_leaves_empty_manifest() {
     let mut tier = tier();
     tier.advance_start(Offset(55));
     assert!(!tier.is_deleted_below(Offset(55)));
 
-    let next = tier.next_manifest(&[object(40, 50)], NOW);
+    let next = tier.next_manifest(&[object(40, 50)]);
     assert_eq!((next.objects.len(), next.end_offset(), next.counter), (0, Offset(55), 1));
-    assert_eq!(next.epochs, epochs(&[(3, 54)]));
+    assert_eq!(next.epochs, LeaderEpochs::default());
     tier.on_written(Arc::new(next));
     assert!(tier.is_deleted_below(Offset(55)));
 }
 
 #[test]
-fn missing_offsets_are_hole_until_nothing_precedes_them() {
-    let mut tier = tier();
-    tier.skip_missing_start(Offset(50));
-    assert_eq!(tier.holes(Offset(50)).pop(), Some(Offset(40)..Offset(50)));
-
-    tier.advance_start(Offset(40));
-    tier.skip_missing_start(Offset(50));
-    assert_eq!((tier.log_start_offset(), tier.holes(Offset(50)).len()), (Offset(50), 0));
+fn nothing_is_copied_beyond_gap() {
+    assert_eq!(tier().gap(Offset(40)), None);
+    assert_eq!(tier().gap(Offset(50)), Some(Offset(40)..Offset(50)));
+    assert!(tier().due_segments(&segments(&[50, 60, 70]), &TIERING, NOW).is_empty());
 }
 
 #[test]
-fn orphans_exclude_listed_later_foreign_and_irreplaceable_objects() {
-    let mut names = [id(0, 1), id(10, 1), id(40, 3), id(40, 4)].map(|id| id.to_string()).to_vec();
-    names.push(MANIFEST_NAME.to_owned());
-    assert_eq!(tier().orphans(&names, Offset(40)), [id(0, 1), id(40, 3)]);
-    assert_eq!(tier().orphans(&names, Offset(50)), [id(0, 1)]);
+fn orphans_exclude_objects_of_manifest_and_of_later_leaders() {
+    assert_eq!(tier().on_listed(&names(&[id(0, 1), id(10, 1), id(40, 3), id(40, 4)])), [id(0, 1), id(40, 3)]);
 }
 
 fn batch(base_offset: i64, timestamps: [i64; 2]) -> Vec<u8> {
@@ -254,7 +307,7 @@ impl Stored {
             RemoteSearch { timestamp: timestamp.map(WallMillis), offsets: Offset(from)..Offset(6), best: None };
         for entry in search.candidate_blocks(&self.index) {
             if search.needs_block(&entry) {
-                search = search.scan(&self.object, &self.block(&entry));
+                search = search.scan(&self.block(&entry));
             }
         }
         search.best.map(|best| best.offset.0)
@@ -305,14 +358,11 @@ fn index_lists_transaction_that_is_aborted_in_later_object() {
 }
 
 #[test]
-fn search_skips_deleted_and_cut_records() {
-    let mut stored = Stored::new();
+fn search_skips_deleted_records() {
+    let stored = Stored::new();
     assert_eq!(
         [stored.search(Some(5), 0), stored.search(Some(5), 1), stored.search(Some(9), 1)],
         [Some(0), Some(3), None]
     );
     assert_eq!([stored.search(None, 0), stored.search(None, 1)], [Some(0), Some(4)]);
-
-    stored.object.end_offset = Offset(4);
-    assert_eq!(stored.search(None, 1), Some(3));
 }

@@ -5,7 +5,7 @@
 //!
 //! | To delete | First | Then | Last |
 //! |---|---|---|---|
-//! | A local copy | Upload the object | List it in the manifest | Advance the local start offset |
+//! | A local copy | Upload the object | Add it to the manifest | Advance the local start offset |
 //! | A record | Advance the log start offset in memory | Write it to the manifest | Delete the object |
 //!
 //! The local start offset never lags the log start offset, so retention frees the disk while the store is down.
@@ -14,6 +14,7 @@ use super::{LocalHistory, Manifest, ObjectId, RemoteObject};
 use crate::config::{LogConfig, TieringConfig};
 use crate::leader_epochs::LeaderEpochs;
 use crate::retention::{RetentionCandidate, deletable_count};
+use collections::SortedSet;
 use protocol::ids::{Offset, WallMillis};
 use runtime::mutated;
 use std::{ops::Range, sync::Arc};
@@ -45,19 +46,22 @@ pub struct RemoteTier {
     log_start_offset: Offset,
     /// Those of both tiers. They stay the same for as long as the leader epoch lasts.
     epochs: LeaderEpochs,
+    /// The objects of the manifest that the last listing lacked. `None` until this leader has listed the folder.
+    missing: Option<SortedSet<ObjectId>>,
 }
 
 impl RemoteTier {
-    /// Joins a local log and a manifest that was [cut to it](Manifest::cut_to).
-    pub fn new(manifest: Arc<Manifest>, local: &LocalHistory) -> Self {
+    /// Joins a manifest and a log that [agrees with it](super::Claimant::decide). The log starts at the greater of the
+    /// manifest's start and the replica's.
+    pub fn new(manifest: Arc<Manifest>, log_start_offset: Offset, local: &LocalHistory) -> Self {
         let mut epochs = manifest.epochs.clone();
         epochs.truncate_from_end(local.offsets.start);
         for entry in local.epochs.entries() {
             epochs.assign(entry.leader_epoch, entry.start_offset);
         }
-        let stored = manifest.log_start_offset;
-        let log_start_offset = mutated!("log-start-becomes-local-start", stored, stored.max(local.offsets.start));
-        Self { manifest, is_claimed: false, log_start_offset, epochs }
+        let known = manifest.log_start_offset.max(log_start_offset);
+        let log_start_offset = mutated!("log-start-becomes-local-start", known, known.max(local.offsets.start));
+        Self { manifest, is_claimed: false, log_start_offset, epochs, missing: None }
     }
 
     /// Takes note of a manifest that this leader has written.
@@ -100,33 +104,43 @@ impl RemoteTier {
         &objects[objects.partition_point(|object| object.end_offset <= offset.max(self.log_start_offset))..]
     }
 
-    /// Returns the offsets that are retained but in neither tier. Consumers skip them.
-    pub fn holes(&self, local_start_offset: Offset) -> Vec<Range<Offset>> {
-        let mut holes = Vec::new();
-        let mut covered_end = self.log_start_offset;
-        for object in self.objects_from(covered_end) {
-            let gap = covered_end..object.id.start_offset.min(local_start_offset);
-            if !gap.is_empty() {
-                holes.push(gap);
-            }
-            covered_end = object.end_offset;
-        }
-        if covered_end < local_start_offset {
-            holes.push(covered_end..local_start_offset);
-        }
-        holes
+    /// Returns the offsets that are retained but in neither tier, if there are any. Nothing is copied beyond them.
+    pub fn gap(&self, local_start_offset: Offset) -> Option<Range<Offset>> {
+        Some(self.end_offset()..local_start_offset).filter(|gap| !gap.is_empty())
+    }
+
+    /// Compares the `names` in the folder with the manifest. Notes the objects that are missing, and returns those that no
+    /// manifest will ever list. No upload or write of this leader may be undecided.
+    pub fn on_listed(&mut self, names: &[String]) -> Vec<ObjectId> {
+        assert!(self.is_claimed, "an earlier leader can still list its objects");
+        let stored: SortedSet<ObjectId> = names.iter().filter_map(|name| ObjectId::parse(name)).collect();
+        let referenced = self.manifest.referenced();
+        self.missing = Some(referenced.difference(&stored).copied().collect());
+
+        let own_epoch = self.manifest.leader_epoch;
+        let is_settled =
+            |id: &ObjectId| mutated!("failed-copies-stay", id.leader_epoch <= own_epoch, id.leader_epoch < own_epoch);
+        stored.difference(&referenced).copied().filter(is_settled).collect()
+    }
+
+    /// Returns the retained records of each object that the store has lost, as a segment to copy again.
+    pub fn missing_objects(&self) -> Vec<(ObjectId, LocalSegment)> {
+        let Some(missing) = self.missing.as_ref().filter(|missing| !missing.is_empty()) else { return Vec::new() };
+        let as_segment = |object: &RemoteObject| LocalSegment {
+            base_offset: object.id.start_offset,
+            start_offset: object.id.start_offset.max(self.log_start_offset),
+            end_offset: object.end_offset,
+            size: object.batch_bytes,
+            largest_timestamp: object.largest_timestamp,
+            is_active: false,
+        };
+        let objects = self.objects_from(Offset::ZERO).iter().filter(|object| missing.contains(&object.id));
+        objects.map(|object| (object.id, as_segment(object))).collect()
     }
 
     /// Deletes the records below `offset`. The caller must keep the local start offset from lagging.
     pub fn advance_start(&mut self, offset: Offset) {
         self.log_start_offset = self.log_start_offset.max(offset);
-    }
-
-    /// Advances the log start offset to the first offset that a tier has. An earlier leader may have deleted the ones
-    /// before it while the store was down.
-    pub fn skip_missing_start(&mut self, local_start_offset: Offset) {
-        let first_remote = self.objects_from(Offset::ZERO).first().map(|object| object.id.start_offset);
-        self.advance_start(first_remote.map_or(local_start_offset, |first| first.min(local_start_offset)));
     }
 
     /// Applies `retention.ms` and `retention.bytes` to both tiers as to one log. No byte counts twice, so where sizes are
@@ -140,8 +154,7 @@ impl RemoteTier {
     ) {
         let mut candidates = Vec::new();
         for object in self.objects_from(Offset::ZERO) {
-            let size = if object.is_cut { 0 } else { object.batch_bytes };
-            candidates.push(candidate(object.end_offset, size, object.largest_timestamp));
+            candidates.push(candidate(object.end_offset, object.batch_bytes, object.largest_timestamp));
         }
         for segment in segments.iter().filter(|segment| segment.end_offset > self.end_offset()) {
             let copied: u64 = self.objects_from(segment.base_offset).iter().map(|object| object.batch_bytes).sum();
@@ -159,9 +172,15 @@ impl RemoteTier {
         }
     }
 
-    /// Returns the offset below which the local log needs no records. An open transaction stays in it.
-    pub fn offloadable_below(&self, last_stable_offset: Offset) -> Offset {
-        let copied_below = if self.is_claimed { self.end_offset() } else { self.log_start_offset };
+    /// Returns the offset below which the local log needs no records. An open transaction stays in it, and so do the
+    /// records of a missing object.
+    pub fn offloadable_below(&self, local_start_offset: Offset, last_stable_offset: Offset) -> Offset {
+        let mut missing = self.missing_objects().into_iter().map(|(_, records)| records);
+        let copied_below = match missing.find(|records| records.end_offset > local_start_offset) {
+            Some(records) => records.start_offset,
+            None if self.missing.is_some() => self.end_offset(),
+            None => self.log_start_offset,
+        };
         mutated!("local-retention-ignores-manifest", copied_below.min(last_stable_offset), last_stable_offset)
     }
 
@@ -174,6 +193,10 @@ impl RemoteTier {
         now: WallMillis,
     ) -> Vec<LocalSegment> {
         let from = self.end_offset();
+        if segments.first().is_some_and(|first| self.gap(first.start_offset).is_some()) {
+            return Vec::new();
+        }
+
         let mut later_bytes: u64 = segments.iter().map(|segment| segment.size).sum();
         let mut due = Vec::new();
         for segment in segments {
@@ -193,45 +216,32 @@ impl RemoteTier {
         due
     }
 
-    /// Returns whether [`Self::next_manifest`] would change nothing without an upload.
-    pub fn is_written(&self, quarantined_since: WallMillis) -> bool {
-        self.is_deleted_below(self.log_start_offset)
-            && self.manifest.quarantined.iter().all(|(_, since)| *since >= quarantined_since)
-    }
-
-    /// Returns the next version of the manifest: with the objects that were `uploaded` from [`Self::end_offset`] on, and
-    /// without those that are deleted or were quarantined before `quarantined_since`.
-    pub fn next_manifest(&self, uploaded: &[RemoteObject], quarantined_since: WallMillis) -> Manifest {
+    /// Returns the next version of the manifest: with the objects that were `uploaded`, and without those that they replace
+    /// or that are deleted.
+    pub fn next_manifest(&self, uploaded: &[RemoteObject]) -> Manifest {
         let mut next = Manifest::clone(&self.manifest);
         next.counter += 1;
         for object in uploaded {
-            assert!(object.id.start_offset >= next.end_offset(), "{} overlaps {}", object.id, next.end_offset());
-            next.objects.push(*object);
+            match next.objects.binary_search_by_key(&object.end_offset, |listed| listed.end_offset) {
+                Ok(replaced) => next.objects[replaced] = *object,
+                Err(_) => {
+                    assert!(
+                        object.id.start_offset >= next.end_offset(),
+                        "{} overlaps {}",
+                        object.id,
+                        next.end_offset()
+                    );
+                    next.objects.push(*object);
+                }
+            }
         }
         next.log_start_offset = mutated!("objects-deleted-before-start", self.log_start_offset, next.log_start_offset);
         next.objects.retain(|object| object.end_offset > self.log_start_offset);
-        next.quarantined.retain(|(_, since)| *since >= quarantined_since);
 
         let end_offset = next.end_offset();
-        next.epochs = self.epochs.clone();
+        next.epochs = self.epochs();
         next.epochs.truncate_from_end(end_offset);
-        next.epochs.truncate_from_start(self.log_start_offset.plus(-1));
         next
-    }
-
-    /// Returns the objects among `names` that no manifest will ever list. No upload or write of this leader may be
-    /// undecided. An object in a hole is kept: the manifest may be an old copy, and the object the last one of its records.
-    pub fn orphans(&self, names: &[String], local_start_offset: Offset) -> Vec<ObjectId> {
-        assert!(self.is_claimed, "an earlier leader can still list its objects");
-        let referenced = self.manifest.referenced();
-        let holes = self.holes(local_start_offset);
-        let is_orphan = |id: &ObjectId| {
-            let own_epoch = self.manifest.leader_epoch;
-            mutated!("failed-copies-stay", id.leader_epoch <= own_epoch, id.leader_epoch < own_epoch)
-                && !referenced.contains(id)
-                && !holes.iter().any(|hole| hole.contains(&id.start_offset))
-        };
-        names.iter().filter_map(|name| ObjectId::parse(name)).filter(is_orphan).collect()
     }
 }
 

@@ -443,26 +443,6 @@ fn broker_without_object_store_cannot_register_while_topic_is_tiered() {
 }
 
 #[test]
-fn confirmation_holds_only_for_current_generation_and_cannot_be_taken_back() {
-    const CONFIRMED: &str = "gregor.remote.storage.confirmed";
-    let is_confirmed = |fixture: &Fixture| metadata::config::tiering::is_confirmed(&fixture.image, "orders");
-    let mut fixture = with_tiered_topic();
-    assert!(is_confirmed(&fixture));
-
-    for (previous, generation) in [("0", "1"), ("1", "2")] {
-        set_on_orders(&mut fixture, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
-        set_on_orders(&mut fixture, &[TIERED]);
-        set_on_orders(&mut fixture, &[(CONFIRMED, previous)]);
-        assert!(!is_confirmed(&fixture));
-
-        set_on_orders(&mut fixture, &[(CONFIRMED, generation)]);
-        assert!(set_on_orders(&mut fixture, &[(CONFIRMED, previous)]).contains("cannot be set"));
-        replace(&mut fixture, TOPIC, "orders", &[("remote.storage.enable", Some("true"))]);
-        assert!(is_confirmed(&fixture));
-    }
-}
-
-#[test]
 fn tiered_topic_gets_new_generation_when_enabled_again_and_keeps_it() {
     let mut fixture = with_tiered_topic();
     set_on_orders(&mut fixture, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);

@@ -100,7 +100,7 @@ fn elect_one(
         })?;
     }
     let is_compared = match (change.election, recoveries.get(&image, tp)) {
-        (Election::Recovery(leader), Some(reports)) => has_compared_all_members(&image, tp, state, reports, leader),
+        (Election::Recovery(leader), Some(reports)) => has_compared_all_members(&image, state, reports, leader),
         _ => false,
     };
     draft.set_cause(if is_compared { ChangeCause::AllMembersCompared } else { ChangeCause::OperatorRequest });

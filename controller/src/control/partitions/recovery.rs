@@ -38,7 +38,7 @@ use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
 use candidates::{Candidate, LogCondition, choose_balanced, do_members_suffice, ends_before, most_complete};
 use collections::SortedMap;
-use metadata::config::{RecoveryStrategy, tiering::TopicFolder};
+use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, DirectoryId, MonotonicMillis, TopicPartition};
@@ -73,13 +73,13 @@ pub(in crate::control) fn recover(
         let strategy = config.unclean_recovery_strategy;
         let waits_for_all = strategy == RecoveryStrategy::Aggressive && recoveries.are_brokers_restarting(now);
         let strategy = if waits_for_all { RecoveryStrategy::Balanced } else { strategy };
-        if let Some(leader) = choose_leader(&image, tp, state, reports, strategy, now) {
+        if let Some(leader) = choose_leader(&image, state, reports, strategy, now) {
             runtime::reachable!("controller: unclean recovery elects the most complete replica");
             let acceptable = |replica| is_electable(&image, state, replica);
             let mut change = ChangeBuilder::new(state, config, &acceptable);
             change.election = Election::Recovery(leader);
             change.has_compared_members = strategy == RecoveryStrategy::Balanced;
-            let is_compared = has_compared_all_members(&image, tp, state, reports, leader);
+            let is_compared = has_compared_all_members(&image, state, reports, leader);
             draft.set_cause(if is_compared { ChangeCause::AllMembersCompared } else { ChangeCause::MemberMissing });
             push_change(draft, tp, state, &change.build());
         }
@@ -92,13 +92,12 @@ pub(in crate::control) fn recover(
 /// Returns the replica to elect, or `None` while the strategy requires waiting.
 fn choose_leader(
     image: &Image,
-    tp: TopicPartition,
     state: &PartitionImage,
     reports: &PartitionReports,
     strategy: RecoveryStrategy,
     now: MonotonicMillis,
 ) -> Option<BrokerId> {
-    let mut candidates = candidates(image, tp, state, reports);
+    let mut candidates = candidates(image, state, reports);
     match strategy {
         RecoveryStrategy::None => None,
         RecoveryStrategy::Balanced => {
@@ -135,7 +134,7 @@ pub(super) fn choose_now(
     if !state.replicas.iter().copied().any(acceptable) {
         return Some(Election::Unclean);
     }
-    let mut candidates = candidates(image, tp, state, recoveries.get(image, tp)?);
+    let mut candidates = candidates(image, state, recoveries.get(image, tp)?);
     candidates.retain(|candidate| candidate.is_electable);
     if is_any_unreported(&candidates) {
         return None;
@@ -147,12 +146,11 @@ pub(super) fn choose_now(
 /// reported intact logs, and none of them is better. Only the log and the metrics depend on this.
 pub(super) fn has_compared_all_members(
     image: &Image,
-    tp: TopicPartition,
     state: &PartitionImage,
     reports: &PartitionReports,
     leader: BrokerId,
 ) -> bool {
-    let mut candidates = candidates(image, tp, state, reports);
+    let mut candidates = candidates(image, state, reports);
     if !do_members_suffice(&candidates) {
         return false;
     }
@@ -165,14 +163,7 @@ fn is_any_unreported(candidates: &[Candidate<'_>]) -> bool {
 }
 
 /// Returns what the metadata and the reports say about each replica, in the order of the assignment.
-fn candidates<'a>(
-    image: &Image,
-    tp: TopicPartition,
-    state: &PartitionImage,
-    reports: &'a PartitionReports,
-) -> Vec<Candidate<'a>> {
-    let is_tiered = image.topic(tp.topic_id).is_some_and(|topic| TopicFolder::of(image, topic).is_some());
-
+fn candidates<'a>(image: &Image, state: &PartitionImage, reports: &'a PartitionReports) -> Vec<Candidate<'a>> {
     let mut candidates = Vec::with_capacity(state.replicas.len());
     for &broker_id in &state.replicas {
         let is_member = state.had_all_committed(broker_id);
@@ -189,19 +180,9 @@ fn candidates<'a>(
         };
         let log = info.and_then(|info| info.log.as_ref()).filter(|_| condition != LogCondition::GivenUp);
         let is_electable = is_electable(image, state, broker_id);
-        let is_offloaded =
-            is_tiered && log.is_some_and(|log| log.last_epoch.is_none() && log.high_watermark == log.end);
         let predates_unclean_election =
             log.zip(state.unclean_epoch).is_some_and(|(log, epoch)| ends_before(log, epoch, is_member));
-        candidates.push(Candidate {
-            broker_id,
-            is_member,
-            is_offloaded,
-            predates_unclean_election,
-            is_electable,
-            condition,
-            log,
-        });
+        candidates.push(Candidate { broker_id, is_member, predates_unclean_election, is_electable, condition, log });
     }
     candidates
 }

@@ -207,9 +207,3 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has had segments to copy for 15 minutes. Look for an open transaction or a slow store."
-      - alert: GregorTieredStorageHole
-        expr: gregor_remote_holes > 0
-        for: 10m
-        labels: { severity: critical }
-        annotations:
-          summary: "Consumers of {{ $labels.instance }} skip offsets that are in neither tier. `gregor doctor` lists them."

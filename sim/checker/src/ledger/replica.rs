@@ -13,10 +13,8 @@ pub struct Replica {
     pub log: Batches,
     /// The offset at which the local log starts.
     pub log_start_offset: Offset,
-    /// Whether the replica goes by `remote.storage.enable=true`.
-    pub is_tiered: bool,
-    /// Whether it also knows that the topic has its manifests.
-    pub is_tiering_confirmed: bool,
+    /// The offset below which it knows the records to be deleted, if it goes by `remote.storage.enable=true`.
+    pub tiered_start: Option<Offset>,
     /// The remote tier that it serves. `objects_match_log` and `deletion_is_allowed` check it when it changes.
     pub tier: Option<RemoteTier>,
     /// The log end offset. It differs from the end of `log` if the log was reset to an offset and is still empty.
@@ -89,8 +87,7 @@ impl Replica {
     }
 
     pub(super) fn stop_serving(&mut self) {
-        self.is_tiered = false;
-        self.is_tiering_confirmed = false;
+        self.tiered_start = None;
         self.tier = None;
         self.leading = None;
         self.leader_epoch = None;
@@ -151,9 +148,7 @@ impl Replica {
     /// Returns whether a batch is missing from the log, and neither retention nor compaction explains that.
     pub(super) fn lacks(&self, batch: &Batch, is_compacted_away: bool) -> bool {
         if batch.base_offset < self.log_start_offset {
-            // A leader takes what cannot precede its log off the manifest.
-            let is_later = self.epochs.first().is_some_and(|first| batch.leader_epoch > first.leader_epoch);
-            return self.is_tiered && is_later;
+            return false;
         }
         match self.log.containing(batch.base_offset) {
             Some(held) => held != batch,
@@ -168,14 +163,14 @@ impl Replica {
     pub fn client_start(&self) -> Offset {
         match &self.tier {
             Some(tier) => tier.log_start_offset(),
-            None if self.is_tiering_confirmed && self.log_start_offset > Offset::ZERO => Offset::UNKNOWN,
+            None if self.tiered_start.is_some_and(|start| start < self.log_start_offset) => Offset::UNKNOWN,
             None => self.log_start_offset,
         }
     }
 
     /// Returns whether a read at `offset` needs the object store.
     pub fn is_offloaded(&self, offset: Offset) -> bool {
-        self.is_tiered && offset < self.log_start_offset
+        self.tiered_start.is_some() && offset < self.log_start_offset
     }
 
     /// Records that the log is now a synced copy, which has no truncated bytes.
@@ -330,8 +325,7 @@ impl Replica {
                 *self = Replica {
                     log_start_offset: *at,
                     log_end_offset: *at,
-                    is_tiered: self.is_tiered,
-                    is_tiering_confirmed: self.is_tiering_confirmed,
+                    tiered_start: self.tiered_start,
                     leader_epoch: self.leader_epoch,
                     unclean: self.unclean,
                     lost_data: self.lost_data,

@@ -66,7 +66,7 @@ impl DamageSurvey {
                  inspect them with `gregor log dump`, and then delete them"
             )
         };
-        self.quarantines.iter().map(describe).chain(super::tiering::warnings(&self.tiers)).collect()
+        self.quarantines.iter().map(describe).collect()
     }
 
     fn of(&self, topic: &str, partition: &PartitionDescription) -> PartitionDamage {

@@ -12,22 +12,9 @@ const LAG_MS_MAX: u64 = 15 * 60_000;
 /// The reports of the tiered partitions.
 pub type TierReports = SortedMap<PartitionName, RemoteTierReport>;
 
-/// Returns a line each for failures, for copies that are late, and for holes.
+/// Returns a line each for failures and for copies that are late.
 pub fn problems(reports: &TierReports) -> Vec<String> {
-    [summarize(reports, failure), summarize(reports, lag), summarize(reports, hole)].into_iter().flatten().collect()
-}
-
-/// Returns a line about quarantined objects, if there are any.
-pub fn warnings(reports: &TierReports) -> Option<String> {
-    summarize(reports, |report| {
-        (report.quarantined_objects > 0).then(|| {
-            let objects = counted(report.quarantined_objects, "object");
-            format!(
-                "an unclean election has cut records off {objects}, which stay for log.stray.retention.ms: keep them \
-                 with `gregor topic restore --save-quarantined`"
-            )
-        })
-    })
+    [summarize(reports, failure), summarize(reports, lag)].into_iter().flatten().collect()
 }
 
 fn summarize(reports: &TierReports, describe: fn(&RemoteTierReport) -> Option<String>) -> Option<String> {
@@ -51,11 +38,6 @@ fn lag(report: &RemoteTierReport) -> Option<String> {
             format_bytes(report.lag_bytes)
         )
     })
-}
-
-fn hole(report: &RemoteTierReport) -> Option<String> {
-    let hole = report.holes.first()?;
-    Some(format!("offsets {} to {} are in neither tier, and consumers skip them", hole.start, hole.end.plus(-1)))
 }
 
 #[cfg(test)]

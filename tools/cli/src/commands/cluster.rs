@@ -5,6 +5,7 @@ mod logs;
 mod nodes;
 pub(super) mod start;
 mod status;
+mod take_store;
 mod upgrade;
 
 use crate::{
@@ -67,6 +68,8 @@ enum Command {
     Run(DelegatedArgs),
     /// Finalize a higher metadata.version on any cluster, once all of its nodes run the new build
     Upgrade(upgrade::UpgradeArgs),
+    /// Let any cluster write to the object store that its brokers have, after a restore or the loss of a bucket
+    TakeStore(take_store::TakeStoreArgs),
     /// Shut down nodes (default: all) gracefully
     Stop(SelectorArgs),
     /// Kill all nodes, and delete the cluster with all its data
@@ -100,6 +103,7 @@ impl ClusterArgs {
                     nodes::add(&nodes::open_locked(&existing()?).await?.0, rack.as_deref()).await?
                 }
                 Command::Upgrade(upgrade) => upgrade.run(self.dir.as_deref()).await?,
+                Command::TakeStore(take_store) => take_store.run(self.dir.as_deref()).await?,
                 Command::Stop(selector) => stop(&find()?, &selector).await?,
                 Command::Purge => nodes::purge(&nodes::open_locked(&existing()?).await?.0).await?,
                 Command::Supervise => supervise(&existing()?).await?,

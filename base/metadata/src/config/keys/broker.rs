@@ -130,10 +130,17 @@ keys! { KEYS in BrokerScope
         Long, Some("268435456"), AtLeast(1),
         "The memory for downloads from the object store, including those that responses still hold. It is scaled down \
          in a container with little memory.";
+    public honoured "gregor.remote.log.copy.disable" as GREGOR_REMOTE_LOG_COPY_DISABLE: bool,
+        Boolean, Some("false"), Any,
+        "Whether the segments of all tiered topics stay out of the object store, as they must during a move to another \
+         bucket.";
     public honoured "gregor.remote.log.request.timeout.ms" as GREGOR_REMOTE_LOG_REQUEST_TIMEOUT_MS: Duration,
         Int, Some("30000"), AtLeast(1),
         "The time after which a request to the object store fails. A large request gets one more second for each 256 \
          KiB.";
+    internal honoured "gregor.remote.storage.id" as GREGOR_REMOTE_STORAGE_ID: Option<String>,
+        Text, None, Any,
+        "The id of the cluster's object store. A broker sets it, and `gregor cluster take-store` changes it.";
     internal honoured "gregor.transaction.version.initial" as GREGOR_TRANSACTION_VERSION_INITIAL: i32,
         Int, Some("2"), Between(0, 2),
         "The transaction.version at which a new cluster starts. Specific to gregor.";

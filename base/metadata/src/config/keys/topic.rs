@@ -40,9 +40,6 @@ keys! { KEYS in TopicScope
     internal honoured "gregor.mirror" as GREGOR_MIRROR: Option<String>,
         Text, None, Any,
         "The source of a topic that `gregor mirror` has created. Producers cannot write to it until it is promoted.";
-    internal honoured "gregor.remote.storage.confirmed" as GREGOR_REMOTE_STORAGE_CONFIRMED: i32,
-        Int, Some("0"), AtLeast(0),
-        "The last generation for which all partitions have had a manifest in the object store. A broker sets it.";
     internal honoured "gregor.remote.storage.generation" as GREGOR_REMOTE_STORAGE_GENERATION: i32,
         Int, Some("0"), AtLeast(0),
         "How often tiered storage was enabled after the creation of the topic. Only the controller sets it.";

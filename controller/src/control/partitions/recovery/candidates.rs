@@ -8,9 +8,6 @@
 //! Any other replica may have diverged, and even a later leader epoch does not make it complete (Raft, figure 8). Its
 //! log is elected only if it continues that of the longest member, so it is safe to go on without it.
 //!
-//! A log that tiered storage has emptied has no leader epoch to compare, but all its records were committed. So it is a
-//! prefix of the committed records like that of a member, and counts as one.
-//!
 //! An unclean election replaces committed records. So once a member has records from after it, what another replica has
 //! committed before it counts for nothing.
 //!
@@ -40,8 +37,6 @@ pub(super) struct Candidate<'a> {
     pub broker_id: BrokerId,
     /// Whether it is in the ELR or the LastKnownELR.
     pub is_member: bool,
-    /// Whether the topic is tiered and the log has no local record.
-    pub is_offloaded: bool,
     /// Whether the partition has had an unclean election, and the log [ends before it](ends_before).
     pub predates_unclean_election: bool,
     /// Whether its broker is active and its log directory is online.
@@ -106,10 +101,7 @@ fn of_current_history<'a>(candidates: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
 /// intact one, then one that can lead now, then a member, and then the first in the assignment.
 pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     let candidates = &of_current_history(candidates);
-    let is_prefix = |candidate: &&Candidate<'_>| {
-        candidate.is_member || runtime::mutated!("stale-log-beats-offloaded-log", candidate.is_offloaded, false)
-    };
-    let prefixes = candidates.iter().filter(is_prefix).filter_map(|candidate| candidate.log);
+    let prefixes = candidates.iter().filter(|candidate| candidate.is_member).filter_map(|candidate| candidate.log);
     let longest = prefixes.max_by_key(|log| (log.end, log.last_epoch));
     let longest = runtime::mutated!("latest-epoch-is-elected", longest, None);
     let preference = |it: &Candidate<'_>| (it.condition == LogCondition::Intact, it.is_electable, it.is_member);

@@ -100,30 +100,6 @@ fn recovery_elects_other_replica_only_when_it_continues_longest_member() {
 }
 
 #[test]
-fn longer_log_wins_over_offloaded_one_only_when_it_has_committed_as_far() {
-    let offloaded = LogExtent { end: Offset(10), high_watermark: Offset(10), ..LogExtent::default() };
-    for (high_watermark, elected) in [(9, 1), (10, 2)] {
-        let longer = LogExtent {
-            last_epoch: Some(LeaderEpoch(0)),
-            end: Offset(20),
-            epochs: vec![(LeaderEpoch(0), Offset::ZERO)],
-            high_watermark: Offset(high_watermark),
-        };
-        let first = Candidate {
-            broker_id: BrokerId(1),
-            is_member: false,
-            is_offloaded: true,
-            predates_unclean_election: false,
-            is_electable: true,
-            condition: LogCondition::Intact,
-            log: Some(&offloaded),
-        };
-        let second = Candidate { broker_id: BrokerId(2), is_offloaded: false, log: Some(&longer), ..first };
-        assert_eq!(most_complete(&[first, second]).unwrap().broker_id, BrokerId(elected));
-    }
-}
-
-#[test]
 fn log_from_before_unclean_election_loses_against_member_with_later_records() {
     fn log(leader_epoch: Option<i32>, start: i64, end: i64) -> LogExtent {
         let last_epoch = leader_epoch.map(LeaderEpoch);
@@ -134,7 +110,6 @@ fn log_from_before_unclean_election_loses_against_member_with_later_records() {
         Candidate {
             broker_id: BrokerId(is_member.into()),
             is_member,
-            is_offloaded: log.last_epoch.is_none(),
             predates_unclean_election: ends_before(log, LeaderEpoch(5), is_member),
             is_electable: true,
             condition: LogCondition::Intact,

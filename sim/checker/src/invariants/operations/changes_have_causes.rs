@@ -1,7 +1,6 @@
 //! Pure. Nothing that costs clients time or state happens without a request, a timeout or a fault that explains it.
 //!
 //! - A topic and its configs stay until an admin request changes them. `partitions_match_model` covers its replicas.
-//! - A broker confirms tiered storage only when each partition that has deleted records has a manifest.
 //! - A broker stays unfenced, a follower stays in the ISR, and a leader makes way only for the preferred one.
 //! - [`coordinators`] has the rules for groups.
 //! - A producer without idempotence writes a record twice only after a request has failed. `errors_are_justified`
@@ -21,7 +20,7 @@ use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};
 use metadata::{
-    config::{broker_keys, mirror, topic_keys},
+    config::{broker_keys, mirror},
     event::ControllerEvent,
     image::Image,
     record::{ConfigResource, Record},
@@ -29,7 +28,7 @@ use metadata::{
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,
-    ids::{BrokerId, Offset, TopicPartition},
+    ids::{BrokerId, TopicPartition},
 };
 use std::time::Duration;
 
@@ -74,14 +73,6 @@ fn margin(ledger: &Ledger) -> Duration {
     SECOND / 2 + 8 * ledger.health.delay_max()
 }
 
-/// Returns a tiered partition of the topic that has deleted records and no manifest.
-fn partition_without_manifest(ledger: &Ledger, topic: &str) -> Option<TopicPartition> {
-    let image = &ledger.metadata.image;
-    let topic_id = image.topic_by_name(topic)?.id;
-    let mut tiered = image.partitions().map(|(tp, _)| tp).filter(|tp| tp.topic_id == topic_id && ledger.is_tiered(*tp));
-    tiered.find(|tp| ledger.committed.deleted_below(*tp) > Offset::ZERO && ledger.objects.manifest(*tp).is_none())
-}
-
 impl ChangesHaveCauses {
     fn on_exchange(&mut self, ledger: &Ledger, exchange: &Exchange) {
         let has_error = |is: fn(ErrorCode) -> bool| exchange.answers().iter().any(|entry| is(entry.error()));
@@ -101,12 +92,6 @@ impl ChangesHaveCauses {
         let tp = match record {
             // The requests of a copier are no exchanges, and only they have this value.
             Record::Config { value: Some(value), .. } if value == mirror::PROMOTED => return None,
-            Record::Config { resource: ConfigResource::Topic(topic), name, .. }
-                if **name == *topic_keys::GREGOR_REMOTE_STORAGE_CONFIRMED.name() =>
-            {
-                let tp = partition_without_manifest(ledger, topic)?;
-                return Some(format!("{tp} has no manifest, but its tiered storage is confirmed"));
-            }
             Record::Config { resource: ConfigResource::Topic(topic), name, .. } => {
                 let is_new = before.topic_by_name(topic)?.partition_count() == 0;
                 return (!is_new && !is_requested(api::INCREMENTAL_ALTER_CONFIGS))
@@ -258,22 +243,6 @@ mod tests {
         let resource = ConfigResource::Topic("orders".into());
         let config = Record::Config { resource, name: "retention.ms".into(), value: Some("1".into()) };
         assert_violation(cluster().record(config).verdict, "retention.ms of orders changes");
-    }
-
-    #[test]
-    fn check_fails_when_tiered_storage_is_confirmed_without_manifest() {
-        let trimmed = || {
-            let mut fixture = Fixture::new(INVARIANT).tiered().commit_tiered_batch().offload();
-            // The fixture enables tiered storage without a request.
-            fixture.verdict = Ok(());
-            fixture
-        };
-        let confirm = |fixture: Fixture| {
-            let name = topic_keys::GREGOR_REMOTE_STORAGE_CONFIRMED.name();
-            fixture.configure(ConfigResource::Topic("orders".into()), name, Some("0")).verdict
-        };
-        assert_violation(confirm(trimmed()), "has no manifest");
-        assert_eq!(confirm(trimmed().write_manifest(&storage::remote::Manifest::default())), Ok(()));
     }
 
     #[test]

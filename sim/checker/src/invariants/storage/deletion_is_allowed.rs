@@ -7,7 +7,7 @@
 //! - No replica that was running and in the ISR when DeleteRecords was acknowledged later leads with the deleted records,
 //!   unless it has crashed, or its disk or its log was replaced.
 //!
-//! In a tiered topic the first rule is about the start of the remote tier. `offloaded_records_are_stored` says how far a
+//! In a tiered topic the first rule is about the start of both tiers. `offloaded_records_are_stored` says how far a
 //! local log may go beyond it. Disabling tiered storage is a request to delete the records that are only in the store.
 //!
 //! The first broker to delete a record must go by its own `cleanup.policy` and retention limits. The others may follow it
@@ -165,7 +165,7 @@ impl DeletionIsAllowed {
         self.check_cause(ledger, broker, tp, (to, kept_bytes))
     }
 
-    /// Checks the log start offset of a remote tier. After a loss, it also skips the offsets that neither tier has.
+    /// Checks the log start offset of a tiered replica.
     fn check_remote_start(
         &mut self,
         ledger: &Ledger,
@@ -175,7 +175,7 @@ impl DeletionIsAllowed {
     ) -> Result<(), String> {
         let discarded_below = ledger.objects.discarded_below(tp).min(ledger.committed.deleted_below(tp));
         let is_new = to > self.max_deleted.get(&tp).copied().unwrap_or_default().max(discarded_below);
-        let Some(replica) = ledger.nodes.replica(broker, tp).filter(|_| is_new && !ledger.losses.has_loss(tp)) else {
+        let Some(replica) = ledger.nodes.replica(broker, tp).filter(|_| is_new) else {
             return Ok(());
         };
 
@@ -373,8 +373,8 @@ impl Check for DeletionIsAllowed {
             AnyEvent::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
                 self.check_start_advanced(ledger, broker, *partition, (*to, *kept_bytes))
             }
-            AnyEvent::Tier(TierEvent { partition, tier: Some(tier), .. }) => {
-                self.check_remote_start(ledger, broker, *partition, tier.log_start_offset())
+            AnyEvent::Tier(TierEvent { partition, log_start_offset: Some(start), .. }) => {
+                self.check_remote_start(ledger, broker, *partition, *start)
             }
             AnyEvent::Log(LogEvent::Restarted { partition, at })
                 if *at > ledger.committed.deleted_below(*partition) =>

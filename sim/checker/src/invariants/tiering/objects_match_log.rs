@@ -1,8 +1,8 @@
 //! Pure. The objects by which a leader serves have the batches of its history, all of them, and only final ones: committed,
 //! and of transactions that have ended. Its leader epochs are those of these batches.
 //!
-//! After a loss of committed records, only the offsets that the leader also has locally are compared (KAFKA-15241). A log
-//! that was corrupt is not compared, because the ledger may have its flipped bits.
+//! An unclean election may lose the marker of a transaction that is copied. A log that
+//! was corrupt is not compared, because the ledger may have its flipped bits.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Replica, Visibility};
@@ -34,12 +34,7 @@ fn check_object(
 ) -> Result<(), String> {
     // A later leader may have deleted it.
     let Some(stored) = ledger.objects.get(tp, object.id) else { return Ok(()) };
-    let is_intact = !ledger.may_have_cut_manifest(tp);
-    let from = object.id.start_offset.max(if is_intact {
-        tier.log_start_offset()
-    } else {
-        tier.log_start_offset().max(replica.log_start_offset)
-    });
+    let from = object.id.start_offset.max(tier.log_start_offset());
     let all = batches(&stored.contents[..object.batch_bytes as usize]).flatten();
     let mut headers =
         all.map(|(header, _)| header).filter(|header| (from..object.end_offset).contains(&header.base_offset));
@@ -54,9 +49,8 @@ fn check_object(
         if epochs.epoch_for(offset) != Some(batch.leader_epoch) {
             return Err(format!("has offset {offset} in another leader epoch than the leader says"));
         }
-        let is_final = offset < ledger.committed.true_high_watermark(tp)
-            && !matches!(ledger.committed.visibility(tp, offset), Visibility::Undecided);
-        if is_intact && !is_final {
+        let is_open = matches!(ledger.committed.visibility(tp, offset), Visibility::Undecided);
+        if offset >= ledger.committed.true_high_watermark(tp) || (is_open && !ledger.losses.has_loss(tp)) {
             return Err(format!("has offset {offset}, which is uncommitted or in an open transaction"));
         }
     }

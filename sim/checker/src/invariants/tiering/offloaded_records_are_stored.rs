@@ -1,15 +1,14 @@
 //! Pure. No retained record falls between the tiers:
 //!
 //! - What any replica has deleted from its log is below the log start offset, or in an object that the manifest lists.
-//!   The invariants of replication cover all other records. This rule ends when the partition has lost committed records.
-//! - The records since the last unclean election are in the log of each later leader, or in the manifest.
-//! - Each object that the manifest lists or has quarantined is in the store.
-//! - An object leaves the list only below the manifest's own log start offset, or into quarantine (KAFKA-15352).
-//! - No replica starts to lead at offset 0 while the manifest has records.
+//!   The invariants of replication cover all other records.
+//! - Each object that the manifest lists is in the store.
+//! - An object leaves the list only below the manifest's own log start offset (KAFKA-15352).
+//! - No replica starts to lead below the end of the manifest, not even after an unclean election.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_events::ReplicaEvent;
-use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use protocol::ids::{Offset, TopicPartition};
 use storage::event::LogEvent;
 use storage::remote::{MANIFEST_NAME, Manifest};
 
@@ -46,34 +45,8 @@ fn check_partition(ledger: &Ledger, tp: TopicPartition) -> Result<(), String> {
     }
 
     let offloaded_end = ledger.committed.deleted_below(tp);
-    if covered_end < offloaded_end && !ledger.may_have_cut_manifest(tp) {
+    if covered_end < offloaded_end {
         return Err(format!("{tp}: a log starts at {offloaded_end}, but no listed object has offset {covered_end}"));
-    }
-    Ok(())
-}
-
-fn check_since_unclean_election(
-    ledger: &Ledger,
-    tp: TopicPartition,
-    leader: BrokerId,
-    leader_epoch: LeaderEpoch,
-) -> Result<(), String> {
-    let unclean_epoch = ledger.metadata.image.partition(tp).and_then(|state| state.unclean_epoch);
-    let Some(unclean_epoch) = unclean_epoch.filter(|epoch| *epoch < leader_epoch && ledger.is_tiered(tp)) else {
-        return Ok(());
-    };
-    let (Some(committed), Some(replica)) = (ledger.committed.get(tp), ledger.nodes.replica(leader, tp)) else {
-        return Ok(());
-    };
-
-    let retained_from = retained_from(ledger, tp).min(replica.log_start_offset);
-    for batch in committed.log.between(retained_from, replica.log_start_offset) {
-        let offset = batch.base_offset.max(retained_from);
-        let manifest = ledger.objects.manifest(tp).filter(|manifest| offset < manifest.end_offset());
-        let is_listed = manifest.is_some_and(|manifest| manifest.epochs.epoch_for(offset) == Some(batch.leader_epoch));
-        if batch.leader_epoch >= unclean_epoch && offset < replica.log_start_offset && !is_listed {
-            return Err(format!("{tp}: broker {leader} leads, but neither tier has the committed offset {offset}"));
-        }
     }
     Ok(())
 }
@@ -108,14 +81,14 @@ impl Check for OffloadedRecordsAreStored {
             }) => {
                 let earlier =
                     ledger.objects.manifest(*partition).filter(|manifest| manifest.leader_epoch <= *leader_epoch);
-                let has_records = earlier.is_some_and(|manifest| !manifest.objects.is_empty());
-                if has_records && *leader_epoch_start_offset == Offset::ZERO && ledger.is_tiered(*partition) {
+                let end = earlier.filter(|_| ledger.is_tiered(*partition)).map_or(Offset::ZERO, Manifest::end_offset);
+                if *leader_epoch_start_offset < end {
                     return Err(format!(
-                        "{partition}: broker {} leads from offset 0, but the manifest has records",
+                        "{partition}: broker {} leads from offset {leader_epoch_start_offset}, but the manifest ends at {end}",
                         observed.broker
                     ));
                 }
-                check_since_unclean_election(ledger, *partition, observed.broker, *leader_epoch)
+                Ok(())
             }
             _ => Ok(()),
         }

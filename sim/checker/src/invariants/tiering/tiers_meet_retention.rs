@@ -2,8 +2,7 @@
 //!
 //! - The leader has the manifest that the store has, and its folder has no orphan (KAFKA-17428).
 //! - An idle log has no local record that exceeds `local.retention.ms` (KAFKA-15272), no record at all that exceeds
-//!   `retention.ms`, and no object that `retention.bytes` would delete. A newly tiered topic first needs a manifest for
-//!   each partition, and so a leader for each.
+//!   `retention.ms`, and no object that `retention.bytes` would delete.
 //!
 //! `background_work_is_done` checks that the followers adopt the local start offset.
 
@@ -45,12 +44,6 @@ fn pass_time(ledger: &Ledger, log: ServedLog<'_>) -> Duration {
 fn limit(ledger: &Ledger, log: ServedLog<'_>, key: TopicKey<i64>) -> Option<i64> {
     let values = ledger.configs().recent_topic_values(log.broker, log.tp.topic_id, key);
     values.first().copied().filter(|first| *first >= 0 && values.iter().all(|value| value == first))
-}
-
-fn awaits_other_partition(ledger: &Ledger, log: ServedLog<'_>) -> bool {
-    let partitions = ledger.metadata.image.partitions().map(|(tp, _)| tp);
-    let mut of_topic = partitions.filter(|tp| tp.topic_id == log.tp.topic_id);
-    !log.replica.is_tiering_confirmed && of_topic.any(|tp| ledger.objects.manifest(tp).is_none())
 }
 
 fn check_idle_log(ledger: &Ledger, log: ServedLog<'_>, tier: &RemoteTier) -> Result<(), String> {
@@ -97,22 +90,17 @@ impl TiersMeetRetention {
         };
 
         let referenced = manifest.referenced();
-        let holes = tier.holes(log.replica.log_start_offset);
         for (id, object) in ledger.objects.of(log.tp).filter(|(id, _)| !referenced.contains(*id)) {
             // The pause between two listings doubles, so it is shorter than the time for which the broker has led.
             let listed_by = object.written_at + object.written_at.saturating_since(log.replica.elected_at);
             let since = listed_by.max(*self.unlisted_at.entry(*id).or_insert(ledger.now));
-            if ledger.now > since + pass && !holes.iter().any(|hole| hole.contains(&id.start_offset)) {
+            if ledger.now > since + pass {
                 return Err(format!("has not deleted the orphan {id}"));
             }
         }
 
         let is_idle = self.active_at.get(&log.tp).is_none_or(|at| ledger.now > *at + pass);
-        if is_idle && !log.has_unknown_remote_tier() && !awaits_other_partition(ledger, log) {
-            check_idle_log(ledger, log, tier)
-        } else {
-            Ok(())
-        }
+        if is_idle && !log.has_unknown_remote_tier() { check_idle_log(ledger, log, tier) } else { Ok(()) }
     }
 }
 

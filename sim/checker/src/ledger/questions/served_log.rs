@@ -130,7 +130,7 @@ impl<'a> ServedLog<'a> {
 
     /// Returns whether the remote tier may be of another history than the committed log, after a loss of records.
     pub fn has_unknown_remote_tier(self) -> bool {
-        self.replica.is_tiered && self.ledger.losses.has_loss(self.tp)
+        self.replica.tiered_start.is_some() && self.ledger.losses.has_loss(self.tp)
     }
 
     /// Like [`Self::epoch_end`], with the epochs of the remote tier, which only clients see.

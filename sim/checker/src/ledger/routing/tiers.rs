@@ -19,24 +19,10 @@ impl Ledger {
     }
 
     /// Returns whether a broker that deletes up to `to` leaves the records to the object store. One that has not learnt of
-    /// tiered storage and its confirmation yet still applies the total retention to its log.
+    /// tiered storage yet still applies the total retention to its log.
     pub fn is_offloading(&self, broker: BrokerId, tp: TopicPartition, to: Offset) -> bool {
-        if to <= self.objects.highest_end(tp) {
-            return true;
-        }
-        let image = self.metadata.image_of(broker);
-        if !self.is_tiered(tp) || !is_tiered_in(image, tp) {
-            return false;
-        }
-        let is_confirmed = image.topic(tp.topic_id).is_some_and(|topic| tiering::is_confirmed(image, &topic.name));
-        is_confirmed || to <= self.committed.expired_below(tp)
-    }
-
-    /// Returns whether the partition has lost committed records, or an unclean leader may be about to show that. It can
-    /// cut the manifest before it starts to lead.
-    pub fn may_have_cut_manifest(&self, tp: TopicPartition) -> bool {
-        let was_unclean = self.metadata.image.partition(tp).is_some_and(|state| state.unclean_epoch.is_some());
-        self.losses.has_loss(tp) || (was_unclean && self.guarantees.is_exposed(tp))
+        let knows_of_tiering = self.is_tiered(tp) && is_tiered_in(self.metadata.image_of(broker), tp);
+        knows_of_tiering || to <= self.objects.highest_end(tp)
     }
 
     /// Follows a metadata record that may disable tiered storage, or enable it again.
@@ -57,12 +43,11 @@ impl Ledger {
     pub(super) fn tier_event(&mut self, broker: BrokerId, event: &TierEvent) {
         let tp = event.partition;
         if let Some(replica) = self.nodes.node_mut(broker).replicas.get_mut(&tp) {
-            replica.is_tiered = event.is_tiered;
-            replica.is_tiering_confirmed = event.is_confirmed;
+            replica.tiered_start = event.log_start_offset;
             replica.tier.clone_from(&event.tier);
         }
-        if let Some(tier) = &event.tier {
-            self.committed.expire_below(tp, tier.log_start_offset());
+        if let Some(log_start_offset) = event.log_start_offset {
+            self.committed.expire_below(tp, log_start_offset);
         } else if !self.is_tiered(tp) {
             self.local_start_advanced(tp, self.committed.deleted_below(tp));
         }

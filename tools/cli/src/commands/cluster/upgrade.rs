@@ -41,11 +41,7 @@ pub struct UpgradeArgs {
 impl UpgradeArgs {
     /// Upgrades the local cluster in `dir` if one is given, and otherwise the cluster at the bootstrap servers.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
-        if dir.is_some() && has_bootstrap_argument() {
-            return Err(CliError::usage("--dir and --bootstrap both select a cluster: specify only one of them"));
-        }
-        let target = dir.map_or_else(|| self.bootstrap.target(), |dir| self.bootstrap.local_target(dir))?;
-        let session = Box::pin(Session::connect(target)).await?;
+        let session = connect(&self.bootstrap, dir).await?;
         session.watch(Dependency::Controller, self.upgrade(&session.admin)).await
     }
 
@@ -75,6 +71,15 @@ impl UpgradeArgs {
         }
         Ok(())
     }
+}
+
+/// Connects to the local cluster in `dir` if one is given, and otherwise to the bootstrap servers.
+pub(super) async fn connect(bootstrap: &BootstrapArgs, dir: Option<&Path>) -> Result<Session, CliError> {
+    if dir.is_some() && has_bootstrap_argument() {
+        return Err(CliError::usage("--dir and --bootstrap both select a cluster: specify only one of them"));
+    }
+    let target = dir.map_or_else(|| bootstrap.target(), |dir| bootstrap.local_target(dir))?;
+    Box::pin(Session::connect(target)).await
 }
 
 /// Returns whether `--bootstrap` is on the command line. The parsed option does not distinguish it from

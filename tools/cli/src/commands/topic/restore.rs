@@ -1,7 +1,7 @@
 //! `gregor topic restore`: creates a topic that continues one which is left only in the object store.
 //!
 //! The command only reads the store. It creates the topic with the source's folder, and with a leader epoch above those of
-//! its manifests. Each leader then claims its manifest as any empty leader does.
+//! its manifests. Each leader then claims its manifest and starts at its end.
 
 use super::pair;
 use crate::{
@@ -15,18 +15,15 @@ use metadata::config::{
     topic_keys,
 };
 use protocol::ids::{LeaderEpoch, WallMillis};
-use runtime::disk::Disk;
 use runtime::objects::{ObjectError, ObjectStore};
 use runtime::time;
 use serde_json::json;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
-use storage::remote::{MANIFEST_NAME, Manifest, OWNER_NAME, OwnerRecord, RemoteObject};
+use storage::remote::{MANIFEST_NAME, Manifest, OWNER_NAME, OwnerRecord};
 
 /// For the elections that never reached a manifest, but whose leader epochs clients may have seen.
 const LEADER_EPOCH_MARGIN: i32 = 1_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the leaders may take to claim their manifests.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 const CLAIM_PAUSE: Duration = Duration::from_millis(200);
@@ -52,9 +49,6 @@ pub(super) struct RestoreArgs {
     /// Restore although a cluster has used the topic in the last ten minutes; if that one still runs, it loses the records
     #[arg(long, requires = "name")]
     force: bool,
-    /// Create no topic: save the objects that an unclean election has cut off, as segment files in this directory
-    #[arg(long, value_name = "DIR", requires = "name", conflicts_with_all = ["force", "configs"])]
-    save_quarantined: Option<PathBuf>,
 }
 
 /// A topic as its manifests describe it.
@@ -71,8 +65,6 @@ struct StoredTopic {
     bytes: u64,
     /// `None` if there are no records.
     largest_timestamp: Option<WallMillis>,
-    /// Each with the index of its partition.
-    quarantined: Vec<(usize, RemoteObject)>,
 }
 
 impl RestoreArgs {
@@ -97,9 +89,6 @@ impl RestoreArgs {
         };
         topics.retain(|topic| self.folder.is_some() || topic.name == name);
         let stored = choose(&name, &topics)?;
-        if let Some(directory) = &self.save_quarantined {
-            return save_quarantined(&store, stored, directory, format).await;
-        }
 
         let existing = Box::pin(session.admin.list_topics()).await?;
         if existing.iter().any(|topic| topic.name == name) {
@@ -181,28 +170,6 @@ async fn check_unused(store: &ObjectStore, topic: &StoredTopic, now: WallMillis)
     Ok(())
 }
 
-/// Gives each object a directory, because several may start at one offset.
-async fn save_quarantined(
-    store: &ObjectStore,
-    topic: &StoredTopic,
-    directory: &Path,
-    format: OutputFormat,
-) -> Result<(), CliError> {
-    let mut rows = Vec::new();
-    for (index, object) in &topic.quarantined {
-        let key = format!("{}/{index}/{}", topic.folder, object.id);
-        let contents = request_within(DOWNLOAD_TIMEOUT, store.get(&key)).await?;
-        let batches = contents.as_ref().and_then(|(bytes, _)| bytes.get(..object.batch_bytes as usize));
-        let batches = batches.ok_or_else(|| CliError::new(format!("{key} is missing or incomplete")))?;
-
-        let parent = directory.join(format!("{index}-{}", object.id.uuid.simple()));
-        let name = format!("{:020}.log", object.id.start_offset.0);
-        Disk::real(&parent)?.write_atomically(&name, batches).await?;
-        rows.push(vec![json!(index), json!(parent.join(name).display().to_string())]);
-    }
-    output::print_rows(format, &["PARTITION", "FILE"], &rows)
-}
-
 fn print_topics(topics: &[StoredTopic], format: OutputFormat) -> Result<(), CliError> {
     let row = |topic: &StoredTopic| {
         vec![
@@ -239,14 +206,7 @@ async fn wait_for_claims(store: &ObjectStore, source: RestoreSource) -> Result<(
 
 /// Returns `None` if the store has no such object.
 async fn request<T>(request: impl Future<Output = Result<T, ObjectError>>) -> Result<Option<T>, CliError> {
-    request_within(REQUEST_TIMEOUT, request).await
-}
-
-async fn request_within<T>(
-    timeout: Duration,
-    request: impl Future<Output = Result<T, ObjectError>>,
-) -> Result<Option<T>, CliError> {
-    match time::timeout(timeout, Box::pin(request)).await {
+    match time::timeout(REQUEST_TIMEOUT, Box::pin(request)).await {
         Ok(Ok(response)) => Ok(Some(response)),
         Ok(Err(ObjectError::NotFound)) => Ok(None),
         Ok(Err(error)) => Err(CliError::new(format!("cannot read the object store: {error}"))),
@@ -288,14 +248,10 @@ async fn read_topic(store: &ObjectStore, folder: TopicFolder) -> Result<Option<S
         leader_epoch_max: LeaderEpoch(0),
         bytes: 0,
         largest_timestamp: None,
-        quarantined: Vec::new(),
     };
 
     let mut next = Some(first);
     while let Some(manifest) = next {
-        for (object, _) in &manifest.quarantined {
-            topic.quarantined.push((topic.manifest_count, *object));
-        }
         let largest_timestamp = manifest.objects.iter().map(|object| object.largest_timestamp).max();
         topic.largest_timestamp = topic.largest_timestamp.max(largest_timestamp);
         topic.manifest_count += 1;
@@ -315,7 +271,8 @@ mod tests {
     use protocol::ids::{Offset, TermId, TopicId};
     use protocol::internal::MetadataPosition;
     use runtime::{objects::PutCondition, task::block_on_real};
-    use storage::remote::{ManifestTopic, ObjectBuilder, ObjectId};
+    use std::path::Path;
+    use storage::remote::{ManifestTopic, ObjectBuilder, ObjectId, RemoteObject};
     use storage::{ProducerState, log::hole_batch};
 
     const FOLDER: TopicFolder = TopicFolder { quorum_id: TermId(1), topic_id: TopicId::ZERO, generation: 0 };
@@ -328,7 +285,7 @@ mod tests {
         store.put(key, contents.into(), PutCondition::Always).await.unwrap();
     }
 
-    /// Stores a topic with one object from the time 5, which is both listed and quarantined.
+    /// Stores a topic with one object from the time 5.
     async fn stored_topic(root: &Path) -> (ObjectStore, StoredTopic) {
         let id = ObjectId { start_offset: Offset(0), leader_epoch: LeaderEpoch(0), uuid: TopicId::ZERO.0 };
         let mut builder = ObjectBuilder::new(id, 0, 1);
@@ -337,7 +294,6 @@ mod tests {
         let manifest = Manifest {
             topic: ManifestTopic { configs: retention("10"), ..ManifestTopic::default() },
             objects: vec![RemoteObject { largest_timestamp: WallMillis(5), ..object }],
-            quarantined: vec![(object, WallMillis(5))],
             ..Manifest::default()
         };
 
@@ -363,23 +319,13 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         block_on_real(async {
             let (store, topic) = stored_topic(root.path()).await;
-            let owner = OwnerRecord::new(MetadataPosition::default(), vec![FOLDER.to_string()], WallMillis(0));
+            let owner =
+                OwnerRecord::new(String::new(), MetadataPosition::default(), vec![FOLDER.to_string()], WallMillis(0));
             put(&store, "2/owner", owner.encode()).await;
 
             let error = check_unused(&store, &topic, WallMillis(1)).await.unwrap_err();
             assert!(error.to_string().contains("--force"), "{error}");
             check_unused(&store, &topic, WallMillis(3_600_000)).await.unwrap();
-        });
-    }
-
-    #[test]
-    fn quarantined_object_is_saved_without_its_index() {
-        let root = tempfile::tempdir().unwrap();
-        block_on_real(async {
-            let (store, topic) = stored_topic(root.path()).await;
-            save_quarantined(&store, &topic, root.path(), OutputFormat::Table).await.unwrap();
-            let (saved, _) = store.get(&format!("0-{:032}/{:020}.log", 0, 0)).await.unwrap();
-            assert_eq!(saved, hole_batch(Offset(0), LeaderEpoch(0)).freeze());
         });
     }
 }

@@ -285,7 +285,6 @@ impl Explorer {
                 Candidate {
                     broker_id: BrokerId(at as i32),
                     is_member,
-                    is_offloaded: false,
                     predates_unclean_election: false,
                     is_electable: is_running,
                     condition,

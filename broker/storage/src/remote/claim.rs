@@ -1,0 +1,114 @@
+//! Pure. What a new leader does with the manifest that it finds. The first row that applies decides.
+//!
+//! | The manifest | The leader | Decision |
+//! |---|---|---|
+//! | Is that of a later leader, or of another topic | | [`ClaimDecision::Fenced`] |
+//! | Has offsets that the leader's log lacks, or has in another leader epoch | May lack committed records | [`ClaimDecision::Restart`] |
+//! | The same | Any other | [`ClaimDecision::Diverged`] |
+//! | Does not reach from the log start offset to the local start offset | | [`ClaimDecision::Gap`] |
+//! | Any other | | [`ClaimDecision::Continue`] |
+//!
+//! Only committed records are copied, so the store wins against a log. Kafka lets the log win (KAFKA-15241), which loses
+//! records that the store has.
+
+use super::Manifest;
+use crate::leader_epochs::LeaderEpochs;
+use protocol::ids::{LeaderEpoch, Offset, TopicId};
+use runtime::mutated;
+use std::ops::Range;
+
+/// The offsets and the leader epochs of a leader's local log. The last epoch is its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalHistory {
+    /// From the local start offset to the log end offset.
+    pub offsets: Range<Offset>,
+    /// The log's leader epoch cache.
+    pub epochs: LeaderEpochs,
+}
+
+/// A leader that is about to claim a manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claimant {
+    /// Its topic.
+    pub topic_id: TopicId,
+    /// The epoch in which it leads.
+    pub leader_epoch: LeaderEpoch,
+    /// The first leader epoch of a restored topic, and otherwise zero.
+    pub first_epoch: LeaderEpoch,
+    /// The offset below which it knows all records to be deleted.
+    pub log_start_offset: Offset,
+    /// Its log.
+    pub local: LocalHistory,
+    /// Whether it may lack committed records, and has therefore served nothing yet.
+    pub may_lack_records: bool,
+}
+
+/// A row of the table at the top of this file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClaimDecision {
+    /// The leader must not use the manifest.
+    Fenced,
+    /// It claims the manifest, quarantines its own records from this offset on, and starts at the manifest's end.
+    Restart(Offset),
+    /// The two differ from this offset on, and clients have seen both. The leader must not use the manifest.
+    Diverged(Offset),
+    /// These retained offsets are in neither tier. The leader only reads by the manifest.
+    Gap(Range<Offset>),
+    /// It claims the manifest, and goes on copying.
+    Continue,
+}
+
+impl Claimant {
+    /// Applies the table at the top of this file.
+    pub fn decide(&self, manifest: &Manifest) -> ClaimDecision {
+        if !self.may_replace(manifest) {
+            return ClaimDecision::Fenced;
+        }
+
+        let shared_end = self.shared_end(manifest);
+        let end_offset = manifest.end_offset();
+        if shared_end < end_offset && self.may_lack_records {
+            return ClaimDecision::Restart(shared_end.max(self.local.offsets.start));
+        }
+        if shared_end < end_offset {
+            return ClaimDecision::Diverged(shared_end);
+        }
+
+        let gap = end_offset.max(self.log_start_offset)..self.local.offsets.start;
+        if gap.is_empty() { ClaimDecision::Continue } else { ClaimDecision::Gap(gap) }
+    }
+
+    /// A restored topic takes the manifest over from a topic with earlier leader epochs, which can never take it back.
+    fn may_replace(&self, manifest: &Manifest) -> bool {
+        if manifest.topic.id == self.topic_id {
+            mutated!("stale-leader-claims-manifest", manifest.leader_epoch <= self.leader_epoch, true)
+        } else {
+            manifest.leader_epoch < self.first_epoch
+        }
+    }
+
+    /// Returns the offset up to which the log agrees with the retained records of the manifest.
+    fn shared_end(&self, manifest: &Manifest) -> Offset {
+        let local = &self.local;
+        let has_records = !manifest.objects.is_empty() && manifest.end_offset() > self.log_start_offset;
+        if mutated!("diverged-log-beats-store", !has_records, true) {
+            return local.offsets.end;
+        }
+
+        // Two logs with the same leader epoch are equal up to the earlier of its ends (KIP-101).
+        for entry in manifest.epochs.entries().iter().rev() {
+            let epoch = entry.leader_epoch;
+            if local.epochs.entries().binary_search_by_key(&epoch, |own| own.leader_epoch).is_ok()
+                && let Some(in_manifest) = manifest.epochs.end_offset_for(epoch, manifest.end_offset())
+                && let Some(in_log) = local.epochs.end_offset_for(epoch, local.offsets.end)
+            {
+                return in_manifest.end_offset.min(in_log.end_offset);
+            }
+        }
+
+        // Without such an epoch, only what precedes the local log in both offset and epoch can be its past.
+        let first_local = local.epochs.entries().first().map_or(LeaderEpoch(i32::MAX), |entry| entry.leader_epoch);
+        let later = manifest.epochs.entries().iter().find(|entry| entry.leader_epoch > first_local);
+        later.map_or(local.offsets.start, |entry| entry.start_offset.min(local.offsets.start))
+    }
+}
