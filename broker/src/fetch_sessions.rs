@@ -30,7 +30,7 @@ const EVICTION_MS: u64 = 120_000;
 /// exhausts memory.
 const BYTES_MAX: usize = 128 << 20;
 /// The memory of a cached partition without its topic's name: its entries in two maps, whose nodes may be half empty.
-const PARTITION_BYTES: usize = 288;
+const PARTITION_BYTES: usize = 304;
 /// The idle time after which a session is removed even if the cache has room. Its connection has been closed by then,
 /// with the default `connections.max.idle.ms`. Kafka keeps it until it needs the slot.
 const EXPIRY_MS: u64 = 600_000;
@@ -96,8 +96,17 @@ pub struct LastSent {
     pub high_watermark: Offset,
     /// The log start offset in the response.
     pub log_start_offset: Offset,
+    /// The start of the offloaded records that a follower was told of.
+    pub offloaded_start: Option<Offset>,
     /// Whether the response carries more than these offsets: records, a diverging epoch, or a preferred read replica.
     pub has_more: bool,
+}
+
+impl LastSent {
+    /// Returns the high watermark and both start offsets.
+    fn offsets(self) -> [Offset; 3] {
+        [self.high_watermark, self.log_start_offset, self.offloaded_start.unwrap_or(self.log_start_offset)]
+    }
 }
 
 /// The relation of a fetch request to a session.
@@ -122,7 +131,7 @@ struct CachedPartition {
     params: PartitionFetchParams,
     /// The high watermark and log start offset last sent. `None` after an error, so that the next response includes the
     /// partition.
-    last_sent: Option<(Offset, Offset)>,
+    last_sent: Option<[Offset; 3]>,
 }
 
 #[derive(Debug)]
@@ -189,7 +198,7 @@ impl Session {
         now.since(self.last_used) > EVICTION_MS
     }
 
-    fn put(&mut self, tp: SessionPartition, params: PartitionFetchParams, last_sent: Option<(Offset, Offset)>) {
+    fn put(&mut self, tp: SessionPartition, params: PartitionFetchParams, last_sent: Option<[Offset; 3]>) {
         let position = *self.positions.entry(tp.clone()).or_insert(self.next_position);
         if position == self.next_position {
             self.next_position += 1;
@@ -244,17 +253,17 @@ impl Session {
         let Some(cached) = self.positions.get(tp).and_then(|position| self.partitions.get_mut(position)) else {
             return false;
         };
-        let Ok(LastSent { high_watermark, log_start_offset, has_more }) = result else {
+        let Ok(sent @ LastSent { high_watermark, log_start_offset, has_more, .. }) = result else {
             cached.last_sent = None;
             return true;
         };
-        let current = Some((high_watermark, log_start_offset));
+        let current = Some(sent.offsets());
         let is_behind = cached.params.high_watermark < high_watermark.0
             || is_follower && cached.params.log_start_offset < log_start_offset.0;
         let changed = runtime::mutated!(
             "session-omits-log-start",
             cached.last_sent != current,
-            cached.last_sent.is_none_or(|(sent, _)| sent != high_watermark)
+            cached.last_sent.is_none_or(|[earlier, ..]| earlier != high_watermark)
         );
         cached.last_sent = current;
         if has_more {
@@ -379,7 +388,7 @@ impl FetchSessionCache {
             next_position: 0,
         };
         for (tp, params, last_sent) in params {
-            let last_sent = last_sent.ok().map(|last_sent| (last_sent.high_watermark, last_sent.log_start_offset));
+            let last_sent = last_sent.ok().map(LastSent::offsets);
             session.put(tp, params, last_sent);
         }
         let size = session.positions.len();

@@ -23,7 +23,12 @@ fn fetch_from(fetch_offset: i64) -> PartitionFetchParams {
 }
 
 fn no_records(high_watermark: i64) -> Result<LastSent, ErrorCode> {
-    Ok(LastSent { high_watermark: Offset(high_watermark), log_start_offset: Offset(0), has_more: false })
+    Ok(LastSent {
+        high_watermark: Offset(high_watermark),
+        log_start_offset: Offset(0),
+        offloaded_start: None,
+        has_more: false,
+    })
 }
 
 fn records(high_watermark: i64) -> Result<LastSent, ErrorCode> {

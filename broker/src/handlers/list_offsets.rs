@@ -102,7 +102,7 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
         }
         let results = join_all(lookups).await;
         // Only a store that has responded gets more time.
-        if time::now() < deadline && results.iter().all(Result::is_ok) {
+        if time::now() < deadline && !results.contains(&Err(ErrorCode::KafkaStorageError)) {
             deadline = time::now() + REMOTE_WAIT_MAX;
         }
         for (&(position, partition, _), found) in chunk.iter().zip(results) {

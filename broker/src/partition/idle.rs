@@ -29,6 +29,8 @@ pub enum IdleCondition {
         leader_epoch: LeaderEpoch,
         /// The leader's log start offset, as the follower knows it.
         log_start_offset: Offset,
+        /// The same for the records that the leader has offloaded.
+        offloaded_start: Option<Offset>,
     },
     /// The follower has a lease, and is ready to fetch from the position that it has already sent.
     Follower(FollowerPosition),

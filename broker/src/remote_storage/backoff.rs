@@ -1,4 +1,4 @@
-//! Pure. Spares a failing store the retries of all partitions and their consumers.
+//! Spares a failing store the retries of all partitions and their consumers.
 //!
 //! After many failures in a row, a broker sends only a few requests each second. The others fail at once, with the store's
 //! last error. One response ends that.

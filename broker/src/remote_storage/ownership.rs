@@ -63,10 +63,15 @@ pub(super) async fn keep_renewing(
 ) {
     let pause = remote.task_interval().min(RENEWAL_PAUSE_MAX);
     let mut is_wanted = false;
+    let mut take_over_seen_at = None;
     loop {
         let image = current_image.get();
-        if is_wanted || StoreId::of(&image) == StoreId::TakeOver || !used_folders(&image).is_empty() {
-            let owned = renew_and_register(remote, current_image, controllers).await;
+        let takes_over = StoreId::of(&image) == StoreId::TakeOver;
+        take_over_seen_at = takes_over.then(|| take_over_seen_at.unwrap_or_else(time::now));
+        if is_wanted || takes_over || !used_folders(&image).is_empty() {
+            // If any broker reaches a store that is in use, that one must win against the empty store of a wrong URL.
+            let may_take_empty = take_over_seen_at.is_some_and(|at| at.elapsed() > 2 * pause);
+            let owned = renew_and_register(remote, current_image, controllers, may_take_empty).await;
             let has_failed = owned.is_err();
             on_renewal(remote, owned);
             if has_failed {
@@ -79,27 +84,24 @@ pub(super) async fn keep_renewing(
 
 fn on_renewal(remote: &RemoteStorage, owned: Result<String, RemoteError>) {
     let now = time::now();
-    let mut health = remote.health.lock();
-    let previous = health.failure.take();
-    match owned {
-        Ok(id) => {
-            health.owned_id = Some(id);
-            if previous.is_some() {
-                health.recovered_at = Some(now);
-            }
-        }
-        Err(error) => {
+    let failure = owned.as_ref().err().cloned();
+    let previous = {
+        let mut health = remote.health.lock();
+        match owned {
+            Ok(id) => health.owned_id = Some(id),
+            Err(RemoteError::OtherStore) => health.owned_id = None,
             // An owner whose metadata lags does not become a copy.
-            if error == RemoteError::OtherStore {
-                health.owned_id = None;
-            }
-            if previous.as_ref() != Some(&error) && !error.is_conflict() {
-                tracing::warn!(%error, "periodic check of tiered storage failed");
-            }
-            health.failure = Some(error);
+            Err(_) => {}
         }
+        if health.failure.is_some() && failure.is_none() {
+            health.recovered_at = Some(now);
+        }
+        std::mem::replace(&mut health.failure, failure.clone())
+    };
+
+    if let Some(error) = failure.filter(|error| previous.as_ref() != Some(error) && !error.is_conflict()) {
+        tracing::warn!(%error, "periodic check of tiered storage failed");
     }
-    drop(health);
     remote.renewal_ended.notify_waiters();
 }
 
@@ -107,8 +109,9 @@ async fn renew_and_register(
     remote: &RemoteStorage,
     current_image: &CurrentImage,
     controllers: &Arc<ControllerLink>,
+    may_take_empty: bool,
 ) -> Result<String, RemoteError> {
-    let id = renew(remote, current_image).await?;
+    let id = renew(remote, current_image, may_take_empty).await?;
     let is_registered = StoreId::of(&current_image.get()) == StoreId::Known(&id);
     if !is_registered {
         register(remote, controllers, &id).await.map_err(RemoteError::Unregistered)?;
@@ -135,26 +138,37 @@ async fn register(remote: &RemoteStorage, controllers: &Arc<ControllerLink>, id:
 }
 
 /// Returns the id of the store if the cluster owns it now. Brings the record up to date if the store accepts that.
-pub(super) async fn renew(remote: &RemoteStorage, current_image: &CurrentImage) -> Result<String, RemoteError> {
+/// `may_take_empty` says whether a take-over includes a store without a record.
+pub(super) async fn renew(
+    remote: &RemoteStorage,
+    current_image: &CurrentImage,
+    may_take_empty: bool,
+) -> Result<String, RemoteError> {
     for _ in 0..RETRIES {
-        match try_renew(remote, current_image).await {
+        match try_renew(remote, current_image, may_take_empty).await {
             Err(RemoteError::OtherOwner) => {}
             Err(error) if error.is_conflict() => {}
             result => return result,
         }
         time::sleep(RETRY_PAUSE).await;
     }
-    try_renew(remote, current_image).await
+    try_renew(remote, current_image, may_take_empty).await
 }
 
-async fn try_renew(remote: &RemoteStorage, current_image: &CurrentImage) -> Result<String, RemoteError> {
+async fn try_renew(
+    remote: &RemoteStorage,
+    current_image: &CurrentImage,
+    may_take_empty: bool,
+) -> Result<String, RemoteError> {
     // An id that this image has was in the store before the read.
     let image = current_image.get();
     let quorum_id = image.quorum_id().ok_or(RemoteError::OtherOwner)?;
     let key = format!("{quorum_id}/{OWNER_NAME}");
     let Some((bytes, version)) = remote.get(&key).await? else {
-        if matches!(StoreId::of(&image), StoreId::Known(_)) {
-            return Err(RemoteError::OtherStore);
+        match StoreId::of(&image) {
+            StoreId::Unknown => {}
+            StoreId::TakeOver if may_take_empty => {}
+            StoreId::TakeOver | StoreId::Known(_) => return Err(RemoteError::OtherStore),
         }
         let id = rand::uuid().simple().to_string();
         return write_record(remote, &key, &id, &image, PutCondition::Absent).await.map(|()| id);

@@ -288,7 +288,7 @@ impl FolderSweeper {
 
     /// Deletes a folder, unless another topic than `owner` has claimed one of its partitions.
     async fn delete_folder(&self, folder: TopicFolder, owner: TopicId) -> Result<(), RemoteError> {
-        ownership::renew(&self.remote, &self.image).await?;
+        ownership::renew(&self.remote, &self.image, false).await?;
         let path = folder.to_string();
         let partitions = self.remote.list(&path).await?.folders;
         let partitions: Vec<String> = partitions.iter().map(|index| format!("{path}/{index}")).collect();

@@ -165,7 +165,8 @@ impl ReplicaManager {
             // The most frequent job also checkpoints the topic ids of new logs.
             is_outdated |= matches!(job, Job::LogStarts) && !current.has_topic_id(&partition);
             let Ok(replica) = partition.lock() else { return false };
-            let (topic, index) = (partition.topic(), partition.id().partition);
+            let topic = partition.topic();
+            let index = partition.id().partition;
             let has_other_start = matches!(job, Job::LogStarts)
                 && current.log_starts.offloaded_start(topic, index) != replica.state().offloaded_start();
             if has_other_start || file(&current).get(topic, index) != entry(&replica) {

@@ -151,12 +151,16 @@ impl Offloaded {
     }
 }
 
-/// Fetches until a response has no records.
+/// Fetches until a response has no records, or the error of a store that lacks them.
 async fn read(connection: &Connection, topic: &str, from: i64) -> Vec<String> {
     let mut all = Vec::new();
     loop {
         let request = fetch_request(topic, TopicId::ZERO, from + all.len() as i64, 1, 500);
-        let found = values(&connection.call_at(10, &request).await.unwrap());
+        let response = connection.call_at(10, &request).await.unwrap();
+        if response.responses[0].partitions[0].error_code == ErrorCode::KafkaStorageError.code() {
+            return all;
+        }
+        let found = values(&response);
         if found.is_empty() {
             return all;
         }
@@ -212,7 +216,8 @@ fn leader_neither_replaces_missing_manifest_nor_deletes_its_objects() {
         let before = orders.objects(orders.folder).await;
         orders.fail_over().await;
 
-        assert_eq!(orders.offset(EARLIEST).await.0, ErrorCode::KafkaStorageError.code());
+        assert_eq!(orders.offset(EARLIEST).await, (0, 0));
+        assert!(orders.reported_failure().await.unwrap().starts_with("offsets 0 to 2 are neither"));
         assert_eq!(orders.objects(orders.folder).await, before);
     });
 }
@@ -378,7 +383,8 @@ fn empty_store_does_not_hide_records_of_topic_that_was_tiered_after_its_creation
             orders.store.delete(&format!("{folder}/0/{name}")).await.unwrap();
         }
         orders.restart_all().await;
-        assert_eq!(orders.offset(EARLIEST).await.0, ErrorCode::KafkaStorageError.code());
+        assert_eq!(orders.offset(EARLIEST).await, (0, 3));
+        assert!(orders.reported_failure().await.unwrap().starts_with("offsets 3 to 3 are neither"));
         assert!(orders.objects(folder).await.is_empty());
     });
 }

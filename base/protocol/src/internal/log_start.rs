@@ -49,11 +49,11 @@ impl LogStart {
         if is_forgotten { self } else { self.advanced_to(local_start_offset) }
     }
 
-    /// Returns the start of a follower that learns its leader's, before it follows the leader's local start offset.
+    /// Returns the start of a follower that learns its leader's. The follower's own local start offset proves nothing: it
+    /// may have skipped records that the leader still has (KIP-1023).
     #[must_use]
-    pub fn following(self, leader: Self, local_start_offset: Offset, log_end_offset: Offset) -> Self {
-        let start = leader.generation.map_or(self, |generation| self.with_tiering(generation, local_start_offset));
-        start.advanced_to(leader.offset.min(log_end_offset))
+    pub fn following(self, leader: Self, log_end_offset: Offset) -> Self {
+        Self { generation: leader.generation, ..self.advanced_to(leader.offset.min(log_end_offset)) }
     }
 
     /// Returns the leader's start from a Fetch response. The leader omits it if it equals the local start offset.
@@ -90,11 +90,18 @@ mod tests {
     #[test]
     fn new_replica_does_not_take_its_local_start_for_the_log_start() {
         assert_eq!(LogStart::default().with_tiering(2, LOCAL).offset, Offset::ZERO);
-        assert_eq!(LogStart::default().following(OFFLOADED, LOCAL, LOCAL), OFFLOADED);
+        assert_eq!(LogStart::default().following(OFFLOADED, LOCAL), OFFLOADED);
+    }
+
+    #[test]
+    fn follower_that_skipped_local_records_of_its_leader_keeps_them_in_next_generation() {
+        for leader in [LogStart::at(Offset(20)), LogStart { offset: Offset(20), generation: Some(2) }] {
+            assert_eq!(OFFLOADED.following(leader, LOCAL).with_tiering(2, LOCAL).offset, Offset(20));
+        }
     }
 
     #[test]
     fn follower_keeps_deletion_that_its_leader_has_missed() {
-        assert_eq!(LogStart::at(LOCAL).following(OFFLOADED, LOCAL, LOCAL).offset, LOCAL);
+        assert_eq!(LogStart::at(LOCAL).following(OFFLOADED, LOCAL).offset, LOCAL);
     }
 }

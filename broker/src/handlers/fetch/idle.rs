@@ -73,8 +73,12 @@ impl Fetch {
                 let Ok(fetched) = fetched else { continue };
                 let Ok(partition) = &requested.replica else { continue };
 
-                let condition =
-                    IdleCondition::Leader { fetch, leader_epoch, log_start_offset: fetched.log_start_offset };
+                let condition = IdleCondition::Leader {
+                    fetch,
+                    leader_epoch,
+                    log_start_offset: fetched.log_start_offset,
+                    offloaded_start: fetched.offloaded_start.map(|start| start.offset),
+                };
                 let watch = match partition.lock_unless_busy() {
                     Ok(mut replica) => replica.watch(condition, changes),
                     Err(_) => None,

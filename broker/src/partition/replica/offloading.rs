@@ -28,8 +28,8 @@ use runtime::sync::{LockGuard, Notify, Shutdown};
 use runtime::time::{self, Instant};
 use runtime::{buggify, mutated, rand, sometimes, task};
 use std::{ops::Range, sync::Arc, time::Duration};
-use storage::AbortedTransaction;
 use storage::remote::{LocalSegment, Manifest, ManifestTopic, ObjectBuilder, ObjectId, RemoteObject, RemoteTier};
+use storage::{AbortedTransaction, LogError};
 
 /// An object is built in memory and sent with one request, so a large segment becomes several objects.
 const OBJECT_BYTES_MAX: usize = 32 << 20;
@@ -66,6 +66,8 @@ enum OffloadError {
          delete-records`"
     )]
     MissingObject { key: String, end: Offset },
+    #[error("the partition waits until its leader can quarantine the records that differ from the object store: {0}")]
+    Quarantine(LogError),
     #[error("the local log is damaged or unavailable")]
     LocalLog,
     /// Nothing is wrong: the leadership, the topic or the log has changed during the round.

@@ -200,7 +200,7 @@ impl Replica {
         let end = self.state.log_end_offset();
         let offloaded_start = mutated!("follower-takes-offloaded-for-deleted", data.offloaded_start, None);
         let leader_start = offloaded_start.unwrap_or(LogStart::at(data.log_start_offset));
-        self.set_log_start(self.state.log_start().following(leader_start, self.state.local_start_offset(), end));
+        self.set_log_start(self.state.log_start().following(leader_start, end));
 
         // The leader's log start offset is below its high watermark, but this log may end before both.
         let start = data.log_start_offset.min(end);

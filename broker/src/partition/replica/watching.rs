@@ -21,8 +21,9 @@ impl Replica {
 
     fn is_idle(&self, condition: &IdleCondition) -> bool {
         match condition {
-            IdleCondition::Leader { fetch, leader_epoch, log_start_offset } => {
+            IdleCondition::Leader { fetch, leader_epoch, log_start_offset, offloaded_start } => {
                 mutated!("idle-partition-ignores-deletion", self.state.local_start_offset() == *log_start_offset, true)
+                    && self.state.offloaded_start().map(|start| start.offset) == *offloaded_start
                     && self.state.is_idle_for(fetch, *leader_epoch)
             }
             IdleCondition::Follower(position) => {

@@ -21,7 +21,10 @@ fn fetch_and_watch(fixture: &Fixture, at: (i32, i64, i64), changes: &Arc<Changed
     let fetched = fixture.partition.locked().fetch(&position, &reader, ALL, FetchAttempt::First).unwrap();
     let leader_epoch = LeaderEpoch(0);
     let log_start_offset = fetched.log_start_offset;
-    fixture.partition.locked().watch(IdleCondition::Leader { fetch, leader_epoch, log_start_offset }, changes)
+    fixture
+        .partition
+        .locked()
+        .watch(IdleCondition::Leader { fetch, leader_epoch, log_start_offset, offloaded_start: None }, changes)
 }
 
 /// Lets twice the lag limit pass with a request every second, then appends, and returns whether the ISR shrinks.

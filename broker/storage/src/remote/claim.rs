@@ -3,7 +3,7 @@
 //! | The manifest | The leader | Decision |
 //! |---|---|---|
 //! | Is that of a later leader, or of another topic | | [`ClaimDecision::Fenced`] |
-//! | Has offsets that the leader's log lacks, or has in another leader epoch | May lack committed records | [`ClaimDecision::Restart`] |
+//! | Has offsets that the leader's log lacks, or has in another leader epoch | May lack committed records, and has none of a later leader | [`ClaimDecision::Restart`] |
 //! | The same | Any other | [`ClaimDecision::Diverged`] |
 //! | Does not reach from the log start offset to the local start offset | | [`ClaimDecision::Gap`] |
 //! | Any other | | [`ClaimDecision::Continue`] |
@@ -67,7 +67,10 @@ impl Claimant {
 
         let shared_end = self.shared_end(manifest);
         let end_offset = manifest.end_offset();
-        if shared_end < end_offset && self.may_lack_records {
+        // Such records were accepted in spite of the difference, and have no other copy.
+        let has_later_records =
+            self.local.epochs.epoch_for(self.local.offsets.end.plus(-1)) > Some(manifest.leader_epoch);
+        if shared_end < end_offset && self.may_lack_records && !has_later_records {
             return ClaimDecision::Restart(shared_end.max(self.local.offsets.start));
         }
         if shared_end < end_offset {

@@ -159,6 +159,13 @@ fn store_wins_against_log_that_is_shorter_or_diverges_unless_that_has_served() {
 }
 
 #[test]
+fn crash_does_not_cost_records_that_were_written_after_divergence() {
+    let crashed =
+        Claimant { leader_epoch: LeaderEpoch(5), may_lack_records: true, ..claimant(&[(1, 0), (4, 30), (5, 90)], 90) };
+    assert_eq!(crashed.decide(&manifest()), ClaimDecision::Diverged(Offset(25)));
+}
+
+#[test]
 fn deleting_records_ends_gap_and_divergence() {
     let deleted_below =
         |offset, leader: &Claimant| Claimant { log_start_offset: Offset(offset), ..leader.clone() }.decide(&manifest());

@@ -105,6 +105,20 @@ pub(super) const ALL: &[Difference] = &[
         kafka: "leaves that to its plug-in",
         treatment: Keeps("gregor.remote.log.request.timeout.ms"),
     },
+    // `TopicConfig.REMOTE_LOG_COPY_DISABLE_CONFIG`.
+    Difference {
+        subject: "a pause of all copies to the object store",
+        gregor: "has one setting for the cluster",
+        kafka: "has one for each topic",
+        treatment: Keeps("gregor.remote.log.copy.disable"),
+    },
+    // `RemoteStorageManager`.
+    Difference {
+        subject: "a broker with another object store than its cluster",
+        gregor: "copies nothing",
+        kafka: "copies to that store",
+        treatment: Keeps("gregor.remote.storage.id"),
+    },
     // `BrokerSecurityConfigs`.
     Difference {
         subject: "a request before the login",

@@ -50,6 +50,7 @@ fn topic_has_kafka_defaults_without_overrides() {
         segment_index_bytes: 10485760,
         segment_ms: 604800000,
         tiering: None,
+        tiering_generation: 0,
         unclean_recovery_strategy: Balanced,
     }
     ");

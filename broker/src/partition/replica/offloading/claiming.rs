@@ -1,7 +1,8 @@
 //! A leader's claim of its manifest. `broker/storage/src/remote/claim.rs` decides, and this file acts.
 //!
 //! A leader that may lack committed records waits for the claim, because until then its predecessor can add to the
-//! manifest. It does not wait for a claim that only an operator can allow: in a store of another owner, or across a gap.
+//! manifest. It does not wait for a claim that only an operator can allow: in a store of another owner, across a gap, or
+//! after a divergence.
 
 use super::{BACKOFF_MIN, OffloadError, Offloader, Placement};
 use crate::remote_storage::{RemoteError, downloads::RemoteReader, ownership};
@@ -17,7 +18,7 @@ const SNAPSHOT_ATTEMPTS: u32 = 8;
 
 impl OffloadError {
     fn ends_wait_for_claim(&self) -> bool {
-        matches!(self, Self::Remote(RemoteError::OtherOwner | RemoteError::Gap { .. }))
+        matches!(self, Self::Remote(RemoteError::OtherOwner | RemoteError::Gap { .. }) | Self::Diverged { .. })
     }
 }
 
@@ -129,7 +130,7 @@ impl Offloader {
         if from < log_end_offset {
             reachable!("a leader's log diverges from the remote tier");
             let quarantined = self.partition.quarantine(from, StrayKind::OnlyCopy).await;
-            quarantined.map_err(|_| OffloadError::LocalLog)?.ok_or(OffloadError::Interrupted)?;
+            quarantined.map_err(OffloadError::Quarantine)?.ok_or(OffloadError::Interrupted)?;
         }
 
         let offset = manifest.end_offset();

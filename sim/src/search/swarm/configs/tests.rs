@@ -22,6 +22,7 @@ const REJECTS: &str = "it only rejects requests, and the checks require that the
 /// The broker keys with which no generated scenario starts.
 const BROKER_KEYS: Reasons = &[
     ("every URL stands for the simulated store", &["remote.log.storage.url"]),
+    (TIERING, &["gregor.remote.log.copy.", "gregor.remote.storage."]),
     ("a tiered topic has its own value", &["log.local.retention.", "log.remote.copy.lag."]),
     (
         "it follows from the simulated hosts and disks",
@@ -126,7 +127,7 @@ const GROUP_KEYS: Reasons =
 
 /// The dynamic broker keys that no timeline changes.
 const UNCHANGED_BROKER_KEYS: Reasons = &[
-    (TIERING, &["log.local.retention.", "log.remote.copy.lag.", "remote.log.manager."]),
+    (TIERING, &["gregor.remote.", "log.local.retention.", "log.remote.copy.lag.", "remote.log.manager."]),
     (HANGS, &["transaction.partition.verification.enable"]),
     (
         REJECTS,

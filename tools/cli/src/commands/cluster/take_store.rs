@@ -16,8 +16,8 @@ use runtime::time;
 use serde_json::json;
 use std::{path::Path, time::Duration};
 
-/// A broker looks at its store at least twice in this time.
-const TIMEOUT: Duration = Duration::from_secs(70);
+/// A broker notices the request within 30 seconds, and takes an empty store only a minute after that.
+const TIMEOUT: Duration = Duration::from_secs(150);
 const PAUSE: Duration = Duration::from_millis(500);
 const BROKERS: ConfigResource = ConfigResource::Broker(None);
 const PLAN: &str = "the cluster will take over the object store at the remote.log.storage.url of its brokers, and delete the \
@@ -49,7 +49,7 @@ impl TakeStoreArgs {
         }
 
         session.watch(Dependency::Controller, request(&session.admin)).await?;
-        eprintln!("waiting for a broker to write to the object store, which can take 30 seconds");
+        eprintln!("waiting for a broker to write to the object store, which can take two minutes");
         let id = time::timeout(TIMEOUT, wait_for_id(&session.admin)).await.map_err(|_| {
             CliError::new(
                 "no broker can write to its object store: see `gregor doctor`; the first that can takes it over",
