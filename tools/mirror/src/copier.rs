@@ -6,11 +6,12 @@ use crate::{
     CopyStatus, PartitionProgress,
     partition::PartitionCopy,
     round::{CopyContext, Route},
-    topics::MirroredTopics,
+    topics::{MirroredTopics, TopicSelection},
 };
+use client::PartitionName;
 use collections::{SortedMap, SortedSet};
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use protocol::ids::TopicPartition;
+use protocol::ids::{PartitionIndex, TopicPartition};
 use runtime::sync::watch;
 
 /// The status of each partition that the copier has, by its id in the target.
@@ -20,6 +21,7 @@ type Statuses = SortedMap<TopicPartition, CopyStatus>;
 #[derive(Clone)]
 pub struct MirrorProgress {
     topics: watch::Receiver<MirroredTopics>,
+    selection: watch::Receiver<TopicSelection>,
     statuses: watch::Receiver<Statuses>,
 }
 
@@ -40,6 +42,29 @@ impl MirrorProgress {
         }
         partitions
     }
+
+    /// Returns the partitions of the selected topics that are neither copied nor promoted, sorted by name. Such a topic
+    /// waits for an operator, as when a missing permission keeps its mirror from being created.
+    pub fn waiting_partitions(&self) -> Vec<PartitionProgress> {
+        let mirrors = MirroredTopics::clone(&self.topics.borrow());
+        let selection = self.selection.borrow();
+        let mut partitions = Vec::new();
+        for (name, topic) in selection.topics.iter().filter(|(name, _)| !mirrors.contains_key(name.as_str())) {
+            for index in (0..topic.partitions).map(PartitionIndex) {
+                partitions.push(PartitionProgress {
+                    source: PartitionName::new(name, index),
+                    target: PartitionName::new(&topic.target, index),
+                    status: CopyStatus::default(),
+                });
+            }
+        }
+        partitions
+    }
+
+    /// Returns the patterns that match no topic. The source hides a topic that the copier may not describe.
+    pub fn unmatched_patterns(&self) -> Vec<String> {
+        self.selection.borrow().unmatched.clone()
+    }
 }
 
 pub(crate) struct Copier {
@@ -54,9 +79,13 @@ pub(crate) struct Copier {
 }
 
 impl Copier {
-    pub fn new(context: CopyContext, wanted: watch::Receiver<MirroredTopics>) -> (Self, MirrorProgress) {
+    pub fn new(
+        context: CopyContext,
+        wanted: watch::Receiver<MirroredTopics>,
+        selection: watch::Receiver<TopicSelection>,
+    ) -> (Self, MirrorProgress) {
         let (statuses, published) = watch::channel(Statuses::new());
-        let progress = MirrorProgress { topics: wanted.clone(), statuses: published };
+        let progress = MirrorProgress { topics: wanted.clone(), selection, statuses: published };
         let topics = MirroredTopics::new();
         (Self { context, wanted, topics, statuses, waiting: SortedMap::new(), busy: SortedSet::new() }, progress)
     }

@@ -83,7 +83,7 @@ pub enum StopReason {
     )]
     Unreadable(BatchError),
     /// A cluster has returned an error that a retry does not end.
-    #[error("{0} refuses: {1}")]
+    #[error("{0} refuses: {why}", why = explain(*.0, .1))]
     Refused(ClusterRole, Box<ClientError>),
 }
 
@@ -91,7 +91,7 @@ pub enum StopReason {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
     /// A request has failed.
-    #[error("cannot {action} in {cluster}: {error}")]
+    #[error("cannot {action} in {cluster}: {}", explain(*.cluster, .error))]
     Request {
         /// What the request was for.
         action: String,
@@ -101,7 +101,10 @@ pub enum MirrorError {
         error: Box<ClientError>,
     },
     /// A request for one topic has failed with an error that a retry does not end.
-    #[error("cannot {action} in {cluster} ({error}): correct that, or name {topic} in --exclude")]
+    #[error(
+        "cannot {action} in {cluster} ({}): correct that, or name {topic} in --exclude",
+        explain(*.cluster, .error)
+    )]
     TopicRefused {
         /// The topic's name in the source.
         topic: String,
@@ -150,6 +153,9 @@ pub enum MirrorError {
     /// This group of the source may still commit offsets.
     #[error("the group {0} still has members in the source: stop them, or leave it out of --groups")]
     ActiveGroup(String),
+    /// All checks have passed, and the promotion itself has failed. After any other error, nothing is promoted.
+    #[error("{0}; some mirrors may be promoted already")]
+    PartlyPromoted(Box<MirrorError>),
 }
 
 impl MirrorError {
@@ -171,7 +177,41 @@ impl MirrorError {
     }
 }
 
+/// Describes an error. A cluster does not say which permission is missing, so this names all that the resource needs.
+fn explain(cluster: ClusterRole, error: &ClientError) -> String {
+    let Some(code) = error.code() else { return error.to_string() };
+    let permissions = match (cluster, code) {
+        (ClusterRole::Source, ErrorCode::TopicAuthorizationFailed) => "Read and DescribeConfigs on the topic",
+        (ClusterRole::Source, ErrorCode::GroupAuthorizationFailed) => "Describe on the group",
+        (ClusterRole::Source, ErrorCode::ClusterAuthorizationFailed) => "Describe on the cluster",
+        (ClusterRole::Target, ErrorCode::TopicAuthorizationFailed) => {
+            "Create, Read, Write, Alter, Delete and AlterConfigs on the topic"
+        }
+        (ClusterRole::Target, ErrorCode::GroupAuthorizationFailed) => "Read on the group",
+        (ClusterRole::Target, ErrorCode::ClusterAuthorizationFailed) => "Alter on the cluster",
+        _ => return error.to_string(),
+    };
+    format!("{code}: the copier needs {permissions}")
+}
+
 /// A broker without a controller returns `BROKER_NOT_AVAILABLE`, which Kafka does not list as retriable.
 pub(crate) fn is_temporary(error: &ClientError) -> bool {
     error.is_retriable() || error.code() == Some(ErrorCode::BrokerNotAvailable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_names_permissions_only_if_one_is_missing() {
+        let refusal = |code| {
+            StopReason::Refused(ClusterRole::Source, Box::new(ClientError::Broker { code, message: None })).to_string()
+        };
+        assert_eq!(
+            refusal(ErrorCode::TopicAuthorizationFailed),
+            "the source refuses: TOPIC_AUTHORIZATION_FAILED: the copier needs Read and DescribeConfigs on the topic"
+        );
+        assert!(!refusal(ErrorCode::InvalidRequest).contains("the copier needs"));
+    }
 }

@@ -6,6 +6,8 @@
 //! Kafka has no conditional commit. If a consumer commits and leaves in the moment between the copier's read and its commit,
 //! the group still goes back to its offset in the source.
 
+mod status;
+
 use crate::{
     ClusterRole::{Source, Target},
     Mirror, MirrorError, MirrorPurpose, PartitionProgress, admin,
@@ -19,29 +21,26 @@ use client::{
 use collections::{SortedMap, SortedSet};
 use protocol::ids::Offset;
 use runtime::mutated;
+use status::GroupStatus;
 use std::{fmt, ops::Range};
 
 /// The partitions, by their names in the source.
 type Partitions = SortedMap<PartitionName, PartitionProgress>;
 
-/// A group of the source that reads a mirrored topic.
+/// A group of the source that reads a selected topic.
+#[derive(Default)]
 struct SourceGroup {
     has_members: bool,
     /// Its offsets in the mirrored topics.
     offsets: OffsetMap,
-}
-
-/// Where a group stands in its move. Each change gets a note.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupStatus {
-    /// Its offsets in the target will still rise.
-    Following,
-    /// It has no members in the source, and the target has its offsets.
-    Ready,
-    /// It has members in the target, which refuses the copier's commit.
-    InUse,
-    /// It has a higher offset in the target than in the source.
-    Ahead,
+    /// The first of those partitions whose copy has stopped.
+    stopped: Option<PartitionName>,
+    /// The selected topics in which it has offsets, and which are not being copied.
+    waiting_topics: Vec<String>,
+    /// The topics in which it has offsets, and which are not selected or are promoted.
+    other_topics: Vec<String>,
+    /// The patterns that match no topic. The source hides the offsets in a topic that the copier may not describe.
+    unmatched_patterns: Vec<String>,
 }
 
 /// A partition in which a group has different offsets in the two clusters.
@@ -61,8 +60,10 @@ impl fmt::Display for OffsetDifference {
 #[derive(Default)]
 struct GroupPlan {
     commits: OffsetMap,
-    /// Whether an offset of the source has to wait for its records, or for a partition that has an obstacle.
+    /// Whether a partition is put off, because the copier has not compared it with the source yet or has an obstacle.
     is_incomplete: bool,
+    /// The group's offset in the source is beyond the end of this mirror.
+    past_end: Option<PartitionName>,
     /// The group keeps a higher offset.
     ahead: Option<OffsetDifference>,
     /// The group has a lower offset until the commit.
@@ -92,16 +93,25 @@ impl Mirror {
         self.last_of(failures)
     }
 
+    /// Checks that no group of the selected topics has members in the source. Commits nothing.
+    pub(crate) async fn check_groups(&mut self) -> Result<(), MirrorError> {
+        let groups = Box::pin(self.selected_groups()).await?;
+        let mut failures = Vec::new();
+        for groups in groups.chunks(ENTRIES_MAX) {
+            Box::pin(self.read_groups(groups, &mut failures)).await;
+        }
+        self.last_of(failures)
+    }
+
     pub(crate) async fn selected_groups(&mut self) -> Result<Vec<GroupListing>, MirrorError> {
         let listed = admin(&self.source).list_groups(&SortedSet::new(), &SortedSet::new()).await;
         let listed = listed.map_err(|error| Source.failed("list the groups", error))?;
         let names = Vec::from_iter(listed.iter().map(|group| group.group_id.as_str()));
-        if self.options.purpose != MirrorPurpose::ContinuousCopy
-            && let Some(pattern) = self.options.groups.particular().unmatched(&names)
-        {
-            return Err(MirrorError::NoGroup(pattern));
+        if self.options.purpose != MirrorPurpose::ContinuousCopy {
+            let misspelt = self.options.groups.particular().unmatched(&names);
+            self.last_of(misspelt.into_iter().map(MirrorError::NoGroup).collect())?;
         }
-        if let Some(pattern) = self.options.groups.unmatched(&names) {
+        for pattern in self.options.groups.unmatched(&names) {
             self.note(format!("no group of the source matches '{pattern}'"));
         }
 
@@ -119,7 +129,7 @@ impl Mirror {
         Ok(selected)
     }
 
-    /// Returns the groups that read a mirrored topic, by their names in the target.
+    /// Returns the groups that read a selected topic, by their names in the target.
     async fn read_groups(
         &mut self,
         groups: &[GroupListing],
@@ -128,6 +138,9 @@ impl Mirror {
         let names = SortedSet::from_iter(groups.iter().map(|group| group.group_id.clone()));
         let mut results = admin(&self.source).list_group_offsets(&names).await;
         let mirrored = SortedSet::from_iter(self.topics.borrow().keys().cloned());
+        let selected = SortedSet::from_iter(self.selection.borrow().topics.keys().cloned());
+        let mut all_stopped = self.progress.partitions();
+        all_stopped.retain(|partition| partition.status.stop_reason().is_some());
 
         let mut read = SortedMap::new();
         for GroupListing { group_id, state, .. } in groups {
@@ -140,11 +153,13 @@ impl Mirror {
             };
             let topics = SortedSet::from_iter(offsets.keys().map(|name| name.topic.to_string()));
             offsets.retain(|name, _| mirrored.contains(&*name.topic));
-            if offsets.is_empty() {
+            let (waiting_topics, other_topics): (Vec<_>, Vec<_>) =
+                topics.difference(&mirrored).cloned().partition(|topic| selected.contains(topic));
+            if offsets.is_empty() && waiting_topics.is_empty() {
                 continue;
             }
 
-            let others = Vec::from_iter(topics.difference(&mirrored).cloned()).join(", ");
+            let others = other_topics.join(", ");
             if !others.is_empty() {
                 self.note(format!(
                     "the group {group_id} also has offsets in {others}, which this command does not copy"
@@ -153,9 +168,19 @@ impl Mirror {
             let has_members = !matches!(state, Some(GroupState::Empty | GroupState::Dead));
             if has_members && self.options.purpose == MirrorPurpose::Promotion {
                 failures.push(MirrorError::ActiveGroup(group_id.clone()));
-            } else {
-                read.insert(self.options.name_in_target(group_id), SourceGroup { has_members, offsets });
+                continue;
             }
+
+            let stopped = all_stopped.iter().find(|partition| offsets.contains_key(&partition.source));
+            let group = SourceGroup {
+                has_members,
+                stopped: stopped.map(|partition| partition.source.clone()),
+                offsets,
+                waiting_topics,
+                other_topics,
+                unmatched_patterns: self.progress.unmatched_patterns(),
+            };
+            read.insert(self.options.name_in_target(group_id), group);
         }
         read
     }
@@ -181,7 +206,7 @@ impl Mirror {
                     continue;
                 }
             };
-            let mut plan = GroupPlan::new(group.offsets, &present, partitions);
+            let mut plan = GroupPlan::new(group.offsets.clone(), &present, partitions);
             // The last commit also renews the offsets, which expire in a group without members.
             if self.options.purpose == MirrorPurpose::ContinuousCopy {
                 plan.commits.retain(|tp, offset| present.get(tp) != Some(&*offset));
@@ -193,10 +218,18 @@ impl Mirror {
                 committed = results.and_then(|results| results.into_values().collect::<Result<(), _>>());
             }
             match committed {
-                Ok(()) if group.has_members || plan.is_incomplete => self.report(name, &plan, GroupStatus::Following),
-                Ok(()) => self.report(name, &plan, GroupStatus::Ready),
+                Ok(()) => {
+                    if let Some(tp) = &plan.skipping {
+                        self.note(format!(
+                            "the group {name} skips offsets where a mirror starts after them, as in {tp}"
+                        ));
+                    }
+                    if let Some(status) = GroupStatus::after_commit(&group, &plan, self.options.purpose) {
+                        self.report(&name, status);
+                    }
+                }
                 Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => {
-                    self.report(name, &plan, GroupStatus::InUse);
+                    self.report(&name, GroupStatus::in_use(&group, &plan));
                 }
                 Err(error) => {
                     let is_unreachable = error.code().is_none();
@@ -209,31 +242,12 @@ impl Mirror {
         }
     }
 
-    /// Notes what has become of a group's plan. `status` holds unless the group is ahead.
-    fn report(&mut self, group: String, plan: &GroupPlan, status: GroupStatus) {
-        if status != GroupStatus::InUse
-            && let Some(name) = &plan.skipping
-        {
-            self.note(format!("the group {group} skips offsets where a mirror starts after them, as in {name}"));
+    /// Notes a group's status, unless only its offsets have changed.
+    fn report(&mut self, group: &str, status: GroupStatus) {
+        if self.group_summaries.get(group) != Some(&status.summary) {
+            (self.listener)(&status.describe(group));
+            self.group_summaries.insert(group.to_owned(), status.summary);
         }
-
-        let current = if plan.ahead.is_some() { GroupStatus::Ahead } else { status };
-        if self.group_statuses.insert(group.clone(), current) == Some(current) {
-            return;
-        }
-        let line = if let Some(ahead) = &plan.ahead {
-            format!("the group {group} is ahead in the target, and keeps its offsets there: it is {ahead}")
-        } else if status == GroupStatus::InUse {
-            let behind = plan.behind.as_ref().map(|behind| format!(": it is {behind}")).unwrap_or_default();
-            format!("the group {group} has members in the target, and keeps its offsets there{behind}")
-        } else if self.options.purpose != MirrorPurpose::ContinuousCopy {
-            format!("copied the offsets of the group {group}")
-        } else if status == GroupStatus::Ready {
-            format!("the group {group} is ready to move: it has no members in the source, and its offsets are copied")
-        } else {
-            format!("the group {group} is not ready to move: it has members in the source, or is ahead of the copy")
-        };
-        (self.listener)(&line);
     }
 }
 
@@ -267,7 +281,9 @@ impl GroupPlan {
             if kept > in_source {
                 self.ahead.get_or_insert(difference(kept));
             }
-            self.is_incomplete |= kept < in_source;
+            if kept < in_source {
+                self.past_end.get_or_insert(name.clone());
+            }
             return;
         }
 
@@ -277,7 +293,9 @@ impl GroupPlan {
         if offset > in_source {
             self.skipping.get_or_insert(name.clone());
         }
-        self.is_incomplete |= offset < in_source;
+        if offset < in_source {
+            self.past_end.get_or_insert(name.clone());
+        }
         self.commits.insert(name.clone(), OffsetAndMetadata { offset, leader_epoch: None, ..commit });
     }
 }
@@ -328,7 +346,7 @@ mod tests {
             let plan = plan(offset, None);
             assert_eq!(plan.commits, OffsetMap::from([(name("copy-a"), commit(expected, None))]));
             assert_eq!(plan.skipping.is_some(), offset < expected);
-            assert_eq!(plan.is_incomplete, offset > expected);
+            assert_eq!(plan.past_end.is_some(), offset > expected);
         }
     }
 

@@ -11,8 +11,8 @@
 //! | `conversion.rs` | The batches that stand for a fetch response |
 //! | `partition.rs` | The state of one partition's copy |
 //! | `copier.rs`, `round.rs`, `requests.rs` | The task that copies the records |
-//! | `groups.rs` | The offsets of consumer groups |
-//! | `promotion.rs` | The checks before a mirror becomes an ordinary topic |
+//! | `groups.rs`, `groups/status.rs` | The offsets of consumer groups, and whether a group is ready to move |
+//! | `promotion.rs`, `promotion/obstacles.rs` | The checks before a mirror becomes an ordinary topic |
 
 mod configs;
 mod conversion;
@@ -34,14 +34,13 @@ pub use promotion::promote_without_source;
 
 use client::{Admin, Cluster};
 use collections::{SortedMap, SortedSet};
-use groups::GroupStatus;
 use protocol::{
     acl::{AclFilter, AclPermission},
     wording::counted,
 };
 use runtime::{sync::watch, task};
 use std::{sync::Arc, time::Duration};
-use topics::MirroredTopics;
+use topics::{MirroredTopics, TopicSelection};
 
 /// The timeout of one attempt at a step, such as an admin call.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,11 +55,12 @@ pub struct Mirror {
     target: Cluster,
     options: MirrorOptions,
     topics: watch::Sender<MirroredTopics>,
+    selection: watch::Sender<TopicSelection>,
     progress: MirrorProgress,
     listener: SharedListener,
     notes: SortedSet<String>,
-    /// What the listener has last heard about each group, by its name in the target.
-    group_statuses: SortedMap<String, GroupStatus>,
+    /// The summary of each group's last note, by its name in the target.
+    group_summaries: SortedMap<String, String>,
     /// The topics without which a one-time copy goes on, each with its first failure.
     blocked_topics: SortedMap<String, MirrorError>,
 }
@@ -69,6 +69,7 @@ impl Mirror {
     /// Starts the copier's task, which has no topics yet. The listener gets no note about something that has not changed.
     pub fn new(source: Cluster, target: Cluster, options: MirrorOptions, listener: NoteListener) -> Self {
         let (topics, wanted) = watch::channel(MirroredTopics::new());
+        let (selection, selected) = watch::channel(TopicSelection::default());
         let listener: SharedListener = Arc::from(listener);
         let context = round::CopyContext {
             source: source.clone(),
@@ -77,17 +78,18 @@ impl Mirror {
             accepts_missed_records: options.accepts_missed_records,
             listener: listener.clone(),
         };
-        let (copier, progress) = copier::Copier::new(context, wanted);
+        let (copier, progress) = copier::Copier::new(context, wanted, selected);
         task::spawn("mirror-copier", copier.run());
         Self {
             source,
             target,
             options,
             topics,
+            selection,
             progress,
             listener,
             notes: SortedSet::new(),
-            group_statuses: SortedMap::new(),
+            group_summaries: SortedMap::new(),
             blocked_topics: SortedMap::new(),
         }
     }

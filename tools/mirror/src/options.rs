@@ -115,10 +115,10 @@ impl NamePatterns {
         Self(self.0.iter().filter(|(pattern, _)| !matches!(pattern.as_str(), ".*" | ".+")).cloned().collect())
     }
 
-    /// Returns the first pattern that matches none of these names.
-    pub(crate) fn unmatched(&self, names: &[&str]) -> Option<String> {
-        let found = self.0.iter().find(|(_, regex)| !names.iter().any(|name| regex.is_match(name)));
-        found.map(|(pattern, _)| pattern.clone())
+    /// Returns the patterns that match none of these names.
+    pub(crate) fn unmatched(&self, names: &[&str]) -> Vec<String> {
+        let unmatched = self.0.iter().filter(|(_, regex)| !names.iter().any(|name| regex.is_match(name)));
+        unmatched.map(|(pattern, _)| pattern.clone()).collect()
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn pattern_for_all_names_needs_no_match() {
-        assert_eq!(pattern(".*").particular().unmatched(&[]), None);
-        assert_eq!(pattern("biling").particular().unmatched(&["billing"]).as_deref(), Some("biling"));
+        assert!(pattern(".*").particular().unmatched(&[]).is_empty());
+        assert_eq!(pattern("biling").particular().unmatched(&["billing"]), ["biling"]);
     }
 }

@@ -125,6 +125,8 @@ pub(crate) struct PartitionCopy {
     pub retry_at: MonotonicMillis,
     /// Whether the current round has got any further.
     pub has_advanced: bool,
+    /// The offsets that the source has deleted before they were copied, until the mirror's start has passed them.
+    pub missed: Option<Range<Offset>>,
     /// The source's last stable offset at the last fetch.
     stable_end: Offset,
     /// The source's last stable offset when this copier appended the first batch to an empty mirror, or else zero.
@@ -145,6 +147,7 @@ impl PartitionCopy {
             status: CopyStatus::default(),
             retry_at: MonotonicMillis(0),
             has_advanced: false,
+            missed: None,
             stable_end: Offset::ZERO,
             first_copy_end: Offset::ZERO,
             idle_fetches: 0,
@@ -229,7 +232,24 @@ impl PartitionCopy {
             return Err(StopReason::Overtaken(end));
         }
         self.step = NextStep::LeadIn(mutated!("mirror-starts-after-source", log_start, log_start.plus(1)));
+        let first_missed = self.missed.as_ref().map_or(end, |missed| missed.start);
+        self.missed = Some(first_missed..log_start);
         Ok(())
+    }
+
+    /// Returns the missed offsets and the mirror's start, once, when that start has passed them.
+    pub fn take_passed_offsets(&mut self) -> Option<(Range<Offset>, Offset)> {
+        let start = self.status.offsets.as_ref()?.start;
+        if let Some(missed) = self.missed.take_if(|missed| missed.end <= start) {
+            return Some((missed, start));
+        }
+
+        // Another copier has fetched them in time, and has appended them before this one's lead-in.
+        let has_grown = self.missed.as_ref().is_some_and(|missed| missed.start < self.end.offset);
+        if has_grown && self.end.source_epoch.is_some() {
+            self.missed = None;
+        }
+        None
     }
 
     /// Returns the batches for a successful fetch from the source.
@@ -378,6 +398,31 @@ mod tests {
             assert_eq!(copy.on_overtaken(Offset(40), own, source, is_accepted), expected, "{own:?} of {source:?}");
             assert_eq!(copy.step == NextStep::LeadIn(Offset(40)), expected.is_ok());
         }
+    }
+
+    #[test]
+    fn missed_offsets_are_reported_once_and_only_after_start_has_moved() {
+        let mut copy = restarted(7, 0);
+        copy.on_overtaken(Offset(40), HOUR, HOUR, false).unwrap();
+        assert_eq!(copy.take_passed_offsets(), None);
+        copy.on_appended(&conversion::lead_in(Offset(10), Offset(40)), Offset(0)..Offset(40));
+        assert_eq!(copy.take_passed_offsets(), None);
+
+        copy.on_offsets_found(Offset(40)..Offset(40));
+        assert_eq!(copy.take_passed_offsets(), Some((Offset(10)..Offset(40), Offset(40))));
+        assert_eq!(copy.take_passed_offsets(), None);
+    }
+
+    #[test]
+    fn offsets_are_not_missed_if_another_copier_has_appended_them() {
+        let mut copy = restarted(7, 0);
+        copy.on_overtaken(Offset(40), HOUR, HOUR, false).unwrap();
+        copy.on_offsets_found(Offset(0)..Offset(50));
+        copy.on_last_batch(&gap_marker(Offset(10)..Offset(50), LeaderEpoch(7), WallMillis(0))).unwrap();
+        assert_eq!(copy.take_passed_offsets(), None);
+
+        copy.on_offsets_found(Offset(45)..Offset(50));
+        assert_eq!(copy.take_passed_offsets(), None);
     }
 
     #[test]

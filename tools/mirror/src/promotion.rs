@@ -3,12 +3,14 @@
 //! No mirror is promoted until all have passed the checks, so a promotion that fails can be repeated. A one-time copy
 //! finishes the other topics if some are blocked, and fails afterwards.
 
+mod obstacles;
+
 use crate::{
     ClusterRole::{Source, Target},
     Mirror, MirrorError, MirrorOptions, MirrorPurpose, NoteListener, Obstacle, PartitionProgress, STEP_TIMEOUT, admin,
     requests::{self, ENTRIES_MAX, offset_lookup},
     round,
-    topics::{MirroredTopics, find_topics},
+    topics::{MirroredTopics, TopicSelection, find_topics},
 };
 use bytes::Bytes;
 use client::{
@@ -39,6 +41,7 @@ impl Mirror {
     ///
     /// # Errors
     /// A check has failed, a partition has stopped, or nothing has advanced for [`MirrorOptions::patience`].
+    /// [`Self::note_other_obstacles`] then finds the checks that would fail next.
     pub async fn promote(&mut self) -> Result<Vec<PartitionProgress>, MirrorError> {
         let mut patience = Patience::new(&self.options);
         while let Err(error) = Box::pin(self.prepare_promotion()).await {
@@ -46,6 +49,7 @@ impl Mirror {
         }
 
         let partitions = self.progress.partitions();
+        self.selection.send_replace(TopicSelection::default());
         let topics = self.topics.send_replace(MirroredTopics::new());
         Box::pin(promote_all(&self.target, &topics, &self.options)).await?;
 
@@ -73,10 +77,7 @@ impl Mirror {
         let ends = self.source_ends(IsolationLevel::ReadUncommitted).await?;
         let stable_ends = self.source_ends(IsolationLevel::ReadCommitted).await?;
         let quiet_until = time::now() + QUIET_TIME;
-        for (name, end) in &ends {
-            if stable_ends.get(name) >= Some(end) {
-                continue;
-            }
+        for name in with_open_transaction(&ends, &stable_ends) {
             if !is_one_time {
                 return Err(MirrorError::OpenTransaction(name.clone()));
             }
@@ -187,6 +188,11 @@ impl Mirror {
     }
 }
 
+/// Returns the partitions whose last stable offset is before their end.
+fn with_open_transaction<'a>(ends: &'a Ends, stable_ends: &Ends) -> Vec<&'a PartitionName> {
+    ends.keys().filter(|&name| stable_ends.get(name) < ends.get(name)).collect()
+}
+
 /// Promotes the selected mirrors as they are, and returns their names in the target.
 ///
 /// What was not copied is lost, and a transaction that spans partitions may be there only in part.
@@ -199,7 +205,7 @@ pub async fn promote_without_source(
     listener: NoteListener,
 ) -> Result<Vec<String>, MirrorError> {
     let mut patience = Patience::new(options);
-    let mut in_target = loop {
+    let in_target = loop {
         match Box::pin(find_topics(target, Target, options)).await {
             Ok(in_target) => break in_target,
             Err(error) => patience.wait_for_retry(error).await?,
@@ -208,12 +214,9 @@ pub async fn promote_without_source(
     for omission in in_target.omissions() {
         listener(&omission);
     }
-    if let Some((_, failure)) = in_target.refused.pop_first() {
-        return Err(failure);
-    }
 
     let mut topics = MirroredTopics::new();
-    let mut matched = Vec::new();
+    let mut matched = Vec::from_iter(in_target.refused.keys().map(String::as_str));
     for (name, topic) in &in_target.found {
         if let Some(mirror) = topic.as_mirror(name, options) {
             topics.insert(name.clone(), Arc::new(mirror));
@@ -222,8 +225,14 @@ pub async fn promote_without_source(
         }
         matched.push(name.as_str());
     }
-    if let Some(pattern) = options.topics.unmatched(&matched) {
-        return Err(MirrorError::NoMirror(pattern));
+
+    let mut failures = Vec::from_iter(in_target.refused.values().cloned());
+    failures.extend(options.topics.unmatched(&matched).into_iter().map(MirrorError::NoMirror));
+    if let Some(last) = failures.pop() {
+        for failure in failures {
+            listener(&failure.to_string());
+        }
+        return Err(last);
     }
 
     Box::pin(promote_all(target, &topics, options)).await?;
@@ -235,11 +244,12 @@ async fn promote_all(target: &Cluster, topics: &MirroredTopics, options: &Mirror
     for topic in topics.values() {
         target.track(&topic.target);
     }
-    alter_key(target, topics, options).await?;
+    let partly_promoted = |error| MirrorError::PartlyPromoted(Box::new(error));
+    alter_key(target, topics, options).await.map_err(partly_promoted)?;
 
     let mut patience = Patience::new(options);
     while let Err(error) = check_promoted(target, topics).await {
-        patience.wait_for_retry(Target.failed("confirm the promotion", error)).await?;
+        patience.wait_for_retry(Target.failed("confirm the promotion", error)).await.map_err(partly_promoted)?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use client::{ClientError, Cluster, ErrorCode};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, WallMillis};
 use runtime::time;
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 /// The pause after a round that has copied nothing, and so about the delay of a new record.
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
@@ -95,6 +95,7 @@ impl CopyContext {
         self.find_starts(at_step(copies, NextStep::FindStart)).await;
         self.lead_in(route, copies).await;
         Box::pin(self.delete_lead_ins(at_step(copies, NextStep::DeleteLeadIn))).await;
+        self.report_new_starts(copies);
         self.copy(route, at_step(copies, NextStep::Copy)).await;
     }
 
@@ -229,8 +230,21 @@ impl CopyContext {
             match results.as_ref().and_then(|results| results[&name].as_ref()) {
                 Ok(_) => copy.on_offsets_found(copy.end.offset..copy.end.offset),
                 // Only compaction removes anything from this topic.
-                Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => copy.step = NextStep::Copy,
+                Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
+                    copy.step = NextStep::Copy;
+                    if let Some(missed) = copy.missed.take() {
+                        (self.listener)(&describe_missed(copy, &missed));
+                    }
+                }
                 Err(error) => self.fail(copy, Target, error.clone()),
+            }
+        }
+    }
+
+    fn report_new_starts(&self, copies: &mut [PartitionCopy]) {
+        for copy in copies {
+            if let Some((missed, start)) = copy.take_passed_offsets() {
+                (self.listener)(&format!("{}: the mirror now starts at {start} too", describe_missed(copy, &missed)));
             }
         }
     }
@@ -302,13 +316,7 @@ impl CopyContext {
     fn follow_log_start(&self, copy: &mut PartitionCopy, log_start: Offset, own: Retention, source: Retention) {
         if let Err(reason) = copy.on_overtaken(log_start, own, source, self.accepts_missed_records) {
             copy.fail(Obstacle::Stopped(reason), now());
-            return;
         }
-        let name = copy.name_in(Source);
-        let missed = format!("offsets {} to {} of {name}", copy.end.offset, log_start.plus(-1));
-        (self.listener)(&format!(
-            "the source has deleted {missed} before they were copied: the mirror now starts at {log_start} too"
-        ));
     }
 
     /// Returns the partitions whose append has succeeded.
@@ -332,6 +340,12 @@ impl CopyContext {
         }
         appended
     }
+}
+
+fn describe_missed(copy: &PartitionCopy, missed: &Range<Offset>) -> String {
+    let name = copy.name_in(Source);
+    let last = missed.end.plus(-1);
+    format!("the source has deleted offsets {} to {last} of {name} before they were copied", missed.start)
 }
 
 fn at_step(copies: &mut [PartitionCopy], step: NextStep) -> Vec<&mut PartitionCopy> {

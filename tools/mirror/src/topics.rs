@@ -55,6 +55,21 @@ impl MirroredTopic {
     }
 }
 
+/// What the patterns select in the source, whether it has a mirror or not.
+#[derive(Default)]
+pub(crate) struct TopicSelection {
+    /// The topics that are not promoted, by their names in the source.
+    pub topics: SortedMap<String, SelectedTopic>,
+    /// The patterns that match no topic.
+    pub unmatched: Vec<String>,
+}
+
+pub(crate) struct SelectedTopic {
+    /// The name that its mirror has or will get.
+    pub target: String,
+    pub partitions: i32,
+}
+
 /// A selected topic in one cluster.
 pub(crate) struct FoundTopic {
     id: TopicId,
@@ -93,6 +108,8 @@ pub(crate) struct MatchedTopics {
     pub found: SortedMap<String, FoundTopic>,
     /// Those whose configs the cluster refuses to describe.
     pub refused: SortedMap<String, MirrorError>,
+    /// The number of partitions of each topic that is found or refused.
+    partition_counts: SortedMap<String, i32>,
     /// Those that start with an underscore, and that only a wildcard matches.
     unselected: Vec<String>,
 }
@@ -133,11 +150,10 @@ pub(crate) async fn find_topics(
     for (name, topic) in selected {
         let Some(result) = described.remove(&topic.name) else { continue };
         let action = format!("describe the configs of {}", topic.name);
+        let partitions = topic.partitions as i32;
+        matched.partition_counts.insert(name.clone(), partitions);
         match result.map_err(|error| role.failed_for(&name, &action, error)) {
-            Ok(configs) => {
-                let partitions = topic.partitions as i32;
-                matched.found.insert(name, FoundTopic { id: topic.topic_id, partitions, configs });
-            }
+            Ok(configs) => drop(matched.found.insert(name, FoundTopic { id: topic.topic_id, partitions, configs })),
             Err(failure) if failure.is_retriable() => return Err(failure),
             Err(failure) => drop(matched.refused.insert(name, failure)),
         }
@@ -148,6 +164,7 @@ pub(crate) async fn find_topics(
 /// What must be done about the selected topics.
 #[derive(Default)]
 struct TopicPlan {
+    selection: TopicSelection,
     mirrors: MirroredTopics,
     to_create: Vec<(String, FoundTopic)>,
     /// The new numbers of partitions, by the names in the target.
@@ -159,7 +176,7 @@ impl Mirror {
     /// Starts to copy the selected topics and partitions that are new, and stops for promoted and deleted mirrors.
     ///
     /// # Errors
-    /// The last failure; earlier ones become notes. A continuous copy goes on with the other topics.
+    /// The last failure; earlier ones become notes. Except in a one-time copy, the other topics are copied.
     pub async fn sync_topics(&mut self) -> Result<(), MirrorError> {
         let mut sources = Box::pin(find_topics(&self.source, Source, &self.options)).await?;
         let targets = Box::pin(find_topics(&self.target, Target, &self.options)).await?;
@@ -179,8 +196,9 @@ impl Mirror {
         plan.failures = self.set_aside_blocked(std::mem::take(&mut plan.failures));
         plan.mirrors.retain(|name, _| !self.blocked_topics.contains_key(name));
         plan.to_create.retain(|(name, _)| !self.blocked_topics.contains_key(name));
-        if plan.failures.is_empty() || self.options.purpose == MirrorPurpose::ContinuousCopy {
+        if plan.failures.is_empty() || self.options.purpose != MirrorPurpose::OneTimeCopy {
             Box::pin(self.carry_out(&mut plan, &cluster_id)).await;
+            self.selection.send_replace(plan.selection);
             self.topics.send_replace(plan.mirrors);
         }
         let failures = self.set_aside_blocked(plan.failures);
@@ -240,11 +258,8 @@ impl Mirror {
             plan.mirrors.insert(name.clone(), Arc::new(topic));
         }
 
-        let in_source = sources.found.keys().chain(sources.refused.keys());
-        let names = Vec::from_iter(in_source.chain(plan.mirrors.keys()).map(String::as_str));
-        if let Some(pattern) = self.options.topics.unmatched(&names) {
-            plan.failures.push(MirrorError::NoTopic(pattern));
-        }
+        plan.selection = self.select(&sources, &targets, &plan.mirrors);
+        plan.failures.extend(plan.selection.unmatched.iter().cloned().map(MirrorError::NoTopic));
         for (name, source) in sources.found {
             let in_target = self.options.name_in_target(&name);
             match targets.found.get(&name) {
@@ -262,6 +277,20 @@ impl Mirror {
         plan.failures.extend(sources.refused.into_values());
         plan.failures.extend(targets.refused.into_values());
         plan
+    }
+
+    fn select(&self, sources: &MatchedTopics, targets: &MatchedTopics, mirrors: &MirroredTopics) -> TopicSelection {
+        let in_source = Vec::from_iter(sources.found.keys().chain(sources.refused.keys()).map(String::as_str));
+        let mut topics = SortedMap::new();
+        for &name in &in_source {
+            if !targets.found.get(name).is_some_and(FoundTopic::is_promoted) {
+                let target = self.options.name_in_target(name);
+                topics.insert(name.to_owned(), SelectedTopic { target, partitions: sources.partition_counts[name] });
+            }
+        }
+
+        let names = Vec::from_iter(in_source.into_iter().chain(mirrors.keys().map(String::as_str)));
+        TopicSelection { topics, unmatched: self.options.topics.unmatched(&names) }
     }
 
     async fn carry_out(&mut self, plan: &mut TopicPlan, cluster_id: &str) {

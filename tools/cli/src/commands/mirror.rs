@@ -4,13 +4,16 @@ mod report;
 
 use super::{BootstrapArgs, bootstrap, profile, topic::pair};
 use crate::{
-    output::{self, CliError, OutputFormat},
+    output::{self, CliError, OutputFormat, counted},
     session::{AddressOrigin, ClusterTarget, Session, WaitNotice},
 };
 use administration::times;
 use clap::Subcommand;
 use client::Cluster;
-use mirror::{Mirror, MirrorError, MirrorOptions, MirrorPurpose, NamePatterns, promote_without_source};
+use collections::SortedSet;
+use mirror::{
+    Mirror, MirrorError, MirrorOptions, MirrorPurpose, NamePatterns, PartitionProgress, promote_without_source,
+};
 use protocol::ids::WallMillis;
 use runtime::{
     net::Listener,
@@ -197,7 +200,7 @@ impl Command {
         match self {
             Self::Copy { selection, creation, output } => {
                 let options = creation.apply(selection.options(MirrorPurpose::OneTimeCopy, &target)?);
-                promote(selection.start(target, options).await?, output).await
+                copy(selection.start(target, options).await?, output).await
             }
             Self::Run { selection, creation, metrics } => {
                 let options = creation.apply(selection.options(MirrorPurpose::ContinuousCopy, &target)?);
@@ -209,10 +212,7 @@ impl Command {
             }
             Self::Promote { selection, accept_data_loss: true, output } => {
                 let options = selection.options(MirrorPurpose::Promotion, &target)?;
-                let promoted =
-                    promote_without_source(&connect(target).await?, &options, Box::new(report::note)).await?;
-                let changes = promoted.iter().map(|topic| Ok((format!("promoted {topic}"), json!({ "topic": topic }))));
-                output::print_changes(output, changes)
+                promote_with_data_loss(&connect(target).await?, &options, output).await
             }
         }
     }
@@ -226,15 +226,71 @@ async fn connect(cluster: ClusterTarget) -> Result<Cluster, CliError> {
     Ok(Cluster::new(options))
 }
 
-async fn promote(mut mirror: Mirror, format: OutputFormat) -> Result<(), CliError> {
+async fn copy(mut mirror: Mirror, format: OutputFormat) -> Result<(), CliError> {
     task::spawn("mirror-report", report::print_progress(mirror.progress()));
+    let partitions = mirror.promote().await?;
+    print_finished("copied", partitions, format)
+}
+
+async fn promote(mut mirror: Mirror, format: OutputFormat) -> Result<(), CliError> {
+    let reporter = task::spawn("mirror-report", report::print_progress(mirror.progress()));
+    let promoted = mirror.promote().await;
+    reporter.abort();
+
+    match promoted {
+        Ok(partitions) if partitions.is_empty() => print_all_promoted(format),
+        Ok(partitions) => print_finished("promoted", partitions, format),
+        Err(error @ MirrorError::PartlyPromoted(_)) => Err(error.into()),
+        Err(refusal) => {
+            Box::pin(mirror.note_other_obstacles(&refusal)).await;
+            Err(nothing_promoted(&refusal))
+        }
+    }
+}
+
+async fn promote_with_data_loss(
+    target: &Cluster,
+    options: &MirrorOptions,
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    match promote_without_source(target, options, Box::new(report::note)).await {
+        Ok(topics) if topics.is_empty() => print_all_promoted(format),
+        Ok(topics) => {
+            let changes = topics.iter().map(|topic| Ok((format!("promoted {topic}"), json!({ "topic": topic }))));
+            output::print_changes(format, changes)
+        }
+        Err(error @ MirrorError::PartlyPromoted(_)) => Err(error.into()),
+        Err(refusal) => Err(nothing_promoted(&refusal)),
+    }
+}
+
+fn nothing_promoted(refusal: &MirrorError) -> CliError {
+    CliError::new(format!("nothing was promoted: {refusal}"))
+}
+
+fn print_all_promoted(format: OutputFormat) -> Result<(), CliError> {
+    match format {
+        OutputFormat::Table => println!("nothing to do: all selected topics are promoted already"),
+        OutputFormat::Json => output::print_json(&json!([]))?,
+    }
+    Ok(())
+}
+
+/// Prints the offsets of each partition, and below a table what was done, which `verb` says.
+fn print_finished(verb: &str, partitions: Vec<PartitionProgress>, format: OutputFormat) -> Result<(), CliError> {
+    let topics = SortedSet::from_iter(partitions.iter().map(|partition| partition.target.topic.clone()));
     let mut rows = Vec::new();
-    for partition in mirror.promote().await? {
+    for partition in partitions {
         let start = partition.status.offsets.as_ref().map(|offsets| offsets.start);
         let name = partition.target;
         rows.push(vec![json!(&*name.topic), json!(name.partition), json!(start), json!(partition.status.end())]);
     }
-    output::print_rows(format, &["TOPIC", "PARTITION", "START", "END"], &rows)
+    output::print_rows(format, &["TOPIC", "PARTITION", "START", "END"], &rows)?;
+
+    if format == OutputFormat::Table {
+        println!("{verb} {}, to which producers can now write", counted(topics.len(), "topic"));
+    }
+    Ok(())
 }
 
 async fn run(mut mirror: Mirror, metrics: Option<String>) -> Result<(), CliError> {

@@ -65,7 +65,9 @@ fn copier_serves_metrics_until_promotion_which_needs_its_groups() {
     errors_of(&target, "echo early | gregor produce orders -b $SERVER");
     target.ok("topic delete-records orders -p 0 --before-offset 1");
     assert!(errors_of(&target, &promote).contains("from offset 0 in the source, but its mirror starts at 1"));
-    ok(&target, &format!("{promote} --accept-later-start"));
+    assert!(ok(&target, &format!("{promote} --accept-later-start")).contains("promoted 1 topic"));
+    let repeated = ok(&target, &promote);
+    assert!(repeated.contains("promoted already") && !repeated.contains("START"), "{repeated}");
     let rest = Vec::from_iter(lines);
     assert!(copier.0.wait().unwrap().success(), "{rest:?}");
 }
@@ -106,6 +108,39 @@ fn group_moves_before_promotion_and_mirror_follows_start_of_source() {
 }
 
 #[test]
+fn topic_without_mirror_holds_back_its_group_and_hides_no_other_obstacle() {
+    let source = TestCluster::start("mirror-waiting-source", 1);
+    let target = TestCluster::start("mirror-waiting-target", 1);
+    for topic in ["a1", "a2", "b"] {
+        source.ok(&format!("topic create {topic} -p 1"));
+        source.produce(topic, "a\nb\n");
+        source.ok(&format!("group reset-offsets ship --topic {topic} --to-offset 1 --execute"));
+    }
+    target.ok("topic create a2 -p 1");
+
+    let selection = format!("-b $SERVER --from {} --topic 'a.'", source.address());
+    let run = format!("exec gregor mirror run {selection}");
+    let mut copier = Process(shell(&target, &run).stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = lines_of(copier.0.stderr.take().unwrap());
+    let mut printed = String::new();
+    while !printed.contains("copying 1 of 2 partitions, 0 offsets behind; not copying a2")
+        || !printed.contains("ship is not ready to move: it has offsets in a2, which is not being copied")
+    {
+        printed += &lines.next().expect("the copier runs");
+        assert!(!printed.contains("is ready to move"), "{printed}");
+    }
+
+    target.ok("topic delete-records a1 -p 0 --before-offset 1");
+    let errors = errors_of(&target, &format!("gregor mirror promote {selection} --topic typo"));
+    for expected in ["a2 has no mirror", "no topic matches 'typo'", "its mirror starts at 1", "nothing was promoted"] {
+        assert_eq!(errors.matches(expected).count(), 1, "{expected}: {errors}");
+    }
+
+    target.ok("topic delete a2");
+    assert!(lines.any(|line| line.contains("ship is ready to move, except for b,")));
+}
+
+#[test]
 fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
     let source = TestCluster::start_with("mirror-secured-source", 1, &["--tls", "--sasl", "scram"]);
     let target = TestCluster::start_with("mirror-secured-target", 1, &["--tls", "--sasl", "scram"]);
@@ -123,7 +158,7 @@ fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
     let copy = format!("{copy} --from-config {}/security/client.properties", source.folder.display());
     let as_alice = format!("{copy} --command-config security/alice.properties");
     let errors = errors_of(&target, &as_alice);
-    assert!(errors.contains("has stopped: the target refuses"), "{errors}");
+    assert!(errors.contains("has stopped: the target refuses") && errors.contains("Write, Alter"), "{errors}");
     let consume = format!("gregor consume orders --from-beginning --exit {AS_ADMIN} 2>/dev/null");
     assert_eq!(ok(&target, &consume), "");
 

@@ -2,7 +2,7 @@
 
 use crate::{logging::announce, output::counted};
 use axum::{Router, extract::State, http::header::CONTENT_TYPE, response::IntoResponse, routing::get};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use mirror::{MirrorError, MirrorProgress, Obstacle, PartitionProgress};
 use runtime::{net::Listener, sync, time};
 use socket_server::exposition::{self, MetricWriter};
@@ -10,6 +10,8 @@ use std::{fmt, time::Duration};
 use tracing::Level;
 
 const REPORT_PERIOD: Duration = Duration::from_secs(5);
+/// The most topics that the summary names.
+const NAMES_MAX: usize = 5;
 
 pub(super) fn note(text: &str) {
     announce(Level::INFO, text);
@@ -17,7 +19,7 @@ pub(super) fn note(text: &str) {
 
 /// Prints the summary whenever it has changed, and why each partition has stopped.
 pub(super) async fn print_progress(progress: MirrorProgress) {
-    let mut last_summary = summary(&[]);
+    let mut last_summary = String::new();
     let mut stopped = SortedMap::new();
     loop {
         time::sleep(REPORT_PERIOD).await;
@@ -31,7 +33,7 @@ pub(super) async fn print_progress(progress: MirrorProgress) {
             }
         }
 
-        let current = summary(&partitions);
+        let current = summary(&partitions, &progress.waiting_partitions(), &progress.unmatched_patterns());
         if current != last_summary && !partitions.is_empty() {
             note(&current);
             last_summary = current;
@@ -39,10 +41,19 @@ pub(super) async fn print_progress(progress: MirrorProgress) {
     }
 }
 
-fn summary(partitions: &[PartitionProgress]) -> String {
+/// `waiting` has the partitions of the topics that are not being copied, and `unmatched` the patterns without a topic.
+fn summary(partitions: &[PartitionProgress], waiting: &[PartitionProgress], unmatched: &[String]) -> String {
     let lags = Vec::from_iter(partitions.iter().filter_map(|partition| partition.status.lag()));
     let lag = counted(lags.iter().sum::<i64>(), "offset");
-    let mut line = format!("copying {} of {}, {lag} behind", lags.len(), counted(partitions.len(), "partition"));
+    let all = counted(partitions.len() + waiting.len(), "partition");
+    let mut line = format!("copying {} of {all}, {lag} behind", lags.len());
+
+    if !waiting.is_empty() {
+        line += &format!("; not copying {}", topic_names(waiting));
+    }
+    for pattern in unmatched {
+        line += &format!("; no topic matches '{pattern}'");
+    }
 
     let stopped = partitions.iter().filter(|partition| partition.status.stop_reason().is_some()).count();
     if stopped > 0 {
@@ -56,6 +67,15 @@ fn summary(partitions: &[PartitionProgress]) -> String {
     line
 }
 
+fn topic_names(partitions: &[PartitionProgress]) -> String {
+    let topics = SortedSet::from_iter(partitions.iter().map(|partition| &*partition.source.topic));
+    let named = Vec::from_iter(topics.iter().copied().take(NAMES_MAX)).join(", ");
+    match topics.len().saturating_sub(NAMES_MAX) {
+        0 => named,
+        others => format!("{named} and {}", counted(others, "other topic")),
+    }
+}
+
 pub(super) async fn serve_metrics(listener: Listener, progress: MirrorProgress) {
     let (_trigger, never) = sync::shutdown();
     let router: Router = Router::new().route("/metrics", get(scrape)).with_state(progress);
@@ -63,7 +83,7 @@ pub(super) async fn serve_metrics(listener: Listener, progress: MirrorProgress) 
 }
 
 async fn scrape(State(progress): State<MirrorProgress>) -> impl IntoResponse {
-    let partitions = progress.partitions();
+    let partitions = [progress.partitions(), progress.waiting_partitions()].concat();
     let text = exposition::encode(move |out| write_metrics(out, &partitions));
     ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], text)
 }
