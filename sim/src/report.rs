@@ -13,7 +13,7 @@ use crate::{
     event::FIRST_CLIENT,
     invariants, mutants,
     recording::{RecordedEvent, RecordingEntry, RunPhase},
-    report::summary::RunSummary,
+    report::{advice::AdviceItem, summary::RunSummary},
     run::{Finding, RunFailure, RunOutcome, guarantee_note},
     time::SimTime,
 };
@@ -32,15 +32,28 @@ const SCRIPTS: [&str; 4] = [
     include_str!("report/delays.js"),
     include_str!("report/report.js"),
 ];
+/// The start of the element of the page that lists the tested changes. That list is empty at first.
+const ADVICE_TAG: &str = r#"<script id="advice" type="application/json">"#;
 
 /// Renders the report.
 pub fn html(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> String {
-    // A `<` in a string could close the script element that contains the data.
-    let data = data(summary, scenario, outcome).to_string().replace('<', "\\u003c");
+    let data = embedded(&data(summary, scenario, outcome));
     // The data is last, because its text could contain a placeholder.
     PAGE.replacen("/* STYLE */", &STYLES.concat(), 1)
         .replacen("/* SCRIPT */", &SCRIPTS.concat(), 1)
         .replacen("\"DATA\"", &data, 1)
+}
+
+/// Adds the changes of configuration that were tested to a report. They are known only after further runs.
+pub fn with_advice(report: &str, advice: &[AdviceItem]) -> String {
+    let items = advice.iter().map(|item| json!({ "heading": item.heading, "details": item.details }));
+    let items = embedded(&Value::Array(items.collect()));
+    report.replacen(&format!("{ADVICE_TAG}[]"), &format!("{ADVICE_TAG}{items}"), 1)
+}
+
+/// Returns JSON for a script element, which a `<` in a string could close.
+fn embedded(value: &Value) -> String {
+    value.to_string().replace('<', "\\u003c")
 }
 
 fn micros(seconds: f64) -> i64 {
@@ -274,6 +287,14 @@ mod tests {
         for forbidden in ["http://", "https://", "src=", "url(", "innerHTML"] {
             assert!(!page.contains(forbidden), "{forbidden}");
         }
+    }
+
+    #[test]
+    fn report_embeds_escaped_advice() {
+        let page = html(&RunSummary::default(), &scenario(), &RunOutcome::default());
+        let item = AdviceItem { heading: "With producer.acks=all:".into(), details: vec!["</script><b>".into()] };
+        let page = with_advice(&page, &[item]);
+        assert!(page.contains("With producer.acks=all:") && !page.contains("</script><b>"));
     }
 
     #[test]

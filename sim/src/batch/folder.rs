@@ -9,6 +9,7 @@ use crate::{
     recording::RecordingEntry,
     report::{
         self,
+        advice::AdviceItem,
         event_log::{EventLogFilter, format_event_log},
         summary::{self, RunSummary},
     },
@@ -240,6 +241,16 @@ pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &R
         }
         Ok(())
     })
+}
+
+/// Adds the changes of configuration that were tested to the report in a run directory.
+///
+/// # Errors
+/// The report cannot be read or written.
+pub fn add_advice(folder: &Path, advice: &[AdviceItem]) -> Result<(), BatchError> {
+    let path = folder.join(REPORT);
+    let page = loading::read_text(&path).map_err(BatchError::Usage)?;
+    block_on_real(write(&path, report::with_advice(&page, advice).as_bytes()))
 }
 
 #[cfg(test)]

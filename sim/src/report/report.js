@@ -2,6 +2,7 @@
 
 const run = JSON.parse(document.getElementById("data").textContent);
 run.records.lost = run.affected.lost ?? [];
+const advice = JSON.parse(document.getElementById("advice").textContent);
 const recording = new Recording(run.timeline);
 const byId = (id) => document.getElementById(id);
 const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
@@ -69,6 +70,12 @@ const explanationRow = ({ heading, lines, is_verbatim }) => [
   is_verbatim ? element("pre", "", lines.join("\n")) : unbroken(lines.join(" ")),
 ];
 
+const adviceRow = ({ heading, details }, index) => [
+  index ? "" : "Tested changes",
+  element("strong", "", heading),
+  " " + unbroken(details.join(" ")),
+];
+
 function settingsRow() {
   const topics = Object.keys(run.topics);
   const topic = topics.find((name) => name === focus?.partition?.replace(/-\d+$/, "")) ?? topics[0];
@@ -102,6 +109,7 @@ function renderVerdict() {
   }
   byId("headline").textContent = headline;
   addRows(byId("cause"), run.explanation && !isViolation ? run.explanation.map(explanationRow) : [...rows, settingsRow()]);
+  addRows(byId("cause"), advice.map(adviceRow));
 }
 
 function renderOutcomes() {

@@ -172,6 +172,9 @@ impl BatchArgs {
         }
         if spec.gives_advice {
             advise(&mut report, spec.parallel)?;
+            if let Err(error) = record_advice(&report) {
+                eprintln!("warning: {error}");
+            }
         }
         spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged).map_err(cli_error)?;
         report.seconds = started_at.elapsed().as_secs_f64();
@@ -307,6 +310,20 @@ fn advise(report: &mut BatchReport<'_>, parallel: usize) -> Result<(), CliError>
     let mut runner = CachingRunner::new(parallel);
     for (job, trials) in jobs.iter().zip(advice::try_changes(&cases, &mut runner)?) {
         report.runs.iter_mut().find(|run| run.done.job == *job).expect("the job has run").trials = trials;
+    }
+    Ok(())
+}
+
+/// Adds the changes that were tried for each distinct failure to the reports of its runs.
+fn record_advice(report: &BatchReport<'_>) -> Result<(), CliError> {
+    for runs in report.failures() {
+        let items = runs[0].advice();
+        if items.is_empty() {
+            continue;
+        }
+        for path in runs.iter().filter_map(|run| run.folder.as_deref()) {
+            folder::add_advice(path, &items).map_err(cli_error)?;
+        }
     }
     Ok(())
 }

@@ -80,7 +80,8 @@ fn run_reports_each_variant_of_a_directory_in_every_format() {
 
     project.write("ci/orders.toml", &ISOLATED_LEADER.replace("[1, \"all\"]", "[\"all\"]"));
     assert_eq!(project.read("gregor-runs/.gitignore"), "*\n");
-    assert!(project.read("gregor-runs/orders-v1-1/report.html").contains("producer.acks=1"));
+    let report = project.read("gregor-runs/orders-v1-1/report.html");
+    assert!(report.contains("producer.acks=1") && report.contains("With producer.acks=all"));
     project.sim("run ci", 0);
     assert!(!project.0.path().join("gregor-runs/orders-v1-1").exists(), "the failure is out of date");
 }
