@@ -6,7 +6,11 @@ use crate::{
     observer::CheckObserver,
     plan::{CheckOptions, CheckPlan, StatedShape},
     rehearsal::{PlannedOperation, Rehearsal},
-    report::{self, BestChange, CheckReport, CheckResult, FailureSection, LiveTable, sections},
+    report::{
+        self, BestChange, CheckReport, CheckResult, sections,
+        table::{self, LiveTable},
+        terminal,
+    },
     runs::{CheckedFailure, Executor, PricedChanges, RunSettings},
     standard::{FaultLengths, catalog},
     verdict::{CheckVerdict, shortfalls},
@@ -24,7 +28,7 @@ pub struct CheckRequest {
     pub change: Option<ChangeRequest>,
     /// Which runs to execute.
     pub runs: RunSettings,
-    /// Whether to list the keys without effect, the static results of every node, and what is not modelled.
+    /// Whether the terminal gets the whole report, and the keys without effect.
     pub is_verbose: bool,
 }
 
@@ -72,13 +76,13 @@ impl Check {
     /// The request names an unknown failure, a process cannot be started, or a file cannot be written.
     pub fn run(mut self, observer: &dyn CheckObserver) -> Result<CheckResult, BatchError> {
         let rehearsal = self.rehearsal.take();
-        let CheckRequest { input, runs, .. } = &self.request;
+        let CheckRequest { input, runs, is_verbose, .. } = &self.request;
         let mut result = if let Some(baseline) = &self.baseline {
-            ProposedChange::of_settings(baseline, input, &self.plan).judge(input, runs, observer)?
+            ProposedChange::of_settings(baseline, input, &self.plan).judge(input, runs, *is_verbose, observer)?
         } else if let Some(rehearsal) = rehearsal {
             let after = self.plan_after(&rehearsal)?;
             let new = after.as_ref().unwrap_or(&self.plan);
-            ProposedChange::of_operation(&self.plan, new, rehearsal).judge(input, runs, observer)?
+            ProposedChange::of_operation(&self.plan, new, rehearsal).judge(input, runs, *is_verbose, observer)?
         } else {
             self.judge_alone(observer)?
         };
@@ -106,27 +110,25 @@ impl Check {
         let CheckRequest { input, runs, is_verbose, .. } = &self.request;
         let plan = &self.plan;
         let summary = report::summary(plan, runs.seeds);
-        observer.print(&report::summary_text(&summary));
-        observer.print(&report::survey_text(plan, *is_verbose));
+        observer.print(&terminal::opening(plan, &summary, *is_verbose));
 
         let mut executor = Executor::new(runs, observer);
         let rows = self.run_failures(&mut executor, observer)?;
-        let trials = self.try_changes(&rows, &mut executor, observer)?;
+        let trials = self.try_changes(&rows, &mut executor)?;
         let priced = PricedChanges::find(&mut executor, &rows, &trials)?;
         let best = BestChange::all(&priced, &rows, &trials);
-        observer.print(&report::best_text(&best));
-        observer.print(&report::caveats_text(&rows, *is_verbose));
+        let results = CheckReport { plan, summary: &summary, rows: &rows, trials: &trials, best };
+        observer.print(&terminal::after_table(&results, *is_verbose));
 
         let verdict = CheckVerdict::of(plan, &rows, &trials);
-        observer.print(&verdict.text());
+        observer.print(&verdict.text(&plan.weaknesses));
 
-        let results = CheckReport { plan, summary: &summary, rows: &rows, trials: &trials, best };
         let title = input.title(&plan.layout.deployment);
         let page = sections::page(title, &verdict, sections::of_check(&results, &verdict));
         Ok(CheckResult { status: verdict.status, document: results.document(&verdict), page })
     }
 
-    /// Runs the failures, and shows the table of their costs row by row.
+    /// Runs the failures, and shows the table of their costs as it grows.
     fn run_failures(
         &self,
         executor: &mut Executor<'_>,
@@ -144,23 +146,21 @@ impl Check {
             return Ok(Vec::new());
         }
 
-        let table = LiveTable::new(&self.plan, &failures);
-        observer.print(&format!("\n{}", table.heading()));
-        let print_row = |row: &CheckedFailure| observer.print(&table.row(row).unwrap_or_default());
-        let rows = executor.run("check", failures, 1..=settings.seeds, &print_row)?;
-        for line in report::footnotes(&rows) {
+        let live = LiveTable::new(&self.plan, &failures);
+        observer.print(&live.heading());
+        let print_rows = |rows: &[CheckedFailure]| observer.print(&live.rows(rows));
+        let rows = executor.run("check", failures, 1..=settings.seeds, &print_rows)?;
+
+        let with_incidents = self.request.is_verbose || settings.is_thorough || !settings.only.is_empty();
+        for line in table::footnotes(&rows, with_incidents) {
             observer.print(&wrap(&line, ""));
         }
+        observer.print("\n");
         Ok(rows)
     }
 
-    /// Tries the changes that may help, and shows the explanation of each failure with those that did.
-    fn try_changes(
-        &self,
-        rows: &[CheckedFailure],
-        executor: &mut Executor<'_>,
-        observer: &dyn CheckObserver,
-    ) -> Result<Vec<Vec<Trial>>, BatchError> {
+    /// Returns the trials of each row, with the changes that may help.
+    fn try_changes(&self, rows: &[CheckedFailure], executor: &mut Executor<'_>) -> Result<Vec<Vec<Trial>>, BatchError> {
         let settings = &self.request.runs;
         let cases: Vec<_> = if !settings.tries_changes {
             rows.iter().map(|row| row.advice_case_for(Vec::new())).collect()
@@ -169,13 +169,6 @@ impl Check {
         } else {
             shortfalls::advice_cases(&self.plan, rows)
         };
-        let trials = executor.try_changes(&cases)?;
-
-        for (index, of_row) in trials.iter().enumerate() {
-            if let Some(section) = FailureSection::of(&self.plan, rows, index, of_row) {
-                observer.print(&section.text());
-            }
-        }
-        Ok(trials)
+        executor.try_changes(&cases)
     }
 }

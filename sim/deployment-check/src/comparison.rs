@@ -15,7 +15,7 @@ pub use baseline::BaselineSource;
 use crate::{
     inputs::CheckInput,
     observer::CheckObserver,
-    plan::{CheckPlan, Subject},
+    plan::{CheckPlan, Subject, Weakness},
     rehearsal::Rehearsal,
     report::{self, BestChange, CheckReport, CheckResult, sections},
     runs::{CheckedFailure, Executor, PricedChanges, RunSettings},
@@ -59,7 +59,15 @@ impl<'a> ProposedChange<'a> {
         Self { old, new, settings: Vec::new(), unseen: None, rehearsal }
     }
 
-    /// Judges the change of an input, and shows the result.
+    /// Returns what gets worse and needs no run to show it.
+    fn static_regressions(&self) -> Vec<Weakness> {
+        let mut found = Vec::from_iter(self.rehearsal.weakness.clone());
+        found.extend(regressions::between(self.old, self.new));
+        found
+    }
+
+    /// Judges the change of an input, and shows the result: at once what needs no run, and all details only if it
+    /// `is_verbose`.
     ///
     /// # Errors
     /// The settings name an unknown failure, a process cannot be started, or a file cannot be written.
@@ -67,8 +75,13 @@ impl<'a> ProposedChange<'a> {
         &self,
         input: &CheckInput,
         settings: &RunSettings,
+        is_verbose: bool,
         observer: &dyn CheckObserver,
     ) -> Result<CheckResult, BatchError> {
+        for section in gate_report::static_sections(&self.settings, &self.static_regressions()) {
+            observer.print(&section.text());
+        }
+
         let mut executor = Executor::new(settings, observer);
         let (mut old, mut new) = self.run_both(settings, &mut executor)?;
         let suspects = differences::between(&old, &new);
@@ -88,7 +101,7 @@ impl<'a> ProposedChange<'a> {
         let summary = report::summary(self.new, settings.seeds);
         let results = CheckReport { plan: self.new, summary: &summary, rows: &new.rows, trials: &trials, best };
         let page = sections::page(input.title(&self.new.layout.deployment), &gate.verdict, gate.sections(&results));
-        observer.print(&page.text());
+        observer.print(&page.text(is_verbose));
 
         let mut document = results.document(&gate.verdict);
         document["comparison"] = gate.document();

@@ -30,6 +30,7 @@ mod model;
 mod observer;
 mod plan;
 mod readers;
+mod real_names;
 mod rehearsal;
 mod report;
 mod runs;

@@ -160,7 +160,10 @@ impl CheckPlan {
         for class in &self.classes {
             for application in &self.applications {
                 let mut subject = Subject::new(common, class, application);
-                subject.base = self.reduce(&subject, &[&subject.partitions[0]], &SortedSet::new()).scenario;
+                let reduction = self.reduce(&subject, &[&subject.partitions[0]], &SortedSet::new());
+                subject.base = reduction.scenario;
+                // The brokers of an incident stand for those of the base.
+                subject.scope.names.nodes = reduction.names.nodes;
                 subject.base.check().map_err(|invalid| self.locate(invalid, &subject.scope))?;
                 subjects.push(subject);
             }

@@ -2,33 +2,31 @@
 
 pub(crate) mod page;
 pub(crate) mod sections;
+pub(crate) mod table;
+pub(crate) mod terminal;
 
 use crate::{
     key_value::change_in_kafka_terms,
-    plan::{CheckPlan, DomainFailure, FailureDomain, some_names},
+    plan::CheckPlan,
     runs::{CheckedFailure, PricedChanges},
     standard::{self, StandardFailure},
     verdict::{CheckStatus, CheckVerdict, shortfalls},
 };
-use collections::{SortedMap, SortedSet};
+use collections::SortedMap;
 use history::outcomes::OutcomeName;
 use page::Page;
 use protocol::wording::counted;
-use scenario::{
-    advice::{ConfigChange, OutcomeShift, Trial},
-    doubt::Caveat,
-    impact::PartitionEffect,
-};
+use scenario::advice::{ConfigChange, OutcomeShift, Trial};
 use serde_json::{Value, json};
 use sim::report::{
     advice::{self, AdviceItem},
-    text::{self, wrap},
+    text,
 };
 use std::cmp::Reverse;
+use table::{COLUMNS, has_row};
 
-/// The outcomes that have a column. The rows are printed before all are known, so any other is named at their end.
-const COLUMNS: [OutcomeName; 4] =
-    [OutcomeName::Lost, OutcomeName::Failed, OutcomeName::WriteOutage, OutcomeName::ReadOutage];
+/// The most gains, or prices, in the short description of a change.
+const BRIEF_SHIFTS_MAX: usize = 3;
 
 /// What a check has found.
 pub struct CheckResult {
@@ -49,164 +47,8 @@ pub(crate) fn summary(plan: &CheckPlan, seeds: u64) -> Vec<(&'static str, String
     summary
 }
 
-/// Formats the lines that say what is checked. A label is not repeated.
-pub(crate) fn summary_text(summary: &[(&str, String)]) -> String {
-    const INDENT: &str = "         ";
-    let mut text = String::new();
-    let mut previous = "";
-    for &(label, ref line) in summary {
-        let shown = if label == previous { "" } else { label };
-        text += &format!("{shown:<0$}{1}", INDENT.len(), wrap(line, INDENT).trim_start());
-        previous = label;
-    }
-    text
-}
-
-/// Formats the static results as a table, with the zones and with the worst node or `every_node`.
-pub(crate) fn survey_text(plan: &CheckPlan, every_node: bool) -> String {
-    let counts = |failure: &DomainFailure| {
-        [PartitionEffect::Offline, PartitionEffect::BelowMinIsr, PartitionEffect::NewLeader]
-            .map(|effect| failure.count(effect))
-    };
-    let is_node = |failure: &&DomainFailure| matches!(failure.domain, FailureDomain::Node(_));
-    let (mut nodes, zones): (Vec<&DomainFailure>, Vec<_>) = plan.survey.failures.iter().partition(is_node);
-    if !every_node {
-        nodes.sort_by_key(|failure| Reverse((failure.loses_quorum, counts(failure))));
-        nodes.truncate(1);
-    }
-    let suffix = if every_node { "" } else { " (the worst)" };
-    let mut rows: Vec<_> = nodes.into_iter().map(|failure| (format!("{}{suffix}", failure.domain), failure)).collect();
-    rows.extend(zones.into_iter().map(|failure| (failure.domain.to_string(), failure)));
-
-    let heading = "PARTITIONS WITHOUT";
-    let width = rows.iter().map(|(name, _)| name.len()).fold(heading.len(), usize::max);
-    let mut text = format!("\n{heading:<width$}  NO LEADER  NO WRITES  NEW LEADER\n");
-    for (name, failure) in rows {
-        let [offline, stopped, moved] = counts(failure);
-        let remark =
-            if failure.loses_quorum { "the quorum is lost".into() } else { some_names(&failure.stopped_topics()) };
-        text += format!("{name:<width$}  {offline:>9}  {stopped:>9}  {moved:>10}  {remark}").trim_end();
-        text.push('\n');
-    }
-    text
-}
-
-/// Returns what the runs note about their results, each sentence once and with the failures that it concerns.
-fn caveats(rows: &[CheckedFailure]) -> Vec<Caveat> {
-    let mut caveats: SortedMap<&Caveat, SortedSet<String>> = SortedMap::new();
-    for row in rows.iter().filter(|row| has_row(row)) {
-        for caveat in row.runs.iter().flat_map(|(_, run)| &run.caveats) {
-            caveats.entry(caveat).or_default().insert(row.failure.name.into());
-        }
-    }
-
-    let mut scoped = Vec::new();
-    for (caveat, names) in caveats {
-        let sentence = format!("{} ({})", caveat.sentence, some_names(&names));
-        scoped.push(Caveat { sentence, is_about_model: caveat.is_about_model });
-    }
-    scoped
-}
-
-/// Formats the [`caveats`] for a terminal. Unless it `is_verbose`, those on the limits of the model are only counted.
-pub(crate) fn caveats_text(rows: &[CheckedFailure], is_verbose: bool) -> String {
-    let (shown, hidden): (Vec<Caveat>, Vec<Caveat>) =
-        caveats(rows).into_iter().partition(|caveat| is_verbose || !caveat.is_about_model);
-    let mut shown = Vec::from_iter(shown.into_iter().map(|caveat| caveat.sentence));
-    if !hidden.is_empty() {
-        shown.push(format!("--verbose shows {} on what is not modelled.", counted(hidden.len(), "note")));
-    }
-    let lines: String = shown.iter().map(|caveat| wrap(caveat, "")).collect();
-    if lines.is_empty() { lines } else { format!("\n{lines}") }
-}
-
-/// The table in a terminal, which is printed row by row.
-pub(crate) struct LiveTable<'a> {
-    plan: &'a CheckPlan,
-    name_width: usize,
-}
-
-impl<'a> LiveTable<'a> {
-    /// Returns a table that has room for these failures.
-    pub fn new(plan: &'a CheckPlan, failures: &[StandardFailure]) -> Self {
-        Self { plan, name_width: failures.iter().map(|failure| failure.name.len()).max().unwrap_or(0) }
-    }
-
-    fn line(&self, name: &str, lasts: &str, cell: &dyn Fn(OutcomeName) -> String, remark: &str) -> String {
-        let padded = |column: OutcomeName| format!("  {:>1$}", cell(column), column.key().len().max(5));
-        let cells = COLUMNS.map(padded).concat();
-        format!("{name:<0$}  {lasts:>5}{cells}  {remark}", self.name_width).trim_end().to_owned() + "\n"
-    }
-
-    /// Returns the headings.
-    pub fn heading(&self) -> String {
-        self.line("FAILURE", "LASTS", &|column| column.key().replace('_', " ").to_uppercase(), "")
-    }
-
-    /// Returns the line of a failure, if it has one.
-    pub fn row(&self, row: &CheckedFailure) -> Option<String> {
-        let worst = row.worst();
-        let cell = |column: OutcomeName| worst.get(column).map_or("-".into(), |value| column.format(value));
-        has_row(row).then(|| self.line(row.failure.name, &lasts(row), &cell, &remarks(self.plan, row)))
-    }
-}
-
-/// Names the scope of a failure, and what its columns do not show.
-fn remarks(plan: &CheckPlan, row: &CheckedFailure) -> String {
-    let worst = row.worst();
-    let goals = row.goals();
-    let cell = |column: OutcomeName| worst.get(column).map_or("-".into(), |value| column.format(value));
-    let is_notable = |name: &OutcomeName| {
-        (name.is_harm() && worst.get(*name) > Some(0)) || goals.iter().any(|(goal, _)| goal == name)
-    };
-    let others = OutcomeName::ALL.into_iter().filter(|name| is_notable(name) && !COLUMNS.contains(name));
-    let mut remarks = Vec::from_iter(others.map(|name| format!("{} {}", name.key().replace('_', " "), cell(name))));
-    remarks.insert(0, plan.label(&row.failure.scope));
-    remarks.push(remark(row));
-    remarks.retain(|remark| !remark.is_empty());
-    remarks.join("; ")
-}
-
-/// Returns whether a failure has run, and is no incident that did no harm.
-fn has_row(row: &CheckedFailure) -> bool {
-    !row.runs.is_empty() && (row.failure.incident.is_none() || !row.goals().is_empty() || !row.is_complete())
-}
-
-fn lasts(row: &CheckedFailure) -> String {
-    row.fault_seconds().map_or("-".into(), |seconds| format!("{seconds} s"))
-}
-
-/// Returns the words at the end of the row.
-fn remark(row: &CheckedFailure) -> String {
-    if let Some((_, outcome)) = row.failed_run() {
-        return text::status(outcome.failure.as_ref()).into();
-    }
-    match [OutcomeName::WriteOutage, OutcomeName::ReadOutage].map(|outage| row.lasts_until_fault_ends(outage)) {
-        _ if row.failure.incident.is_some() => "a known incident".into(),
-        [true, _] => "no writes until the fault ends".into(),
-        [false, true] => "no reads until the fault ends".into(),
-        [false, false] => String::new(),
-    }
-}
-
-/// Returns a line for each reason for which failures have no row.
-pub(crate) fn footnotes(rows: &[CheckedFailure]) -> Vec<String> {
-    let mut names: SortedMap<String, Vec<&str>> = SortedMap::new();
-    for row in rows.iter().filter(|row| !has_row(row)) {
-        let reason = row.failure.scenario.as_ref().err().map(|reason| format!("Not run with {reason}"));
-        // An incident may do harm to other topics.
-        if reason.is_none() && rows.iter().any(|other| other.failure.name == row.failure.name && has_row(other)) {
-            continue;
-        }
-        let listed = names.entry(reason.unwrap_or("Known incidents that did no harm".into())).or_default();
-        listed.push(row.failure.name);
-        listed.dedup();
-    }
-    names.into_iter().map(|(reason, names)| format!("{reason}: {}", names.join(", "))).collect()
-}
-
-/// What is said about one failure below the table.
-pub(crate) struct FailureSection {
+/// The explanation of one failure.
+struct FailureSection {
     heading: String,
     paragraphs: Vec<String>,
     advice: Vec<AdviceItem>,
@@ -214,7 +56,7 @@ pub(crate) struct FailureSection {
 
 impl FailureSection {
     /// Returns the section of `rows[index]`, if it has an explanation or advice.
-    pub fn of(plan: &CheckPlan, rows: &[CheckedFailure], index: usize, trials: &[Trial]) -> Option<Self> {
+    fn of(plan: &CheckPlan, rows: &[CheckedFailure], index: usize, trials: &[Trial]) -> Option<Self> {
         let row = Some(&rows[index]).filter(|row| has_row(row))?;
         let StandardFailure { name, scenario: Ok(scenario), incident, scope, .. } = &row.failure else { return None };
         let main_costs = shortfalls::main_costs(plan, rows);
@@ -234,18 +76,9 @@ impl FailureSection {
                 incident.setting.in_kafka_terms()
             ));
         }
-        match row.failed_run() {
-            Some((_, outcome)) => paragraphs.extend([
-                text::verdict(outcome),
-                format!("To repeat it: gregor sim run {}", row.failed_path().display()),
-            ]),
-            None => {
-                let explained = row.goals().into_iter().map(|(outcome, _)| outcome).filter(is_explained);
-                paragraphs.extend(explained.flat_map(|outcome| row.findings(outcome)).map(text::paragraph));
-            }
-        }
-        if !paragraphs.is_empty() && !scope.legend.is_empty() {
-            paragraphs.push(scope.legend.clone());
+        if row.is_complete() {
+            let explained = row.goals().into_iter().map(|(outcome, _)| outcome).filter(is_explained);
+            paragraphs.extend(explained.flat_map(|outcome| row.findings(outcome)).map(text::paragraph));
         }
         let heading = match plan.label(scope).as_str() {
             "" => format!("{name}: {}.", scenario.title),
@@ -257,17 +90,10 @@ impl FailureSection {
     }
 
     /// Returns the section as an item of a list, with a line for each change.
-    pub fn into_item(self) -> AdviceItem {
+    fn into_item(self) -> AdviceItem {
         let mut details = self.paragraphs;
         details.extend(self.advice.iter().map(|change| format!("{} {}", change.heading, change.details.join(" "))));
         AdviceItem { heading: self.heading, details }
-    }
-
-    /// Formats the section for a terminal.
-    pub fn text(&self) -> String {
-        let paragraphs = self.paragraphs.iter().map(|paragraph| wrap(paragraph, "  "));
-        let body: String = paragraphs.chain(self.advice.iter().map(AdviceItem::text)).collect();
-        format!("\n{}{body}", wrap(&self.heading, ""))
     }
 }
 
@@ -275,18 +101,6 @@ impl FailureSection {
 pub(crate) struct BestChange<'a> {
     change: &'a ConfigChange,
     trials: Vec<(&'static str, &'a Trial)>,
-}
-
-/// Introduces the [`BestChange`]s.
-const BEST_HEADING: &str = "The changes that help most";
-/// Follows them.
-const PRICE_LIMITS: &str = "A price is what these runs show. They have little load and no false alarms, so they show \
-                            neither a loss of throughput nor the needless failovers of a short timeout.";
-
-/// Formats the changes that help most for a terminal.
-pub(crate) fn best_text(best: &[BestChange<'_>]) -> String {
-    let items: String = best.iter().map(|best| best.item().text()).collect();
-    if best.is_empty() { items } else { format!("\n{BEST_HEADING}:\n{items}{}", wrap(PRICE_LIMITS, "")) }
 }
 
 impl<'a> BestChange<'a> {
@@ -310,21 +124,24 @@ impl<'a> BestChange<'a> {
         prices.any(|price| price.outcome.is_harm() && price.before == 0)
     }
 
-    /// Returns a line for each outcome, with its largest shift.
-    fn lines(&self, label: &str, shifts: fn(&Trial) -> &[OutcomeShift]) -> Vec<String> {
-        let line = |outcome| {
+    /// Returns the largest of the gains or the prices for each outcome, the gravest outcome first.
+    fn largest(&self, shifts: fn(&Trial) -> &[OutcomeShift]) -> Vec<LargestShift> {
+        let of_outcome = |outcome: OutcomeName| {
             let all = self.trials.iter().flat_map(|(name, trial)| shifts(trial).iter().map(move |shift| (name, shift)));
             let all = Vec::from_iter(all.filter(|(_, shift)| shift.outcome == outcome));
             let (name, shift) = all.iter().min_by_key(|(_, shift)| Reverse(shift.size()))?;
-            let more = Some(all.len() - 1).filter(|more| *more > 0).map(|more| counted(more, "other failure"));
-            Some(format!("{label}: {shift} in {name}{}", more.map_or(String::new(), |it| format!("; also in {it}"))))
+            let mut failures = Vec::from_iter(all.iter().map(|(name, _)| **name));
+            failures.dedup();
+            Some(LargestShift { shift: **shift, failure: **name, other_failures: failures.len() - 1 })
         };
-        OutcomeName::ALL.into_iter().filter_map(line).collect()
+        let mut largest = Vec::from_iter(OutcomeName::ALL.into_iter().filter_map(of_outcome));
+        largest.sort_by_key(|found| (!found.shift.outcome.is_harm(), !COLUMNS.contains(&found.shift.outcome)));
+        largest
     }
 
-    /// Says what the change gains and costs.
-    pub fn item(&self) -> AdviceItem {
-        let mut prices = self.lines("Price", |trial| &trial.prices);
+    /// Says what the change gains and costs, in the lines that `describe` makes from a label and the shifts.
+    fn item(&self, describe: fn(&str, &[LargestShift]) -> Vec<String>) -> AdviceItem {
+        let mut prices = describe("Price", &self.largest(|trial| &trial.prices));
         if prices.is_empty() {
             prices.push("Price: none in these runs".into());
         }
@@ -332,13 +149,14 @@ impl<'a> BestChange<'a> {
             let why = trial.error.as_deref().unwrap_or("The failure does not happen in the same way with this change.");
             prices.push(format!("Price unknown in {name}. {why}"));
         }
+        prices.dedup();
         let change = change_in_kafka_terms(self.change);
         if self.adds_harm() {
-            let heading = format!("Warning: {change} is no cure, because it causes harm in another failure");
+            let heading = format!("Warning: {change} alone is no cure, because it causes harm in another failure");
             return AdviceItem { heading, details: prices };
         }
         let heading = format!("{change} (run with {})", counted(self.trials.len(), "failure"));
-        let mut gains = self.lines("Helps", |trial| &trial.gains);
+        let mut gains = describe("Helps", &self.largest(|trial| &trial.gains));
         let unrepeated = self.trials.iter().filter(|(_, trial)| !trial.gains.is_empty() && !trial.is_repeated);
         let names = Vec::from_iter(unrepeated.map(|(name, _)| *name)).join(", ");
         if !names.is_empty() {
@@ -346,6 +164,41 @@ impl<'a> BestChange<'a> {
         }
         AdviceItem { heading, details: [gains, prices].concat() }
     }
+}
+
+/// The most that a change moves an outcome in any failure.
+struct LargestShift {
+    shift: OutcomeShift,
+    failure: &'static str,
+    /// In how many more it moves that outcome the same way.
+    other_failures: usize,
+}
+
+/// Returns a line for each shift.
+fn line_for_each(label: &str, shifts: &[LargestShift]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for LargestShift { shift, failure, other_failures } in shifts {
+        let mut line = format!("{label}: {shift} in {failure}");
+        if *other_failures > 0 {
+            line += &format!("; also in {}", counted(*other_failures, "other failure"));
+        }
+        lines.push(line);
+    }
+    lines
+}
+
+/// Returns one line that has the first shifts and counts the rest, or none if there is no shift.
+fn line_for_all(label: &str, shifts: &[LargestShift]) -> Vec<String> {
+    let (shown, rest) = shifts.split_at(shifts.len().min(BRIEF_SHIFTS_MAX));
+    let mut parts = Vec::new();
+    for of_failure in shown.chunk_by(|one, other| one.failure == other.failure) {
+        let listed = Vec::from_iter(of_failure.iter().map(|found| found.shift.to_string()));
+        parts.push(format!("{} in {}", listed.join(", "), of_failure[0].failure));
+    }
+    if !rest.is_empty() {
+        parts.push(format!("and {} more", rest.len()));
+    }
+    if parts.is_empty() { Vec::new() } else { vec![format!("{label}: {}", parts.join("; "))] }
 }
 
 /// All results of a check.
@@ -379,7 +232,8 @@ impl CheckReport<'_> {
                     };
                     json!({
                         "scenario": name, "title": scenario.title, "seed": seed, "variant": null,
-                        "topics": scope.topics, "clients": scope.clients, "legend": scope.legend,
+                        "topics": scope.topics, "clients": scope.clients,
+                        "legend": row.failed_run().and(scope.names.legend()),
                         "incident": incident.as_ref().map(|it| json!({ "setting": it.setting, "assumed": it.assumed })),
                         "passed": outcome.failure.is_none(), "violations": outcome.violations(),
                         "faults_injected": outcome.faults_injected(), "fault_seconds": row.fault_seconds(),
@@ -409,5 +263,34 @@ impl CheckReport<'_> {
             "verdict": verdict, "deployment": summary, "notes": self.plan.ignored.notes(true),
             "static": self.plan.survey.failures, "results": runs, "not_run": not_run, "best_changes": best,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use OutcomeName::{Lag, Lost, Offline, Reprocessed, WriteOutage};
+
+    #[test]
+    fn short_advice_names_the_gravest_shifts_and_counts_the_rest() {
+        let change = ConfigChange(vec![("producer.acks".into(), "all".into())]);
+        let trial = |outcomes: &[OutcomeName]| Trial {
+            change: change.clone(),
+            gains: outcomes.iter().map(|&outcome| OutcomeShift { outcome, before: 2_000, after: 0 }).collect(),
+            prices: Vec::new(),
+            missed: Vec::new(),
+            outcomes: Some(Default::default()),
+            seeds: vec![1, 2],
+            is_repeated: true,
+            passed: true,
+            error: None,
+        };
+        let trials = [trial(&[Lost, Reprocessed, Offline]), trial(&[WriteOutage, Lag])];
+        let best = BestChange { change: &change, trials: vec![("lost-disk", &trials[0]), ("long-pause", &trials[1])] };
+
+        let helps = "Helps: lost 2000 -> 0, offline 2000 -> 0 in lost-disk; write outage 2.0 s -> 0.0 s in long-pause; \
+                     and 2 more";
+        assert_eq!(best.item(line_for_all).details, [helps, "Price: none in these runs"]);
+        assert_eq!(best.item(line_for_each).details.len(), 6);
     }
 }

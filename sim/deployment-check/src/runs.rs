@@ -74,8 +74,9 @@ impl<'a> Executor<'a> {
         Self { runner: CachingRunner::new(settings.parallel), observer }
     }
 
-    /// Runs each failure that applies with each seed, and passes it to `on_ready`, in order, as soon as it has run. The
-    /// progress has this `label`. The scenario of a run without a result is saved, so that the user can repeat it.
+    /// Runs each failure that applies with each seed, and passes those of one name to `on_ready`, in order, as soon as
+    /// they have run. The progress has this `label`. The scenario of a run without a result is saved, so that the user
+    /// can repeat it.
     ///
     /// # Errors
     /// A process cannot be started, or a file cannot be written.
@@ -84,7 +85,7 @@ impl<'a> Executor<'a> {
         label: &str,
         mut failures: Vec<StandardFailure>,
         seeds: RangeInclusive<u64>,
-        on_ready: &dyn Fn(&CheckedFailure),
+        on_ready: &dyn Fn(&[CheckedFailure]),
     ) -> Result<Vec<CheckedFailure>, BatchError> {
         let seeds = Vec::from_iter(seeds);
         for scenario in failures.iter_mut().flat_map(|failure| &mut failure.scenario) {
@@ -96,11 +97,16 @@ impl<'a> Executor<'a> {
         let progress = self.observer.start_runs(label, groups.iter().map(Vec::len).sum());
         let show = |done: usize| progress.update(done);
         let mut rows: Vec<CheckedFailure> = Vec::new();
+        let mut passed_on = 0;
         let mut add = |outcomes: Vec<RunOutcome>| {
             let runs = seeds.iter().copied().zip(outcomes).collect();
             let row = CheckedFailure::new(failures[rows.len()].clone(), runs);
-            progress.suspend(&|| on_ready(&row));
+            let name = row.failure.name;
             rows.push(row);
+            if failures.get(rows.len()).is_none_or(|next| next.name != name) {
+                progress.suspend(&|| on_ready(&rows[passed_on..]));
+                passed_on = rows.len();
+            }
         };
         block_on_real(self.runner.run_groups(&groups, &show, &mut add))?;
 

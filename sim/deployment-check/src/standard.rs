@@ -12,6 +12,7 @@ mod timelines;
 
 pub(crate) use timelines::{FaultLengths, Victims, failover_seconds};
 
+use crate::real_names::RealNames;
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use incidents::AppliedIncident;
@@ -151,8 +152,8 @@ pub(crate) struct FailureScope {
     pub topics: SortedSet<String>,
     /// The applications whose clients have the same settings.
     pub clients: SortedSet<String>,
-    /// A sentence that gives the real ids of the run's nodes and partitions, or nothing if they are the same.
-    pub legend: String,
+    /// What the nodes and partitions of the run stand for.
+    pub names: RealNames,
 }
 
 impl FailureScope {

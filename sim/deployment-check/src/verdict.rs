@@ -134,10 +134,18 @@ impl CheckVerdict {
         Self { status, headline, weaknesses, doubts, accepted }
     }
 
-    /// Formats the verdict for a terminal.
-    pub fn text(&self) -> String {
-        let mut text = format!("\n{}", wrap(&self.headline.to_string(), ""));
-        for Weakness { what, cure, .. } in &self.weaknesses {
+    /// Formats the verdict for a terminal. It only counts the weaknesses that are `printed` above the table.
+    pub fn text(&self, printed: &[Weakness]) -> String {
+        // The runs append their evidence to such a weakness.
+        let is_printed = |weakness: &&Weakness| printed.iter().any(|early| weakness.what.starts_with(&early.what));
+        let (above, further): (Vec<&Weakness>, Vec<&Weakness>) = self.weaknesses.iter().partition(is_printed);
+
+        let mut text = wrap(&self.headline.to_string(), "");
+        if !above.is_empty() {
+            let subject = counted_as(above.len(), "weakness needs no run, and is", "weaknesses need no run, and are");
+            text += &item(&format!("{subject} listed at the top."), "");
+        }
+        for Weakness { what, cure, .. } in further {
             text += &item(what, cure);
         }
         for doubt in &self.doubts {

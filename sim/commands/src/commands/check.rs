@@ -134,7 +134,7 @@ pub struct CheckArgs {
     /// Number of runs at a time (default: the number of CPU cores)
     #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
-    /// List the keys that have no effect on a run and why, the static results of every node, and what is not modelled
+    /// Print the whole report: all settings, the cause of each cost, what is not modelled, and the keys without effect
     #[arg(long, short)]
     verbose: bool,
     /// Output format

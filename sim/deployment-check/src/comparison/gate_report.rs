@@ -12,6 +12,7 @@ use crate::{
         CheckReport,
         page::{Block, Cell, Section},
         sections,
+        table::{self, are_close, merge_alike},
     },
     runs::CheckedFailure,
     verdict::{CheckStatus, CheckVerdict, Headline},
@@ -41,11 +42,9 @@ impl<'a> GateReport<'a> {
     /// Judges a change by the runs of its sides, which have repeated all failures that looked worse.
     pub fn new(change: &'a ProposedChange<'a>, old: &'a CheckedSide<'a>, new: &'a CheckedSide<'a>) -> Self {
         let (worse, unconfirmed) = differences::between(old, new).into_iter().partition(|found| found.is_confirmed);
-        let mut regressed = Vec::from_iter(change.rehearsal.weakness.clone());
-        regressed.extend(regressions::between(old.plan, new.plan));
 
         let mut verdict = CheckVerdict::of(new.plan, &new.rows, &[]);
-        let weaknesses = std::mem::replace(&mut verdict.weaknesses, regressed);
+        let weaknesses = std::mem::replace(&mut verdict.weaknesses, change.static_regressions());
         for doubt in one_sided_doubts(new, old).into_iter().chain(one_sided_doubts(old, new)).chain(lost_runs(old, new))
         {
             let waiver =
@@ -104,29 +103,27 @@ impl<'a> GateReport<'a> {
     pub fn sections(&self, results: &CheckReport<'_>) -> Vec<Section> {
         let rehearsed = self.new.rows.iter().filter(|row| differences::is_rehearsal(&row.failure)).collect();
         let rehearsal =
-            vec![Block::sentences(self.change.rehearsal.notes.clone()), sections::cost_table(self.new.plan, rehearsed)];
-        let worse = vec![sections::weakness_list(&self.verdict.weaknesses), self.table(&self.worse)];
-        let mut weaknesses =
-            Section::new("Weaknesses after the change", vec![sections::weakness_list(&self.weaknesses)]);
-        if self.verdict.status == CheckStatus::Fail {
-            weaknesses = weaknesses.folded();
-        }
+            vec![Block::sentences(self.change.rehearsal.notes.clone()), table::cost_table(self.new.plan, rehearsed)];
+        let [changes, regressed] = static_sections(&self.change.settings, &self.verdict.weaknesses);
 
         vec![
-            Section::new("What changes", vec![settings_table(&self.change.settings)]),
+            changes.printed(),
+            regressed.printed(),
             Section::new("The rehearsal", rehearsal),
-            Section::new("What gets worse", worse),
+            Section::new("What gets worse in the runs", vec![self.table(&self.worse)]),
             Section::new("Why it gets worse", vec![Block::sentences(self.causes())]).folded(),
             sections::advice(results),
             Section::new("Weaknesses that the change removes", vec![Block::sentences(self.cured())]),
             Section::new("What you must judge yourself", vec![Block::sentences(self.cautions())]),
             sections::unfinished(self.all_rows().collect()),
             sections::doubts(&self.verdict),
-            weaknesses,
-            Section::new("Worse with too few seeds to rule out chance", vec![self.table(&self.unconfirmed)]),
+            Section::new("Weaknesses after the change", vec![sections::weakness_list(&self.weaknesses)]).folded(),
+            Section::new("Worse with too few seeds to rule out chance", vec![self.table(&self.unconfirmed)]).folded(),
             sections::costs(results).folded(),
-            sections::deployment(results).folded(),
+            sections::deployment(results.summary).folded(),
+            sections::all_advice(results),
             sections::caveats(results),
+            sections::model_limits(results),
         ]
     }
 
@@ -139,10 +136,21 @@ impl<'a> GateReport<'a> {
         cautions
     }
 
+    /// Returns a table in which the topics and applications with the same difference share a row, that of the worst.
     fn table(&self, differences: &[Difference]) -> Block {
+        let name = |found: &Difference| self.new.rows[found.row].failure.name;
+        let is_alike = |one: &&Difference, other: &&Difference| {
+            name(one) == name(other)
+                && one.outcome == other.outcome
+                && are_close(one.outcome, one.before, other.before)
+                && are_close(one.outcome, Some(one.after), Some(other.after))
+        };
+
         let mut rows = Vec::new();
-        for Difference { row, scope, outcome, before, after, worse_seeds, seeds, is_confirmed, .. } in differences {
-            let label = self.new.plan.label(scope);
+        for (scope, alike) in merge_alike(differences.iter().map(|found| (found.scope.clone(), found)), is_alike) {
+            let worst = alike.into_iter().max_by_key(|found| found.after).expect("a row has a difference");
+            let Difference { row, outcome, before, after, worse_seeds, seeds, is_confirmed, .. } = worst;
+            let label = self.new.plan.label(&scope);
             rows.push(vec![
                 Cell::Code(self.new.rows[*row].failure.name.into()),
                 Cell::Text(if label.is_empty() { some_names(&scope.topics) } else { label }),
@@ -160,10 +168,9 @@ impl<'a> GateReport<'a> {
         let mut causes = Vec::new();
         for of_row in self.worse.chunk_by(|one, other| one.row == other.row) {
             let row = &self.new.rows[of_row[0].row];
-            let mut sentences = vec![format!("{}: {}.", row.failure.name, sections::title(row))];
+            let mut sentences = vec![format!("{}: {}.", row.failure.name, table::title(row))];
             sentences.extend(row.findings(of_row[0].outcome).take(1).map(text::paragraph));
-            sentences.push(row.failure.scope.legend.clone());
-            causes.push(sentences.join(" ").trim_end().into());
+            causes.push(sentences.join(" "));
         }
         causes
     }
@@ -202,6 +209,14 @@ impl<'a> GateReport<'a> {
             "all_weaknesses": self.weaknesses,
         })
     }
+}
+
+/// Returns the sections that need no run: the settings that change, and what that makes worse.
+pub(super) fn static_sections(changes: &[SettingChange], regressed: &[Weakness]) -> [Section; 2] {
+    [
+        Section::new("What changes", vec![settings_table(changes)]),
+        Section::new("What gets worse without a run", vec![sections::weakness_list(regressed)]),
+    ]
 }
 
 fn is_same(one: &Doubt, other: &Doubt) -> bool {

@@ -36,9 +36,7 @@ pub(crate) fn for_deployment(plan: &CheckPlan) -> Option<StarterScenario> {
     if (scenario.cluster.brokers as usize) < all_brokers {
         notes.push(format!("The scenario has {} of the {all_brokers} brokers.", scenario.cluster.brokers));
     }
-    if !reduction.legend.is_empty() {
-        notes.push(reduction.legend.clone());
-    }
+    notes.extend(reduction.names.legend());
 
     scenario.topics.clear();
     for subject in subjects {

@@ -189,7 +189,7 @@ impl CheckPlan {
             scenario,
             incident: None,
             promise,
-            scope: FailureScope { legend: reduction.legend, ..subject.scope.clone() },
+            scope: FailureScope { names: reduction.names, ..subject.scope.clone() },
         }
     }
 }

@@ -5,7 +5,8 @@
 //! together.
 
 use super::{CheckPlan, PlacedPartition, Subject};
-use collections::SortedSet;
+use crate::real_names::RealNames;
+use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
 use scenario::{FIRST_CONTROLLER, Scenario};
@@ -18,10 +19,8 @@ const BROKERS_MIN: usize = 3;
 pub(crate) struct Reduction {
     /// The scenario, without faults. Its only topic has the chosen partitions, in their order, with all replicas in sync.
     pub scenario: Scenario,
-    /// A sentence that gives the real ids of the nodes and partitions, or nothing if they are the same.
-    pub legend: String,
-    /// Each node's id in the scenario, with its real id. The brokers are first.
-    ids: Vec<(i32, i32)>,
+    /// What its nodes and partitions stand for. The brokers have the lowest ids.
+    pub names: RealNames,
 }
 
 impl Reduction {
@@ -35,7 +34,7 @@ impl Reduction {
 
     /// Returns the ids in the scenario of those real nodes that it has.
     pub fn nodes(&self, real: &SortedSet<i32>) -> Vec<i32> {
-        self.ids.iter().filter(|(_, id)| real.contains(id)).map(|(simulated, _)| *simulated).collect()
+        self.names.nodes.iter().filter(|(_, id)| real.contains(*id)).map(|(simulated, _)| *simulated).collect()
     }
 
     /// Returns the ids in the scenario of the replicas of a partition, the leader first.
@@ -80,7 +79,7 @@ impl CheckPlan {
             topic.assignment = vec![replicas];
         }
         reduction.scenario.remove_ignored_properties();
-        reduction.legend = self.legend(&reduction, partitions);
+        reduction.names.partitions = self.real_partitions(&reduction.scenario.topics[0].name, partitions);
         reduction
     }
 
@@ -113,23 +112,19 @@ impl CheckPlan {
                 cluster.node_properties.insert(simulated.to_string(), properties);
             }
         }
-        Reduction { scenario, legend: String::new(), ids }
+        Reduction { scenario, names: RealNames { nodes: ids.into_iter().collect(), partitions: SortedMap::new() } }
     }
 
-    fn legend(&self, reduction: &Reduction, partitions: &[&PlacedPartition]) -> String {
-        let mut clauses = Vec::new();
-        if reduction.ids.iter().any(|(simulated, real)| simulated != real) {
-            let simulated: Vec<String> = reduction.ids.iter().map(|(id, _)| id.to_string()).collect();
-            let real: Vec<String> = reduction.ids.iter().map(|(_, id)| id.to_string()).collect();
-            clauses.push(format!("the node ids {} stand for your {}", simulated.join(", "), real.join(", ")));
-        }
+    /// Returns the real name of each partition of the scenario's `topic`, where it differs and its placement is known.
+    fn real_partitions(&self, topic: &str, partitions: &[&PlacedPartition]) -> SortedMap<String, String> {
+        let mut names = SortedMap::new();
         for (index, partition) in partitions.iter().enumerate() {
-            let simulated = format!("{}-{index}", reduction.scenario.topics[0].name);
+            let simulated = format!("{topic}-{index}");
             let real = format!("{}-{}", partition.topic, partition.index);
             if simulated != real && !self.layout.topic_of(partition).placement.is_empty() {
-                clauses.push(format!("{simulated} stands for {real}"));
+                names.insert(simulated, real);
             }
         }
-        if clauses.is_empty() { String::new() } else { format!("In this run, {}.", clauses.join("; ")) }
+        names
     }
 }

@@ -1,7 +1,10 @@
 //! Pure. The nodes and zones that stand in where the input has none.
 
 use super::{Assumption, CheckOptions, misuse};
-use crate::model::{Deployment, Node, Origin, Setting, Settings};
+use crate::{
+    model::{Deployment, Node, Origin, Setting, Settings},
+    readers::ID_KEYS,
+};
 use collections::SortedSet;
 use metadata::config::{broker_keys, file::split_list};
 use scenario::{FIRST_CONTROLLER, ScenarioError};
@@ -66,7 +69,7 @@ fn list<'a>(config: &'a Settings, key: &str) -> Vec<&'a str> {
 ///
 /// The roles say whether the controllers are dedicated, and the voters how many there are. There are as many brokers as
 /// combined controllers, or else three, unless a replication factor or the racks need more. A `broker.rack` stands for
-/// three racks.
+/// three racks. The nodes have the ids that the file names, as far as it does.
 fn infer_nodes(
     deployment: &mut Deployment,
     stated: StatedShape,
@@ -92,13 +95,20 @@ fn infer_nodes(
         return Err(misuse(format!("{controllers} controllers run on as many brokers: raise --brokers")));
     }
 
-    for id in 1..=brokers {
-        let is_controller = is_combined && id <= controllers;
+    let own_id = ID_KEYS.iter().find_map(|key| node_id(&config.get(*key)?.value));
+    let mut voter_ids = voter_ids(config);
+    voter_ids.truncate(controllers as usize);
+    let combined_ids = if is_combined { voter_ids.clone() } else { Vec::new() };
+    let further_ids = further_broker_ids(brokers as usize - combined_ids.len(), own_id, &voter_ids);
+    for (place, id) in (1..).zip(combined_ids.into_iter().chain(further_ids)) {
+        let is_controller = is_combined && place <= controllers;
         deployment.nodes.push(Node { id, is_broker: true, is_controller, ..Node::default() });
     }
     if !is_combined {
-        add_controllers(deployment, controllers);
+        deployment.nodes.extend(voter_ids.iter().map(|&id| Node { id, is_controller: true, ..Node::default() }));
+        add_controllers(deployment, controllers - voter_ids.len() as i32);
     }
+    deployment.nodes.sort_by_key(|node| node.id);
     spread_brokers(deployment, stated.racks.unwrap_or(if has_rack { brokers.min(USUAL) } else { 1 }))?;
     for node in &mut deployment.nodes {
         node.rack = node.zone.as_ref().map(|zone| zone.value.clone());
@@ -108,6 +118,30 @@ fn infer_nodes(
         assumptions.push(Assumption::unless(&["--brokers", "--rack-count"], sentence));
     }
     Ok(())
+}
+
+fn node_id(text: &str) -> Option<i32> {
+    text.trim().parse().ok().filter(|id| *id >= 0)
+}
+
+/// Returns the different ids in `controller.quorum.voters`, in ascending order.
+fn voter_ids(config: &Settings) -> Vec<i32> {
+    let voters = list(config, broker_keys::CONTROLLER_QUORUM_VOTERS.name());
+    let ids: SortedSet<i32> = voters.into_iter().filter_map(|voter| node_id(voter.split_once('@')?.0)).collect();
+    ids.into_iter().collect()
+}
+
+/// Returns so many ids that no voter has. They start at 1, or at the id in the file if that would not be among them.
+fn further_broker_ids(count: usize, own_id: Option<i32>, voter_ids: &[i32]) -> Vec<i32> {
+    let starting_at = |first: i32| {
+        let ids = (first..=i32::MAX).chain(1..first);
+        Vec::from_iter(ids.filter(|id| !voter_ids.contains(id)).take(count))
+    };
+    let usual = starting_at(1);
+    match own_id {
+        Some(id) if !usual.contains(&id) => starting_at(id),
+        _ => usual,
+    }
 }
 
 fn brokers_needed(deployment: &Deployment, stated: StatedShape) -> i32 {

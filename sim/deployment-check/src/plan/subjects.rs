@@ -160,7 +160,7 @@ impl Subject {
 
         let topics = class.partitions.iter().map(|partition| partition.topic.clone()).collect();
         Self {
-            scope: FailureScope { topics, clients: names.clone(), legend: String::new() },
+            scope: FailureScope { topics, clients: names.clone(), ..FailureScope::default() },
             partitions: class.partitions.clone(),
             base: Scenario::default(),
             template,

@@ -42,6 +42,19 @@ impl CheckPlan {
         lines
     }
 
+    /// Names the nodes, the topics and the clients in one sentence.
+    pub fn overview(&self) -> String {
+        let mut all = FailureScope::default();
+        for subject in &self.subjects {
+            all.include(&subject.scope);
+        }
+        let mut parts = vec![self.describe_nodes(), self.layout.product.describe_defaults()];
+        if !self.subjects.is_empty() {
+            parts.push(format!("{} with {}", some_names(&all.topics), some_names(&all.clients)));
+        }
+        format!("Checking {}.", parts.join("; "))
+    }
+
     /// Names the topics and the applications of a scope, as far as those are not all. It is empty if both are.
     pub fn label(&self, scope: &FailureScope) -> String {
         let mut parts = Vec::new();

@@ -143,6 +143,20 @@ fn shape_follows_from_roles_voters_and_rack() {
 }
 
 #[test]
+fn nodes_have_the_ids_that_a_single_file_names() {
+    let ids = |text: &str| {
+        let deployment = plan(&deployment_in(text)).layout.deployment;
+        let brokers = Vec::from_iter(deployment.brokers().map(|node| node.id));
+        (brokers, Vec::from_iter(deployment.controllers().map(|node| node.id)))
+    };
+    let voters = "controller.quorum.voters=0@a:9093,1@b:9093,2@c:9093";
+    assert_eq!(ids(&format!("{voters}\nnode.id=1")), (vec![0, 1, 2], vec![0, 1, 2]));
+    assert_eq!(ids(&format!("{voters}\nnode.id=4\nprocess.roles=broker")), (vec![3, 4, 5], vec![0, 1, 2]));
+    assert_eq!(ids("node.id=1001\nprocess.roles=broker"), (vec![1001, 1002, 1003], vec![101, 102, 103]));
+    assert_eq!(ids("node.id=2\nprocess.roles=broker").0, [1, 2, 3]);
+}
+
+#[test]
 fn defaults_are_neither_raised_nor_lowered() {
     assert_eq!(weakness_ids(&deployment_in(SINGLE_NODE)), ["too-few-brokers", "quorum", "one-replica"]);
     assert_eq!(weakness_ids(&deployment_in("process.roles=broker")), ["one-replica", "one-copy"]);

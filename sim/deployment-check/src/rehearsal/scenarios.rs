@@ -161,7 +161,7 @@ pub(super) fn move_runs(plan: &CheckPlan, moves: &[PlannedMove<'_>]) -> Vec<Stan
         let partitions: Vec<&PlacedPartition> = sample.iter().map(|planned| planned.partition).collect();
         let receivers = sample.iter().flat_map(|planned| planned.adding()).collect();
         let reduction = plan.reduce(subject, &partitions, &receivers);
-        let scope = FailureScope { topics, legend: reduction.legend.clone(), ..subject.scope.clone() };
+        let scope = FailureScope { topics, names: reduction.names.clone(), ..subject.scope.clone() };
         runs.push(rehearsal(plan, "move", moving(&reduction, &sample, 2 * STEADY), Promise::Service, &scope));
 
         let mut crash = moving(&reduction, &sample, STEADY + down);
@@ -183,7 +183,7 @@ pub(super) fn rollout_runs(plan: &CheckPlan, rollout: &GroupRollout) -> Result<V
     let mut runs = Vec::new();
     for subject in plan.subjects_of_largest_class().filter(is_member) {
         let partitions = Vec::from_iter(subject.partitions.iter().take(rollout.members.into()));
-        let Reduction { mut scenario, legend, .. } = plan.reduce(subject, &partitions, &SortedSet::new());
+        let Reduction { mut scenario, names: real_names } = plan.reduce(subject, &partitions, &SortedSet::new());
         let Some(Workload::Group(group)) = scenario.workloads.get_mut(1) else { continue };
         group.clients = rollout.members.into();
         group.processing_time = TimeSpan(PROCESSING_TIME);
@@ -202,7 +202,7 @@ pub(super) fn rollout_runs(plan: &CheckPlan, rollout: &GroupRollout) -> Result<V
         scenario.duration = seconds(at);
         scenario.title =
             format!("Each of {} in turn is down for {}", counted(rollout.members, "member"), rollout.downtime);
-        let scope = FailureScope { legend, ..subject.scope.clone() };
+        let scope = FailureScope { names: real_names, ..subject.scope.clone() };
         runs.push(rehearsal(plan, "deploy", scenario.clone(), Promise::Service, &scope));
 
         // Its partitions wait for its session to expire, however sound the deployment is.

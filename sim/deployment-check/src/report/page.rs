@@ -3,6 +3,7 @@
 //!
 //! Names and values come from the files of a pull request, so each format escapes all text.
 
+use super::terminal::DETAILS;
 use crate::verdict::CheckStatus;
 use history::outcomes::OutcomeName;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -37,6 +38,8 @@ pub(crate) struct Section {
     heading: String,
     blocks: Vec<Block>,
     is_folded: bool,
+    /// Whether the terminal has got it before the runs.
+    is_printed: bool,
 }
 
 /// A part of a section.
@@ -84,13 +87,13 @@ impl Page {
         self.sections.iter().filter(|section| !section.blocks.is_empty())
     }
 
-    /// Formats the sections that are not folded, and then the verdict, which a terminal thus keeps in view.
-    pub(crate) fn text(&self) -> String {
-        let mut text = String::new();
-        for section in self.shown_sections().filter(|section| !section.is_folded) {
-            text += &format!("{}:\n", section.heading);
-            text += &Vec::from_iter(section.blocks.iter().map(Block::text)).join("\n");
-            text.push('\n');
+    /// Formats the sections that a terminal has not got yet, and then the verdict, which it thus keeps in view. The
+    /// folded ones are left out unless it `is_verbose`.
+    pub(crate) fn text(&self, is_verbose: bool) -> String {
+        let due = self.sections.iter().filter(|section| !section.is_printed && (is_verbose || !section.is_folded));
+        let mut text: String = due.map(Section::text).collect();
+        if !is_verbose {
+            text += DETAILS;
         }
         text + &wrap(&format!("{}: {}", self.status, self.headline), "")
     }
@@ -151,12 +154,25 @@ impl Section {
     /// Returns a section with those of the blocks that are not empty.
     pub fn new(heading: impl Into<String>, mut blocks: Vec<Block>) -> Self {
         blocks.retain(|block| !block.is_empty());
-        Self { heading: heading.into(), blocks, is_folded: false }
+        Self { heading: heading.into(), blocks, is_folded: false, is_printed: false }
     }
 
     /// Shows only the heading until the reader opens the section.
     pub fn folded(self) -> Self {
         Self { is_folded: true, ..self }
+    }
+
+    /// Leaves the section out of the text of its page, because the terminal has it already.
+    pub fn printed(self) -> Self {
+        Self { is_printed: true, ..self }
+    }
+
+    /// Formats the section for a terminal, with an empty line after it. It is empty if the section has no content.
+    pub fn text(&self) -> String {
+        if self.blocks.is_empty() {
+            return String::new();
+        }
+        format!("{}:\n{}\n", self.heading, Vec::from_iter(self.blocks.iter().map(Block::text)).join("\n"))
     }
 }
 
@@ -177,7 +193,8 @@ impl Block {
     fn text(&self) -> String {
         match self {
             Self::Paragraph(text) => wrap(text, "  "),
-            Self::List(items) | Self::Facts(items) => items.iter().map(text_item).collect(),
+            Self::List(items) => items.iter().map(text_item).collect(),
+            Self::Facts(items) => items.iter().map(text_fact).collect(),
             Self::Table { headings, rows } => text_table(headings, rows),
             Self::Command(command) => format!("  {command}\n"),
         }
@@ -248,7 +265,8 @@ impl Cell {
         }
     }
 
-    fn content(&self) -> &str {
+    /// Returns the text without any markup.
+    pub fn content(&self) -> &str {
         match self {
             Self::Text(text) | Self::Code(text) | Self::Number(text) | Self::Zero(text) | Self::Alarm(text) => text,
             Self::Term { name, .. } => name,
@@ -283,6 +301,13 @@ impl Cell {
 fn text_item(item: &AdviceItem) -> String {
     let details: String = item.details.iter().map(|detail| wrap(detail, "    ")).collect();
     format!("  - {}{details}", wrap(&item.heading, "    ").trim_start())
+}
+
+/// Puts a label before the first of its lines.
+fn text_fact(fact: &AdviceItem) -> String {
+    const INDENT: &str = "           ";
+    let lines: String = fact.details.iter().map(|line| wrap(line, INDENT)).collect();
+    format!("  {:<2$}{}", fact.heading, lines.trim_start(), INDENT.len() - 2)
 }
 
 fn markdown_item(item: &AdviceItem) -> String {
@@ -369,6 +394,17 @@ mod tests {
 
         assert!(page.markdown().ends_with("|---|--:|\n| `` a\\|` <script> `` | **\\<b>** |\n"), "{}", page.markdown());
         assert!(!page.html().contains("<script>") && !page.html().contains("Empty"));
+    }
+
+    #[test]
+    fn text_has_folded_section_only_if_verbose_and_printed_one_never() {
+        let section = |heading: &str| Section::new(heading, vec![Block::Paragraph("Text.".into())]);
+        let sections = vec![section("Early").printed(), section("Main"), section("Detail").folded()];
+        let page = Page { sections, ..page(Vec::new()) };
+
+        assert_eq!(page.text(false), format!("Main:\n  Text.\n\n{DETAILS}FAIL: It is worse.\n"));
+        assert_eq!(page.text(true), "Main:\n  Text.\n\nDetail:\n  Text.\n\nFAIL: It is worse.\n");
+        assert!(page.markdown().contains("Early") && page.markdown().contains("Detail"));
     }
 
     #[test]

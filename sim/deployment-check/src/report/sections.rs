@@ -1,22 +1,28 @@
 //! Pure. Puts the results of a check on a [`Page`].
 
 use super::{
-    BestChange, COLUMNS, CheckReport, FailureSection, PRICE_LIMITS, footnotes, has_row,
+    CheckReport, FailureSection, line_for_all, line_for_each,
     page::{Block, Cell, Page, Section},
-    remarks,
+    table::{cost_table, footnotes, has_row},
 };
 use crate::{
-    plan::{CheckPlan, Weakness},
+    plan::{CheckPlan, DomainFailure, FailureDomain, Weakness, some_names},
     runs::CheckedFailure,
     verdict::{CheckVerdict, Headline, waiving},
 };
-use collections::SortedSet;
+use collections::{SortedMap, SortedSet};
+use scenario::impact::PartitionEffect;
 use sim::report::{advice::AdviceItem, text};
+use std::cmp::Reverse;
 
 /// Explains the columns, and why a deployment can be `ok` with a long outage or a loss in its table.
-const COST_LEGEND: &str = "Lost records had been acknowledged, and failed ones got an error. A number in bold is a \
+const COST_LEGEND: &str = "Lost records had been acknowledged, and failed ones got an error. A read outage with ≥ is one \
+                           in which there was nothing new to read, because writes had stopped. A number in bold is a \
                            weakness. Even a sound cluster stops when several nodes fail at once, and loses what it \
                            has not flushed in a blackout.";
+/// Follows the tested changes.
+const PRICE_LIMITS: &str =
+    "With little load, the runs show neither a loss of throughput nor the needless failovers of a short timeout.";
 
 /// Returns a page that starts with a verdict.
 pub(crate) fn page(subject: String, verdict: &CheckVerdict, sections: Vec<Section>) -> Page {
@@ -30,12 +36,15 @@ pub(crate) fn of_check(results: &CheckReport<'_>, verdict: &CheckVerdict) -> Vec
         Section::new("Weaknesses", vec![weakness_list(&verdict.weaknesses)]),
         unfinished(results.rows.iter().collect()),
         doubts(verdict),
-        deployment(results),
+        deployment(results.summary),
         costs(results),
         advice(results),
         incidents(results),
+        survey(results.plan),
         explanations(results),
+        all_advice(results),
         caveats(results),
+        model_limits(results),
     ]
 }
 
@@ -53,13 +62,10 @@ pub(crate) fn unfinished(rows: Vec<&CheckedFailure>) -> Section {
     let mut sentences = SortedSet::new();
     for row in rows {
         let Some((_, run)) = row.failed_run() else { continue };
-        let path = row.failed_path();
-        sentences.insert(format!(
-            "{}: {} To repeat it: gregor sim run {}",
-            row.failure.name,
-            text::verdict(run),
-            path.display()
-        ));
+        let mut parts = vec![format!("{}: {}", row.failure.name, text::verdict(run))];
+        parts.extend(row.failure.scope.names.legend());
+        parts.push(format!("To repeat it: gregor sim run {}", row.failed_path().display()));
+        sentences.insert(parts.join(" "));
     }
     Section::new("Runs without a result", vec![Block::sentences(sentences)])
 }
@@ -78,30 +84,70 @@ pub(crate) fn doubts(verdict: &CheckVerdict) -> Section {
 }
 
 /// Describes the nodes, the topics and the clients, with all that was assumed.
-pub(crate) fn deployment(results: &CheckReport<'_>) -> Section {
+pub(crate) fn deployment(summary: &[(&str, String)]) -> Section {
     let mut facts = Vec::new();
-    for lines in results.summary.chunk_by(|(one, _), (other, _)| one == other) {
+    for lines in summary.chunk_by(|(one, _), (other, _)| one == other) {
         let details = lines.iter().map(|(_, line)| line.clone()).collect();
         facts.push(AdviceItem { heading: lines[0].0.into(), details });
     }
     Section::new("What was checked", vec![Block::Facts(facts)])
 }
 
+/// Counts the partitions that the loss of each zone and of each node affects, the worst node first.
+pub(crate) fn survey(plan: &CheckPlan) -> Section {
+    let counts = |failure: &DomainFailure| {
+        [PartitionEffect::Offline, PartitionEffect::BelowMinIsr, PartitionEffect::NewLeader]
+            .map(|effect| failure.count(effect))
+    };
+    let is_node = |failure: &&DomainFailure| matches!(failure.domain, FailureDomain::Node(_));
+    let (mut nodes, zones): (Vec<&DomainFailure>, Vec<_>) = plan.survey.failures.iter().partition(is_node);
+    nodes.sort_by_key(|failure| Reverse((failure.loses_quorum, counts(failure))));
+
+    let mut rows = Vec::new();
+    for failure in zones.into_iter().chain(nodes) {
+        let remark =
+            if failure.loses_quorum { "the quorum is lost".into() } else { some_names(&failure.stopped_topics()) };
+        let mut cells = vec![Cell::Text(failure.domain.to_string())];
+        cells.extend(counts(failure).map(|count| Cell::Number(count.to_string())));
+        cells.push(Cell::Text(remark));
+        rows.push(cells);
+    }
+    let headings = vec!["Without", "No leader", "No writes", "New leader", "Remarks"];
+    Section::new("Partitions that depend on each zone and node", vec![Block::Table { headings, rows }]).folded()
+}
+
 /// Shows the outcomes of the standard failures, and says which did not run.
 pub(crate) fn costs(results: &CheckReport<'_>) -> Section {
     let standard = results.rows.iter().filter(|row| row.failure.incident.is_none()).collect();
     let mut blocks = vec![cost_table(results.plan, standard), Block::Paragraph(COST_LEGEND.into())];
-    blocks.extend(footnotes(results.rows).into_iter().map(Block::Paragraph));
+    blocks.extend(footnotes(results.rows, true).into_iter().map(Block::Paragraph));
     Section::new("What each failure costs", blocks)
 }
 
 /// Lists what the runs note about their results.
 pub(crate) fn caveats(results: &CheckReport<'_>) -> Section {
-    let sentences = super::caveats(results.rows).into_iter().map(|caveat| caveat.sentence);
-    Section::new("Notes on the results", vec![Block::sentences(sentences)]).folded()
+    Section::new("Notes on the results", vec![caveat_list(results.rows, false)]).folded()
 }
 
-fn explanations(results: &CheckReport<'_>) -> Section {
+/// Lists the differences from Kafka that the runs have met.
+pub(crate) fn model_limits(results: &CheckReport<'_>) -> Section {
+    Section::new("What is not modelled", vec![caveat_list(results.rows, true)]).folded()
+}
+
+/// Lists one kind of caveat, each sentence once and with the failures that it concerns.
+fn caveat_list(rows: &[CheckedFailure], is_about_model: bool) -> Block {
+    let mut failures: SortedMap<&String, SortedSet<String>> = SortedMap::new();
+    for row in rows.iter().filter(|row| has_row(row)) {
+        let caveats = row.runs.iter().flat_map(|(_, run)| &run.caveats);
+        for caveat in caveats.filter(|caveat| caveat.is_about_model == is_about_model) {
+            failures.entry(&caveat.sentence).or_default().insert(row.failure.name.into());
+        }
+    }
+    Block::sentences(failures.into_iter().map(|(sentence, names)| format!("{sentence} ({})", some_names(&names))))
+}
+
+/// Explains the main costs, each with the changes that were tried for it.
+pub(super) fn explanations(results: &CheckReport<'_>) -> Section {
     let explained = (0..results.rows.len())
         .filter_map(|index| FailureSection::of(results.plan, results.rows, index, &results.trials[index]));
     Section::new("What happens in each failure", vec![Block::List(explained.map(FailureSection::into_item).collect())])
@@ -113,32 +159,17 @@ fn incidents(results: &CheckReport<'_>) -> Section {
     Section::new("Known incidents that these settings allow", vec![cost_table(results.plan, incidents)]).folded()
 }
 
-/// Returns a table of outcomes, in which those that are weaknesses stand out.
-pub(crate) fn cost_table(plan: &CheckPlan, failures: Vec<&CheckedFailure>) -> Block {
-    let mut rows = Vec::new();
-    for row in failures.into_iter().filter(|row| has_row(row)) {
-        let worst = row.worst();
-        let broken = row.broken_promises(plan.outage_max);
-        let mut cells = vec![Cell::Term { name: row.failure.name.into(), meaning: title(row).into() }];
-        for name in COLUMNS {
-            cells.push(Cell::measured(name, worst.get(name), broken.contains(&name)));
-        }
-        cells.push(Cell::Text(remarks(plan, row)));
-        rows.push(cells);
-    }
-    Block::Table { headings: vec!["Failure", "Lost", "Failed", "Write outage", "Read outage", "Remarks"], rows }
-}
-
-/// Says what happens in a failure that has run.
-pub(crate) fn title(row: &CheckedFailure) -> &str {
-    row.failure.scenario.as_ref().map_or("", |scenario| &scenario.title)
-}
-
-/// Lists the changes that helped most, each with its price in any standard failure.
+/// Lists the changes that helped most, each with its main gains and its main prices in any standard failure.
 pub(crate) fn advice(results: &CheckReport<'_>) -> Section {
-    let mut blocks = vec![Block::List(results.best.iter().map(BestChange::item).collect())];
+    let mut blocks = vec![Block::List(results.best.iter().map(|best| best.item(line_for_all)).collect())];
     if !results.best.is_empty() {
         blocks.push(Block::Paragraph(PRICE_LIMITS.into()));
     }
     Section::new("Tested changes that help", blocks)
+}
+
+/// Like [`advice`], with every gain and price.
+pub(crate) fn all_advice(results: &CheckReport<'_>) -> Section {
+    let items = results.best.iter().map(|best| best.item(line_for_each)).collect();
+    Section::new("All gains and prices of the tested changes", vec![Block::List(items)]).folded()
 }

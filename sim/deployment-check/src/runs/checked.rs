@@ -36,6 +36,7 @@ pub(crate) struct CheckedFailure {
 
 impl CheckedFailure {
     /// Returns a failure with its runs. An incident of which a step did not happen counts as one that does not apply.
+    /// The findings get the user's ids of nodes and names of partitions.
     pub(super) fn new(mut failure: StandardFailure, mut runs: Vec<(u64, RunOutcome)>) -> Self {
         let lacks_step = |run: &RunOutcome| {
             run.failure.as_ref().is_some_and(|it| it.kind == FailureKind::Scenario)
@@ -44,6 +45,9 @@ impl CheckedFailure {
         if failure.incident.is_some() && runs.iter().any(|(_, run)| lacks_step(run)) {
             failure.scenario = Err("properties that keep a step from happening".into());
             runs.clear();
+        }
+        for finding in runs.iter_mut().flat_map(|(_, run)| &mut run.findings) {
+            failure.scope.names.apply_to(finding);
         }
         Self { failure, runs }
     }

@@ -42,7 +42,24 @@ fn check_shows_loss_of_single_node_and_the_change_that_helps() {
     // The runs only confirm the quorum of one and the two topics with one replica.
     let (out, _) =
         sim(folder.path(), "check server.properties consumer.properties --library java --only power-loss", 1);
-    assert!(out.contains("FAIL: 3 weaknesses") && out.contains("With server.log.flush.interval.messages=1"), "{out}");
+    let parts = ["the quorum is lost", "\npower-loss ", "- server.log.flush.interval.messages=1", "FAIL: 3 weaknesses"];
+    assert!(parts.map(|part| out.find(part).expect(&out)).is_sorted(), "{out}");
+}
+
+#[test]
+fn check_explains_runs_only_if_verbose_and_with_the_ids_of_the_user() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = "controller.quorum.voters=71@a:9093,72@b:9093,73@c:9093\ndefault.replication.factor=3\n\
+                  min.insync.replicas=2";
+    fs::write(folder.path().join("server.properties"), server).unwrap();
+    let check = |option: &str| {
+        let out = sim(folder.path(), &format!("check server.properties --only broker-crash --no-advice{option}"), 0).0;
+        Vec::from_iter(out.split_whitespace()).join(" ")
+    };
+
+    let verbose = check(" -v");
+    assert!(verbose.contains("was: kill 7") && verbose.contains("Broker 7"), "{verbose}");
+    assert!(!check("").contains("became the leader"));
 }
 
 /// Partitions share buffers and connections, so only runs can show that a few of them stand for all.
@@ -106,7 +123,9 @@ fn gate_fails_for_known_incident_and_shorter_retention_and_passes_their_cure() {
     fs::write(folder.path().join("new.properties"), format!("{SOUND}{change}")).unwrap();
     let options = "--only offsets-one-replica --no-advice";
 
-    sim(folder.path(), &format!("check new.properties --baseline old.properties --summary report.md {options}"), 1);
+    let arguments = format!("check new.properties --baseline old.properties --summary report.md {options}");
+    let (out, _) = sim(folder.path(), &arguments, 1);
+    assert_eq!(out.matches("What gets worse without a run").count(), 1, "{out}");
     let report = fs::read_to_string(folder.path().join("report.md")).unwrap();
     for evidence in [
         "`new.properties:5`",

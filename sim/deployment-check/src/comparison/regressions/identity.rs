@@ -40,6 +40,10 @@ fn pool(node: &Node) -> Option<&str> {
 
 /// Returns what has become of a node. In a pool, its place counts, because the ids are mostly assumed.
 fn successor<'a>(node: &Node, old: &Deployment, new: &'a Deployment) -> Option<&'a Node> {
+    if !counts_nodes(old) {
+        // One file stands for all nodes.
+        return new.brokers().next();
+    }
     if node.pool.is_none() {
         return new.nodes.iter().find(|other| other.id == node.id);
     }
@@ -187,6 +191,7 @@ mod tests {
             ("/a,/b", "/b,/a", "data-left-behind"),
             ("/b", "/b\nmetadata.log.dir=/m", "data-left-behind"),
             ("id=1", "id=2", "identity-changed"),
+            ("id=1", "id=1001", "identity-changed"),
             ("/a,/b", "/a/, /b,/c", ""),
             ("node.id", "broker.id", ""),
         ] {
