@@ -163,8 +163,7 @@ pub(crate) struct LiveTable<'a> {
 impl<'a> LiveTable<'a> {
     /// Returns a table that has room for these failures.
     pub fn new(plan: &'a CheckPlan, failures: &[StandardFailure]) -> Self {
-        let applicable = failures.iter().filter(|failure| failure.scenario.is_ok());
-        let name_width = applicable.map(|failure| failure.name.len()).fold("FAILURE".len(), usize::max);
+        let name_width = failures.iter().map(|failure| failure.name.len()).fold("FAILURE".len(), usize::max);
         Self { plan, name_width }
     }
 
