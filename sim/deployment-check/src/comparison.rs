@@ -1,19 +1,29 @@
 //! Decides whether a change makes a deployment worse: runs both sides with the same seeds and fault lengths, confirms
 //! the [`differences`] with further seeds, and tests what would undo them. The [`regressions`] need no run.
+//!
+//! If the change [`cures`] something, its [`prices`] do not fail it. Nor does the [`uncertainty`] that the baseline
+//! has too.
 
 mod baseline;
 mod changes;
+mod cures;
 mod differences;
 mod edits;
+mod findings;
 mod gate_report;
 mod pairing;
+mod prices;
 pub(crate) mod regressions;
+#[cfg(test)]
+mod tests;
+mod uncertainty;
 
 pub(crate) use baseline::Baseline;
 pub use baseline::BaselineSource;
 
 use crate::{
     inputs::CheckInput,
+    model::Gap,
     observer::CheckObserver,
     plan::{CheckPlan, Subject, Weakness},
     rehearsal::Rehearsal,
@@ -24,6 +34,7 @@ use crate::{
 use changes::SettingChange;
 use collections::{SortedMap, SortedSet};
 use differences::{CheckedSide, Difference};
+use findings::RunFindings;
 use gate_report::GateReport;
 use sim::batch::{BatchError, advice::AdviceCase};
 
@@ -40,6 +51,8 @@ pub(crate) struct ProposedChange<'a> {
     settings: Vec<SettingChange>,
     /// A sentence on the edits of the input that are not among them.
     unseen: Option<String>,
+    /// What was not read, and may hold such an edit.
+    edited_gaps: Vec<Gap>,
     /// The operation, which is empty for a change of settings.
     rehearsal: Rehearsal,
 }
@@ -51,12 +64,14 @@ impl<'a> ProposedChange<'a> {
         let unseen = edits::unseen_edits(&old.files, &input.reading.files, &settings);
         // A running cluster has no lines to compare.
         let unseen = unseen.filter(|_| !input.has_running_cluster);
-        Self { old: &old.plan, new, settings, unseen, rehearsal: Rehearsal::default() }
+        let gaps = &input.reading.deployment.gaps;
+        let edited_gaps = edits::edited_gaps(&old.files, &input.reading.files, &settings, gaps);
+        Self { old: &old.plan, new, settings, unseen, edited_gaps, rehearsal: Rehearsal::default() }
     }
 
     /// Returns an operation that leads from one plan to another, or to the same.
     pub fn of_operation(old: &'a CheckPlan, new: &'a CheckPlan, rehearsal: Rehearsal) -> Self {
-        Self { old, new, settings: Vec::new(), unseen: None, rehearsal }
+        Self { old, new, settings: Vec::new(), unseen: None, edited_gaps: Vec::new(), rehearsal }
     }
 
     /// Returns what gets worse and needs no run to show it.
@@ -88,12 +103,16 @@ impl<'a> ProposedChange<'a> {
         repeat(&mut new, suspects.iter().map(|suspect| suspect.row).collect(), settings, &mut executor)?;
         repeat(&mut old, suspects.iter().filter_map(|suspect| suspect.old_row).collect(), settings, &mut executor)?;
 
-        let mut gate = GateReport::new(self, &old, &new);
+        let all_seeds = 1..=settings.seeds + FURTHER_SEEDS;
+        let findings =
+            RunFindings::between(&old, &new, |controls| executor.run("prices", controls, all_seeds, &|_| ()))?;
+
+        let mut gate = GateReport::new(self, &old, &new, &findings);
         if !settings.only.is_empty() {
             gate.verdict.headline.reason += " (with only the selected failures)";
         }
 
-        let advised = if settings.tries_changes { &gate.worse[..] } else { &[] };
+        let advised = if settings.tries_changes { &findings.worse[..] } else { &[] };
         let trials = executor.try_changes(&advice_cases(&new.rows, advised, settings.is_thorough))?;
         let priced = PricedChanges::find(&mut executor, &new.rows, &trials)?;
         let best = BestChange::all(&priced, &new.rows, &trials);

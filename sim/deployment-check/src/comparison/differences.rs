@@ -12,6 +12,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use history::outcomes::{OutcomeName, Outcomes};
+use scenario::Scenario;
 
 /// A time is worse if it grows by more than this part of it, and by more than [`TIME_NOISE_MS`].
 const TIME_NOISE_DIVISOR: u64 = 5;
@@ -28,8 +29,13 @@ pub(super) struct CheckedSide<'a> {
 }
 
 impl CheckedSide<'_> {
+    /// Returns the rows, and then their repeats.
+    pub fn all_rows(&self) -> impl Iterator<Item = &CheckedFailure> {
+        self.rows.iter().chain(self.repeats.values())
+    }
+
     /// Returns the outcomes of a row with each seed.
-    fn outcomes(&self, row: usize) -> Vec<Outcomes> {
+    pub fn outcomes(&self, row: usize) -> Vec<Outcomes> {
         let repeated = self.repeats.get(&row).into_iter().flat_map(|repeat| &repeat.runs);
         self.rows[row].runs.iter().chain(repeated).map(|(_, run)| run.outcomes).collect()
     }
@@ -44,18 +50,25 @@ impl CheckedSide<'_> {
         (0..self.rows.len()).filter(|row| matches(&self.rows[*row].failure)).collect()
     }
 
-    fn broken_promises(&self, row: usize) -> Vec<OutcomeName> {
+    /// Returns the outcomes of a row that are weaknesses.
+    pub fn broken_promises(&self, row: usize) -> Vec<OutcomeName> {
         self.rows[row].broken_promises(self.plan.outage_max)
     }
 
     /// Returns whether some failure breaks its promise on this outcome for all of a scope.
-    fn has_weakness(&self, outcome: OutcomeName, scope: &FailureScope) -> bool {
+    pub fn has_weakness(&self, outcome: OutcomeName, scope: &FailureScope) -> bool {
         (0..self.rows.len()).any(|row| {
             let own = &self.rows[row].failure.scope;
             scope.topics.is_subset(&own.topics)
                 && scope.clients.is_subset(&own.clients)
                 && self.broken_promises(row).contains(&outcome)
         })
+    }
+
+    /// Returns whether a row loses records only because its producer does not wait for the followers.
+    fn loses_by_acks(&self, row: usize) -> bool {
+        self.rows[row].failure.name == Failure::IsolatedLeader.name()
+            && self.broken_promises(row).contains(&OutcomeName::Lost)
     }
 
     /// Returns the row that breaks the fewest promises.
@@ -123,9 +136,13 @@ pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Diffe
         for (client, old_client) in with_old_names(&checked.failure.scope.clients, &pairs) {
             for topic in &checked.failure.scope.topics {
                 let old_topic = old_scope.topics.get(topic);
-                let is_added = (shares_topics && old_topic.is_none()) || (shares_clients && old_client.is_none());
+                let is_added_client = shares_clients && old_client.is_none();
+                let is_added = is_added_client || (shares_topics && old_topic.is_none());
                 let candidates = old.rows_for(baseline_name(&checked.failure), old_topic, old_client.as_ref());
-                let counterpart = if is_added || is_rehearsal(&checked.failure) {
+                let counterpart = if is_added_client && new.loses_by_acks(row) {
+                    // That other applications have the same setting is no excuse: the weakness spreads.
+                    Counterpart { row: None, is_stand_in: true }
+                } else if is_added || is_rehearsal(&checked.failure) {
                     Counterpart { row: old.best_of(candidates), is_stand_in: true }
                 } else {
                     // A topic whose partitions differ has several rows.
@@ -210,12 +227,21 @@ fn compared_outcomes(
             missed.retain(|name| earlier.goals().iter().all(|(known, _)| known != name));
         }
     } else if let Ok(scenario) = &checked.failure.scenario
-        && old.plan.subjects.iter().all(|subject| subject.base.cluster.brokers < scenario.cluster.brokers)
+        && is_out_of_reach(scenario, old.plan)
     {
-        // The baseline may have the setting too, and only too few brokers for the incident.
+        // The baseline may have the setting too.
         missed.clear();
     }
     missed
+}
+
+/// Returns whether a deployment is too weak for an incident, whatever its other settings: it has too few brokers, or a
+/// producer whose settings rule out the transactions of the incident, as `acks=1` does.
+fn is_out_of_reach(incident: &Scenario, plan: &CheckPlan) -> bool {
+    let bases = || plan.subjects.iter().map(|subject| &subject.base);
+    let lacks_brokers = bases().all(|base| base.cluster.brokers < incident.cluster.brokers);
+    let lacks_idempotence = bases().any(|base| base.values_of("producer.enable.idempotence") == ["false"]);
+    lacks_brokers || (incident.has_transactions() && lacks_idempotence)
 }
 
 fn difference(
@@ -270,7 +296,7 @@ fn difference(
 }
 
 /// Compares an outcome of two runs.
-fn is_worse(name: OutcomeName, old: &Outcomes, new: &Outcomes) -> bool {
+pub(super) fn is_worse(name: OutcomeName, old: &Outcomes, new: &Outcomes) -> bool {
     let is_longer = |before: u64, after: u64| after > before + (before / TIME_NOISE_DIVISOR).max(TIME_NOISE_MS);
     let Some(after) = new.get(name) else { return false };
     let Some(before) = old.get(name) else { return name.is_harm() && after > 0 };
@@ -291,6 +317,7 @@ fn is_worse(name: OutcomeName, old: &Outcomes, new: &Outcomes) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::tests::{deployment_in, plan};
 
     fn outages(write_ms: u64, read_ms: u64) -> Outcomes {
         Outcomes { write_outage_ms: Some(write_ms), read_outage_ms: Some(read_ms), ..Outcomes::default() }
@@ -308,6 +335,14 @@ mod tests {
         let before = outages(30_000, 25_000);
         assert!(!is_worse(OutcomeName::ReadOutage, &before, &outages(10_000, 45_000)));
         assert!(is_worse(OutcomeName::ReadOutage, &before, &outages(30_000, 45_000)));
+    }
+
+    #[test]
+    fn incident_with_transactions_is_out_of_reach_of_weak_acks() {
+        let with = |line: &str| plan(&deployment_in(&format!("spring.kafka.producer.{line}")));
+        let transacts = with("transaction-id-prefix=a").subjects.remove(0).base;
+        assert!(is_out_of_reach(&transacts, &with("acks=1")));
+        assert!(!is_out_of_reach(&transacts, &with("acks=all")));
     }
 
     #[test]

@@ -1,10 +1,12 @@
-//! Pure. The verdict on a change, and its evidence. Only what gets worse fails, and no improvement offsets it.
+//! Pure. The verdict on a change, and its evidence. Only what gets worse fails, and the price of a cure does not.
 
 use super::{
     ProposedChange,
     changes::SettingChange,
     differences::{self, CheckedSide, Difference},
+    findings::RunFindings,
     regressions,
+    uncertainty::{self, ChangeDoubts},
 };
 use crate::{
     plan::{Weakness, some_names},
@@ -17,46 +19,55 @@ use crate::{
     runs::CheckedFailure,
     verdict::{CheckStatus, CheckVerdict, Headline},
 };
-use collections::SortedSet;
 use protocol::wording::{counted, counted_as};
 use scenario::doubt::Doubt;
 use serde_json::{Value, json};
 use sim::{report::text, search::driver};
 
+/// Follows the table of the costs that do not fail a cure.
+const PRICE_LEGEND: &str = "A sound cluster has these costs too, with the same clients. They do not fail the check.";
+
 /// The result of a comparison.
 pub(super) struct GateReport<'a> {
     /// The verdict. Its weaknesses are the static results that get worse.
     pub verdict: CheckVerdict,
-    /// The outcomes that get worse.
-    pub worse: Vec<Difference>,
-    /// Those that were worse with too few seeds.
-    unconfirmed: Vec<Difference>,
     /// All weaknesses of the new side, as a check without a baseline finds them.
     weaknesses: Vec<Weakness>,
+    /// The doubts of the new side that do not concern the change.
+    old_doubts: Vec<Doubt>,
+    /// The doubts about inputs that the change removes.
+    removed_doubts: Vec<Doubt>,
+    findings: &'a RunFindings,
     change: &'a ProposedChange<'a>,
     old: &'a CheckedSide<'a>,
     new: &'a CheckedSide<'a>,
 }
 
 impl<'a> GateReport<'a> {
-    /// Judges a change by the runs of its sides, which have repeated all failures that looked worse.
-    pub fn new(change: &'a ProposedChange<'a>, old: &'a CheckedSide<'a>, new: &'a CheckedSide<'a>) -> Self {
-        let (worse, unconfirmed) = differences::between(old, new).into_iter().partition(|found| found.is_confirmed);
-
+    /// Judges a change by the runs of its sides.
+    pub fn new(
+        change: &'a ProposedChange<'a>,
+        old: &'a CheckedSide<'a>,
+        new: &'a CheckedSide<'a>,
+        findings: &'a RunFindings,
+    ) -> Self {
         let mut verdict = CheckVerdict::of(new.plan, &new.rows, &[]);
         let weaknesses = std::mem::replace(&mut verdict.weaknesses, change.static_regressions());
-        for doubt in one_sided_doubts(new, old).into_iter().chain(one_sided_doubts(old, new)).chain(lost_runs(old, new))
-        {
+
+        let of_new = std::mem::take(&mut verdict.doubts);
+        let ChangeDoubts { open, old: old_doubts, removed: removed_doubts } =
+            ChangeDoubts::sort(&of_new, old, new, findings, &change.edited_gaps);
+        for doubt in open {
             let waiver =
                 new.plan.subjects.iter().flat_map(|subject| &subject.base.accept).find(|waiver| waiver.covers(&doubt));
             if let Some(waiver) = waiver {
                 verdict.accepted.insert(waiver.clone());
-            } else if !verdict.doubts.iter().any(|known| is_same(known, &doubt)) {
+            } else {
                 verdict.doubts.push(doubt);
             }
         }
 
-        let mut report = Self { verdict, worse, unconfirmed, weaknesses, change, old, new };
+        let mut report = Self { verdict, weaknesses, old_doubts, removed_doubts, findings, change, old, new };
         let (status, reason) = report.conclude();
         report.verdict.status = status;
         report.verdict.headline = Headline::new(status, reason);
@@ -64,14 +75,15 @@ impl<'a> GateReport<'a> {
     }
 
     fn all_rows(&self) -> impl Iterator<Item = &CheckedFailure> {
-        [self.new, self.old].into_iter().flat_map(|side| side.rows.iter().chain(side.repeats.values()))
+        self.new.all_rows().chain(self.old.all_rows()).chain(&self.findings.controls)
     }
 
     /// Returns the status and the reason for it.
     fn conclude(&self) -> (CheckStatus, String) {
         let unfinished: Vec<_> = self.all_rows().filter_map(CheckedFailure::failed_run).map(|(_, run)| run).collect();
         let no_result = format!("no result for {}", counted(unfinished.len(), "run"));
-        let regressions = self.verdict.weaknesses.len() + self.worse.len();
+        let regressions = self.verdict.weaknesses.len() + self.findings.worse.len();
+        let missing = uncertainty::missing_results(self.old, self.new);
         let doubts = self.verdict.doubts.len();
 
         if unfinished.iter().any(|run| driver::process_failure(run).is_some()) {
@@ -79,24 +91,34 @@ impl<'a> GateReport<'a> {
         } else if unfinished.iter().any(|run| run.violations() > 0) {
             (CheckStatus::Bug, no_result)
         } else if regressions > 0 {
-            let gain = match self.cured().len() {
-                0 => String::new(),
-                count => format!(", and removes {}", counted_as(count, "weakness", "weaknesses")),
-            };
+            let gain = if self.findings.cured.is_empty() { "" } else { ", although it removes a weakness" };
             (CheckStatus::Fail, format!("this change makes {} worse{gain}", counted(regressions, "result")))
-        } else if !unfinished.is_empty() {
-            (CheckStatus::Inconclusive, no_result)
+        } else if missing > 0 {
+            (CheckStatus::Inconclusive, format!("no result for {}", counted(missing, "run")))
         } else if doubts > 0 {
             (
                 CheckStatus::Inconclusive,
                 format!("no run got worse, but {}", counted_as(doubts, "doubt remains", "doubts remain")),
             )
-        } else if self.weaknesses.is_empty() {
-            (CheckStatus::Ok, "nothing gets worse".into())
         } else {
-            let remain = counted_as(self.weaknesses.len(), "weakness remains", "weaknesses remain");
-            (CheckStatus::Ok, format!("nothing gets worse, but {remain}"))
+            (CheckStatus::Ok, self.passing_reason())
         }
+    }
+
+    fn passing_reason(&self) -> String {
+        let mut reason = String::from(match (self.findings.cured.is_empty(), self.findings.prices.is_empty()) {
+            (true, _) => "nothing gets worse",
+            (false, true) => "this change removes a weakness, and nothing gets worse",
+            (false, false) => "this change removes a weakness, at a price",
+        });
+        if !self.weaknesses.is_empty() {
+            reason += &format!("; {}", counted_as(self.weaknesses.len(), "weakness remains", "weaknesses remain"));
+        }
+        if !self.old_doubts.is_empty() {
+            let questions = counted_as(self.old_doubts.len(), "question stays", "questions stay");
+            reason += &format!("; {questions} open");
+        }
+        reason
     }
 
     /// Returns the sections of the page. `results` are those of the new side.
@@ -104,21 +126,29 @@ impl<'a> GateReport<'a> {
         let rehearsed = self.new.rows.iter().filter(|row| differences::is_rehearsal(&row.failure)).collect();
         let rehearsal =
             vec![Block::sentences(self.change.rehearsal.notes.clone()), table::cost_table(self.new.plan, rehearsed)];
+        let mut prices = vec![self.table(&self.findings.prices, false)];
+        if !self.findings.prices.is_empty() {
+            prices.push(Block::Paragraph(PRICE_LEGEND.into()));
+        }
+        let unconfirmed = vec![self.table(&self.findings.unconfirmed, false)];
+        let old_doubts = self.old_doubts.iter().map(|doubt| format!("{doubt}."));
         let [changes, regressed] = static_sections(&self.change.settings, &self.verdict.weaknesses);
 
         vec![
             changes.printed(),
             regressed.printed(),
             Section::new("The rehearsal", rehearsal),
-            Section::new("What gets worse in the runs", vec![self.table(&self.worse)]),
+            Section::new("What gets worse in the runs", vec![self.table(&self.findings.worse, true)]),
             Section::new("Why it gets worse", vec![Block::sentences(self.causes())]).folded(),
             sections::advice(results),
-            Section::new("Weaknesses that the change removes", vec![Block::sentences(self.cured())]),
+            Section::new("Weaknesses that the change removes", vec![Block::sentences(self.findings.cured.clone())]),
+            Section::new("The price of that", prices),
             Section::new("What you must judge yourself", vec![Block::sentences(self.cautions())]),
             sections::unfinished(self.all_rows().collect()),
             sections::doubts(&self.verdict),
+            Section::new("Open questions that do not concern the change", vec![Block::sentences(old_doubts)]),
             Section::new("Weaknesses after the change", vec![sections::weakness_list(&self.weaknesses)]).folded(),
-            Section::new("Worse with too few seeds to rule out chance", vec![self.table(&self.unconfirmed)]).folded(),
+            Section::new("Worse with too few seeds to rule out chance", unconfirmed).folded(),
             sections::costs(results).folded(),
             sections::deployment(results.summary).folded(),
             sections::all_advice(results),
@@ -133,11 +163,14 @@ impl<'a> GateReport<'a> {
         if !self.change.settings.is_empty() {
             cautions.extend(regressions::cautions(self.old.plan, self.new.plan, &self.change.settings));
         }
+        for Doubt { cause, .. } in &self.removed_doubts {
+            cautions.push(format!("The runs cannot show what it does to remove this from the baseline: {cause}."));
+        }
         cautions
     }
 
     /// Returns a table in which the topics and applications with the same difference share a row, that of the worst.
-    fn table(&self, differences: &[Difference]) -> Block {
+    fn table(&self, differences: &[Difference], is_alarm: bool) -> Block {
         let name = |found: &Difference| self.new.rows[found.row].failure.name;
         let is_alike = |one: &&Difference, other: &&Difference| {
             name(one) == name(other)
@@ -149,14 +182,14 @@ impl<'a> GateReport<'a> {
         let mut rows = Vec::new();
         for (scope, alike) in merge_alike(differences.iter().map(|found| (found.scope.clone(), found)), is_alike) {
             let worst = alike.into_iter().max_by_key(|found| found.after).expect("a row has a difference");
-            let Difference { row, outcome, before, after, worse_seeds, seeds, is_confirmed, .. } = worst;
+            let Difference { row, outcome, before, after, worse_seeds, seeds, .. } = worst;
             let label = self.new.plan.label(&scope);
             rows.push(vec![
                 Cell::Code(self.new.rows[*row].failure.name.into()),
                 Cell::Text(if label.is_empty() { some_names(&scope.topics) } else { label }),
                 Cell::Text(outcome.key().replace('_', " ")),
                 Cell::measured(*outcome, *before, false),
-                Cell::measured(*outcome, Some(*after), *is_confirmed),
+                Cell::measured(*outcome, Some(*after), is_alarm),
                 Cell::Number(format!("{worse_seeds} of {seeds}")),
             ]);
         }
@@ -166,29 +199,13 @@ impl<'a> GateReport<'a> {
     /// Explains the first outcome that gets worse in each row.
     fn causes(&self) -> Vec<String> {
         let mut causes = Vec::new();
-        for of_row in self.worse.chunk_by(|one, other| one.row == other.row) {
+        for of_row in self.findings.worse.chunk_by(|one, other| one.row == other.row) {
             let row = &self.new.rows[of_row[0].row];
             let mut sentences = vec![format!("{}: {}.", row.failure.name, table::title(row))];
             sentences.extend(row.findings(of_row[0].outcome).take(1).map(text::paragraph));
             causes.push(sentences.join(" "));
         }
         causes
-    }
-
-    /// Describes the weaknesses of the baseline of whose kind none is left.
-    fn cured(&self) -> Vec<String> {
-        let broken = self
-            .new
-            .rows
-            .iter()
-            .filter(|row| !row.is_complete() || !row.broken_promises(self.new.plan.outage_max).is_empty());
-        let mut left: SortedSet<&str> = broken.map(|row| row.failure.name).collect();
-        left.extend(self.weaknesses.iter().map(|weakness| weakness.id));
-
-        let mut earlier = CheckVerdict::of(self.old.plan, &self.old.rows, &[]).weaknesses;
-        // A topic that gets a graver weakness is no longer said to have the lesser one.
-        earlier.retain(|weakness| self.verdict.weaknesses.iter().all(|new| new.topics.is_disjoint(&weakness.topics)));
-        earlier.into_iter().filter(|weakness| !left.contains(&weakness.id)).map(|weakness| weakness.what).collect()
     }
 
     /// Returns what the JSON of a comparison has besides that of a check.
@@ -204,8 +221,11 @@ impl<'a> GateReport<'a> {
             "changes": self.change.settings,
             "cautions": self.cautions(),
             "rehearsal": self.change.rehearsal.notes,
-            "worse": Vec::from_iter(self.worse.iter().map(entry)),
-            "unconfirmed": Vec::from_iter(self.unconfirmed.iter().map(entry)),
+            "worse": Vec::from_iter(self.findings.worse.iter().map(entry)),
+            "cured": self.findings.cured,
+            "prices": Vec::from_iter(self.findings.prices.iter().map(entry)),
+            "unconfirmed": Vec::from_iter(self.findings.unconfirmed.iter().map(entry)),
+            "old_doubts": self.old_doubts,
             "all_weaknesses": self.weaknesses,
         })
     }
@@ -217,39 +237,6 @@ pub(super) fn static_sections(changes: &[SettingChange], regressed: &[Weakness])
         Section::new("What changes", vec![settings_table(changes)]),
         Section::new("What gets worse without a run", vec![sections::weakness_list(regressed)]),
     ]
-}
-
-fn is_same(one: &Doubt, other: &Doubt) -> bool {
-    one.id == other.id && one.value == other.value
-}
-
-/// Returns the doubts about inputs that only one side has. The runs cannot show what it does to add such a setting, or
-/// to remove it.
-fn one_sided_doubts(side: &CheckedSide<'_>, other: &CheckedSide<'_>) -> SortedSet<Doubt> {
-    let is_shared = |doubt: &Doubt| {
-        other.plan.subjects.iter().flat_map(|subject| &subject.base.doubts).any(|known| is_same(known, doubt))
-    };
-    let matters =
-        |doubt: &Doubt| doubt.file.is_some() && doubt.outcomes.iter().any(|name| differences::is_compared(*name));
-    let runs = side.rows.iter().flat_map(|row| &row.runs);
-    let doubts = runs.flat_map(|(_, run)| run.doubts.open.iter().chain(&run.doubts.minor));
-    doubts.filter(|doubt| matters(doubt) && !is_shared(doubt)).cloned().collect()
-}
-
-/// Returns a doubt for each standard failure that only the baseline can run.
-fn lost_runs(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Doubt> {
-    let has_run = |side: &CheckedSide<'_>, name: &str| {
-        side.rows.iter().any(|row| row.failure.name == name && !row.runs.is_empty())
-    };
-    let mut doubts = Vec::new();
-    for CheckedFailure { failure, .. } in &new.rows {
-        let (Err(reason), None) = (&failure.scenario, &failure.incident) else { continue };
-        if has_run(old, failure.name) && !has_run(new, failure.name) {
-            let cause = format!("{} does not run with {reason}", failure.name);
-            doubts.push(Doubt::new(failure.name, cause.as_str(), "assume that it gets worse"));
-        }
-    }
-    doubts
 }
 
 fn settings_table(changes: &[SettingChange]) -> Block {

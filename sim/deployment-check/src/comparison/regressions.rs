@@ -101,25 +101,48 @@ fn lowest(plan: &CheckPlan, key: &str) -> u64 {
     broker_values(plan, key).iter().map(|value| limit(value)).min().unwrap_or(u64::MAX)
 }
 
+/// Describes the static weaknesses of the baseline `old` that are gone, or that some of their topics no longer have.
+pub(super) fn cured(old: &CheckPlan, new: &CheckPlan) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for weakness in &old.weaknesses {
+        let Some(mut topics) = topics_without(weakness, new) else { continue };
+        // To delete a topic cures nothing.
+        topics.retain(|name| new.layout.deployment.topics.iter().any(|topic| topic.name == *name));
+        if topics == weakness.topics {
+            sentences.push(weakness.what.clone());
+        } else if !topics.is_empty() {
+            sentences.push(format!("{} This is cured for {}.", weakness.what, some_names(&topics)));
+        }
+    }
+    sentences
+}
+
 /// Returns a weakness with those of its topics that had neither it nor a graver one, unless there are none.
 fn if_new(weakness: &Weakness, old: &CheckPlan) -> Option<Weakness> {
-    let gravity = |id: &str| BY_GRAVITY.iter().position(|listed| *listed == id);
-    let includes_it = |earlier: &&Weakness| match (gravity(earlier.id), gravity(weakness.id)) {
-        (Some(before), Some(after)) => before <= after,
-        _ => {
-            earlier.id == weakness.id
-                || (matches!(earlier.id, weakness_id::ONE_REPLICA | weakness_id::TOO_FEW_BROKERS)
-                    && WITHIN_ONE_REPLICA.contains(&weakness.id))
-        }
-    };
-    let earlier: Vec<&Weakness> = old.weaknesses.iter().filter(includes_it).collect();
-
-    let mut new = weakness.clone();
-    new.topics.retain(|topic| earlier.iter().all(|earlier| !earlier.topics.contains(topic)));
+    let mut new = Weakness { topics: topics_without(weakness, old)?, ..weakness.clone() };
     if new.topics != weakness.topics {
         new.what += &format!(" This is new for {}.", some_names(&new.topics));
     }
-    (earlier.is_empty() || !new.topics.is_empty()).then_some(new)
+    Some(new)
+}
+
+/// Returns the topics of a weakness that have neither it nor a graver one in another plan, or `None` if that plan has
+/// all of the weakness. One of the quorum has no topics.
+fn topics_without(weakness: &Weakness, other: &CheckPlan) -> Option<SortedSet<String>> {
+    let gravity = |id: &str| BY_GRAVITY.iter().position(|listed| *listed == id);
+    let includes_it = |known: &&Weakness| match (gravity(known.id), gravity(weakness.id)) {
+        (Some(of_known), Some(own)) => of_known <= own,
+        _ => {
+            known.id == weakness.id
+                || (matches!(known.id, weakness_id::ONE_REPLICA | weakness_id::TOO_FEW_BROKERS)
+                    && WITHIN_ONE_REPLICA.contains(&weakness.id))
+        }
+    };
+    let known: Vec<&Weakness> = other.weaknesses.iter().filter(includes_it).collect();
+
+    let mut topics = weakness.topics.clone();
+    topics.retain(|topic| known.iter().all(|known| !known.topics.contains(topic)));
+    (known.is_empty() || !topics.is_empty()).then_some(topics)
 }
 
 fn of_nodes(old: &Layout, new: &Layout) -> Vec<Weakness> {
@@ -340,7 +363,10 @@ mod tests {
     use crate::{
         comparison::changes::SettingChange,
         model::Deployment,
-        plan::{CheckOptions, tests::sound_deployment},
+        plan::{
+            CheckOptions,
+            tests::{plan, sound_deployment},
+        },
     };
 
     fn regressions(old: &Deployment, new: &Deployment) -> Vec<Weakness> {
@@ -414,6 +440,19 @@ mod tests {
 
         let found = regressions(&old, &sound_deployment("", &[("logs", "replicas: 1"), ("payments", "replicas: 1")]));
         assert_eq!(Vec::from_iter(&found[0].topics), ["payments"]);
+    }
+
+    #[test]
+    fn weakness_is_cured_for_topic_that_stays_and_gets_no_graver_one() {
+        let count = |old: &[(&str, &str)], new: &[(&str, &str)]| {
+            let [old, new] = [old, new].map(|topics| plan(&sound_deployment("", topics)));
+            cured(&old, &new).len()
+        };
+        let weak = [("audit", "replicas: 1"), ("logs", "replicas: 1")];
+        assert_eq!(count(&weak, &[("audit", "replicas: 3"), ("logs", "replicas: 1")]), 1);
+        assert_eq!(count(&weak, &weak), 0);
+        assert_eq!(count(&weak, &[("logs", "replicas: 1")]), 0);
+        assert_eq!(count(&[("logs", "replicas: 2")], &[("logs", "replicas: 1")]), 0);
     }
 
     #[test]

@@ -203,7 +203,8 @@ fn weak_acks(failure: &StandardFailure) -> Option<KeyValue> {
     Some(KeyValue::new(&acks.name, acks.written_value()))
 }
 
-fn harm(outcome: OutcomeName) -> String {
+/// Says what happens if an outcome breaks a promise, as the start of a sentence.
+pub(crate) fn harm(outcome: OutcomeName) -> String {
     match outcome {
         OutcomeName::Lost => "Acknowledged records are lost".into(),
         OutcomeName::Acknowledged => "Too few records are acknowledged".into(),

@@ -1,0 +1,58 @@
+//! Sorts the results of both sides into what a change cures, what it makes worse, and the price of its cure.
+
+use super::{
+    cures,
+    differences::{self, CheckedSide, Difference},
+    prices,
+};
+use crate::{runs::CheckedFailure, standard::StandardFailure};
+use sim::batch::BatchError;
+
+/// How the runs of a deployment compare with those of its baseline.
+#[derive(Default)]
+pub(super) struct RunFindings {
+    /// A sentence for each weakness or loss that the change removes, also for one that needs no run.
+    pub cured: Vec<String>,
+    /// The outcomes that get worse, in the order of their rows.
+    pub worse: Vec<Difference>,
+    /// Those that were worse with too few seeds.
+    pub unconfirmed: Vec<Difference>,
+    /// Those that are the price of the cure, and so in neither list.
+    pub prices: Vec<Difference>,
+    /// The runs that have decided what is a price.
+    pub controls: Vec<CheckedFailure>,
+}
+
+impl RunFindings {
+    /// Compares two sides that have repeated all failures that looked worse. `run` executes failures with all their
+    /// seeds, and returns them in order.
+    ///
+    /// # Errors
+    /// Those of `run`.
+    pub fn between(
+        old: &CheckedSide<'_>,
+        new: &CheckedSide<'_>,
+        run: impl FnOnce(Vec<StandardFailure>) -> Result<Vec<CheckedFailure>, BatchError>,
+    ) -> Result<Self, BatchError> {
+        let cured = cures::between(old, new);
+        let mut controls = Vec::new();
+        let mut suspects = Vec::new();
+        for found in differences::between(old, new) {
+            let control = if cured.is_empty() { None } else { prices::control(old, new, &found) };
+            suspects.push((found, control.is_some().then_some(controls.len())));
+            controls.extend(control);
+        }
+
+        let mut findings = Self { cured, controls: run(controls)?, ..Self::default() };
+        for (found, control) in suspects {
+            if control.is_some_and(|index| prices::is_price(new, &found, &findings.controls[index])) {
+                findings.prices.push(found);
+            } else if found.is_confirmed {
+                findings.worse.push(found);
+            } else {
+                findings.unconfirmed.push(found);
+            }
+        }
+        Ok(findings)
+    }
+}

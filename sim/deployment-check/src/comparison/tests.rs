@@ -1,0 +1,145 @@
+//! Tests of the verdict on a change. A few lines of arithmetic stand in for the simulator.
+
+use super::*;
+use crate::{
+    plan::tests::plan,
+    readers::{FileRole, InputFile, ReadOptions, read},
+    standard::FaultLengths,
+    verdict::CheckStatus::{self, Fail, Inconclusive},
+};
+use history::outcomes::Outcomes;
+use scenario::doubt::RunDoubts;
+use sim::run::RunOutcome;
+
+const SOUND: &str = "default.replication.factor=3\nmin.insync.replicas=2\n";
+
+/// Returns roughly what Kafka does when a leader crashes or is isolated.
+fn simulate(failure: StandardFailure) -> CheckedFailure {
+    let scenario = failure.scenario.as_ref().unwrap();
+    let value = |key: &str| scenario.values_of(key).remove(0);
+    let millis = |key: &str| Some(value(key).parse::<u64>().unwrap());
+    let mut outcomes = Outcomes { lost: Some(0), duplicated: Some(0), write_outage_ms: Some(0), ..Outcomes::default() };
+    let has_followers = value("topic.replicas") != "1";
+    if failure.name == "broker-crash" {
+        outcomes.write_outage_ms = millis("server.broker.session.timeout.ms");
+    } else if has_followers && value("producer.acks") == "1" {
+        outcomes.lost = Some(300);
+    } else if has_followers {
+        outcomes.write_outage_ms = millis("producer.request.timeout.ms");
+        outcomes.duplicated = Some(u64::from(value("producer.enable.idempotence") == "false"));
+    }
+
+    let missed = scenario.missed_expectations(&outcomes);
+    let doubts = RunDoubts { open: scenario.doubts.clone(), ..RunDoubts::default() };
+    let run = RunOutcome { outcomes, missed, doubts, ..RunOutcome::default() };
+    CheckedFailure { failure, runs: vec![(1, run)] }
+}
+
+/// Returns the plan of a sound cluster with further server properties, and a producer for each further text.
+fn plan_of(library: Option<&str>, texts: &[&str]) -> CheckPlan {
+    let server = format!("{SOUND}{}", texts[0]);
+    let mut files = vec![InputFile { path: "server.properties".into(), text: server, role: FileRole::Server }];
+    for (index, text) in texts[1..].iter().enumerate() {
+        files.push(InputFile { path: format!("{index}.properties"), text: text.to_string(), role: FileRole::Producer });
+    }
+    let options = ReadOptions { library: library.map(String::from), ..ReadOptions::default() };
+    plan(&read(&files, &options, &|_| None).unwrap().deployment)
+}
+
+fn checked(plan: &CheckPlan) -> CheckedSide<'_> {
+    let mut failures = plan.failures(FaultLengths::default());
+    failures.retain(|failure| matches!(failure.name, "broker-crash" | "isolated-leader"));
+    CheckedSide { plan, rows: failures.into_iter().map(simulate).collect(), repeats: SortedMap::new() }
+}
+
+/// Returns the status of a change, and the number of its prices.
+fn judge(library: Option<&str>, old: &[&str], new: &[&str]) -> (CheckStatus, usize) {
+    let old_plan = plan_of(library, old);
+    let new_plan = plan_of(library, new);
+    let old = checked(&old_plan);
+    let new = checked(&new_plan);
+
+    let change = ProposedChange::of_operation(&old_plan, &new_plan, Rehearsal::default());
+    let findings = RunFindings::between(&old, &new, |controls| Ok(controls.into_iter().map(simulate).collect()));
+    let findings = findings.unwrap();
+    let gate = GateReport::new(&change, &old, &new, &findings);
+    (gate.verdict.status, findings.prices.len())
+}
+
+const JAVA: Option<&str> = Some("java");
+
+#[test]
+fn cure_passes_with_cost_of_standard_cluster_as_its_price() {
+    assert_eq!(judge(JAVA, &["", "acks=1"], &["", "acks=all"]), (CheckStatus::Ok, 1));
+    assert_eq!(judge(JAVA, &["default.replication.factor=1"], &[""]), (CheckStatus::Ok, 1));
+    assert_eq!(judge(JAVA, &["", "acks=1\nrequest.timeout.ms=5000"], &["", "acks=all"]), (CheckStatus::Ok, 1));
+}
+
+#[test]
+fn cost_of_standard_cluster_fails_without_cure() {
+    assert_eq!(judge(JAVA, &["", "acks=all\nrequest.timeout.ms=5000"], &["", "acks=all"]), (Fail, 0));
+}
+
+#[test]
+fn cure_excuses_no_other_part_of_its_change() {
+    for (server, producer) in [
+        ("broker.session.timeout.ms=20000", "acks=all"),
+        ("log.retention.hours=1", "acks=all"),
+        ("", "acks=all\nrequest.timeout.ms=40000"),
+        ("", "acks=all\nenable.idempotence=false"),
+    ] {
+        assert_eq!(judge(JAVA, &["", "acks=1"], &[server, producer]).0, Fail, "{server} {producer}");
+    }
+}
+
+#[test]
+fn cure_fails_with_new_loss_or_outage_beyond_limit() {
+    assert_eq!(judge(JAVA, &["default.replication.factor=1", "acks=1"], &["", "acks=1"]).0, Fail);
+    let [old, new] = ["1", "all"].map(|acks| format!("acks={acks}\nrequest.timeout.ms=60000"));
+    assert_eq!(judge(JAVA, &["", &old], &["", &new]).0, Fail);
+}
+
+#[test]
+fn duplicate_is_price_only_if_producer_had_no_idempotence_before() {
+    let library = Some("librdkafka");
+    let one_replica = "default.replication.factor=1";
+    let plain = "acks=all\nsocket.timeout.ms=30000";
+    let idempotent = format!("{plain}\nenable.idempotence=true");
+    assert_eq!(judge(library, &[one_replica, plain], &["", plain]), (CheckStatus::Ok, 2));
+    assert_eq!(judge(library, &[one_replica, &idempotent], &["", plain]).0, Fail);
+}
+
+#[test]
+fn old_weakness_fails_only_if_it_spreads() {
+    assert_eq!(judge(JAVA, &["", "acks=1"], &["", "acks=1\nlinger.ms=20"]).0, CheckStatus::Ok);
+    assert_eq!(judge(JAVA, &["", "acks=1"], &["", "acks=1", "acks=all"]).0, CheckStatus::Ok);
+    assert_eq!(judge(JAVA, &["", "acks=1"], &["", "acks=1", "acks=1"]).0, Fail);
+}
+
+#[test]
+fn doubt_blocks_only_the_change_that_adds_it() {
+    // Without a library, both sides have a doubt about every outcome.
+    assert_eq!(judge(None, &["", "acks=all"], &["", "acks=all\nlinger.ms=20"]).0, CheckStatus::Ok);
+    assert_eq!(judge(None, &["", "acks=1"], &["", "acks=all"]).0, CheckStatus::Ok);
+
+    let with_plugin = "acks=all\ninterceptor.classes=com.example.Filter";
+    assert_eq!(judge(JAVA, &["", "acks=all"], &["", with_plugin]).0, Inconclusive);
+    assert_eq!(judge(JAVA, &["", with_plugin], &["", "acks=all"]).0, CheckStatus::Ok);
+}
+
+#[test]
+fn old_doubt_blocks_if_it_covers_outcome_that_looks_worse() {
+    let [old_plan, new_plan] = ["acks=all", "acks=all\nlinger.ms=20"].map(|text| plan_of(None, &["", text]));
+    let mut old = checked(&old_plan);
+    let mut new = checked(&new_plan);
+    for side in [&mut old, &mut new] {
+        let repeat = simulate(side.rows[0].failure.clone());
+        side.repeats.insert(0, repeat);
+    }
+    new.rows[0].runs[0].1.outcomes.write_outage_ms = Some(20_000);
+
+    let change = ProposedChange::of_operation(&old_plan, &new_plan, Rehearsal::default());
+    let findings = RunFindings::between(&old, &new, |_| Ok(Vec::new())).unwrap();
+    assert_eq!(findings.unconfirmed.len(), 1);
+    assert_eq!(GateReport::new(&change, &old, &new, &findings).verdict.status, Inconclusive);
+}
