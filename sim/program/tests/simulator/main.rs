@@ -5,6 +5,7 @@
 mod calibration;
 mod check;
 mod commands;
+mod cures;
 mod hashes;
 mod scenarios;
 mod search;
