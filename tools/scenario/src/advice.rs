@@ -47,8 +47,9 @@ const CANDIDATES: &[Candidate] = &[
     (LOSS, &[ACKS, MIN_ISR, REPLICAS, CLEAN]),
     (&[Lost, Torn], &[ACKS, "server.log.flush.interval.messages<=1"]),
     (&[WriteOutage, Offline, Failed], &["server.min.insync.replicas<=2", REPLICAS]),
+    // Where `ACKS` does not turn idempotence on, it alone exchanges a loss for duplicates, and so is no advice.
     (
-        &[Duplicated, Reordered],
+        &[Lost, Duplicated, Reordered],
         &[ACKS, "producer.enable.idempotence=true", "producer.max.in.flight.requests.per.connection<=5", AWAITS],
     ),
     (&[Reordered], &["producer.max.in.flight.requests.per.connection<=1", AWAITS]),
@@ -85,6 +86,7 @@ const TIMEOUTS: &[Candidate] = &[
     // With only the producer's, the records would wait for the consumer instead.
     (OUTAGES, &["producer.request.timeout.ms<=5000", "consumer.request.timeout.ms<=5000"]),
     (OUTAGES, &["server.broker.session.timeout.ms<=6000"]),
+    (OUTAGES, &["server.zookeeper.session.timeout.ms<=6000"]),
     (&[WriteOutage], &["server.replica.lag.time.max.ms<=10000"]),
     (&[ReadOutage], &["consumer.session.timeout.ms<=10000"]),
     (&[ReadOutage], &["group.share.record.lock.duration.ms<=15000"]),

@@ -2,6 +2,7 @@
 
 use crate::{
     ByteSize, CopiedProperties, InvalidValue, KafkaVersion, PropertyMap, TimeSpan, differences, is_default, is_one,
+    version::ZOOKEEPER_SESSION,
 };
 use collections::{SortedMap, SortedSet};
 use metadata::config::{BrokerKey, ConfigValue, Properties, PropertyOrigin, broker_keys};
@@ -134,7 +135,7 @@ pub struct ClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub kafka: Option<KafkaVersion>,
-    /// Whether your cluster has ZooKeeper. A run has KRaft all the same, so the length of a failover is inconclusive.
+    /// Whether your cluster has ZooKeeper. A run has KRaft, but fails over after `zookeeper.session.timeout.ms`.
     /// A version before 3.3 implies this, and so does `zookeeper.connect` in `config`.
     #[serde(skip_serializing_if = "is_default")]
     pub zookeeper: bool,
@@ -259,7 +260,8 @@ impl ClusterSpec {
         let own = self.node_properties.get(&id.to_string()).into_iter().flat_map(|own| own.iter());
         let given = self.properties.iter().chain(own).map(|(name, value)| (name.clone(), value.clone()));
         let defaults = self.default_properties().into_iter().map(|(name, value)| (name.to_owned(), value));
-        defaults.chain(given).chain(rack).collect()
+        // The defaults have ZooKeeper's session under the key that a node knows.
+        defaults.chain(given).chain(rack).filter(|(name, _)| name != ZOOKEEPER_SESSION).collect()
     }
 
     /// Returns the server properties that [`Self::defaults`] stands for.
@@ -272,6 +274,9 @@ impl ClusterSpec {
                 .collect(),
             Defaults::Short => SHORT.map(|(name, value)| (name, value.to_owned())).into(),
         };
+        if let Some(session_ms) = self.zookeeper_session_ms() {
+            properties.push((broker_keys::BROKER_SESSION_TIMEOUT_MS.name(), session_ms.to_string()));
+        }
         // Only a bound, which lets a test choose the shortest locks that Kafka has.
         properties.push(("group.share.min.record.lock.duration.ms", "1000".to_owned()));
         if self.shrinks_internal_topics() {

@@ -24,6 +24,7 @@ mod retention;
 pub(crate) mod server_keys;
 mod situation;
 
+pub use server_keys::can_only_slow_down;
 pub use situation::{RunFacts, Situation};
 
 use crate::{Defaults, InvalidValue, Scenario, differences, is_default};
@@ -263,9 +264,21 @@ impl Scenario {
                 // The default of one record only shows that the producer has run.
                 (Acknowledged, _) => expected.min > Some(1),
                 (WriteOutage, _) if self.expect.settles_within.is_some() => true,
+                (Failed, _) => {
+                    expected.max.is_some() && bound_ms.is_none_or(|bound| self.could_give_up(bound, outcomes))
+                }
                 (_, Some((bound, actual))) if name.is_time() => expected.max.is_some_and(|max| actual + bound > max),
                 _ => expected.max.is_some(),
             }
+        })
+    }
+
+    /// Returns whether a producer could give up a send, if its longest wait were `further_ms` longer.
+    fn could_give_up(&self, further_ms: u64, outcomes: &Outcomes) -> bool {
+        let Some(waited_ms) = outcomes.write_latency_ms.max(outcomes.write_outage_ms) else { return true };
+        situation::producers(self).any(|producer| {
+            let limits_retries = producer.retries_max < i32::MAX as u32;
+            limits_retries || waited_ms + further_ms > producer.delivery_timeout.as_millis() as u64
         })
     }
 

@@ -1,6 +1,11 @@
 //! Pure. Tables of Kafka properties, and which of their keys a run uses, replaces or does not model.
 
-use crate::{clients::keys::ClientKeys, cluster::RACK_PROPERTY, quantity::Scalar};
+use crate::{
+    clients::keys::ClientKeys,
+    cluster::RACK_PROPERTY,
+    quantity::Scalar,
+    version::{ZOOKEEPER_SESSION, check_zookeeper_session},
+};
 use collections::SortedMap;
 use metadata::config::{
     keys::{self, ConfigScope, KeyTreatment},
@@ -163,6 +168,7 @@ impl PropertyOwner {
                 None => in_scope(ConfigScope::Group),
             },
             Self::Node if name == RACK_PROPERTY => KeyUse::Used,
+            Self::Server | Self::Node if name == ZOOKEEPER_SESSION => KeyUse::Used,
             _ if is_security_key(name) => KeyUse::Replaced,
             Self::Server | Self::Node if is_of_hosts => KeyUse::Replaced,
             Self::Server | Self::Node => in_scope(ConfigScope::Broker),
@@ -185,6 +191,7 @@ impl PropertyOwner {
         }
         match (key_use, self) {
             (KeyUse::Unknown(Some(nearest)), _) => Err(format!("unknown property '{name}': did you mean '{nearest}'?")),
+            (KeyUse::Used, Self::Server | Self::Node) if name == ZOOKEEPER_SESSION => check_zookeeper_session(value),
             (KeyUse::Used, Self::Server | Self::Node) => check_in(ConfigScope::Broker),
             (KeyUse::Used, Self::Topic) => check_in(ConfigScope::Topic),
             (KeyUse::Used, Self::Group) => check_in(ConfigScope::Group),

@@ -4,11 +4,7 @@
 //! ignores what it ignored, and rejects what it could not do. What remains is in [`crate::differences`]. The sources are
 //! Kafka's upgrade notes, and the key definitions in `tests/calibration/keys`.
 
-use crate::{
-    AdminOperation, ClusterSpec, Defaults, InvalidValue, Scenario, Workload, WorkloadKind,
-    doubt::{AVAILABILITY, Doubt, Situation},
-    ignored::NoEffect,
-};
+use crate::{AdminOperation, ClusterSpec, Defaults, InvalidValue, Scenario, Workload, WorkloadKind, ignored::NoEffect};
 use client::{consumer::GroupProtocol, producer::Acks};
 use metadata::config::{broker_keys, topic_keys};
 use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
@@ -88,9 +84,22 @@ const FORMER_DEFAULTS: [(KafkaVersion, &str, &str); 9] = [
     (KafkaVersion::new(4, 0), "num.recovery.threads.per.data.dir", "1"),
 ];
 
-/// The time for which a failed broker stays registered in ZooKeeper.
+/// The time for which a failed broker stays registered in ZooKeeper. A run gives it to its controllers, as the session
+/// of a broker.
 pub(crate) const ZOOKEEPER_SESSION: &str = "zookeeper.session.timeout.ms";
-const ZOOKEEPER_SESSION_DEFAULT_MS: u64 = 18_000;
+/// ZooKeeper grants no shorter session than two of its ticks (`minSessionTimeout`), which usually last 2 s.
+const ZOOKEEPER_SESSION_MIN_MS: u64 = 4_000;
+/// The server properties that take the place of [`ZOOKEEPER_SESSION`] with KRaft.
+const KRAFT_SESSION_KEYS: [&str; 2] =
+    [broker_keys::BROKER_SESSION_TIMEOUT_MS.name(), broker_keys::BROKER_HEARTBEAT_INTERVAL_MS.name()];
+
+/// Rejects an invalid value of [`ZOOKEEPER_SESSION`].
+pub(crate) fn check_zookeeper_session(value: &str) -> Result<(), String> {
+    match value.trim().parse::<i32>() {
+        Ok(1..) => Ok(()),
+        _ => Err(format!("invalid {ZOOKEEPER_SESSION} '{value}': write a number of milliseconds, such as 18000")),
+    }
+}
 
 impl ClusterSpec {
     /// Returns the version that the scenario names, or else the latest that it can mean.
@@ -139,22 +148,31 @@ impl ClusterSpec {
         }
     }
 
-    /// Returns the doubt about a ZooKeeper session that is longer than the default.
-    pub(crate) fn doubt_about_session(&self, value: &str) -> Option<Doubt> {
-        let session_ms: u64 = value.parse().ok()?;
-        if !self.has_zookeeper() || session_ms <= ZOOKEEPER_SESSION_DEFAULT_MS {
+    /// Returns the longest ZooKeeper session of any broker in milliseconds, if the cluster has ZooKeeper.
+    pub(crate) fn zookeeper_session_ms(&self) -> Option<u64> {
+        if !self.has_zookeeper() {
             return None;
         }
-        let seconds = session_ms / 1_000;
-        let cause =
-            format!("with {ZOOKEEPER_SESSION}={value}, a failed broker keeps its partitions for about {seconds} s");
-        let remedy = format!("lower it to the default of {ZOOKEEPER_SESSION_DEFAULT_MS}");
-        let doubt = Doubt::new(ZOOKEEPER_SESSION, cause, remedy).with_value(value).about(AVAILABILITY);
-        Some(Doubt { when: Situation::NodeFailure, ..doubt })
+
+        // KIP-537.
+        let default_ms = if self.kafka_version() < KafkaVersion::new(2, 5) { 6_000 } else { 18_000 };
+        let of_broker = |id: i32| -> u64 {
+            let own = self.node_properties.get(&id.to_string()).and_then(|own| own.get(ZOOKEEPER_SESSION));
+            let stated = own.or(self.properties.get(ZOOKEEPER_SESSION));
+            stated.and_then(|value| value.trim().parse().ok()).unwrap_or(default_ms)
+        };
+        Some((1..=self.brokers).map(of_broker).fold(ZOOKEEPER_SESSION_MIN_MS, u64::max))
     }
 
     /// Returns why the cluster's version ignores a property of a server or a topic.
     pub(crate) fn ignored_by_version(&self, name: &str) -> Option<NoEffect> {
+        if name == ZOOKEEPER_SESSION && !self.has_zookeeper() {
+            return Some(NoEffect::new("the cluster has no ZooKeeper", "remove it, or write zookeeper = true"));
+        }
+        if KRAFT_SESSION_KEYS.contains(&name) && self.has_zookeeper() {
+            return Some(NoEffect::new("only KRaft reads it", "write zookeeper.session.timeout.ms"));
+        }
+
         // KAFKA-12670.
         let is_ignored = name == topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name()
             && !self.has_zookeeper()

@@ -4,6 +4,7 @@ use crate::{
     Scenario, Workload,
     library::{key::LibraryKey, profile::Behaviour, settings::ClientRole},
     properties::KeyUse,
+    version::ZOOKEEPER_SESSION,
 };
 use metadata::{
     config::{
@@ -129,6 +130,9 @@ impl Scenario {
             }
             ("server", name) if name.starts_with("transaction.") && !self.has_transactions() => Vec::new(),
             ("server", name) if name.starts_with("share.") && !self.has_share_groups() => Vec::new(),
+            ("server", ZOOKEEPER_SESSION) => {
+                Vec::from_iter(self.cluster.zookeeper_session_ms().map(|session_ms| session_ms.to_string()))
+            }
             ("group", name) => {
                 let inherited = server_value(&server, key).unwrap_or_default();
                 self.share_workloads()

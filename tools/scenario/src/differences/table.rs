@@ -444,24 +444,25 @@ pub(super) const ALL: &[Difference] = &[
             remedy: MEASURE,
         },
     },
-    // `KafkaController.processBrokerChange`.
+    // `KafkaController.processBrokerChange` and `onControllerFailover`. A tick of ZooKeeper lasts 2 or 3 s. The rest
+    // of the bound is an estimate, for a controller that loads some ten thousand partitions.
     Difference {
         subject: "a failover with ZooKeeper",
-        gregor: "shows the cluster after its migration to KRaft, with a session of 9 s",
-        kafka: "waits for zookeeper.session.timeout.ms, by default 18 s",
+        gregor: "replaces a leader when zookeeper.session.timeout.ms has passed",
+        kafka: "can take 10 s more, for ZooKeeper's next tick and for a new controller to load the metadata",
         treatment: Kinder {
             id: "zookeeper",
             when: &[In(Situation::ZooKeeper), In(Situation::NodeFailure)],
             outcomes: AVAILABILITY,
-            bound_ms: None,
-            remedy: "migrate to KRaft, or measure a failover on your cluster",
+            bound_ms: Some(10_000),
+            remedy: "allow 10 s more than the run took, or measure a failover on your cluster",
         },
     },
-    // `ZooKeeperClient`. Its session was 6 s by default before KIP-537, and many files still set that.
+    // `ZooKeeperClient`, `ControllerChannelManager`.
     Difference {
         subject: "a leader that loses its ZooKeeper session",
-        gregor: "replaces it after 9 s",
-        kafka: "does so after zookeeper.session.timeout.ms, and loses what it has acknowledged alone",
+        gregor: "has it learn of its successor as soon as it reaches a controller",
+        kafka: "lets it lead until it has a new session, and loses what it has acknowledged alone",
         treatment: Kinder {
             id: "zookeeper-session",
             when: &[

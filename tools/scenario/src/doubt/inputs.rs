@@ -1,7 +1,7 @@
 //! Pure. The inputs that a run drops, replaces or assumes.
 
 use super::{AVAILABILITY, Doubt, SPEED, Situation, server_keys};
-use crate::{ClientKeyClass, Defaults, Library, Scenario, properties::PropertyOwner, version::ZOOKEEPER_SESSION};
+use crate::{ClientKeyClass, Defaults, Library, Scenario, properties::PropertyOwner};
 use collections::SortedSet;
 use metadata::config::broker_keys;
 
@@ -78,7 +78,6 @@ impl Scenario {
             PropertyOwner::Client(keys) => doubt_about_client(keys.library.unwrap_or_default(), name, value.trim()),
             // A real node of gregor ignores the same keys.
             _ if self.cluster.defaults != Defaults::Kafka => None,
-            _ if name == ZOOKEEPER_SESSION => self.cluster.doubt_about_session(value.trim()),
             _ => server_keys::doubt(name, value.trim()),
         }
     }

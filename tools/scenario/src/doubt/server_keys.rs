@@ -280,6 +280,12 @@ pub(crate) fn is_classified(name: &str) -> bool {
     is_inert(name) || is_of_vendor(name) || unmodelled.any(|(key, ..)| *key == name)
 }
 
+/// Returns whether a server property, whatever its value, can worsen no more than the [`SPEED`] of a cluster.
+pub fn can_only_slow_down(name: &str) -> bool {
+    let of_speed = UNMODELLED.iter().filter(|group| group.outcomes == SPEED);
+    is_inert(name) || of_speed.flat_map(|group| group.keys).any(|(key, ..)| *key == name)
+}
+
 /// Returns the doubt about a property that a run drops, unless Kafka does no worse with it than without.
 pub(super) fn doubt(name: &str, value: &str) -> Option<Doubt> {
     for UnmodelledKeys { when, outcomes, keys } in UNMODELLED {
@@ -321,6 +327,7 @@ mod tests {
     use crate::{
         ClusterSpec, Defaults,
         properties::{KeyUse, PropertyOwner},
+        version::ZOOKEEPER_SESSION,
     };
     use metadata::config::keys::{self, ConfigScope};
 
@@ -379,7 +386,17 @@ mod tests {
         let mut wrong = Vec::new();
         for key in definitions().into_iter().filter(|key| key.key_use == KeyUse::Used) {
             let kafka = Some(key.release.parse().unwrap());
-            let server = ClusterSpec { defaults: Defaults::Kafka, kafka, ..ClusterSpec::default() }.properties_of(1);
+            let cluster = ClusterSpec { defaults: Defaults::Kafka, kafka, ..ClusterSpec::default() };
+            if key.name == ZOOKEEPER_SESSION {
+                let session_ms = ClusterSpec { zookeeper: true, ..cluster }.zookeeper_session_ms();
+                assert_eq!(session_ms, key.default.parse().ok(), "{key:?}");
+                continue;
+            }
+            if cluster.ignored_by_version(key.name).is_some() {
+                continue;
+            }
+
+            let server = cluster.properties_of(1);
             let server_key = match key.scope {
                 ConfigScope::Topic => keys::synonyms(key.name).first().map_or("", |synonym| synonym.name),
                 _ => key.name,

@@ -237,7 +237,7 @@ fn is_node_failure(kind: FaultKind) -> bool {
         || effects.disk.fails_operations()
 }
 
-fn producers(scenario: &Scenario) -> impl Iterator<Item = ProducerOptions> {
+pub(super) fn producers(scenario: &Scenario) -> impl Iterator<Item = ProducerOptions> {
     let producing = scenario.workloads.iter().filter(|workload| workload.kind().produces());
     producing.map(|workload| workload.options(scenario.cluster.defaults).producer())
 }

@@ -68,13 +68,33 @@ fn doubt_about_vendor_key_has_no_secret_and_follows_its_file() {
 }
 
 #[test]
-fn failover_with_zookeeper_is_open_until_migration() {
+fn run_with_zookeeper_has_its_session() {
+    let session = |lines: &str, server: &str| {
+        let properties = load_with(lines, server).unwrap().cluster.properties_of(1);
+        assert!(!properties.contains_key("zookeeper.session.timeout.ms"));
+        properties["broker.session.timeout.ms"].clone()
+    };
     let server = "zookeeper.connect=a:2181\nzookeeper.session.timeout.ms=40000";
+    assert_eq!(session("", server), "40000");
+    assert_eq!(session("", "zookeeper.connect=a:2181\nbroker.session.timeout.ms=3000"), "18000");
+    assert_eq!(session("cluster.kafka = '2.4'", ""), "6000");
+    assert_eq!(session("", &format!("{server}\nprocess.roles=broker")), "9000");
+    assert!(load_with("", &server.replace("40000", "40s")).unwrap_err().contains("number of milliseconds"));
+}
+
+#[test]
+fn failover_with_zookeeper_is_open_only_if_limit_lacks_room() {
+    let server = "zookeeper.connect=a:2181";
     let crash = run_with(FaultKind::Kill, &[]);
-    assert_eq!(open(LIMIT, server, &crash), "zookeeper.session.timeout.ms zookeeper");
+    assert_eq!(open(LIMIT, server, &crash), "zookeeper");
     assert_eq!(open(&format!("{LIMIT}\ncluster.kafka = '2.8'"), "", &crash), "zookeeper");
+    assert_eq!(open("expect = { write_outage = '20s', failed = 0 }", server, &crash), "");
     assert_eq!(open(LIMIT, &format!("{server}\nprocess.roles=broker"), &crash), "");
     assert_eq!(open(LIMIT, server, &run_with(FaultKind::ClientKill, &[])), "");
+
+    let mut near_delivery_timeout = crash;
+    near_delivery_timeout.outcomes.write_latency_ms = Some(115_000);
+    assert_eq!(open("expect.failed = 0", server, &near_delivery_timeout), "zookeeper");
 }
 
 #[test]
