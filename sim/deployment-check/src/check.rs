@@ -13,6 +13,7 @@ use crate::{
     },
     runs::{CheckedFailure, Executor, PricedChanges, RunSettings},
     standard::{FaultLengths, catalog},
+    unnamed_library,
     verdict::{CheckVerdict, shortfalls},
 };
 use scenario::advice::Trial;
@@ -113,7 +114,8 @@ impl Check {
         observer.print(&terminal::opening(plan, &summary, *is_verbose));
 
         let mut executor = Executor::new(runs, observer);
-        let rows = self.run_failures(&mut executor, observer)?;
+        let mut rows = self.run_failures(&mut executor, observer)?;
+        unnamed_library::settle(&self.request, plan, &mut rows, &mut executor)?;
         let trials = self.try_changes(&rows, &mut executor)?;
         let priced = PricedChanges::find(&mut executor, &rows, &trials)?;
         let best = BestChange::all(&priced, &rows, &trials);

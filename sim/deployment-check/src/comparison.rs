@@ -17,6 +17,7 @@ pub(crate) mod regressions;
 #[cfg(test)]
 mod tests;
 mod uncertainty;
+mod unchecked;
 
 pub(crate) use baseline::Baseline;
 pub use baseline::BaselineSource;
@@ -51,7 +52,7 @@ pub(crate) struct ProposedChange<'a> {
     settings: Vec<SettingChange>,
     /// A sentence on the edits of the input that are not among them.
     unseen: Option<String>,
-    /// What was not read, and may hold such an edit.
+    /// What was not read, and may hold such an edit, or now decides a setting.
     edited_gaps: Vec<Gap>,
     /// The operation, which is empty for a change of settings.
     rehearsal: Rehearsal,
@@ -65,7 +66,8 @@ impl<'a> ProposedChange<'a> {
         // A running cluster has no lines to compare.
         let unseen = unseen.filter(|_| !input.has_running_cluster);
         let gaps = &input.reading.deployment.gaps;
-        let edited_gaps = edits::edited_gaps(&old.files, &input.reading.files, &settings, gaps);
+        let mut edited_gaps = edits::edited_gaps(&old.files, &input.reading.files, &settings, gaps);
+        edited_gaps.extend(new.layout.stand_ins.gaps_hiding_more_than(&old.plan.layout.stand_ins));
         Self { old: &old.plan, new, settings, unseen, edited_gaps, rehearsal: Rehearsal::default() }
     }
 
@@ -110,6 +112,9 @@ impl<'a> ProposedChange<'a> {
         let mut gate = GateReport::new(self, &old, &new, &findings);
         if !settings.only.is_empty() {
             gate.verdict.headline.reason += " (with only the selected failures)";
+        }
+        if let Some(clause) = unchecked::changes(&self.old.layout.deployment, &self.new.layout.deployment) {
+            gate.verdict.headline.reason += &format!("; {clause}");
         }
 
         let advised = if settings.tries_changes { &findings.worse[..] } else { &[] };

@@ -4,7 +4,7 @@
 //! that of the client's library. Where a platform has another default, the key is present.
 
 use collections::SortedMap;
-use scenario::ScenarioError;
+use scenario::{ScenarioError, doubt::Doubt};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -39,6 +39,8 @@ pub(crate) struct Deployment {
     pub assumptions: Vec<String>,
     /// What matters and could not be read. Each makes a result inconclusive.
     pub gaps: Vec<Gap>,
+    /// The files and resources that concern Kafka, and that no reader takes. A comparison names those that change.
+    pub unchecked: Vec<UncheckedInput>,
 }
 
 impl Deployment {
@@ -286,7 +288,7 @@ pub(crate) enum Basis {
     Stated,
     /// The platform or the container image.
     Default,
-    /// The reader. [`Deployment::assumptions`] has a sentence on it.
+    /// A reader or the plan. The assumptions of the check have a sentence on it.
     Assumed,
 }
 
@@ -337,4 +339,43 @@ pub(crate) struct Gap {
     pub cause: String,
     /// What to do, as a clause: `add --var MIN_ISR=VALUE`.
     pub remedy: String,
+    /// The settings for which a default must not fail the check, because the missing input may set them.
+    pub hides: Vec<HiddenSetting>,
+}
+
+impl Gap {
+    /// Returns the doubt that the gap raises about every run.
+    pub fn doubt(&self) -> Doubt {
+        Doubt::new(&self.id, &self.cause, &self.remedy).with_value(&self.value).at(&self.origin.file, self.origin.line)
+    }
+}
+
+/// What an input that could not be read may set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum HiddenSetting {
+    /// Any server property.
+    ServerProperties,
+    /// The server property with this key.
+    ServerProperty(String),
+    /// Which topics there are.
+    Topics,
+    /// The replication factor of the topic with this name.
+    TopicReplicas(String),
+    /// A config of a topic. Without a key, it is any of them.
+    TopicConfig { topic: String, key: Option<String> },
+    /// A property of a client, by the key of its library.
+    ClientProperty { client: ClientName, key: String },
+}
+
+/// A file or a resource that no reader takes, such as a `KafkaUser`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UncheckedInput {
+    /// The path of the file.
+    pub file: String,
+    /// The kind or the type of the resource, if it is one.
+    pub kind: Option<String>,
+    /// What it says, without comments. It may have secrets, so it is only compared, and never shown or saved.
+    pub content: String,
 }

@@ -2,7 +2,8 @@
 //!
 //! A cluster can have thousands of partitions, and a run can afford a few. So a plan is made in these steps:
 //!
-//! 1. The [`Layout`] completes the deployment, so that every partition has replicas on known nodes.
+//! 1. The [`Layout`] completes the deployment, so that every partition has replicas on known nodes. Sound values
+//!    stand in for those that could not be read.
 //! 2. The [`Survey`] and the [`Weakness`]es look at every partition.
 //! 3. The partitions whose settings make them fail alike form a class. A class and an application are a [`Subject`].
 //! 4. Each standard failure strikes where it hurts a subject most. Its run is a [`Reduction`]: the controllers, one
@@ -16,6 +17,7 @@ mod placement;
 mod reduction;
 mod shape;
 mod sifting;
+mod stand_ins;
 mod subjects;
 mod summary;
 mod survey;
@@ -24,8 +26,9 @@ pub(crate) mod tests;
 pub(crate) mod weakness_id;
 mod weaknesses;
 
+pub(crate) use applications::may_use_librdkafka;
 pub(crate) use assumption::Assumption;
-pub(crate) use layout::{Layout, PlacedPartition};
+pub(crate) use layout::{FIRST_WITH_ELR, Layout, PlacedPartition};
 pub(crate) use reduction::Reduction;
 pub use shape::{RACKS_MAX, StatedShape};
 pub(crate) use subjects::Subject;
@@ -34,7 +37,7 @@ pub(crate) use survey::{DomainFailure, FailureDomain, Survey};
 pub(crate) use weaknesses::Weakness;
 
 use crate::{
-    model::{Deployment, Origin, Setting},
+    model::{Deployment, Gap, Origin, Setting},
     standard::{FailureScope, FaultLengths},
 };
 use applications::Application;
@@ -88,7 +91,8 @@ pub(crate) struct CheckPlan {
     pub subjects: Vec<Subject>,
     /// What stands in for the things that the input leaves open.
     pub assumptions: Vec<Assumption>,
-    /// The open doubts about the input, if there is no subject whose runs would carry them.
+    /// The open doubts that count whichever failures run: those about what could not be read, on which the static
+    /// results rest too, and without a subject all doubts about the input.
     pub doubts_without_runs: Vec<Doubt>,
     /// The keys that no run uses.
     pub ignored: IgnoredProperties,
@@ -119,6 +123,10 @@ impl CheckPlan {
 
         let mut assumptions = layout.assumptions.clone();
         assumptions.extend(sieve.notes.into_iter().map(Assumption::new));
+        if deployment.clients.iter().any(|client| client.library.is_none()) {
+            let sentence = format!("The clients' properties are those of {}.", Library::Java.title());
+            assumptions.push(Assumption::unless(&["--library"], sentence));
+        }
         let survey = Survey::of(&layout);
         let mut plan = Self {
             weaknesses: weaknesses::of(&layout, &survey),
@@ -135,10 +143,9 @@ impl CheckPlan {
             node_properties,
         };
         plan.subjects = plan.pair_up(&common)?;
-        if plan.subjects.is_empty() {
-            plan.doubts_without_runs = common.doubts;
-            plan.doubts_without_runs.retain(|doubt| !options.accept.iter().any(|waiver| waiver.covers(doubt)));
-        }
+        plan.doubts_without_runs =
+            if plan.subjects.is_empty() { common.doubts } else { deployment.gaps.iter().map(Gap::doubt).collect() };
+        plan.doubts_without_runs.retain(|doubt| !options.accept.iter().any(|waiver| waiver.covers(doubt)));
         Ok(plan)
     }
 
@@ -221,10 +228,7 @@ pub(crate) fn misuse(message: impl Into<String>) -> ScenarioError {
 fn common_scenario(layout: &Layout, options: &CheckOptions, sieve: &mut Sieve) -> Result<Scenario, ScenarioError> {
     let mut cluster: ClusterSpec = sieve.cluster.clone();
     let mut doubts = sieve.server_doubts.clone();
-    for gap in &layout.deployment.gaps {
-        let doubt = Doubt::new(&gap.id, &gap.cause, &gap.remedy).with_value(&gap.value);
-        doubts.push(doubt.at(&gap.origin.file, gap.origin.line));
-    }
+    doubts.extend(layout.deployment.gaps.iter().map(Gap::doubt));
 
     // A group and a transactional producer each use one partition of their internal topic.
     for internal in &layout::INTERNAL_TOPICS {

@@ -25,7 +25,7 @@ mod variables;
 pub use detection::may_describe_deployment;
 pub(crate) use nodes::{ID_KEYS, ZOOKEEPER};
 
-use crate::model::{Client, Deployment, Gap, Origin, Platform, Settings, Topic};
+use crate::model::{Client, Deployment, Gap, Origin, Platform, Settings, Topic, UncheckedInput};
 use collections::{SortedMap, SortedSet};
 use detection::Sources;
 use protocol::wording::counted;
@@ -96,6 +96,8 @@ struct Context<'a> {
     open: &'a dyn Fn(&str) -> Option<String>,
     /// The user's variables that no reader has asked for so far.
     unused_variables: RefCell<SortedSet<String>>,
+    /// The texts of the files to which others have referred. A path would not identify one, because of `..` and links.
+    opened_texts: RefCell<SortedSet<String>>,
 }
 
 impl Context<'_> {
@@ -108,7 +110,9 @@ impl Context<'_> {
     pub fn open(&self, from: &str, reference: &str) -> Option<InputFile> {
         let joined = directory(from).join(reference.trim_start_matches("./"));
         let path = PathBuf::from_iter(joined.components()).display().to_string();
-        Some(InputFile { text: (self.open)(&path)?, path, role: FileRole::Found })
+        let text = (self.open)(&path)?;
+        self.opened_texts.borrow_mut().insert(text.clone());
+        Some(InputFile { text, path, role: FileRole::Found })
     }
 }
 
@@ -128,6 +132,8 @@ struct Findings {
     pub clients: Vec<Client>,
     pub assumptions: Vec<String>,
     pub gaps: Vec<Gap>,
+    /// The resources that no reader takes, of files that are read.
+    pub unchecked: Vec<UncheckedInput>,
     /// The profiles that the files mention.
     pub profiles: SortedSet<String>,
     /// Why files of a directory were not read.
@@ -181,12 +187,23 @@ pub(crate) fn read(
     open: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Reading, ScenarioError> {
     let unused_variables = RefCell::new(options.variables.keys().cloned().collect());
-    let context = Context { options, open, unused_variables };
+    let context = Context { options, open, unused_variables, opened_texts: RefCell::default() };
     let mut findings = Findings::default();
     let mut sources = Sources::default();
-    for file in files {
-        if let Err(refusal) = sources.add(file) {
-            findings.refuse(file, refusal)?;
+    let inputs = Vec::from_iter(files.iter().filter(|file| file.role != FileRole::Found || !refusal::is_report(file)));
+    let mut scripts = Vec::new();
+    for &file in &inputs {
+        match sources.add(file) {
+            Ok(()) => {}
+            Err(refusal) if file.role == FileRole::Found && refusal::is_script(file) => scripts.push((file, refusal)),
+            Err(refusal) => findings.refuse(file, refusal)?,
+        }
+    }
+    for refusal in sources.beside_strimzi {
+        if refusal.matters {
+            findings.refusals.push(refusal);
+        } else {
+            findings.unchecked.push(*refusal.unchecked);
         }
     }
 
@@ -195,6 +212,11 @@ pub(crate) fn read(
     strimzi::read(sources.strimzi, &context, &mut findings)?;
     compose::read(&sources.compose, &context, &mut findings)?;
     spring::read(sources.spring, &context, &mut findings)?;
+    // A script that a service of Compose runs has been read.
+    scripts.retain(|(file, _)| !context.opened_texts.borrow().contains(&file.text));
+    for (file, refusal) in scripts {
+        findings.refuse(file, refusal)?;
+    }
     let mut earlier = findings.clone();
     let has_earlier = terraform::read(&sources.terraform, Side::Before, &mut earlier)?;
     terraform::read(&sources.terraform, Side::After, &mut findings)?;
@@ -211,8 +233,9 @@ pub(crate) fn read(
     let is_created = findings.clusters.iter().any(|cluster| cluster.is_selected(options))
         && !earlier.clusters.iter().any(|cluster| cluster.is_selected(options));
     let mut reading = merge(findings, options)?;
-    reading.files = files.to_vec();
-    reading.files.retain(|file| file.role != FileRole::Found || detection::mentions_kafka(file));
+    reading.files = inputs.into_iter().cloned().collect();
+    let concerns_kafka = |file: &InputFile| detection::mentions_kafka(file) || refusal::declares_topics(file);
+    reading.files.retain(|file| file.role != FileRole::Found || concerns_kafka(file));
     for name in context.unused_variables.into_inner() {
         reading.skipped.push(format!("skipped --var {name}: no setting of Kafka in the files uses it"));
     }
@@ -266,6 +289,7 @@ fn merge(findings: Findings, options: &ReadOptions) -> Result<Reading, ScenarioE
     deployment.clients.extend(findings.clients);
     deployment.assumptions.extend(findings.assumptions);
     deployment.gaps.extend(findings.gaps);
+    deployment.unchecked = findings.unchecked;
 
     let label = match deployment.platform {
         Platform::Strimzi => deployment.name.clone(),
@@ -282,6 +306,7 @@ fn merge(findings: Findings, options: &ReadOptions) -> Result<Reading, ScenarioE
 
     let mut unread = Vec::new();
     for refusal in findings.refusals {
+        deployment.unchecked.push(UncheckedInput::clone(&refusal.unchecked));
         if refusal.matters {
             deployment.gaps.push(refusal.gap());
         } else {
@@ -335,6 +360,11 @@ fn values(settings: &Settings) -> Vec<(&str, &str)> {
 fn remove_repetitions(deployment: &mut Deployment) {
     let mut sentences = SortedSet::new();
     deployment.assumptions.retain(|sentence| sentences.insert(sentence.clone()));
-    let mut gaps = SortedSet::new();
-    deployment.gaps.retain(|gap| gaps.insert((gap.id.clone(), gap.value.clone())));
+
+    for gap in std::mem::take(&mut deployment.gaps) {
+        match deployment.gaps.iter_mut().find(|first| first.id == gap.id && first.value == gap.value) {
+            Some(first) => first.hides.extend(gap.hides),
+            None => deployment.gaps.push(gap),
+        }
+    }
 }

@@ -36,6 +36,8 @@ pub(crate) enum Failure {
     IsolatedLeader,
     /// A leader is paused, as by a long garbage collection.
     LongPause,
+    /// Each write to a leader's disk is slow.
+    SlowDisk,
     /// All nodes of a zone lose power.
     ZoneOutage,
     /// Each node in turn is shut down cleanly and restarted.
@@ -54,12 +56,13 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// All variants, in the order of a report.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::BrokerCrash,
         Self::PowerLoss,
         Self::LostDisk,
         Self::IsolatedLeader,
         Self::LongPause,
+        Self::SlowDisk,
         Self::ZoneOutage,
         Self::RollingRestart,
         Self::CrashDuringRestart,
@@ -77,6 +80,7 @@ impl Failure {
             Self::LostDisk => "lost-disk",
             Self::IsolatedLeader => "isolated-leader",
             Self::LongPause => "long-pause",
+            Self::SlowDisk => "slow-disk",
             Self::ZoneOutage => "zone-outage",
             Self::RollingRestart => "rolling-restart",
             Self::CrashDuringRestart => "crash-during-restart",
@@ -97,6 +101,8 @@ impl Failure {
             Self::IsolatedLeader => Promise::Writes,
             // Its outage is that of a power loss.
             Self::LostDisk => Promise::Durability,
+            // Kafka does not replace a slow leader, and how much its clients suffer depends on their load.
+            Self::SlowDisk => Promise::Durability,
             Self::CrashDuringRestart | Self::LagThenCrash | Self::LagThenLostDisk | Self::QuorumLoss => {
                 Promise::Durability
             }

@@ -1,5 +1,6 @@
 //! Pure. Whether a deployment passes its check, and if not, its weaknesses and the doubts about it.
 
+mod limits;
 pub(crate) mod shortfalls;
 
 use crate::{
@@ -39,7 +40,7 @@ pub enum CheckStatus {
 
 /// A verdict in one line. It is displayed and serialized as `FAIL: 2 weaknesses`.
 pub(crate) struct Headline {
-    /// The result in short, such as `FAIL` or `ok, with 1 waiver`.
+    /// The result in short, such as `FAIL` or `ok, with 1 known risk`.
     pub label: String,
     /// The reason for it.
     pub reason: String,
@@ -84,6 +85,10 @@ pub(crate) struct CheckVerdict {
     pub doubts: Vec<Doubt>,
     /// The waivers that have removed a doubt.
     pub accepted: SortedSet<Waiver>,
+    /// A loss that this version of Kafka has with any settings, and its cure. It fails no check.
+    pub known_risk: Option<String>,
+    /// What the check covers and what it does not, in one line.
+    pub coverage: String,
 }
 
 impl CheckVerdict {
@@ -122,16 +127,30 @@ impl CheckVerdict {
         } else if !unfinished.is_empty() {
             (CheckStatus::Inconclusive, format!("with these settings, {unfinished} did not run as planned"))
         } else if !doubts.is_empty() {
-            (CheckStatus::Inconclusive, format!("no weakness, but {}", counted(doubts.len(), "doubt")))
+            (CheckStatus::Inconclusive, format!("no weakness, but {}", counted(doubts.len(), "open question")))
         } else {
             (CheckStatus::Ok, passing_reason(plan, rows))
         };
 
-        let mut headline = Headline::new(status, reason);
-        if status == CheckStatus::Ok && !accepted.is_empty() {
-            headline.label += &format!(", with {}", counted(accepted.len(), "waiver"));
+        let known_risk = limits::known_risk(plan);
+        let mut reservations = Vec::new();
+        if known_risk.is_some() {
+            reservations.push("1 known risk".to_owned());
         }
-        Self { status, headline, weaknesses, doubts, accepted }
+        if !accepted.is_empty() {
+            reservations.push(counted(accepted.len(), "accepted question"));
+        }
+
+        let mut headline = Headline::new(status, reason);
+        if status == CheckStatus::Ok && !reservations.is_empty() {
+            headline.label += &format!(", with {}", reservations.join(" and "));
+        }
+        Self { status, headline, weaknesses, doubts, accepted, known_risk, coverage: limits::coverage(plan) }
+    }
+
+    /// Returns the paragraphs that follow the verdict, and say what it does not promise.
+    pub fn limits(&self) -> Vec<String> {
+        self.known_risk.iter().chain([&self.coverage]).cloned().collect()
     }
 
     /// Formats the verdict for a terminal. It only counts the weaknesses that are `printed` above the table.
@@ -149,7 +168,10 @@ impl CheckVerdict {
             text += &item(what, cure);
         }
         for doubt in &self.doubts {
-            text += &item(&format!("Doubt: {doubt}."), &waiving(doubt));
+            text += &item(&format!("Open question: {doubt}."), &waiving(doubt));
+        }
+        for paragraph in self.limits() {
+            text += &wrap(&paragraph, "");
         }
         text
     }
@@ -158,7 +180,7 @@ impl CheckVerdict {
 /// Says which option waives a doubt.
 pub(crate) fn waiving(doubt: &Doubt) -> String {
     let name = if doubt.value.is_empty() { doubt.id.clone() } else { format!("{}={}", doubt.id, doubt.value) };
-    format!("To waive it: --accept {} REASON", quoted(&name))
+    format!("If the result holds all the same: --accept {} REASON", quoted(&name))
 }
 
 fn item(first: &str, second: &str) -> String {

@@ -22,46 +22,78 @@ use sim::{
 };
 use std::{path::PathBuf, process::ExitCode};
 
-const HELP: &str = "\
+/// The options that `-h` shows, by the names of their fields. `--help` shows all.
+const MAIN_OPTIONS: [&str; 14] = [
+    "inputs",
+    "library",
+    "var",
+    "kafka",
+    "brokers",
+    "rack_count",
+    "max_outage",
+    "no_advice",
+    "verbose",
+    "output",
+    "baseline",
+    "baseline_ref",
+    "html",
+    "bootstrap",
+];
+
+const EXAMPLES: &str = "\
+Examples:
+  gregor sim check server.properties --brokers 6 --rack-count 3
+  gregor sim check k8s/kafka src/main/resources/application.yml
+  gregor sim check compose.yaml producer.properties --library librdkafka
+  gregor sim check k8s/kafka --baseline-ref main --html report.html";
+
+const SHORT_HELP: &str = "\
+The exit code is 0 for ok, 1 for FAIL and 7 for INCONCLUSIVE. --help lists the failures and all options, also those \
+that rehearse a drain, a reassignment or a deployment.";
+
+const LONG_HELP: &str = "\
 Failures (each lasts longer than the timeouts that could end its outage):
   broker-crash          A leader's process is killed
   power-loss            A leader loses power, and the data that it has not synced
   lost-disk             A leader fails, and returns with an empty disk
   isolated-leader       A leader is cut off from the other nodes, but not from the clients
   long-pause            A leader is paused, as by a long garbage collection
+  slow-disk             Each write to a leader's disk takes half a second
   zone-outage           The zone that matters most loses power
   rolling-restart       Each node in turn is shut down cleanly and restarted
   crash-during-restart  A leader is killed while one of its followers restarts
-  lag-then-crash        Followers lag until the ISR is as small as writes allow; then its replicas are killed
+  lag-then-crash        Followers lag until the ISR is at its minimum; then its replicas are killed
   lag-then-lost-disk    All followers lag; then the leader loses its disk
   quorum-loss           A majority of the controllers is killed
   blackout              All nodes lose power
 
-A known incident also runs if your files have its setting, and gets a row if it does harm. Those that cannot change the
-result, because Kafka's defaults have them too, run only with --thorough.
+A known incident also runs if your files have its setting, and gets a row if it does harm. Those that cannot change \
+the result, because Kafka's defaults have them too, run only with --thorough.
 
-The failure that shows a weakness most clearly then runs again for each change of configuration that may help. Without a
-weakness, the one with the longest outage does. Only the changes that did help, also with a second seed, are printed.
-The best also run with the other failures, to find their price.
+The failure that shows a weakness most clearly then runs again for each change of configuration that may help. Without \
+a weakness, the one with the longest outage does. Only the changes that did help, also with a second seed, are \
+printed. The best also run with the other failures, to find their price.
 
-The result is ok (exit code 0) if the clients ride out the failure of any one node or zone, and no failure but a
-blackout loses an acknowledged record. It is FAIL (1) with a weakness, and INCONCLUSIVE (7) if Kafka might do worse than
-the runs.
+The result is ok (exit code 0) if the clients ride out the failure of any one node or zone, and no run but a blackout \
+loses an acknowledged record. It is FAIL (1) with a weakness, and INCONCLUSIVE (7) if Kafka might do worse than the \
+runs, or if a part of the input could not be read. Capacity, faulty hardware, credentials and ACLs are not checked.
 
-With a baseline or a rehearsal, only what gets worse is a FAIL.
+With a baseline or a rehearsal, only what gets worse is a FAIL.";
 
-Examples:
-  gregor sim check server.properties --brokers 6 --rack-count 3
-  gregor sim check k8s/kafka src/main/resources/application.yml
-  gregor sim check compose.yaml producer.properties --library librdkafka
-  gregor sim check -b kafka-1:9092 --command-config admin.properties
-  gregor sim check k8s/kafka --baseline-ref main --html report.html
+const CLUSTER_EXAMPLES: &str = "  gregor sim check -b kafka-1:9092 --command-config admin.properties
   gregor sim check -b kafka-1:9092 --drain 4,5 --throttle 50MB";
+
+fn hide_in_summary_unless_main(option: clap::Arg) -> clap::Arg {
+    let is_main = MAIN_OPTIONS.contains(&option.get_id().as_str());
+    option.hide_short_help(!is_main)
+}
 
 /// The arguments of `gregor sim check`.
 #[derive(clap::Args)]
 #[command(
-    after_help = HELP,
+    after_help = format!("{SHORT_HELP}\n\n{EXAMPLES}"),
+    after_long_help = format!("{LONG_HELP}\n\n{EXAMPLES}\n{CLUSTER_EXAMPLES}"),
+    mut_args(hide_in_summary_unless_main),
     // A variable of the environment must not decide which deployment a check is about.
     mut_arg("bootstrap", |option| option.env(None::<&'static str>).help(
         "Read the nodes, configs, topics and replicas of this running Kafka or gregor; nothing in it is changed"
@@ -110,7 +142,7 @@ pub struct CheckArgs {
     /// The longest outage that the failure of one node or zone may cause (default: 45s)
     #[arg(long, value_name = "DURATION", value_parser = TimeSpan::parse)]
     max_outage: Option<TimeSpan>,
-    /// Waive a doubt that you have looked into, until its value changes (repeatable)
+    /// Accept an open question that you have looked into, until its value changes (repeatable)
     #[arg(long, num_args = 2, value_names = ["ID[=VALUE]", "REASON"])]
     accept: Vec<String>,
     /// Run each failure with this many seeds, and show the worst outcomes

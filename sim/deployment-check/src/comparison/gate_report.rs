@@ -98,7 +98,7 @@ impl<'a> GateReport<'a> {
         } else if doubts > 0 {
             (
                 CheckStatus::Inconclusive,
-                format!("no run got worse, but {}", counted_as(doubts, "doubt remains", "doubts remain")),
+                format!("no run got worse, but {}", counted_as(doubts, "question is open", "questions are open")),
             )
         } else {
             (CheckStatus::Ok, self.passing_reason())

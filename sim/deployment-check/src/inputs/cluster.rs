@@ -3,7 +3,7 @@
 //! What the user may not describe becomes a [`Gap`], so that a check with few permissions is inconclusive, and not wrong.
 
 use crate::{
-    model::{Basis, Deployment, Gap, Node, Origin, Partition, Platform, Setting, Settings, Topic},
+    model::{Basis, Deployment, Gap, HiddenSetting, Node, Origin, Partition, Platform, Setting, Settings, Topic},
     plan::some_names,
 };
 use client::{
@@ -107,6 +107,7 @@ impl RunningCluster {
         cluster.clients = files.clients;
         cluster.assumptions.extend(files.assumptions);
         cluster.gaps.extend(files.gaps);
+        cluster.unchecked = files.unchecked;
         cluster
     }
 }
@@ -120,10 +121,20 @@ struct ClusterReader<'a> {
 
 impl ClusterReader<'_> {
     /// Notes what could not be read. Of several with the same id, the first stands for all.
-    fn add_gap(&mut self, id: &str, cause: String, permission: &str) {
-        if self.deployment.gaps.iter().all(|gap| gap.id != id) {
+    fn add_gap(&mut self, id: &str, cause: String, permission: &str, hides: &[HiddenSetting]) {
+        if let Some(first) = self.deployment.gaps.iter_mut().find(|gap| gap.id == id) {
+            first.hides.extend_from_slice(hides);
+        } else {
             let remedy = format!("use a principal that has {permission}");
-            self.deployment.gaps.push(Gap { id: id.into(), value: String::new(), origin: origin(), cause, remedy });
+            let hides = hides.to_vec();
+            self.deployment.gaps.push(Gap {
+                id: id.into(),
+                value: String::new(),
+                origin: origin(),
+                cause,
+                remedy,
+                hides,
+            });
         }
     }
 
@@ -152,7 +163,7 @@ impl ClusterReader<'_> {
         let Some(entries) = entries.filter(|entries| entries.contains_key(broker_keys::REPLICA_LAG_TIME_MAX_MS.name()))
         else {
             let cause = format!("broker {id} does not describe the configs of Kafka");
-            self.add_gap("broker-configs", cause, "DescribeConfigs on the cluster");
+            self.add_gap("broker-configs", cause, "DescribeConfigs on the cluster", &[HiddenSetting::ServerProperties]);
             return Ok(Settings::new());
         };
 
@@ -230,7 +241,8 @@ impl ClusterReader<'_> {
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
                 Err(error) => {
                     let cause = format!("the configs of {name} are unknown ({error})");
-                    self.add_gap("topic-configs", cause, "DescribeConfigs on all topics");
+                    let hidden = HiddenSetting::TopicConfig { topic: name, key: None };
+                    self.add_gap("topic-configs", cause, "DescribeConfigs on all topics", &[hidden]);
                     continue;
                 }
             };
@@ -282,7 +294,7 @@ impl ClusterReader<'_> {
         for id in running {
             let logs = self.admin.log_sizes(BrokerId(id), None).await.unwrap_or_else(|error| {
                 let cause = format!("broker {id} does not list its logs ({error}), so topics may be hidden");
-                self.add_gap("hidden-topics", cause, "Describe on the cluster");
+                self.add_gap("hidden-topics", cause, "Describe on the cluster", &[HiddenSetting::Topics]);
                 SortedMap::new()
             });
             for (tp, bytes) in logs {
@@ -301,7 +313,7 @@ impl ClusterReader<'_> {
         let hidden: SortedSet<String> = sizes.into_keys().collect();
         if !hidden.is_empty() {
             let cause = format!("the brokers store topics that they do not describe ({})", some_names(&hidden));
-            self.add_gap("hidden-topics", cause, "Describe on all topics");
+            self.add_gap("hidden-topics", cause, "Describe on all topics", &[HiddenSetting::Topics]);
         }
     }
 
@@ -310,7 +322,7 @@ impl ClusterReader<'_> {
             Ok(quorum) => quorum.voters,
             Err(error) => {
                 let cause = format!("the controllers are unknown ({error}), so the runs have dedicated ones");
-                self.add_gap("quorum", cause, "Describe on the cluster");
+                self.add_gap("quorum", cause, "Describe on the cluster", &[]);
                 return;
             }
         };

@@ -10,6 +10,8 @@ use scenario::{Library, PropertyMap, ScenarioError, Workload, WorkloadKind, doub
 const RATE_PER_S: u32 = 10;
 /// The name of the clients that stand in if the input has none.
 pub(super) const DEFAULT_CLIENTS: &str = "default clients";
+/// The starts of the keys for logins that librdkafka rejects, because they name parts of Java.
+const JAVA_SECURITY_PREFIXES: [&str; 2] = ["sasl.jaas.", "ssl.truststore."];
 
 /// A producer or a consumer, as a run has it.
 pub(super) struct SimulatedClient {
@@ -86,6 +88,16 @@ fn pairs(clients: &[Client]) -> Vec<(Option<&Client>, Option<&Client>)> {
     pairs
 }
 
+/// Returns whether a client names no library, and has no key that only Java's clients have. Of the libraries that
+/// take properties from a file, only librdkafka shares keys with them.
+pub(crate) fn may_use_librdkafka(client: &Client) -> bool {
+    let is_only_of_java = |key: &String| {
+        JAVA_SECURITY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+            || (Library::Java.key_class(key).is_some() && Library::Librdkafka.key_class(key).is_none())
+    };
+    client.library.is_none() && !client.config.keys().any(is_only_of_java)
+}
+
 /// Returns one producer or consumer, without a topic.
 fn new_workload(kind: WorkloadKind, library: Option<Library>, properties: PropertyMap) -> Workload {
     let mut workload = Workload::new(kind, "");
@@ -112,7 +124,7 @@ fn simulate(
     let named = client.library.as_deref().map(str::parse::<Library>).transpose();
     let library = named.map_err(|message| client.origin.error(message))?;
     let mut sifted = sieve.client(&new_workload(kind, library, PropertyMap::new()), &client.config)?;
-    if library.is_none() {
+    if may_use_librdkafka(client) {
         let remedy = "add --library java, or name yours".into();
         sifted.doubts.push(Doubt { remedy, ..Doubt::unnamed_library(&client.origin.file) });
     }

@@ -1,6 +1,6 @@
 //! Pure. A deployment in which nothing is left open: it has nodes, internal topics, and replicas for every partition.
 
-use super::{Assumption, CheckOptions, StatedShape, Weakness, placement, shape, weakness_id};
+use super::{Assumption, CheckOptions, StatedShape, Weakness, placement, shape, stand_ins::StandIns, weakness_id};
 use crate::model::{Basis, Client, ClientRole, Deployment, Node, Origin, Partition, Platform, Setting, Storage, Topic};
 use collections::{SortedMap, SortedSet};
 use metadata::config::{BrokerKey, broker_keys};
@@ -12,13 +12,13 @@ use scenario::{
 
 pub(super) const MIN_ISR: &str = broker_keys::MIN_INSYNC_REPLICAS.name();
 pub(super) const UNCLEAN: &str = broker_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
-const DEFAULT_REPLICAS: &str = broker_keys::DEFAULT_REPLICATION_FACTOR.name();
+pub(super) const DEFAULT_REPLICAS: &str = broker_keys::DEFAULT_REPLICATION_FACTOR.name();
 /// The topic that stands in if the input has none.
 const EXAMPLE_TOPIC: &str = "orders";
 /// The most partitions of a topic that has no placement.
 const PARTITIONS_MAX: i32 = 100_000;
 /// The first version whose new clusters have eligible leader replicas (KIP-966).
-const FIRST_WITH_ELR: KafkaVersion = KafkaVersion::new(4, 1);
+pub(crate) const FIRST_WITH_ELR: KafkaVersion = KafkaVersion::new(4, 1);
 /// The starts of the server properties whose value on the controllers decides. For all others, the brokers' does.
 const CONTROLLER_PREFIXES: [&str; 6] =
     ["auto.leader.", "broker.session.", "controller.quorum.", "leader.imbalance.", "metadata.log.", "unclean."];
@@ -88,6 +88,8 @@ pub(crate) struct Layout {
     pub partitions: Vec<PlacedPartition>,
     /// Whether no input configures the brokers, so that a sound cluster stands in.
     pub is_cluster_assumed: bool,
+    /// The sound values that the deployment has in the place of those that could not be read.
+    pub stand_ins: StandIns,
     /// Those of the readers, and then those that complete the deployment.
     pub(super) assumptions: Vec<Assumption>,
     /// Whose brokers these are, and of which version. Its nodes and properties mean nothing.
@@ -106,12 +108,25 @@ impl Layout {
             assume_sound_cluster(&mut deployment, options.shape, &mut assumptions);
         }
         shape::complete(&mut deployment, options, &mut assumptions)?;
+
+        let mut stand_ins = StandIns::new(&deployment, &options.accept);
+        stand_ins.apply_to_servers(&mut deployment);
         share_deciding_settings(&mut deployment, &product, &mut assumptions);
         add_topics(&mut deployment, options.shape, &mut assumptions);
+        stand_ins.apply_to_topics(&mut deployment);
+        stand_ins.apply_to_clients(&mut deployment);
+        assumptions.extend(stand_ins.assumption());
         mention_temporary_directory(&deployment, &mut assumptions);
 
-        let mut layout =
-            Self { deployment, partitions: Vec::new(), is_cluster_assumed, assumptions, product, unusable: Vec::new() };
+        let mut layout = Self {
+            deployment,
+            partitions: Vec::new(),
+            is_cluster_assumed,
+            stand_ins,
+            assumptions,
+            product,
+            unusable: Vec::new(),
+        };
         for topic in layout.deployment.topics.clone() {
             layout.place(&topic)?;
         }
@@ -291,7 +306,7 @@ fn partitions_key(topic: &Topic) -> (&'static str, i32) {
 }
 
 /// Returns the lowest value that a broker states for a number. Any of them may be the one that creates a topic.
-fn broker_setting<'a>(deployment: &'a Deployment, key: &str) -> Option<&'a Setting> {
+pub(super) fn broker_setting<'a>(deployment: &'a Deployment, key: &str) -> Option<&'a Setting> {
     let stated = deployment.brokers().filter_map(|node| deployment.node_setting(node, key));
     stated.min_by_key(|setting| setting.value.trim().parse::<i32>().ok())
 }
@@ -415,16 +430,43 @@ fn share_deciding_settings(deployment: &mut Deployment, product: &ClusterSpec, a
     }
 }
 
+/// Returns whether a topic is the one that stands in if the input has none.
+pub(super) fn is_example(topic: &Topic) -> bool {
+    topic.name == EXAMPLE_TOPIC && topic.origin.file.is_empty()
+}
+
+/// Returns `num.partitions`, if the brokers state a valid one.
+fn default_partitions(deployment: &Deployment) -> Option<i32> {
+    broker_setting(deployment, broker_keys::NUM_PARTITIONS.name())?.value.trim().parse().ok()
+}
+
+/// Returns `num.partitions`, but at least one partition for each broker, as the real topics have together.
+fn example_partitions(deployment: &Deployment) -> i32 {
+    let brokers = deployment.brokers().count() as i32;
+    default_partitions(deployment).unwrap_or(3).max(brokers)
+}
+
+/// Returns whether the brokers configure the topic of transactions, or a producer needs it.
+pub(super) fn has_transaction_log(deployment: &Deployment) -> bool {
+    let keys = [broker_keys::TRANSACTION_STATE_LOG_MIN_ISR, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR];
+    let mut producers = deployment.clients.iter().filter(|client| client.role == ClientRole::Producer);
+    keys.into_iter().any(|key| broker_setting(deployment, key.name()).is_some())
+        || producers.any(Client::is_transactional)
+}
+
 /// Adds the internal topics that do not exist yet, and an example if there is no other.
 fn add_topics(deployment: &mut Deployment, stated: StatedShape, assumptions: &mut Vec<Assumption>) {
     let named = |name: &str| Topic { name: name.into(), ..Topic::default() };
     let assumed = |count: i32| Setting::assumed(count, &Origin::default());
     if deployment.topics.iter().all(|topic| topic.is_of_connect || protocol::topic_name::is_internal(&topic.name)) {
-        // With a partition for each broker, every broker is a leader.
-        let partitions = stated.partitions.unwrap_or(deployment.brokers().count().max(3) as i32);
+        let partitions = stated.partitions.unwrap_or_else(|| example_partitions(deployment));
         deployment.topics.push(Topic { partitions: Some(assumed(partitions)), ..named(EXAMPLE_TOPIC) });
         let sentence = format!("{EXAMPLE_TOPIC} stands for a topic with the cluster's defaults.");
         assumptions.push(Assumption::unless(&["--replicas"], sentence));
+        if stated.partitions.is_none() && default_partitions(deployment).is_some_and(|count| count < partitions) {
+            let sentence = "It has more partitions than num.partitions, so that every broker leads one.";
+            assumptions.push(Assumption::unless(&["--partitions"], sentence));
+        }
     }
     for topic in &mut deployment.topics {
         topic.partitions = topic.partitions.take().or(stated.partitions.map(assumed));
@@ -432,10 +474,8 @@ fn add_topics(deployment: &mut Deployment, stated: StatedShape, assumptions: &mu
     }
 
     let mut missing = vec![named(OFFSETS_TOPIC)];
-    let mut producers = deployment.clients.iter().filter(|client| client.role == ClientRole::Producer);
-    let min_isr = broker_setting(deployment, broker_keys::TRANSACTION_STATE_LOG_MIN_ISR.name());
-    let replicas = broker_setting(deployment, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name());
-    if min_isr.or(replicas).is_some() || producers.any(Client::is_transactional) {
+    if has_transaction_log(deployment) {
+        let min_isr = broker_setting(deployment, broker_keys::TRANSACTION_STATE_LOG_MIN_ISR.name());
         let default = Setting { value: "2".into(), origin: Origin::default(), basis: Basis::Default };
         let mut topic = named(TRANSACTION_STATE_TOPIC);
         topic.config.insert(MIN_ISR.into(), min_isr.cloned().unwrap_or(default));

@@ -122,11 +122,27 @@ fn each_profile_of_an_application_gets_its_own_run() {
 }
 
 #[test]
-fn doubt_reaches_the_runs_with_its_file() {
-    for (text, id) in [(LIBRDKAFKA, "library"), (ZOOKEEPER, "zookeeper.session.timeout.ms")] {
-        let doubts = runs(&deployment_in(text), "broker-crash").remove(0).scenario.unwrap().doubts;
-        assert!(doubts.iter().any(|doubt| doubt.id == id && doubt.file.as_deref() == Some("input")), "{doubts:?}");
+fn doubt_about_library_reaches_the_runs_unless_only_java_has_the_keys() {
+    let doubts = |text: &str| runs(&deployment_in(text), "broker-crash").remove(0).scenario.unwrap().doubts;
+    let has_doubt =
+        |text: &str| doubts(text).iter().any(|it| it.id == "library" && it.file.as_deref() == Some("input"));
+    assert!(has_doubt(LIBRDKAFKA));
+    for line in ["key.serializer=a.B", "max.block.ms=90000", "sasl.jaas.config=a"] {
+        assert!(!has_doubt(&format!("{LIBRDKAFKA}{line}")), "{line}");
     }
+}
+
+#[test]
+fn crash_outlasts_session_of_zookeeper() {
+    let scenario = runs(&deployment_in(ZOOKEEPER), "broker-crash").remove(0).scenario.unwrap();
+    assert_eq!(scenario.values_of("server.broker.session.timeout.ms"), ["40000"]);
+    assert!(scenario.timeline[0].duration.unwrap().0.as_secs() > 40);
+}
+
+#[test]
+fn example_topic_has_num_partitions_but_at_least_one_for_each_broker() {
+    let count = |line: &str| plan(&sound_deployment(line, &[])).layout.partitions_of("orders").count();
+    assert_eq!(["num.partitions=12", "num.partitions=1", ""].map(count), [12, 3, 3]);
 }
 
 #[test]
@@ -176,7 +192,7 @@ fn large_cluster_needs_one_small_run_for_each_failure() {
     let plan = plan(&large_cluster());
     assert_eq!(plan.weaknesses, []);
     let failures = plan.failures(FaultLengths::default());
-    assert_eq!(failures.len(), 12);
+    assert_eq!(failures.len(), 13);
     for failure in failures {
         let scenario = failure.scenario.unwrap();
         assert!(scenario.cluster.brokers <= 6 && scenario.topics[0].partitions <= 6, "{}", failure.name);

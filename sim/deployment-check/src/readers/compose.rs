@@ -1,7 +1,8 @@
 //! Pure. Reads the Kafka clusters of Compose files, and the topics that their services create.
 //!
 //! The files that the user names are one project, as with `docker compose -f a.yml -f b.yml`. In a directory, each file
-//! is a project of its own, together with its `.override` file.
+//! is a project of its own, together with its `.override` file. A project without brokers adds its topics to the
+//! cluster whose address it has.
 
 mod broker;
 mod image;
@@ -12,7 +13,7 @@ pub(super) use image::is_broker_image;
 pub(super) use project::services;
 
 use super::{
-    Context, FileRole, Findings, FoundCluster, InputFile, file_name,
+    Context, FileRole, Findings, FoundCluster, InputFile, directory, file_name,
     nodes::{self, NodeSource},
     refusal::{CHECK_RUNNING, Refusal},
     tree::Tree,
@@ -21,7 +22,7 @@ use super::{
 use crate::model::{Deployment, Platform, Setting};
 use broker::KafkaService;
 use collections::SortedMap;
-use project::Project;
+use project::{Project, words};
 use scenario::ScenarioError;
 
 pub(super) fn read(
@@ -36,6 +37,7 @@ pub(super) fn read(
         projects.entry((file.role == FileRole::Found).then_some(stem)).or_default().push(entry);
     }
 
+    let mut brokerless = Vec::new();
     for mut members in projects.into_values() {
         members.sort_by_key(|(file, _)| file.path.contains(".override."));
         let (first, _) = members[0];
@@ -50,7 +52,7 @@ pub(super) fn read(
 
         let clusters = clusters(&project, context)?;
         if clusters.is_empty() {
-            findings.refuse(first, without_brokers(first, &project))?;
+            brokerless.push((*first, project));
         }
         for cluster in clusters {
             findings.clusters.retain(|other| !is_mounted_in(other, &cluster));
@@ -60,7 +62,81 @@ pub(super) fn read(
             }
         }
     }
+
+    for (file, project) in brokerless {
+        add_project_without_brokers(file, &project, context, findings)?;
+    }
     Ok(())
+}
+
+/// Gives the topics of a project to the clusters that it connects to. Otherwise, its file is not read.
+fn add_project_without_brokers(
+    file: &InputFile,
+    project: &Project<'_>,
+    context: &Context<'_>,
+    findings: &mut Findings,
+) -> Result<(), ScenarioError> {
+    let mut alone = Deployment::default();
+    add_topics(project, context, &mut alone);
+    if file.role != FileRole::Found || (alone.topics.is_empty() && alone.gaps.is_empty()) {
+        return findings.refuse(file, without_brokers(file, project));
+    }
+
+    // A directory has both an included file and the file that includes it.
+    let deployments = findings.clusters.iter().flat_map(|cluster| &cluster.deployment);
+    let mut known_topics = deployments.flat_map(|deployment| &deployment.topics);
+    if known_topics.any(|known| alone.topics.iter().any(|topic| topic.origin == known.origin)) {
+        return Ok(());
+    }
+
+    // The clusters of a repository's examples often have the same addresses.
+    let hosts = hosts_named_by(project, context);
+    let is_beside = |cluster: &FoundCluster| directory(&cluster.origin.file) == directory(&file.path);
+    let mut reached = Vec::from_iter(findings.clusters.iter_mut().filter(|cluster| advertises_any(cluster, &hosts)));
+    if reached.iter().any(|cluster| is_beside(cluster)) {
+        reached.retain(|cluster| is_beside(cluster));
+    }
+    if reached.is_empty() {
+        let reason = "this Compose file creates topics, but has no address of a broker in the other files";
+        let mut refusal = Refusal::new(file, reason, "name it after the Compose file of its brokers");
+        refusal.matters |= alone.topics.iter().any(|topic| !topic.is_of_connect);
+        refusal.has_topics = true;
+        return findings.refuse(file, refusal);
+    }
+
+    for deployment in reached.into_iter().flat_map(|cluster| &mut cluster.deployment) {
+        add_topics(project, context, deployment);
+    }
+    Ok(())
+}
+
+fn add_topics(project: &Project<'_>, context: &Context<'_>, deployment: &mut Deployment) {
+    for service in project.services.values() {
+        topics::add(service, context, deployment);
+    }
+}
+
+/// Returns the hosts of the addresses, such as `kafka:9092`, in the scripts and the variables of a project.
+fn hosts_named_by(project: &Project<'_>, context: &Context<'_>) -> Vec<String> {
+    let mut hosts = Vec::new();
+    for service in project.services.values() {
+        let scripts = service.scripts(context).into_iter().flatten();
+        for setting in scripts.chain(service.variables().into_values()) {
+            let addresses = words(&setting.value).flat_map(|word| word.split(['=', ',', '/']));
+            hosts.extend(addresses.filter_map(|address| Some(address.split_once(':')?.0.to_owned())));
+        }
+    }
+    hosts.retain(|host| !host.is_empty());
+    hosts
+}
+
+/// Returns whether Compose runs a cluster, and one of its nodes advertises one of these hosts.
+fn advertises_any(cluster: &FoundCluster, hosts: &[String]) -> bool {
+    let Ok(deployment) = &cluster.deployment else { return false };
+    let tables = deployment.nodes.iter().map(|node| &node.config).chain([&deployment.config]);
+    let mut listeners = tables.filter_map(|config| config.get("advertised.listeners"));
+    deployment.platform == Platform::Compose
+        && listeners.any(|listed| hosts.iter().any(|host| listed.value.contains(&format!("//{host}:"))))
 }
 
 /// Returns whether a cluster comes from a properties file that a service of `compose` mounts.
@@ -118,9 +194,7 @@ fn clusters(project: &Project<'_>, context: &Context<'_>) -> Result<Vec<FoundClu
         own.retain(|kafka| members.iter().any(|member| member.name == kafka.node.name));
         let mut deployment = cluster(&members, &own, project);
         if let Ok(deployment) = &mut deployment {
-            for service in project.services.values() {
-                topics::add(service, context, deployment);
-            }
+            add_topics(project, context, deployment);
             for KafkaService { service, .. } in &inactive {
                 let profile = &service.profiles[0];
                 deployment

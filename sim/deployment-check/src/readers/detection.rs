@@ -13,7 +13,7 @@ const TREE_EXTENSIONS: [&str; 4] = ["yaml", "yml", "json", "tfstate"];
 /// Returns whether a file of this name in a directory may describe a part of a deployment.
 pub fn may_describe_deployment(path: &str) -> bool {
     let extension = extension(path);
-    TREE_EXTENSIONS.contains(&extension) || ["properties", "tf", "j2"].contains(&extension)
+    TREE_EXTENSIONS.contains(&extension) || ["properties", "tf", "j2", "sh"].contains(&extension)
 }
 
 pub(super) fn extension(path: &str) -> &str {
@@ -34,6 +34,8 @@ pub(super) struct Sources<'a> {
     pub terraform: Vec<(&'a InputFile, Tree)>,
     /// The resources of all files.
     pub strimzi: Vec<Tree>,
+    /// The other resources of those files that are Kafka's, such as a `KafkaUser`, or that create topics.
+    pub beside_strimzi: Vec<Refusal>,
 }
 
 impl<'a> Sources<'a> {
@@ -57,7 +59,7 @@ impl<'a> Sources<'a> {
         // Most YAML and JSON in a repository is about something else, and some of it is large.
         let is_tree = TREE_EXTENSIONS.contains(&extension(path));
         let may_contribute = mentions_kafka(file) || spring::has_standard_name(path) || path.contains("compose");
-        if is_tree && *role == FileRole::Found && !may_contribute {
+        if is_tree && *role == FileRole::Found && !may_contribute && !refusal::declares_topics(file) {
             return Ok(());
         }
 
@@ -77,7 +79,9 @@ impl<'a> Sources<'a> {
     fn add_documents(&mut self, file: &'a InputFile, mut documents: Vec<Tree>) -> Result<(), Refusal> {
         let resources = kubernetes_resources(&documents);
         if resources.iter().any(|resource| strimzi::is_resource(resource)) {
-            self.strimzi.extend(resources.into_iter().filter(|resource| strimzi::is_resource(resource)).cloned());
+            for resource in resources {
+                self.add_resource(file, resource);
+            }
         } else if !resources.is_empty() {
             return Err(refusal::of_kubernetes(file, &resources));
         } else if documents.first().is_some_and(terraform::is_plan_or_state) {
@@ -90,6 +94,19 @@ impl<'a> Sources<'a> {
             return Err(refusal::of_other_tree(file));
         }
         Ok(())
+    }
+
+    /// Adds a resource of a file that has some of Strimzi's.
+    fn add_resource(&mut self, file: &InputFile, resource: &Tree) {
+        let is_list = resource.get("items").or(resource.get("objects")).is_some();
+        if strimzi::is_resource(resource) {
+            self.strimzi.push(resource.clone());
+        } else if !is_list {
+            let refusal = refusal::of_resource(file, resource);
+            if refusal.matters || resource.text_at("kind").is_some_and(|kind| kind.starts_with("Kafka")) {
+                self.beside_strimzi.push(refusal);
+            }
+        }
     }
 }
 

@@ -1,10 +1,11 @@
 //! Pure. What a reader must know about a key: whose it is, whether its value matters, and whether it may be a secret.
 
 use super::variables;
-use crate::model::{ClientRole, Deployment, Gap, Setting, Settings};
+use crate::model::{ClientRole, Deployment, Gap, HiddenSetting, Setting, Settings};
 use metadata::config::keys::{self, ConfigScope};
 use scenario::{
-    Library,
+    ClientKeyClass, Library,
+    doubt::can_only_slow_down,
     properties_file::{is_consumer_key, is_producer_key},
 };
 
@@ -51,6 +52,15 @@ const NAME_WORDS: [&str; 14] = [
 const AMOUNT_WORDS: [&str; 4] = [".bytes", ".ms", ".size", "quota."];
 /// The keys whose presence makes a static member or a transactional producer, whatever their value is.
 pub(super) const INSTANCE_KEYS: [&str; 2] = ["group.instance.id", "transactional.id"];
+/// The server properties whose default, be it Kafka's or that of an image, can be a weakness.
+const REPLICATION_KEYS: [&str; 6] = [
+    "default.replication.factor",
+    "min.insync.replicas",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.replication.factor",
+    "unclean.leader.election.enable",
+];
 /// What stands for a value that may be a secret.
 const HIDDEN: &str = "(hidden)";
 
@@ -106,6 +116,27 @@ pub(super) fn matters(key: &str) -> bool {
     is_known(key) && !is_name && !has_word(key, &SECRET_WORDS)
 }
 
+/// Returns whether a key [`matters`] for more than throughput and latency, which no verdict depends on.
+pub(super) fn can_change_verdict(key: &str) -> bool {
+    let is_of_cluster = is_of_servers(key) || keys::find(ConfigScope::Topic, key).is_some();
+    let decides_on_cluster = is_of_cluster && !can_only_slow_down(key) && !key.ends_with("num.partitions");
+    let mut classes = Library::ALL.into_iter().filter_map(|library| library.key_class(key));
+    let decides_on_client = classes.any(|class| !matches!(class, ClientKeyClass::Inert | ClientKeyClass::Capacity));
+    matters(key) && (decides_on_cluster || decides_on_client)
+}
+
+/// Returns a text in lower case and without punctuation, so that all spellings of a key are equal.
+pub(super) fn letters(text: &str) -> String {
+    text.replace(|symbol: char| !symbol.is_ascii_alphabetic(), "").to_lowercase()
+}
+
+/// Returns the server properties that a text which no reader understands may set, because it names them.
+pub(super) fn hidden_in(text: &str) -> Vec<HiddenSetting> {
+    let text = letters(text);
+    let named = REPLICATION_KEYS.into_iter().filter(|key| text.contains(&letters(key)));
+    named.map(|key| HiddenSetting::ServerProperty(key.into())).collect()
+}
+
 fn all_settings(deployment: &mut Deployment) -> Vec<&mut Settings> {
     let mut all = vec![&mut deployment.config];
     all.extend(deployment.nodes.iter_mut().map(|node| &mut node.config));
@@ -150,7 +181,7 @@ fn has_login(value: &str) -> bool {
     value.split(',').filter_map(|address| address.split_once('@')).any(|(before, _)| before.contains(':'))
 }
 
-/// Removes the values that depend on an unknown variable. Each that matters leaves a gap.
+/// Removes the values that depend on an unknown variable. Each that could change the verdict leaves a gap.
 pub(super) fn remove_unresolved(deployment: &mut Deployment) {
     let mut gaps = Vec::new();
     if let Some(gap) = deployment.version.as_ref().and_then(|version| variable_gap("version", version)) {
@@ -161,23 +192,40 @@ pub(super) fn remove_unresolved(deployment: &mut Deployment) {
         gaps.extend(variable_gap("broker.rack", zone));
     }
 
-    for settings in all_settings(deployment) {
-        for (key, mut setting) in std::mem::take(settings) {
-            match variable_gap(&key, &setting) {
-                Some(_) if INSTANCE_KEYS.contains(&key.as_str()) => {
-                    setting.value = "instance".into();
-                    settings.insert(key, setting);
-                }
-                Some(gap) if matters(&key) => gaps.push(gap),
-                Some(_) => {}
-                None => drop(settings.insert(key, setting)),
-            }
-        }
+    gaps.extend(take_unresolved(&mut deployment.config, &HiddenSetting::ServerProperty));
+    for node in &mut deployment.nodes {
+        gaps.extend(take_unresolved(&mut node.config, &HiddenSetting::ServerProperty));
+    }
+    for topic in &mut deployment.topics {
+        let of_topic = |key: String| HiddenSetting::TopicConfig { topic: topic.name.clone(), key: Some(key) };
+        gaps.extend(take_unresolved(&mut topic.config, &of_topic));
+    }
+    for client in &mut deployment.clients {
+        let of_client = |key: String| HiddenSetting::ClientProperty { client: client.name.clone(), key };
+        gaps.extend(take_unresolved(&mut client.config, &of_client));
     }
     deployment.gaps.extend(gaps);
 }
 
-fn variable_gap(key: &str, setting: &Setting) -> Option<Gap> {
+/// Does the work of [`remove_unresolved`] for one table. `hidden` returns the setting that a key of it stands for.
+fn take_unresolved(settings: &mut Settings, hidden: &dyn Fn(String) -> HiddenSetting) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    for (key, mut setting) in std::mem::take(settings) {
+        match variable_gap(&key, &setting) {
+            Some(_) if INSTANCE_KEYS.contains(&key.as_str()) => {
+                setting.value = "instance".into();
+                settings.insert(key, setting);
+            }
+            Some(gap) if can_change_verdict(&key) => gaps.push(Gap { hides: vec![hidden(key)], ..gap }),
+            Some(_) => {}
+            None => drop(settings.insert(key, setting)),
+        }
+    }
+    gaps
+}
+
+/// Returns a gap if a setting depends on an unknown variable. It hides nothing yet.
+pub(super) fn variable_gap(key: &str, setting: &Setting) -> Option<Gap> {
     let name = variables::unresolved(&setting.value)?;
     Some(Gap {
         id: key.into(),
@@ -185,5 +233,6 @@ fn variable_gap(key: &str, setting: &Setting) -> Option<Gap> {
         origin: setting.origin.clone(),
         cause: format!("{key} depends on the variable {name}"),
         remedy: format!("add --var {name}=VALUE"),
+        hides: Vec::new(),
     })
 }

@@ -1,7 +1,7 @@
 //! Pure. Names a file that no reader takes, and says how to check what it describes.
 
-use super::{InputFile, compose, detection::extension, file_name, tree::Tree};
-use crate::model::{Gap, Origin, Settings};
+use super::{InputFile, compose, detection::extension, file_name, keys, tree::Tree};
+use crate::model::{Gap, HiddenSetting, Origin, Settings, UncheckedInput};
 use scenario::ScenarioError;
 
 pub(super) const GIVE_SUPPORTED: &str = "give a properties file, Strimzi's resources, a Compose file, Spring's \
@@ -14,18 +14,20 @@ const GIVE_PLAN: &str = "give the output of `terraform show -json`, for a plan o
 const RENDER_CHART: &str =
     "give the output of `helm template` if it has Strimzi's resources, or else check the running cluster with -b";
 
-/// Words of which a file that configures brokers or topics has one, in lower case and without punctuation.
-const CLUSTER_WORDS: [&str; 9] = [
+/// Words of which a file that configures brokers has one, in lower case and without punctuation.
+const CLUSTER_WORDS: [&str; 7] = [
     "advertisedlisteners",
     "awsmskcluster",
     "insyncreplicas",
     "kindkafkanodepool",
-    "kindkafkatopic",
     "mskkafkacluster",
     "offsetstopicreplication",
     "processroles",
-    "resourcekafkatopic",
 ];
+/// The same for the resources that declare a topic.
+const TOPIC_WORDS: [&str; 2] = ["kindkafkatopic", "resourcekafkatopic"];
+/// The keys by which the JSON of `gregor sim check` is recognized, and that of the commands which run scenarios.
+const REPORT_KEYS: [[&str; 2]; 2] = [["\"verdict\":", "\"best_changes\":"], ["\"results\":", "\"virtual_minutes\":"]];
 
 /// The start of a key by which the properties of a program are recognized, and what such a file is.
 const PROGRAMS: [(&str, &str); 9] = [
@@ -48,12 +50,24 @@ pub(super) struct Refusal {
     remedy: String,
     /// Whether the file seems to be a part of the deployment, so that a check of its directory is incomplete.
     pub matters: bool,
+    /// Whether it seems to create topics.
+    pub has_topics: bool,
+    /// The file, for a comparison with a baseline.
+    pub unchecked: Box<UncheckedInput>,
 }
 
 impl Refusal {
     pub fn new(file: &InputFile, reason: impl Into<String>, remedy: &str) -> Self {
         let origin = Origin::of_file(&file.path);
-        Self { origin, reason: reason.into(), remedy: remedy.into(), matters: configures_cluster(file) }
+        let content = Vec::from_iter(significant_lines(file)).join("\n");
+        Self {
+            origin,
+            reason: reason.into(),
+            remedy: remedy.into(),
+            matters: configures_cluster(file),
+            has_topics: declares_topics(file),
+            unchecked: Box::new(UncheckedInput { file: file.path.clone(), kind: None, content }),
+        }
     }
 
     pub fn error(&self) -> ScenarioError {
@@ -61,23 +75,66 @@ impl Refusal {
     }
 
     pub fn gap(self) -> Gap {
+        let mut hides = keys::hidden_in(&self.unchecked.content);
+        if self.has_topics {
+            hides.push(HiddenSetting::Topics);
+        }
         Gap {
             id: "unread-file".into(),
             value: file_name(&self.origin.file).into(),
             cause: format!("{} configures Kafka and was not read ({})", file_name(&self.origin.file), self.reason),
             remedy: format!("name the files to check, or {}", self.remedy),
             origin: self.origin,
+            hides,
         }
     }
 }
 
+/// Returns the lines that are neither empty nor a comment.
+fn significant_lines(file: &InputFile) -> impl Iterator<Item = &str> {
+    file.text.lines().map(str::trim_end).filter(|line| !line.is_empty() && !line.trim_start().starts_with('#'))
+}
+
+/// Returns whether a file is a shell script.
+pub(super) fn is_script(file: &InputFile) -> bool {
+    extension(&file.path) == "sh"
+}
+
+/// Returns whether a file is what a command of the simulator prints with `-o json`. It quotes Kafka's properties.
+pub(super) fn is_report(file: &InputFile) -> bool {
+    REPORT_KEYS.iter().any(|all| all.iter().all(|key| file.text.contains(key)))
+}
+
+/// Returns whether a file seems to create topics: with a resource, with `kafka-topics`, or as a list in the format of
+/// another tool.
+pub(super) fn declares_topics(file: &InputFile) -> bool {
+    if !["topic", "Topic", "TOPIC"].iter().any(|word| file.text.contains(word)) {
+        return false;
+    }
+    let has = |word: &str| significant_lines(file).any(|line| line.contains(word));
+    if has("kafka-topics") && has("--create") {
+        return true;
+    }
+
+    let entries = significant_lines(file).flat_map(|line| line.split([',', '{']));
+    let names = Vec::from_iter(entries.filter_map(|entry| Some(keys::letters(entry.split_once([':', '='])?.0))));
+    let has_partitions = names.iter().any(|name| name.ends_with("partitions") || name.ends_with("partitioncount"));
+    let has_replicas = names.iter().any(|name| name.ends_with("replicationfactor") || name == "replication");
+    let letters = keys::letters(&file.text);
+    (has_partitions && has_replicas) || TOPIC_WORDS.iter().any(|word| letters.contains(word))
+}
+
 fn configures_cluster(file: &InputFile) -> bool {
-    let letters = file.text.replace(|symbol: char| !symbol.is_ascii_alphabetic(), "").to_lowercase();
+    // The scripts of a repository start brokers for tests and demonstrations, which are not the deployment.
+    if is_script(file) {
+        return declares_topics(file);
+    }
+    let letters = keys::letters(&file.text);
     let has_word = CLUSTER_WORDS.iter().any(|word| letters.contains(word));
     let has_resource = file.text.lines().any(|line| line.trim() == "kind: Kafka");
     // Dashboards, rules for metrics and the operator's own definitions have the same words.
     let only_mentions = ["kafka_server_", "kafka_cluster_", "CustomResourceDefinition", "groupVersionKind"];
-    (has_word || has_resource) && !only_mentions.iter().any(|word| file.text.contains(word))
+    (has_word || has_resource || declares_topics(file)) && !only_mentions.iter().any(|word| file.text.contains(word))
 }
 
 /// Recognizes the files that need no parsing.
@@ -86,6 +143,7 @@ pub(super) fn of_text(file: &InputFile) -> Option<Refusal> {
     let (reason, remedy) = match extension(&file.path) {
         _ if file.text.starts_with("PK\u{3}") => ("this is an archive, such as Terraform's binary plan", GIVE_PLAN),
         _ if file.text.contains('\0') => ("this is not a text file in UTF-8", GIVE_SUPPORTED),
+        _ if is_report(file) => ("this is a report of gregor", GIVE_SUPPORTED),
         extension if has_block || matches!(extension, "tf" | "tfvars" | "hcl") || file.path.ends_with(".tf.json") => {
             ("this is Terraform's source, whose values only Terraform can work out", GIVE_PLAN)
         }
@@ -157,7 +215,19 @@ pub(super) fn of_kubernetes(file: &InputFile, resources: &[&Tree]) -> Refusal {
         _ => "give Strimzi's Kafka, KafkaNodePool and KafkaTopic, or check the running cluster with -b",
     };
     let mut refusal = Refusal::new(file, format!("this is a Kubernetes {kind}"), remedy);
-    refusal.matters &= kind == "ConfigMap";
+    refusal.matters &= kind == "ConfigMap" || refusal.has_topics;
+    refusal.unchecked.kind = Some(kind.into());
+    refusal
+}
+
+/// Names a resource that no reader takes, although its file has some that Strimzi's reader does.
+pub(super) fn of_resource(file: &InputFile, resource: &Tree) -> Refusal {
+    let alone = InputFile { path: file.path.clone(), text: resource.canonical_text(), role: file.role };
+    let kind = resource.text_at("kind").unwrap_or_default();
+    let mut refusal = Refusal::new(&alone, format!("a Kubernetes {kind} in it creates topics"), CHECK_RUNNING);
+    refusal.origin = resource.origin();
+    refusal.matters &= refusal.has_topics;
+    refusal.unchecked.kind = Some(kind.into());
     refusal
 }
 

@@ -18,6 +18,7 @@ impl Deployment {
     pub fn to_json(&self) -> String {
         let mut saved = SavedDeployment { gregor_deployment: self.clone() };
         keys::remove_secrets(&mut saved.gregor_deployment);
+        saved.gregor_deployment.unchecked.clear();
         serde_json::to_string_pretty(&saved).expect("all keys are strings") + "\n"
     }
 }

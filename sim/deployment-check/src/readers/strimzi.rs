@@ -149,6 +149,7 @@ fn cluster(kafka: &Tree, pool_resources: &[&Tree]) -> Result<Deployment, Scenari
             origin: kafka.origin(),
             cause: format!("no KafkaNodePool says which nodes the cluster {} has", name(kafka)),
             remedy: "give the files of its pools too".into(),
+            hides: Vec::new(),
         });
         return Ok(deployment);
     }

@@ -8,7 +8,7 @@ use super::{
     refusal::{CHECK_RUNNING, Refusal},
     tree::Tree,
 };
-use crate::model::{Gap, Topic};
+use crate::model::{Gap, HiddenSetting, Topic, UncheckedInput};
 use collections::SortedMap;
 use scenario::ScenarioError;
 
@@ -55,14 +55,19 @@ impl<'a> Resource<'a> {
         unknown.text() == Some("true") || unknown.entries().any(|(_, entry)| entry.text() == Some("true"))
     }
 
-    fn gap(&self, id: &str, cause: String) -> Gap {
+    fn gap(&self, id: &str, cause: String, hides: Vec<HiddenSetting>) -> Gap {
         let origin = self.values.origin();
-        Gap { id: id.into(), value: self.address.clone(), origin, cause, remedy: CHECK_RUNNING.into() }
+        Gap { id: id.into(), value: self.address.clone(), origin, cause, remedy: CHECK_RUNNING.into(), hides }
     }
 
-    fn gap_if_unknown(&self, attribute: &str) -> Option<Gap> {
+    fn gap_if_unknown(&self, attribute: &str, hidden: HiddenSetting) -> Option<Gap> {
         let cause = format!("{attribute} of {} is only known after the plan is applied", self.address);
-        self.is_unknown(attribute).then(|| self.gap(attribute, cause))
+        self.is_unknown(attribute).then(|| self.gap(attribute, cause, vec![hidden]))
+    }
+
+    fn unchecked(&self) -> UncheckedInput {
+        let content = self.values.canonical_text();
+        UncheckedInput { file: self.values.origin().file, kind: Some(self.kind.into()), content }
     }
 }
 
@@ -94,9 +99,13 @@ pub(super) fn read(files: &[(&InputFile, Tree)], side: Side, findings: &mut Find
                     has_kafka = true;
                 }
                 kind if OTHER_TYPES.contains(&kind) => {
-                    others.push(resource.gap(kind, format!("gregor does not know the defaults of {kind}")));
+                    let cause = format!("gregor does not know the defaults of {kind}");
+                    others.push(resource.gap(kind, cause, vec![HiddenSetting::Topics]));
+                    findings.unchecked.push(resource.unchecked());
                 }
-                _ => {}
+                // It is read with its cluster.
+                "aws_msk_configuration" => {}
+                _ => findings.unchecked.push(resource.unchecked()),
             }
         }
 
@@ -126,6 +135,7 @@ fn replacement(change: &Tree) -> Option<Gap> {
         value: address,
         origin: change.origin(),
         remedy: "undo the change that forces the replacement".into(),
+        hides: Vec::new(),
     })
 }
 
@@ -191,8 +201,10 @@ fn add_topic(resource: &Resource<'_>, findings: &mut Findings) -> Result<(), Sce
         origin: values.origin(),
         ..Topic::default()
     };
+    let replicas = HiddenSetting::TopicReplicas(topic.name.clone());
+    let configs = HiddenSetting::TopicConfig { topic: topic.name.clone(), key: None };
+    findings.gaps.extend(resource.gap_if_unknown("replication_factor", replicas));
+    findings.gaps.extend(resource.gap_if_unknown("config", configs));
     findings.topics.push(FoundTopic { cluster: None, topic });
-    findings.gaps.extend(resource.gap_if_unknown("replication_factor"));
-    findings.gaps.extend(resource.gap_if_unknown("config"));
     Ok(())
 }

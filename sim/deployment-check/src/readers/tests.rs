@@ -122,7 +122,7 @@ services:
 fn compose_leaves_gap_for_what_can_change_properties_unseen() {
     for (service, id) in [
         ("image: cp-kafka, env_file: k.env, environment: ['KAFKA_ZOOKEEPER_CONNECT=z']", "missing-file"),
-        ("image: apache/kafka, command: 'export KAFKA_NUM_PARTITIONS=1; /etc/kafka/docker/run'", "command"),
+        ("image: apache/kafka, command: 'export KAFKA_MIN_INSYNC_REPLICAS=1; /etc/kafka/docker/run'", "command"),
         ("image: apache/kafka, volumes: ['./a:/etc/kafka/docker/server.properties']", "mounted-file"),
         ("build: ., environment: ['KAFKA_PROCESS_ROLES=broker,controller']", "image"),
     ] {
@@ -446,4 +446,46 @@ fn refusal_points_at_resource_that_runs_brokers() {
     let other = "apiVersion: apps/v1\nkind: Deployment\n# min.insync.replicas\n---\napiVersion: apps/v1\n";
     let brokers = "kind: StatefulSet\nspec: {template: {spec: {containers: [{image: apache/kafka}]}}}";
     assert!(named(&[("k.yaml", &format!("{other}{brokers}"))]).unwrap_err().contains("StatefulSet"));
+}
+
+#[test]
+fn compose_file_without_brokers_adds_topics_to_cluster_that_it_names() {
+    let found = |host: &str, brokers: &str| {
+        let create = format!("kafka-topics --bootstrap-server {host}:9092 --create --topic a --replication-factor 3");
+        let topics = format!("services: {{ setup: {{ image: apache/kafka, command: '{create}' }} }}");
+        let files = [("a-topics.yaml", topics.as_str()), ("brokers.yaml", brokers)];
+        let deployment = try_read(&files, FileRole::Found, &files, &ReadOptions::default()).unwrap().deployment;
+        (deployment.topics.len(), gap_ids(&deployment).join(" "))
+    };
+    assert_eq!(found("north", COMPOSE), (1, String::new()));
+    assert_eq!(found("elsewhere", COMPOSE), (0, "unread-file".into()));
+    assert_eq!(found("elsewhere", &format!("include: [a-topics.yaml]\n{COMPOSE}")), (1, String::new()));
+}
+
+#[test]
+fn script_in_directory_leaves_gap_only_if_it_creates_topics_and_no_service_runs_it() {
+    let gaps = |service: &str, script: &str| {
+        let compose = format!("services: {{ k: {{ image: apache/kafka }}, setup: {{ image: a, {service} }} }}");
+        let files = [("c.yaml", compose.as_str()), ("bin/make.sh", script)];
+        try_read(&files, FileRole::Found, &files, &ReadOptions::default()).unwrap().deployment.gaps.len()
+    };
+    let create = "kafka-topics --create --topic a --replication-factor 1";
+    assert_eq!(gaps("command: sleep", create), 1);
+    assert_eq!(gaps("command: /s/make.sh, volumes: ['./bin:/s']", create), 0);
+    assert_eq!(gaps("command: sleep", "export KAFKA_ADVERTISED_LISTENERS=a"), 0);
+}
+
+#[test]
+fn job_beside_resources_of_strimzi_leaves_gap_if_it_creates_topics() {
+    let job =
+        |command: &str| format!("{STRIMZI}---\napiVersion: batch/v1\nkind: Job\nspec: {{ command: '{command}' }}");
+    assert_eq!(gap_ids(&one("k.yaml", &job("kafka-topics.sh --create --topic a"))), ["unread-file"]);
+    assert_eq!(one("k.yaml", &job("kafka-topics.sh --list")).gaps, []);
+}
+
+#[test]
+fn unknown_variable_is_no_gap_if_its_key_changes_only_speed() {
+    let text = "node.id=1\nnum.io.threads=${A}\nnum.partitions=${B}\nlog.retention.hours=${C}";
+    assert_eq!(gap_ids(&one("p", text)), ["log.retention.hours"]);
+    assert_eq!(gap_ids(&one("p", "retries=1\nsend.buffer.bytes=${A}\nacks=${B}")), ["acks"]);
 }

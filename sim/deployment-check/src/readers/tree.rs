@@ -125,6 +125,19 @@ impl Tree {
         }
     }
 
+    /// Returns the value in one line, which is the same whatever its comments, its layout and the order of its keys.
+    pub fn canonical_text(&self) -> String {
+        match &self.content {
+            Content::Null => String::new(),
+            Content::Text(text) => format!("{text:?}"),
+            Content::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(Self::canonical_text)).join(", ")),
+            Content::Map(_) => {
+                let entries = self.entries().map(|(key, value)| format!("{key}: {}", value.canonical_text()));
+                format!("{{{}}}", Vec::from_iter(entries).join(", "))
+            }
+        }
+    }
+
     /// Replaces the text of every scalar.
     pub fn rewrite(&mut self, replacement: &dyn Fn(&str) -> String) {
         match &mut self.content {

@@ -23,12 +23,14 @@ const MARKDOWN_BYTES_MAX: usize = 60_000;
 pub struct Page {
     /// What was checked: the name of the cluster, or its files.
     pub(super) subject: String,
-    /// The verdict in short, such as `FAIL` or `ok, with 1 waiver`.
+    /// The verdict in short, such as `FAIL` or `ok, with 1 known risk`.
     pub(super) status: String,
     /// What decides its colour.
     pub(super) tone: CheckStatus,
     /// The verdict in a sentence.
     pub(super) headline: String,
+    /// The paragraphs on what the verdict does not promise.
+    pub(super) limits: Vec<String>,
     /// The evidence, the most important first. A section without content is not shown.
     pub(super) sections: Vec<Section>,
 }
@@ -95,7 +97,11 @@ impl Page {
         if !is_verbose {
             text += DETAILS;
         }
-        text + &wrap(&format!("{}: {}", self.status, self.headline), "")
+        text += &wrap(&format!("{}: {}", self.status, self.headline), "");
+        for paragraph in &self.limits {
+            text += &wrap(paragraph, "");
+        }
+        text
     }
 
     /// Formats the page so that it fits into a comment on GitHub. It says what it leaves out.
@@ -103,6 +109,9 @@ impl Page {
         let headline = escape_markdown(&self.headline);
         let subject = code_span(&self.subject);
         let mut text = format!("{MARKER}\n## {}: {headline}\n\nChecked by gregor: {subject}\n", self.status);
+        for paragraph in &self.limits {
+            text += &format!("\n{}\n", markdown_prose(paragraph));
+        }
         for section in self.shown_sections() {
             let mut body: String = section.blocks.iter().map(|block| format!("\n{}", block.markdown())).collect();
             if text.len() + body.len() > MARKDOWN_BYTES_MAX {
@@ -137,6 +146,7 @@ impl Page {
                 body {
                     header { b { "gregor" } (self.subject) }
                     h1 class=(tone) { span { (self.status) } " " div { (self.headline) } }
+                    @for paragraph in &self.limits { p { (html_prose(paragraph)) } }
                     @for section in self.shown_sections() {
                         details open[!section.is_folded] {
                             summary { (section.heading) }
@@ -383,6 +393,7 @@ mod tests {
             status: "FAIL".into(),
             tone: CheckStatus::Fail,
             headline: "It is worse.".into(),
+            limits: Vec::new(),
             sections,
         }
     }

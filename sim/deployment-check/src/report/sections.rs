@@ -27,7 +27,14 @@ const PRICE_LIMITS: &str =
 /// Returns a page that starts with a verdict.
 pub(crate) fn page(subject: String, verdict: &CheckVerdict, sections: Vec<Section>) -> Page {
     let Headline { label, reason } = &verdict.headline;
-    Page { subject, status: label.clone(), tone: verdict.status, headline: reason.clone(), sections }
+    Page {
+        subject,
+        status: label.clone(),
+        tone: verdict.status,
+        headline: reason.clone(),
+        limits: verdict.limits(),
+        sections,
+    }
 }
 
 /// Returns the sections of a check without a baseline.
@@ -78,9 +85,9 @@ pub(crate) fn doubts(verdict: &CheckVerdict) -> Section {
     }
     for waiver in &verdict.accepted {
         let name = if waiver.value.is_empty() { waiver.id.clone() } else { format!("{}={}", waiver.id, waiver.value) };
-        items.push(AdviceItem { heading: format!("Waived: {name}"), details: vec![waiver.reason.clone()] });
+        items.push(AdviceItem { heading: format!("Accepted: {name}"), details: vec![waiver.reason.clone()] });
     }
-    Section::new("Doubts and waivers", vec![Block::List(items)])
+    Section::new("Open questions", vec![Block::List(items)])
 }
 
 /// Describes the nodes, the topics and the clients, with all that was assumed.

@@ -98,8 +98,11 @@ impl<'a> CostRow<'a> {
     /// Returns the outcomes without a column that the row names.
     fn further_outcomes(&self) -> Vec<OutcomeName> {
         let goals = self.first.goals();
+        let has_slow_disk = self.first.failure.name == Failure::SlowDisk.name();
         let is_notable = |name: &OutcomeName| {
-            (name.is_harm() && self.worst.get(*name) > Some(0)) || goals.iter().any(|(goal, _)| goal == name)
+            (name.is_harm() && self.worst.get(*name) > Some(0))
+                || goals.iter().any(|(goal, _)| goal == name)
+                || (has_slow_disk && *name == OutcomeName::WriteLatency)
         };
         OutcomeName::ALL.into_iter().filter(|name| is_notable(name) && !COLUMNS.contains(name)).collect()
     }

@@ -1,11 +1,11 @@
 //! Pure. The steps of each standard failure, and their lengths. All times are in seconds.
 
 use super::Failure;
+use crate::plan::FIRST_WITH_ELR;
 use metadata::config::broker_keys;
 use protocol::api;
 use scenario::{
-    ClusterSpec, KafkaVersion, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep, condition::Measure,
-    fault::FaultKind,
+    ClusterSpec, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep, condition::Measure, fault::FaultKind,
 };
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ const STEADY: u64 = 5;
 const MARGIN: u64 = 10;
 /// The most seconds that a fault lasts. Some clients set their request timeout to weeks.
 const FAULT_MAX: u64 = 300;
+/// The milliseconds that a slow disk takes for a write. No default timeout ends so soon, so nothing fails over.
+const SLOW_WRITE_MS: u64 = 500;
 
 /// The nodes that a failure strikes.
 #[derive(Clone, Debug)]
@@ -130,6 +132,7 @@ impl Planner<'_> {
                 self.strike(FaultKind::DiskReplaced, "fails, and returns with an empty disk after", long)
             }
             Failure::LongPause => self.strike(FaultKind::Pause, "is paused for", long),
+            Failure::SlowDisk => self.slow_disk(),
             Failure::RollingRestart => Ok(("Each node in turn is restarted".into(), vec![rolling_restart()])),
             _ if self.base.cluster.nodes().len() == 1 => Err("one node".into()),
             Failure::IsolatedLeader => self.strike(FaultKind::Isolate, "is reached only by clients for", long),
@@ -147,6 +150,13 @@ impl Planner<'_> {
     fn strike(&self, kind: FaultKind, predicate: &str, length: u64) -> Plan {
         let title = format!("{} {predicate} {length} s", self.victims.description);
         Ok((title, vec![fault(STEADY, kind, NodeSelector::Ids(self.victims.nodes.clone()), length)]))
+    }
+
+    fn slow_disk(&self) -> Plan {
+        let predicate = format!("needs {SLOW_WRITE_MS} ms for each write to its disk, for");
+        let (title, mut steps) = self.strike(FaultKind::DiskSlow, &predicate, self.lengths.short)?;
+        steps[0].delay = Some(TimeSpan::millis(SLOW_WRITE_MS));
+        Ok((title, steps))
     }
 
     fn replica(&self, number: u64) -> NodeSelector {
@@ -199,7 +209,7 @@ impl Planner<'_> {
 
     fn lag_then_lost_disk(&self) -> Plan {
         // Without eligible leader replicas (KIP-966) the empty replica leads again, which no run reproduces.
-        if self.base.cluster.kafka_version() < KafkaVersion::new(4, 1) {
+        if self.base.cluster.kafka_version() < FIRST_WITH_ELR {
             return Err("Kafka before 4.1, where it loses records whatever the settings".into());
         }
         let mut steps = self.lagging(1);

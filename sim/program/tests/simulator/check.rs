@@ -105,12 +105,54 @@ fn check_names_weak_acks_once_with_their_line() {
 }
 
 #[test]
-fn check_is_inconclusive_until_its_doubt_is_waived() {
+fn check_is_inconclusive_only_if_library_changes_verdict_and_until_that_is_accepted() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("producer.properties"), "acks=all").unwrap();
-    let arguments = "check producer.properties --only broker-crash --no-advice";
-    assert!(sim(folder.path(), arguments, 7).0.contains("--library java"));
-    assert!(sim(folder.path(), &format!("{arguments} --accept library reviewed"), 0).0.contains("ok, with 1 waiver"));
+    sim(folder.path(), "check producer.properties --only quorum-loss --no-advice", 0);
+
+    let arguments = "check producer.properties --only long-pause --no-advice";
+    let out = Vec::from_iter(sim(folder.path(), arguments, 7).0.split_whitespace()).join(" ");
+    assert!(out.contains("with librdkafka, write outage is") && out.contains("--library java"), "{out}");
+    let (out, _) = sim(folder.path(), &format!("{arguments} --accept library reviewed"), 0);
+    assert!(out.contains("ok, with 1 accepted question"), "{out}");
+}
+
+#[test]
+fn check_passes_sound_cluster_with_zookeeper_and_names_its_known_risk() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = "zookeeper.connect=a:2181,b:2181,c:2181\ndefault.replication.factor=3\nmin.insync.replicas=2";
+    fs::write(folder.path().join("server.properties"), server).unwrap();
+    let arguments = "check server.properties --only broker-crash,slow-disk --no-advice -o json";
+    let report: Value = serde_json::from_str(&sim(folder.path(), arguments, 0).0).unwrap();
+
+    let outcome = |run: usize, name: &str| report["results"][run]["outcomes"][name].as_u64().unwrap();
+    assert!((15_000..25_000).contains(&outcome(0, "write_outage_ms")), "{report}");
+    assert!(outcome(1, "write_latency_ms") >= 500, "{report}");
+    assert!(report["verdict"]["known_risk"].as_str().unwrap().contains("Kafka 4.1"), "{report}");
+}
+
+#[test]
+fn gate_names_changed_file_that_it_does_not_check() {
+    let folder = tempfile::tempdir().unwrap();
+    for (side, operations) in [("old", "[Read, Write]"), ("new", "[Read]")] {
+        let directory = folder.path().join(side);
+        let user = format!("apiVersion: kafka.strimzi.io/v1\nkind: KafkaUser\nspec: {{ operations: {operations} }}");
+        fs::create_dir(&directory).unwrap();
+        fs::write(directory.join("server.properties"), SOUND).unwrap();
+        fs::write(directory.join("users.yaml"), user).unwrap();
+    }
+    let (out, _) = sim(folder.path(), "check new --baseline old --only offsets-one-replica --no-advice -o json", 0);
+    let report: Value = serde_json::from_str(&out).unwrap();
+    assert!(report["verdict"]["headline"].as_str().unwrap().ends_with("KafkaUser in new/users.yaml"), "{out}");
+}
+
+#[test]
+fn short_help_of_check_fits_a_tall_screen() {
+    let folder = tempfile::tempdir().unwrap();
+    let (short, _) = sim(folder.path(), "check -h", 0);
+    assert!(short.lines().count() <= 60, "{short}");
+    let (long, _) = sim(folder.path(), "check --help", 0);
+    assert!(long.contains("--no-reduction") && long.contains("slow-disk"), "{long}");
 }
 
 const SOUND: &str = "process.roles=broker\nbroker.rack=a\ndefault.replication.factor=3\nmin.insync.replicas=2\n";
@@ -166,7 +208,7 @@ fn check_reads_no_file_that_gregor_has_written() {
     let check = |code| sim(folder.path(), "check . --no-advice --only rolling-restart -o json", code).0;
     let server = "default.replication.factor=3\nmin.insync.replicas=2\n";
     write("server.properties", server);
-    check(0);
+    write("report.json", &check(0));
 
     sim(folder.path(), "init", 0);
     let example = fs::read_to_string(folder.path().join("scenarios/example.toml")).unwrap();
@@ -174,7 +216,7 @@ fn check_reads_no_file_that_gregor_has_written() {
     sim(folder.path(), "replay scenarios/example.toml --seed 1 --out kept", 0);
     write("gregor-data/cluster/node-1/server.properties", server);
     let report = check(0);
-    for name in ["scenario.schema.json", "run.json", "gregor-data"] {
+    for name in ["scenario.schema.json", "run.json", "report.json", "gregor-data"] {
         assert!(!report.contains(name), "{report}");
     }
 

@@ -6,7 +6,7 @@ use super::{
     topics::statements,
 };
 use crate::{
-    model::{Gap, Setting, Settings, Storage},
+    model::{Gap, HiddenSetting, Setting, Settings, Storage},
     readers::{
         Context, file_name, keys,
         nodes::{NodeSource, ROLES, ZOOKEEPER},
@@ -99,6 +99,7 @@ impl<'a> KafkaService<'a> {
             origin: self.service.origin.clone(),
             cause: format!("the version and the defaults of the image {name} are unknown"),
             remedy: CHECK_RUNNING.into(),
+            hides: vec![HiddenSetting::ServerProperties],
         });
         let has_bitnami_variables = self.service.variables().keys().any(|name| image_variables::is_bitnami(name));
         let image = if has_bitnami_variables { Image::Bitnami } else { Image::Apache };
@@ -140,6 +141,7 @@ impl<'a> KafkaService<'a> {
                 origin: command.origin.clone(),
                 cause: format!("the command starts Kafka with {path}, which only the container has"),
                 remedy: CHECK_RUNNING.into(),
+                hides: vec![HiddenSetting::ServerProperties],
             });
         }
         Ok(())
@@ -167,6 +169,7 @@ impl<'a> KafkaService<'a> {
                 origin: self.service.mounts[path].origin.clone(),
                 cause: format!("the image is not known to read {path}, so the runs leave it out"),
                 remedy: format!("set its properties in 'environment', or {CHECK_RUNNING}"),
+                hides: vec![HiddenSetting::ServerProperties],
             });
         }
 
@@ -235,10 +238,11 @@ impl<'a> KafkaService<'a> {
                 if is_override {
                     let value = variables::expand(value, Syntax::Compose, &lookup);
                     self.node.config.insert(key, Setting::stated(value, script.origin.clone()));
-                } else if keys::matters(&key) && key.contains('.') {
+                } else if keys::can_change_verdict(&key) && key.contains('.') {
                     self.gaps.push(Gap {
                         id: "command".into(),
                         cause: format!("a script sets {key}"),
+                        hides: vec![HiddenSetting::ServerProperty(key.clone())],
                         value: key,
                         origin: script.origin.clone(),
                         remedy: format!("set it in 'environment', or {CHECK_RUNNING}"),

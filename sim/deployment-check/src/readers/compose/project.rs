@@ -1,7 +1,7 @@
 //! Pure. The services of a Compose project, after its variables, `include`, `extends`, `env_file` and later files.
 
 use crate::{
-    model::{Gap, Origin, Setting, Settings},
+    model::{Gap, HiddenSetting, Origin, Setting, Settings},
     readers::{
         Context, InputFile, directory, file_name,
         nodes::NODES_MAX,
@@ -128,6 +128,7 @@ fn missing(path: &str, origin: &Origin) -> Gap {
         origin: origin.clone(),
         cause: format!("{path} cannot be read"),
         remedy: "put it where the Compose file expects it".into(),
+        hides: vec![HiddenSetting::ServerProperties, HiddenSetting::Topics],
     }
 }
 

@@ -7,9 +7,9 @@ use super::{
     project::{Service, words},
 };
 use crate::{
-    model::{Deployment, Gap, Origin, Setting, Settings, Topic},
+    model::{Deployment, Gap, HiddenSetting, Origin, Setting, Settings, Topic},
     readers::{
-        Context,
+        Context, keys,
         refusal::CHECK_RUNNING,
         variables::{self, Syntax},
     },
@@ -22,9 +22,17 @@ pub(super) fn add(service: &Service, context: &Context<'_>, deployment: &mut Dep
 
     if let Some(list) = environment.get("KAFKA_CREATE_TOPICS") {
         if image.is_none_or(|image| image == Image::Wurstmeister) {
+            // A variable may hold the whole list, with the replication factors.
+            let unknown_entries = keys::variable_gap("KAFKA_CREATE_TOPICS", list).filter(|_| !list.value.contains(':'));
+            let earlier = deployment.topics.len();
             let separator = lookup("KAFKA_CREATE_TOPICS_SEPARATOR").unwrap_or(",".into());
             for entry in list.value.split(|symbol: char| symbol.is_whitespace() || separator.contains(symbol)) {
                 add_listed(entry, &list.origin, deployment);
+            }
+            if let Some(gap) = unknown_entries {
+                let listed = deployment.topics[earlier..].iter();
+                let hides = listed.map(|topic| HiddenSetting::TopicReplicas(topic.name.clone())).collect();
+                deployment.gaps.push(Gap { hides, ..gap });
             }
         } else {
             deployment
@@ -37,7 +45,9 @@ pub(super) fn add(service: &Service, context: &Context<'_>, deployment: &mut Dep
     for script in service.scripts(context) {
         match script {
             Ok(script) => add_scripted(&script, environment.clone(), deployment),
-            Err(gap) if image.is_some() || gap.value.contains("topic") => deployment.gaps.push(gap),
+            Err(gap) if image.is_some() || gap.value.contains("topic") => {
+                deployment.gaps.push(Gap { hides: vec![HiddenSetting::Topics], ..gap });
+            }
             Err(_) => {}
         }
     }
@@ -64,6 +74,11 @@ fn add_of_connect(environment: &Settings, deployment: &mut Deployment) {
             ..Topic::default()
         };
         topic.config.insert("cleanup.policy".into(), Setting::by_default("compact".into(), &name.origin));
+
+        let replicas_key = format!("CONNECT_{kind}_STORAGE_REPLICATION_FACTOR");
+        if let Some(gap) = environment.get(&replicas_key).and_then(|stated| keys::variable_gap(&replicas_key, stated)) {
+            deployment.gaps.push(Gap { hides: vec![HiddenSetting::TopicReplicas(topic.name.clone())], ..gap });
+        }
         if deployment.topics.iter().all(|other| other.name != topic.name) {
             deployment.topics.push(topic);
         }
@@ -126,7 +141,7 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
     let value_of = |wanted: &str| options.iter().find(|(option, _)| *option == wanted).map(|(_, value)| *value);
     for option in ["--add-config", "--config", "--delete-config"] {
         if value_of("--alter").is_some() && value_of(option).is_some_and(|value| !value.starts_with("SCRAM-")) {
-            deployment.gaps.push(computed(option, origin));
+            deployment.gaps.push(computed(option, origin, keys::hidden_in(statement)));
         }
     }
     let (Some(_), Some(name)) = (value_of("--create"), value_of("--topic")) else { return };
@@ -141,6 +156,12 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
         deployment.assumptions.push(format!("The topic {name} stands for those whose names {origin} computes."));
     }
 
+    let replicas = HiddenSetting::TopicReplicas(name.clone());
+    let configs = HiddenSetting::TopicConfig { topic: name.clone(), key: None };
+    if let Some(variable) = variable_with_options(&unquoted).filter(|_| value_of("--replication-factor").is_none()) {
+        deployment.gaps.push(computed(variable, origin, vec![replicas.clone(), configs.clone()]));
+    }
+
     let mut topic = Topic { name, origin: origin.clone(), ..Topic::default() };
     for (option, value) in options {
         let count =
@@ -151,21 +172,32 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
             ("--config", Some((key, value))) => {
                 topic.config.insert(key.into(), Setting::stated(value.into(), origin.clone()));
             }
-            ("--replication-factor" | "--replica-assignment" | "--config", _) => {
-                deployment.gaps.push(computed(option, origin))
+            ("--replication-factor" | "--replica-assignment", _) => {
+                deployment.gaps.push(computed(option, origin, vec![replicas.clone()]));
             }
+            ("--config", _) => deployment.gaps.push(computed(option, origin, vec![configs.clone()])),
             _ => {}
         }
     }
     deployment.topics.push(topic);
 }
 
-fn computed(option: &str, origin: &Origin) -> Gap {
+/// Returns an unknown variable of a command that is not the value of an option, and so may hold options itself.
+fn variable_with_options(statement: &str) -> Option<&str> {
+    let takes_value =
+        |word: &str| word.starts_with("--") && !word.contains('=') && !matches!(word, "--create" | "--if-not-exists");
+    let words = Vec::from_iter(words(statement));
+    let index = (1..words.len()).find(|index| words[*index].starts_with("${") && !takes_value(words[index - 1]))?;
+    Some(words[index])
+}
+
+fn computed(option: &str, origin: &Origin, hides: Vec<HiddenSetting>) -> Gap {
     Gap {
         id: "command".into(),
         value: option.into(),
         origin: origin.clone(),
         cause: format!("the effect of {option} in a script is unknown"),
         remedy: CHECK_RUNNING.into(),
+        hides,
     }
 }

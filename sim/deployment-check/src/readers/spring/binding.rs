@@ -178,6 +178,7 @@ impl<'a> Binder<'a> {
             origin: property.setting.origin.clone(),
             cause: format!("only the application's code knows what {} does", property.key),
             remedy: GIVE_CLIENT.into(),
+            hides: Vec::new(),
         })
     }
 
@@ -199,6 +200,7 @@ impl<'a> Binder<'a> {
                     origin: property.setting.origin.clone(),
                     cause: format!("the application uses {framework}, which gregor does not model"),
                     remedy: GIVE_CLIENT.into(),
+                    hides: Vec::new(),
                 });
             }
         }

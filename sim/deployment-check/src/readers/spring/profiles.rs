@@ -198,6 +198,7 @@ impl SpringApplication {
                     origin: document.properties[IMPORT].setting.origin.clone(),
                     cause: format!("the imported file {name} cannot be read"),
                     remedy: "put it beside the file that imports it".into(),
+                    hides: Vec::new(),
                 });
             }
         }

@@ -100,6 +100,7 @@ fn unspread_brokers(pools: &[Pool<'_>]) -> Option<Gap> {
         origin: assumed.origin.clone(),
         cause: "nothing keeps Kubernetes from running all brokers in one zone".into(),
         remedy: "add topologySpreadConstraints by zone to template.pod".into(),
+        hides: Vec::new(),
     })
 }
 

@@ -5,7 +5,7 @@
 
 use super::Resource;
 use crate::{
-    model::{Deployment, Gap, Node, Platform, Setting},
+    model::{Deployment, Gap, HiddenSetting, Node, Platform, Setting},
     readers::{
         nodes::{NODES_MAX, version_numbers, version_text},
         properties,
@@ -79,7 +79,7 @@ fn zones(cluster: &Resource<'_>, brokers: i32, deployment: &mut Deployment) -> V
     if brokers % 6 == 0 {
         let cause = format!("the subnets are not known yet, so the {brokers} brokers may be in two zones or in three");
         let remedy = "create the subnets, and plan again".into();
-        deployment.gaps.push(Gap { remedy, ..cluster.gap("zones", cause) });
+        deployment.gaps.push(Gap { remedy, ..cluster.gap("zones", cause, Vec::new()) });
     }
     let count = if brokers % 3 == 0 { 3 } else { 2 };
     deployment.assumptions.push(format!("The brokers are in {count} zones. The plan does not know the subnets yet."));
@@ -126,7 +126,7 @@ fn apply_configuration(
     let text = configuration.and_then(|resource| resource.values.setting_at("server_properties"));
     let (Some(configuration), Some(text)) = (configuration, text) else {
         let cause = format!("the file does not have the server_properties of {}", cluster.address);
-        deployment.gaps.push(cluster.gap("configuration_info", cause));
+        deployment.gaps.push(cluster.gap("configuration_info", cause, vec![HiddenSetting::ServerProperties]));
         return Ok(());
     };
 
@@ -135,7 +135,7 @@ fn apply_configuration(
     {
         let cause =
             format!("the cluster uses revision {revision} of {}, which is not the latest", configuration.address);
-        deployment.gaps.push(cluster.gap("revision", cause));
+        deployment.gaps.push(cluster.gap("revision", cause, vec![HiddenSetting::ServerProperties]));
     }
     for (key, setting) in properties::parse(&text.origin.file, &text.value)? {
         deployment.config.insert(key, Setting::stated(setting.value, text.origin.clone()));
