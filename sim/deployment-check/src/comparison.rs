@@ -1,21 +1,32 @@
 //! Decides whether a change makes a deployment worse: runs both sides with the same seeds and fault lengths, confirms
 //! the [`differences`] with further seeds, and tests what would undo them. The [`regressions`] need no run.
+//!
+//! If the change [`cures`] something, its [`prices`] do not fail it. Nor does the [`uncertainty`] that the baseline
+//! has too.
 
 mod baseline;
 mod changes;
+mod cures;
 mod differences;
 mod edits;
+mod findings;
 mod gate_report;
 mod pairing;
+mod prices;
 pub(crate) mod regressions;
+#[cfg(test)]
+mod tests;
+mod uncertainty;
+mod unchecked;
 
 pub(crate) use baseline::Baseline;
 pub use baseline::BaselineSource;
 
 use crate::{
     inputs::CheckInput,
+    model::Gap,
     observer::CheckObserver,
-    plan::{CheckPlan, Subject},
+    plan::{CheckPlan, Subject, Weakness},
     rehearsal::Rehearsal,
     report::{self, BestChange, CheckReport, CheckResult, sections},
     runs::{CheckedFailure, Executor, PricedChanges, RunSettings},
@@ -24,6 +35,7 @@ use crate::{
 use changes::SettingChange;
 use collections::{SortedMap, SortedSet};
 use differences::{CheckedSide, Difference};
+use findings::RunFindings;
 use gate_report::GateReport;
 use sim::batch::{BatchError, advice::AdviceCase};
 
@@ -40,6 +52,8 @@ pub(crate) struct ProposedChange<'a> {
     settings: Vec<SettingChange>,
     /// A sentence on the edits of the input that are not among them.
     unseen: Option<String>,
+    /// What was not read, and may hold such an edit, or now decides a setting.
+    edited_gaps: Vec<Gap>,
     /// The operation, which is empty for a change of settings.
     rehearsal: Rehearsal,
 }
@@ -51,15 +65,26 @@ impl<'a> ProposedChange<'a> {
         let unseen = edits::unseen_edits(&old.files, &input.reading.files, &settings);
         // A running cluster has no lines to compare.
         let unseen = unseen.filter(|_| !input.has_running_cluster);
-        Self { old: &old.plan, new, settings, unseen, rehearsal: Rehearsal::default() }
+        let gaps = &input.reading.deployment.gaps;
+        let mut edited_gaps = edits::edited_gaps(&old.files, &input.reading.files, &settings, gaps);
+        edited_gaps.extend(new.layout.stand_ins.gaps_hiding_more_than(&old.plan.layout.stand_ins));
+        Self { old: &old.plan, new, settings, unseen, edited_gaps, rehearsal: Rehearsal::default() }
     }
 
     /// Returns an operation that leads from one plan to another, or to the same.
     pub fn of_operation(old: &'a CheckPlan, new: &'a CheckPlan, rehearsal: Rehearsal) -> Self {
-        Self { old, new, settings: Vec::new(), unseen: None, rehearsal }
+        Self { old, new, settings: Vec::new(), unseen: None, edited_gaps: Vec::new(), rehearsal }
     }
 
-    /// Judges the change of an input, and shows the result.
+    /// Returns what gets worse and needs no run to show it.
+    fn static_regressions(&self) -> Vec<Weakness> {
+        let mut found = Vec::from_iter(self.rehearsal.weakness.clone());
+        found.extend(regressions::between(self.old, self.new));
+        found
+    }
+
+    /// Judges the change of an input, and shows the result: at once what needs no run, and all details only if it
+    /// `is_verbose`.
     ///
     /// # Errors
     /// The settings name an unknown failure, a process cannot be started, or a file cannot be written.
@@ -67,20 +92,32 @@ impl<'a> ProposedChange<'a> {
         &self,
         input: &CheckInput,
         settings: &RunSettings,
+        is_verbose: bool,
         observer: &dyn CheckObserver,
     ) -> Result<CheckResult, BatchError> {
+        for section in gate_report::static_sections(&self.settings, &self.static_regressions()) {
+            observer.print(&section.text());
+        }
+
         let mut executor = Executor::new(settings, observer);
         let (mut old, mut new) = self.run_both(settings, &mut executor)?;
         let suspects = differences::between(&old, &new);
         repeat(&mut new, suspects.iter().map(|suspect| suspect.row).collect(), settings, &mut executor)?;
         repeat(&mut old, suspects.iter().filter_map(|suspect| suspect.old_row).collect(), settings, &mut executor)?;
 
-        let mut gate = GateReport::new(self, &old, &new);
+        let all_seeds = 1..=settings.seeds + FURTHER_SEEDS;
+        let findings =
+            RunFindings::between(&old, &new, |controls| executor.run("prices", controls, all_seeds, &|_| ()))?;
+
+        let mut gate = GateReport::new(self, &old, &new, &findings);
         if !settings.only.is_empty() {
             gate.verdict.headline.reason += " (with only the selected failures)";
         }
+        if let Some(clause) = unchecked::changes(&self.old.layout.deployment, &self.new.layout.deployment) {
+            gate.verdict.headline.reason += &format!("; {clause}");
+        }
 
-        let advised = if settings.tries_changes { &gate.worse[..] } else { &[] };
+        let advised = if settings.tries_changes { &findings.worse[..] } else { &[] };
         let trials = executor.try_changes(&advice_cases(&new.rows, advised, settings.is_thorough))?;
         let priced = PricedChanges::find(&mut executor, &new.rows, &trials)?;
         let best = BestChange::all(&priced, &new.rows, &trials);
@@ -88,7 +125,7 @@ impl<'a> ProposedChange<'a> {
         let summary = report::summary(self.new, settings.seeds);
         let results = CheckReport { plan: self.new, summary: &summary, rows: &new.rows, trials: &trials, best };
         let page = sections::page(input.title(&self.new.layout.deployment), &gate.verdict, gate.sections(&results));
-        observer.print(&page.text());
+        observer.print(&page.text(is_verbose));
 
         let mut document = results.document(&gate.verdict);
         document["comparison"] = gate.document();

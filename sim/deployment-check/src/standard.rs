@@ -12,6 +12,7 @@ mod timelines;
 
 pub(crate) use timelines::{FaultLengths, Victims, failover_seconds};
 
+use crate::real_names::RealNames;
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use incidents::AppliedIncident;
@@ -35,6 +36,8 @@ pub(crate) enum Failure {
     IsolatedLeader,
     /// A leader is paused, as by a long garbage collection.
     LongPause,
+    /// Each write to a leader's disk is slow.
+    SlowDisk,
     /// All nodes of a zone lose power.
     ZoneOutage,
     /// Each node in turn is shut down cleanly and restarted.
@@ -53,12 +56,13 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// All variants, in the order of a report.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::BrokerCrash,
         Self::PowerLoss,
         Self::LostDisk,
         Self::IsolatedLeader,
         Self::LongPause,
+        Self::SlowDisk,
         Self::ZoneOutage,
         Self::RollingRestart,
         Self::CrashDuringRestart,
@@ -76,6 +80,7 @@ impl Failure {
             Self::LostDisk => "lost-disk",
             Self::IsolatedLeader => "isolated-leader",
             Self::LongPause => "long-pause",
+            Self::SlowDisk => "slow-disk",
             Self::ZoneOutage => "zone-outage",
             Self::RollingRestart => "rolling-restart",
             Self::CrashDuringRestart => "crash-during-restart",
@@ -96,6 +101,8 @@ impl Failure {
             Self::IsolatedLeader => Promise::Writes,
             // Its outage is that of a power loss.
             Self::LostDisk => Promise::Durability,
+            // Kafka does not replace a slow leader, and how much its clients suffer depends on their load.
+            Self::SlowDisk => Promise::Durability,
             Self::CrashDuringRestart | Self::LagThenCrash | Self::LagThenLostDisk | Self::QuorumLoss => {
                 Promise::Durability
             }
@@ -151,8 +158,8 @@ pub(crate) struct FailureScope {
     pub topics: SortedSet<String>,
     /// The applications whose clients have the same settings.
     pub clients: SortedSet<String>,
-    /// A sentence that gives the real ids of the run's nodes and partitions, or nothing if they are the same.
-    pub legend: String,
+    /// What the nodes and partitions of the run stand for.
+    pub names: RealNames,
 }
 
 impl FailureScope {
