@@ -15,7 +15,8 @@ mod slow {
     fn check(folder: &Path, arguments: &str) -> Value {
         let mut command = Command::new(program());
         command.current_dir(folder).env_remove("GREGOR_BOOTSTRAP");
-        let output = command.args(["sim", "check", "-o", "json"]).args(arguments.split_whitespace()).output().unwrap();
+        command.args(["sim", "check", "-o", "json"]).args(arguments.split_whitespace());
+        let output = command.output().expect("the binary runs");
         let errors = String::from_utf8_lossy(&output.stderr);
         serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{arguments}: {errors}"))
     }
@@ -47,7 +48,7 @@ mod slow {
     /// Returns the text of a file after the edit that its user would make.
     fn with_setting(file: &str, text: &str, setting: &PrintedSetting<'_>) -> String {
         let PrintedSetting { owner, key, value } = *setting;
-        match file.split('-').next().unwrap() {
+        match file.split('-').next().unwrap_or_default() {
             "compose" => {
                 let variable = format!("  KAFKA_{}:", key.to_uppercase().replace('.', "_"));
                 let others = Vec::from_iter(text.lines().filter(|line| !line.starts_with(&variable))).join("\n");
@@ -65,17 +66,17 @@ mod slow {
     /// Checks a file in the `failures` that show its weaknesses, and requires each cure that is a setting to pass as a
     /// change of its own. Returns how many there are.
     fn count_passing_cures(file: &str, text: &str, options: &str, failures: &str) -> usize {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = tempfile::tempdir().expect("there is a temporary directory");
         let write = |side: &str, text: &str| {
-            fs::create_dir_all(folder.path().join(side)).unwrap();
-            fs::write(folder.path().join(side).join(file), text).unwrap();
+            fs::create_dir_all(folder.path().join(side)).expect("the directory is writable");
+            fs::write(folder.path().join(side).join(file), text).expect("the directory is writable");
         };
         write("old", text);
         let report = check(folder.path(), &format!("old/{file} {options} --only {failures}"));
 
         let mut count = 0;
-        for weakness in report["verdict"]["weaknesses"].as_array().unwrap() {
-            let cure = weakness["cure"].as_str().unwrap();
+        for weakness in report["verdict"]["weaknesses"].as_array().expect("a verdict lists its weaknesses") {
+            let cure = weakness["cure"].as_str().expect("a cure is text");
             let mut cured = text.to_owned();
             for setting in settings_in(cure) {
                 cured = with_setting(file, &cured, &setting);
