@@ -1,7 +1,7 @@
 //! One check from its input to its result: of a deployment alone, against a baseline, or with an operation.
 
 use crate::{
-    comparison::{Baseline, BaselineSource, ProposedChange},
+    comparison::{self, Baseline, BaselineSource, ProposedChange},
     inputs::CheckInput,
     observer::CheckObserver,
     plan::{CheckOptions, CheckPlan, StatedShape},
@@ -58,7 +58,8 @@ impl Check {
     /// The deployment, its baseline or the operation is invalid, or contradicts the options.
     pub fn prepare(request: CheckRequest, observer: &dyn CheckObserver) -> Result<Self, BatchError> {
         let CheckRequest { input, options, change, is_verbose, .. } = &request;
-        let plan = CheckPlan::runnable(&input.reading.deployment, options)?;
+        let deployment = &input.reading.deployment;
+        let mut plan = CheckPlan::runnable(deployment, options)?;
         observer.note(&plan.ignored.notes(*is_verbose));
 
         let mut notes = Vec::new();
@@ -68,6 +69,14 @@ impl Check {
             Some(ChangeRequest::Operation(operation)) => (None, Some(Rehearsal::of(&plan, operation)?)),
         };
         observer.note(&notes);
+
+        // The earlier values may contradict the new ones, as idempotence does acks=1. The defaults then remain.
+        if let Some(baseline) = &baseline
+            && let Some(completed) = comparison::with_earlier_values(&baseline.deployment, deployment, &options.accept)
+            && let Ok(completed) = CheckPlan::runnable(&completed, options)
+        {
+            plan = completed;
+        }
         Ok(Self { request, plan, baseline, rehearsal, notes })
     }
 

@@ -2,7 +2,7 @@
 //! the [`differences`] with further seeds, and tests what would undo them. The [`regressions`] need no run.
 //!
 //! If the change [`cures`] something, its [`prices`] do not fail it. Nor does the [`uncertainty`] that the baseline
-//! has too.
+//! has too, unless the change edits what is [`unread`].
 
 mod baseline;
 mod changes;
@@ -18,13 +18,14 @@ pub(crate) mod regressions;
 mod tests;
 mod uncertainty;
 mod unchecked;
+mod unread;
 
 pub(crate) use baseline::Baseline;
 pub use baseline::BaselineSource;
+pub(crate) use unread::with_earlier_values;
 
 use crate::{
     inputs::CheckInput,
-    model::Gap,
     observer::CheckObserver,
     plan::{CheckPlan, Subject, Weakness},
     rehearsal::Rehearsal,
@@ -37,6 +38,7 @@ use collections::{SortedMap, SortedSet};
 use differences::{CheckedSide, Difference};
 use findings::RunFindings;
 use gate_report::GateReport;
+use scenario::doubt::Doubt;
 use sim::batch::{BatchError, advice::AdviceCase};
 
 /// The number of further seeds with which both sides repeat a failure that looks worse.
@@ -52,8 +54,8 @@ pub(crate) struct ProposedChange<'a> {
     settings: Vec<SettingChange>,
     /// A sentence on the edits of the input that are not among them.
     unseen: Option<String>,
-    /// What was not read, and may hold such an edit, or now decides a setting.
-    edited_gaps: Vec<Gap>,
+    /// The doubts about the input that may hide a part of the change, even if the baseline has them too.
+    edited: Vec<Doubt>,
     /// The operation, which is empty for a change of settings.
     rehearsal: Rehearsal,
 }
@@ -65,15 +67,13 @@ impl<'a> ProposedChange<'a> {
         let unseen = edits::unseen_edits(&old.files, &input.reading.files, &settings);
         // A running cluster has no lines to compare.
         let unseen = unseen.filter(|_| !input.has_running_cluster);
-        let gaps = &input.reading.deployment.gaps;
-        let mut edited_gaps = edits::edited_gaps(&old.files, &input.reading.files, &settings, gaps);
-        edited_gaps.extend(new.layout.stand_ins.gaps_hiding_more_than(&old.plan.layout.stand_ins));
-        Self { old: &old.plan, new, settings, unseen, edited_gaps, rehearsal: Rehearsal::default() }
+        let edited = unread::edited_doubts(&old.plan.layout, &new.layout);
+        Self { old: &old.plan, new, settings, unseen, edited, rehearsal: Rehearsal::default() }
     }
 
     /// Returns an operation that leads from one plan to another, or to the same.
     pub fn of_operation(old: &'a CheckPlan, new: &'a CheckPlan, rehearsal: Rehearsal) -> Self {
-        Self { old, new, settings: Vec::new(), unseen: None, edited_gaps: Vec::new(), rehearsal }
+        Self { old, new, settings: Vec::new(), unseen: None, edited: Vec::new(), rehearsal }
     }
 
     /// Returns what gets worse and needs no run to show it.

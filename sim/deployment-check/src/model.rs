@@ -3,7 +3,7 @@
 //! Keys and units are Kafka's own, whatever the input called them. A key that is absent has Apache Kafka's default, or
 //! that of the client's library. Where a platform has another default, the key is present.
 
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use scenario::{ScenarioError, doubt::Doubt};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -341,6 +341,9 @@ pub(crate) struct Gap {
     pub remedy: String,
     /// The settings for which a default must not fail the check, because the missing input may set them.
     pub hides: Vec<HiddenSetting>,
+    /// The texts that were not understood, such as a script, by which a comparison notices an edit. They may have
+    /// secrets, so they are never shown or saved.
+    pub unread: SortedSet<String>,
 }
 
 impl Gap {

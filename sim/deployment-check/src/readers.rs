@@ -362,9 +362,16 @@ fn remove_repetitions(deployment: &mut Deployment) {
     deployment.assumptions.retain(|sentence| sentences.insert(sentence.clone()));
 
     for gap in std::mem::take(&mut deployment.gaps) {
-        match deployment.gaps.iter_mut().find(|first| first.id == gap.id && first.value == gap.value) {
-            Some(first) => first.hides.extend(gap.hides),
-            None => deployment.gaps.push(gap),
+        let Some(first) = deployment.gaps.iter_mut().find(|first| first.id == gap.id && first.value == gap.value)
+        else {
+            deployment.gaps.push(gap);
+            continue;
+        };
+        first.unread.extend(gap.unread);
+        for hidden in gap.hides {
+            if !first.hides.contains(&hidden) {
+                first.hides.push(hidden);
+            }
         }
     }
 }

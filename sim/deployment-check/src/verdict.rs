@@ -132,20 +132,31 @@ impl CheckVerdict {
             (CheckStatus::Ok, passing_reason(plan, rows))
         };
 
-        let known_risk = limits::known_risk(plan);
+        let mut verdict = Self {
+            status,
+            headline: Headline::new(status, reason),
+            weaknesses,
+            doubts,
+            accepted,
+            known_risk: limits::known_risk(plan),
+            coverage: limits::coverage(plan),
+        };
+        verdict.add_reservations();
+        verdict
+    }
+
+    /// Counts the known risk and the accepted doubts in a new headline, if that says `ok`.
+    pub fn add_reservations(&mut self) {
         let mut reservations = Vec::new();
-        if known_risk.is_some() {
+        if self.known_risk.is_some() {
             reservations.push("1 known risk".to_owned());
         }
-        if !accepted.is_empty() {
-            reservations.push(counted(accepted.len(), "accepted question"));
+        if !self.accepted.is_empty() {
+            reservations.push(counted(self.accepted.len(), "accepted question"));
         }
-
-        let mut headline = Headline::new(status, reason);
-        if status == CheckStatus::Ok && !reservations.is_empty() {
-            headline.label += &format!(", with {}", reservations.join(" and "));
+        if self.status == CheckStatus::Ok && !reservations.is_empty() {
+            self.headline.label += &format!(", with {}", reservations.join(" and "));
         }
-        Self { status, headline, weaknesses, doubts, accepted, known_risk, coverage: limits::coverage(plan) }
     }
 
     /// Returns the paragraphs that follow the verdict, and say what it does not promise.

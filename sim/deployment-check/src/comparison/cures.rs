@@ -31,10 +31,6 @@ pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Strin
 /// sides have changed places.
 fn is_removed(reversal: &Difference, old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> bool {
     let Difference { row: old_row, old_row: new_row, outcome, before: remaining, .. } = *reversal;
-    if outcome == OutcomeName::Lost {
-        return remaining.unwrap_or_default() == 0;
-    }
-
     let remains = |row: usize| {
         if outcome.is_time() {
             new.broken_promises(row).contains(&outcome)
@@ -43,5 +39,9 @@ fn is_removed(reversal: &Difference, old: &CheckedSide<'_>, new: &CheckedSide<'_
             new.has_weakness(outcome, &new.rows[row].failure.scope)
         }
     };
+    if outcome == OutcomeName::Lost {
+        // The loss that `acks` allows in isolation is certain, so it is not gone by chance.
+        return remaining.unwrap_or_default() == 0 && (old.loses_by_acks(old_row) || !new_row.is_some_and(remains));
+    }
     old.broken_promises(old_row).contains(&outcome) && !new_row.is_some_and(remains)
 }

@@ -66,7 +66,7 @@ impl CheckedSide<'_> {
     }
 
     /// Returns whether a row loses records only because its producer does not wait for the followers.
-    fn loses_by_acks(&self, row: usize) -> bool {
+    pub fn loses_by_acks(&self, row: usize) -> bool {
         self.rows[row].failure.name == Failure::IsolatedLeader.name()
             && self.broken_promises(row).contains(&OutcomeName::Lost)
     }
@@ -212,6 +212,10 @@ fn compared_outcomes(
             None => SortedSet::new(),
             // All else depends on which writes happened to reach the disks.
             Some(_) if checked.failure.name == Failure::Blackout.name() => [OutcomeName::Lost].into(),
+            // How long a slow disk holds up the clients depends on their load, which no run has.
+            Some(_) if checked.failure.name == Failure::SlowDisk.name() => {
+                OutcomeName::ALL.into_iter().filter(|name| is_compared(*name) && !name.is_time()).collect()
+            }
             Some(_) => OutcomeName::ALL.into_iter().filter(|name| is_compared(*name)).collect(),
         };
     };

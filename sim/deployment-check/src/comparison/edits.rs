@@ -2,16 +2,10 @@
 
 use super::changes::SettingChange;
 use crate::{
-    model::{Gap, Origin},
+    model::Origin,
     readers::{InputFile, shortened},
 };
 use collections::SortedMap;
-
-/// The ids of the gaps that stand for text in a file: all of it, a script, or a framework's settings.
-const GAPS_OF_TEXT: [&str; 5] =
-    ["unread-file", "command", "spring.cloud.stream", "spring.kafka.streams", "spring.kafka.retry.topic"];
-/// The ids of the gaps that stand for server properties which a Terraform plan can change without showing them.
-const GAPS_OF_PLAN: [&str; 2] = ["configuration_info", "revision"];
 
 /// A line that is neither empty nor a comment.
 struct Line<'a> {
@@ -72,27 +66,6 @@ pub(super) fn unseen_edits(old: &[InputFile], new: &[InputFile], changes: &[Sett
     (!places.is_empty()).then_some(sentence)
 }
 
-/// Returns those of the new side's `gaps` in which a part of the change may be, even if the baseline has them too.
-pub(super) fn edited_gaps(old: &[InputFile], new: &[InputFile], changes: &[SettingChange], gaps: &[Gap]) -> Vec<Gap> {
-    // The files of a baseline are in another directory, and Git names one of a revision `main:kafka.yaml`.
-    let name = |origin: &Origin| origin.file.rsplit(['/', ':']).next().unwrap_or_default().to_owned();
-    let is_listed = |line: &Line<'_>| {
-        changes
-            .iter()
-            .any(|change| change.origin.line == line.origin.line && name(&change.origin) == name(&line.origin))
-    };
-    let added = surplus(new, old);
-    let mut removed = surplus(old, new);
-    removed.retain(|line| added.iter().all(|later| later.key() != line.key()));
-    let unseen = Vec::from_iter(added.iter().chain(&removed).filter(|line| !is_listed(line)));
-
-    let is_edited = |gap: &&Gap| {
-        let is_in_edited_file = unseen.iter().any(|line| name(&line.origin) == name(&gap.origin));
-        GAPS_OF_PLAN.contains(&gap.id.as_str()) || (GAPS_OF_TEXT.contains(&gap.id.as_str()) && is_in_edited_file)
-    };
-    gaps.iter().filter(is_edited).cloned().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,18 +81,5 @@ mod tests {
         };
         assert_eq!(edits("# More\nnum.partitions=2\nssl.key.password=a"), None);
         assert!(edits("num.partitions=2\nssl.key.password=b").unwrap().contains("at input:2, and"));
-    }
-
-    #[test]
-    fn gap_is_edited_with_its_text_and_not_with_a_listed_setting() {
-        let old = "spring.kafka.producer.acks=all\nspring.cloud.stream.kafka.binder.required-acks=all";
-        let file = |text: &str| [InputFile { path: "input".into(), text: text.into(), role: FileRole::Named }];
-        let edited = |new: &str| {
-            let deployment = deployment_in(new);
-            let changes = SettingChange::between(&deployment_in(old), &deployment);
-            edited_gaps(&file(old), &file(new), &changes, &deployment.gaps)
-        };
-        assert_eq!(edited(&old.replace("producer.acks=all", "producer.acks=1")), []);
-        assert_eq!(edited(&old.replace("required-acks=all", "required-acks=1"))[0].id, "spring.cloud.stream");
     }
 }

@@ -56,7 +56,7 @@ impl<'a> GateReport<'a> {
 
         let of_new = std::mem::take(&mut verdict.doubts);
         let ChangeDoubts { open, old: old_doubts, removed: removed_doubts } =
-            ChangeDoubts::sort(&of_new, old, new, findings, &change.edited_gaps);
+            ChangeDoubts::sort(&of_new, old, new, findings, &change.edited);
         for doubt in open {
             let waiver =
                 new.plan.subjects.iter().flat_map(|subject| &subject.base.accept).find(|waiver| waiver.covers(&doubt));
@@ -71,6 +71,7 @@ impl<'a> GateReport<'a> {
         let (status, reason) = report.conclude();
         report.verdict.status = status;
         report.verdict.headline = Headline::new(status, reason);
+        report.verdict.add_reservations();
         report
     }
 

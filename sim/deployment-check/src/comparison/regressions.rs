@@ -237,6 +237,18 @@ impl Setbacks {
                     &after.topic,
                 );
             }
+
+            // One replica excuses these weaknesses only if it had their settings.
+            if had == 1 && has > 1 {
+                if after.allows_unclean_election && !before.allows_unclean_election && !is_internal(&after.topic) {
+                    let what = "elections may now be unclean. A follower that lags can lead, and loses records";
+                    self.add(weakness_id::UNCLEAN_ELECTION, what, &after.topic);
+                }
+                if after.min_isr == 1 && old.stated_min_isr(before) > 1 {
+                    let what = "min.insync.replicas falls to 1. The leader can acknowledge records that only it has";
+                    self.add(weakness_id::ONE_COPY, what, &after.topic);
+                }
+            }
         }
     }
 
@@ -440,6 +452,19 @@ mod tests {
 
         let found = regressions(&old, &sound_deployment("", &[("logs", "replicas: 1"), ("payments", "replicas: 1")]));
         assert_eq!(Vec::from_iter(&found[0].topics), ["payments"]);
+    }
+
+    #[test]
+    fn further_replicas_excuse_no_weaker_setting() {
+        let topic = |replicas: i32, config: &str| {
+            sound_deployment("", &[("logs", format!("replicas: {replicas}, config: {{ {config} }}").as_str())])
+        };
+        for (config, id) in
+            [("unclean.leader.election.enable: true", "unclean-election"), ("min.insync.replicas: 1", "one-copy")]
+        {
+            assert_eq!(ids(&topic(1, ""), &topic(3, config)), [id]);
+            assert_eq!(regressions(&topic(1, config), &topic(3, config)), []);
+        }
     }
 
     #[test]

@@ -143,3 +143,35 @@ fn old_doubt_blocks_if_it_covers_outcome_that_looks_worse() {
     assert_eq!(findings.unconfirmed.len(), 1);
     assert_eq!(GateReport::new(&change, &old, &new, &findings).verdict.status, Inconclusive);
 }
+
+#[test]
+fn loss_that_chance_spares_is_no_cure() {
+    let plan = plan_of(JAVA, &["", "acks=1"]);
+    let mut old = checked(&plan);
+    old.rows[0].runs[0].1.outcomes.lost = Some(1);
+    assert_eq!(cures::between(&old, &checked(&plan)), [""; 0]);
+}
+
+#[test]
+fn old_doubt_blocks_if_change_edits_its_input() {
+    let plan = plan_of(None, &["", "acks=all"]);
+    let side = checked(&plan);
+    let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let change = ProposedChange { edited: vec![Doubt::unnamed_library("")], ..unedited };
+    assert_eq!(GateReport::new(&change, &side, &side, &RunFindings::default()).verdict.status, Inconclusive);
+}
+
+#[test]
+fn passing_change_says_what_it_does_not_promise() {
+    let plan = plan_of(JAVA, &["zookeeper.connect=a:2181,b:2181,c:2181"]);
+    let side = checked(&plan);
+    let change = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let verdict = GateReport::new(&change, &side, &side, &RunFindings::default()).verdict;
+
+    let page = sections::page("shop".into(), &verdict, Vec::new());
+    for text in [page.text(false), page.markdown(), page.html()] {
+        for part in ["ok, with 1 known risk", "upgrade to Kafka 4.1", "Not checked: capacity"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+}

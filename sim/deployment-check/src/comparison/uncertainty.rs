@@ -7,7 +7,7 @@ use super::{
     differences::{self, CheckedSide, Difference},
     findings::RunFindings,
 };
-use crate::{model::Gap, runs::CheckedFailure};
+use crate::runs::CheckedFailure;
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use scenario::{Scenario, doubt::Doubt};
@@ -24,20 +24,21 @@ pub(super) struct ChangeDoubts {
 }
 
 impl ChangeDoubts {
-    /// Sorts the doubts of both sides. `of_new` are those that a check of the new side alone would have.
+    /// Sorts the doubts of both sides. `of_new` are those that a check of the new side alone would have, and
+    /// the `edited` ones concern the change even if they are old.
     pub fn sort(
         of_new: &[Doubt],
         old: &CheckedSide<'_>,
         new: &CheckedSide<'_>,
         findings: &RunFindings,
-        edited_gaps: &[Gap],
+        edited: &[Doubt],
     ) -> Self {
         let is_cure = !findings.cured.is_empty();
         let known = all_doubts(old);
         let mut doubts = Self::default();
         for doubt in of_new {
             let is_old = has(&known, doubt) || (is_cure && replaces_certainty(doubt, old, new));
-            let is_edited = edited_gaps.iter().any(|gap| gap.id == doubt.id && gap.value == doubt.value);
+            let is_edited = has(edited, doubt);
             let covers = |found: &Difference| {
                 new.rows[found.row].doubts().any(|own| is_same(own, doubt) && own.outcomes.contains(&found.outcome))
             };

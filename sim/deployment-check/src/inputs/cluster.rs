@@ -134,6 +134,7 @@ impl ClusterReader<'_> {
                 cause,
                 remedy,
                 hides,
+                unread: SortedSet::new(),
             });
         }
     }

@@ -63,7 +63,7 @@ impl StandIns {
 
     /// Replaces the defaults of the hidden server properties. The deployment must have its nodes.
     pub(super) fn apply_to_servers(&mut self, deployment: &mut Deployment) {
-        let replicas = sound_replicas(deployment);
+        let replicas = sound_replicas(deployment, None);
         let min_isr = sound_min_isr(replicas).to_string();
         let replicas = replicas.to_string();
         // Each key, with Kafka's default and the sound value.
@@ -108,11 +108,17 @@ impl StandIns {
             self.apply_to_replicas(topic, deployment);
 
             let replicas = replicas_of(topic, deployment);
-            for (key, sound) in [(MIN_ISR, sound_min_isr(replicas).to_string()), (UNCLEAN, false.to_string())] {
+            let min_isr = sound_min_isr(replicas).to_string();
+            for (key, default, sound) in [(MIN_ISR, "1", min_isr.as_str()), (UNCLEAN, "false", "false")] {
+                // A stand-in that is not needed would hide a later change of the brokers' value.
+                let inherits_sound_value = deployment.nodes.iter().all(|node| {
+                    deployment.node_setting(node, key).map_or(default, |setting| setting.value.trim()) == sound
+                });
                 let hidden = [None, Some(key.to_owned())]
                     .map(|key| HiddenSetting::TopicConfig { topic: topic.name.clone(), key });
                 if !topic.config.contains_key(key)
-                    && let Some(setting) = self.take(&hidden, format!("{key} of {}", topic.name), sound)
+                    && !inherits_sound_value
+                    && let Some(setting) = self.take(&hidden, format!("{key} of {}", topic.name), sound.to_owned())
                 {
                     topic.config.insert(key.into(), setting);
                 }
@@ -127,7 +133,7 @@ impl StandIns {
     }
 
     fn apply_to_replicas(&mut self, topic: &mut Topic, deployment: &Deployment) {
-        let sound = sound_replicas(deployment);
+        let sound = sound_replicas(deployment, topic.config.get(MIN_ISR));
         if topic.replicas.is_some() || replicas_of(topic, deployment) >= sound {
             return;
         }
@@ -154,8 +160,12 @@ impl StandIns {
     }
 }
 
-fn sound_replicas(deployment: &Deployment) -> i32 {
-    deployment.brokers().count().min(3) as i32
+/// Returns three, or one more than a write needs, as far as there are brokers. A topic may have its `own_min_isr`.
+fn sound_replicas(deployment: &Deployment, own_min_isr: Option<&Setting>) -> i32 {
+    let setting = own_min_isr.or(broker_setting(deployment, MIN_ISR));
+    let min_isr: u16 = setting.and_then(|setting| setting.value.trim().parse().ok()).unwrap_or(1);
+    let wanted = (i32::from(min_isr) + 1).max(3);
+    wanted.min(deployment.brokers().count() as i32)
 }
 
 fn sound_min_isr(replicas: i32) -> i32 {
@@ -293,6 +303,21 @@ mod tests {
             [SERVER, "node.id=1"].map(|text| plan(&directory(&[("server.properties", text), values], None)));
         assert_eq!(new.layout.stand_ins.gaps_hiding_more_than(&old.layout.stand_ins).len(), 1);
         assert_eq!(new.layout.stand_ins.gaps_hiding_more_than(&new.layout.stand_ins), []);
+    }
+
+    #[test]
+    fn unknown_config_of_topic_hides_no_change_of_the_brokers() {
+        let old = compose(&format!("image: a, command: '{CREATE} $OPTIONS'"));
+        let new = old.replace("KAFKA_HEAP_OPTS: -Xmx2g", "KAFKA_UNCLEAN_LEADER_ELECTION_ENABLE: true");
+        let [old, new] = [old, new].map(|text| plan(&directory(&[("compose.yaml", text.as_str())], None)));
+        assert_eq!(new.layout.stand_ins.gaps_hiding_more_than(&old.layout.stand_ins).len(), 1);
+    }
+
+    #[test]
+    fn unknown_replication_factor_leaves_spare_replica_for_stated_minimum() {
+        let voters = "controller.quorum.voters=1@a:1,2@b:1,3@c:1,4@d:1,5@e:1\noffsets.topic.replication.factor=5";
+        let server = format!("{voters}\nmin.insync.replicas=3\ndefault.replication.factor=${{N}}");
+        assert_eq!(status(&[("server.properties", &server)]), Inconclusive);
     }
 
     #[test]

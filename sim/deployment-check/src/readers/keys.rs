@@ -234,5 +234,6 @@ pub(super) fn variable_gap(key: &str, setting: &Setting) -> Option<Gap> {
         cause: format!("{key} depends on the variable {name}"),
         remedy: format!("add --var {name}=VALUE"),
         hides: Vec::new(),
+        unread: [setting.value.clone()].into(),
     })
 }

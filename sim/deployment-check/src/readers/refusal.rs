@@ -86,6 +86,7 @@ impl Refusal {
             remedy: format!("name the files to check, or {}", self.remedy),
             origin: self.origin,
             hides,
+            unread: [self.unchecked.content].into(),
         }
     }
 }
@@ -102,7 +103,7 @@ pub(super) fn is_script(file: &InputFile) -> bool {
 
 /// Returns whether a file is what a command of the simulator prints with `-o json`. It quotes Kafka's properties.
 pub(super) fn is_report(file: &InputFile) -> bool {
-    REPORT_KEYS.iter().any(|all| all.iter().all(|key| file.text.contains(key)))
+    file.text.starts_with('{') && REPORT_KEYS.iter().any(|all| all.iter().all(|key| file.text.contains(key)))
 }
 
 /// Returns whether a file seems to create topics: with a resource, with `kafka-topics`, or as a list in the format of

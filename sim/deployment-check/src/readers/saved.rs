@@ -19,6 +19,9 @@ impl Deployment {
         let mut saved = SavedDeployment { gregor_deployment: self.clone() };
         keys::remove_secrets(&mut saved.gregor_deployment);
         saved.gregor_deployment.unchecked.clear();
+        for gap in &mut saved.gregor_deployment.gaps {
+            gap.unread.clear();
+        }
         serde_json::to_string_pretty(&saved).expect("all keys are strings") + "\n"
     }
 }

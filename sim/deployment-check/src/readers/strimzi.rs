@@ -11,6 +11,7 @@ use super::{
     variables::{self, Syntax},
 };
 use crate::model::{Deployment, Gap, Node, Origin, Platform, Setting, Storage, Topic};
+use collections::SortedSet;
 use labels::PodLabels;
 use scenario::ScenarioError;
 
@@ -150,6 +151,7 @@ fn cluster(kafka: &Tree, pool_resources: &[&Tree]) -> Result<Deployment, Scenari
             cause: format!("no KafkaNodePool says which nodes the cluster {} has", name(kafka)),
             remedy: "give the files of its pools too".into(),
             hides: Vec::new(),
+            unread: SortedSet::new(),
         });
         return Ok(deployment);
     }

@@ -9,7 +9,7 @@ use super::{
     tree::Tree,
 };
 use crate::model::{Gap, HiddenSetting, Topic, UncheckedInput};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use scenario::ScenarioError;
 
 /// The types of other services' clusters and topics, whose defaults and placement are unknown.
@@ -57,7 +57,15 @@ impl<'a> Resource<'a> {
 
     fn gap(&self, id: &str, cause: String, hides: Vec<HiddenSetting>) -> Gap {
         let origin = self.values.origin();
-        Gap { id: id.into(), value: self.address.clone(), origin, cause, remedy: CHECK_RUNNING.into(), hides }
+        Gap {
+            id: id.into(),
+            value: self.address.clone(),
+            origin,
+            cause,
+            remedy: CHECK_RUNNING.into(),
+            hides,
+            unread: SortedSet::new(),
+        }
     }
 
     fn gap_if_unknown(&self, attribute: &str, hidden: HiddenSetting) -> Option<Gap> {
@@ -100,7 +108,8 @@ pub(super) fn read(files: &[(&InputFile, Tree)], side: Side, findings: &mut Find
                 }
                 kind if OTHER_TYPES.contains(&kind) => {
                     let cause = format!("gregor does not know the defaults of {kind}");
-                    others.push(resource.gap(kind, cause, vec![HiddenSetting::Topics]));
+                    let unread = [resource.values.canonical_text()].into();
+                    others.push(Gap { unread, ..resource.gap(kind, cause, vec![HiddenSetting::Topics]) });
                     findings.unchecked.push(resource.unchecked());
                 }
                 // It is read with its cluster.
@@ -136,6 +145,7 @@ fn replacement(change: &Tree) -> Option<Gap> {
         origin: change.origin(),
         remedy: "undo the change that forces the replacement".into(),
         hides: Vec::new(),
+        unread: SortedSet::new(),
     })
 }
 

@@ -309,6 +309,8 @@ fn export_hides_numbers_logins_and_keys_that_may_be_secrets() {
     {
         assert!(!one("p", &format!("node.id=1\n{line}")).to_json().contains("739184"), "{line}");
     }
+    let unread = one("p", "spring.kafka.client-id=a\nspring.kafka.streams.key=739184");
+    assert!(unread.gaps.len() == 1 && !unread.to_json().contains("739184"));
     assert!(one("p", "node.id=1\nquota.producer.default=7391840000").to_json().contains("7391840000"));
 }
 

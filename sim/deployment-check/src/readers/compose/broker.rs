@@ -16,6 +16,7 @@ use crate::{
         variables::{self, Syntax},
     },
 };
+use collections::SortedSet;
 use scenario::{ScenarioError, image_variables};
 
 const START_SCRIPT: &str = "kafka-server-start";
@@ -100,6 +101,7 @@ impl<'a> KafkaService<'a> {
             cause: format!("the version and the defaults of the image {name} are unknown"),
             remedy: CHECK_RUNNING.into(),
             hides: vec![HiddenSetting::ServerProperties],
+            unread: SortedSet::new(),
         });
         let has_bitnami_variables = self.service.variables().keys().any(|name| image_variables::is_bitnami(name));
         let image = if has_bitnami_variables { Image::Bitnami } else { Image::Apache };
@@ -142,6 +144,7 @@ impl<'a> KafkaService<'a> {
                 cause: format!("the command starts Kafka with {path}, which only the container has"),
                 remedy: CHECK_RUNNING.into(),
                 hides: vec![HiddenSetting::ServerProperties],
+                unread: [command.value.clone()].into(),
             });
         }
         Ok(())
@@ -163,6 +166,7 @@ impl<'a> KafkaService<'a> {
         if let Some(path) =
             mounted_properties(self.service).filter(|path| image.config_paths().iter().all(|known| known != path))
         {
+            let file = self.service.mounted(path, context).and_then(Result::ok);
             self.gaps.push(Gap {
                 id: "mounted-file".into(),
                 value: path.into(),
@@ -170,6 +174,7 @@ impl<'a> KafkaService<'a> {
                 cause: format!("the image is not known to read {path}, so the runs leave it out"),
                 remedy: format!("set its properties in 'environment', or {CHECK_RUNNING}"),
                 hides: vec![HiddenSetting::ServerProperties],
+                unread: file.into_iter().map(|file| file.text).collect(),
             });
         }
 
@@ -243,6 +248,7 @@ impl<'a> KafkaService<'a> {
                         id: "command".into(),
                         cause: format!("a script sets {key}"),
                         hides: vec![HiddenSetting::ServerProperty(key.clone())],
+                        unread: [statement.trim().to_owned()].into(),
                         value: key,
                         origin: script.origin.clone(),
                         remedy: format!("set it in 'environment', or {CHECK_RUNNING}"),

@@ -9,7 +9,7 @@ use crate::{
         variables::{self, Syntax},
     },
 };
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use metadata::config::file::split_list;
 use scenario::ScenarioError;
 use std::path::Path;
@@ -129,6 +129,7 @@ fn missing(path: &str, origin: &Origin) -> Gap {
         cause: format!("{path} cannot be read"),
         remedy: "put it where the Compose file expects it".into(),
         hides: vec![HiddenSetting::ServerProperties, HiddenSetting::Topics],
+        unread: SortedSet::new(),
     }
 }
 

@@ -141,7 +141,7 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
     let value_of = |wanted: &str| options.iter().find(|(option, _)| *option == wanted).map(|(_, value)| *value);
     for option in ["--add-config", "--config", "--delete-config"] {
         if value_of("--alter").is_some() && value_of(option).is_some_and(|value| !value.starts_with("SCRAM-")) {
-            deployment.gaps.push(computed(option, origin, keys::hidden_in(statement)));
+            deployment.gaps.push(computed(option, statement, origin, keys::hidden_in(statement)));
         }
     }
     let (Some(_), Some(name)) = (value_of("--create"), value_of("--topic")) else { return };
@@ -159,7 +159,7 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
     let replicas = HiddenSetting::TopicReplicas(name.clone());
     let configs = HiddenSetting::TopicConfig { topic: name.clone(), key: None };
     if let Some(variable) = variable_with_options(&unquoted).filter(|_| value_of("--replication-factor").is_none()) {
-        deployment.gaps.push(computed(variable, origin, vec![replicas.clone(), configs.clone()]));
+        deployment.gaps.push(computed(variable, statement, origin, vec![replicas.clone(), configs.clone()]));
     }
 
     let mut topic = Topic { name, origin: origin.clone(), ..Topic::default() };
@@ -173,9 +173,9 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
                 topic.config.insert(key.into(), Setting::stated(value.into(), origin.clone()));
             }
             ("--replication-factor" | "--replica-assignment", _) => {
-                deployment.gaps.push(computed(option, origin, vec![replicas.clone()]));
+                deployment.gaps.push(computed(option, statement, origin, vec![replicas.clone()]));
             }
-            ("--config", _) => deployment.gaps.push(computed(option, origin, vec![configs.clone()])),
+            ("--config", _) => deployment.gaps.push(computed(option, statement, origin, vec![configs.clone()])),
             _ => {}
         }
     }
@@ -191,7 +191,7 @@ fn variable_with_options(statement: &str) -> Option<&str> {
     Some(words[index])
 }
 
-fn computed(option: &str, origin: &Origin, hides: Vec<HiddenSetting>) -> Gap {
+fn computed(option: &str, statement: &str, origin: &Origin, hides: Vec<HiddenSetting>) -> Gap {
     Gap {
         id: "command".into(),
         value: option.into(),
@@ -199,5 +199,6 @@ fn computed(option: &str, origin: &Origin, hides: Vec<HiddenSetting>) -> Gap {
         cause: format!("the effect of {option} in a script is unknown"),
         remedy: CHECK_RUNNING.into(),
         hides,
+        unread: [statement.trim().to_owned()].into(),
     }
 }

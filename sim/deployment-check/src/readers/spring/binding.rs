@@ -168,10 +168,12 @@ impl<'a> Binder<'a> {
     fn own_client_setting(&self) -> Option<Gap> {
         let properties = &self.environment.properties;
         let is_referenced = |key: &str| properties.values().any(|other| relaxed(&other.setting.value).contains(key));
-        let (_, property) = properties.iter().find(|(key, property)| {
+        let decisive = properties.iter().filter(|(key, property)| {
             let is_unread = key.contains("kafka") && !self.bound.contains(&property.key.as_str());
             is_unread && self.is_decisive(key) && !is_referenced(key)
-        })?;
+        });
+        let decisive = Vec::from_iter(decisive.map(|(_, property)| property));
+        let property = decisive.first()?;
         Some(Gap {
             id: property.key.clone(),
             value: self.environment.value(&property.key).unwrap_or_default(),
@@ -179,7 +181,17 @@ impl<'a> Binder<'a> {
             cause: format!("only the application's code knows what {} does", property.key),
             remedy: GIVE_CLIENT.into(),
             hides: Vec::new(),
+            unread: [self.text_of(&decisive)].into(),
         })
+    }
+
+    /// Returns a line for each property, with its value.
+    fn text_of(&self, properties: &[&Property]) -> String {
+        let mut text = String::new();
+        for property in properties {
+            text += &format!("{}={}\n", property.key, self.environment.value(&property.key).unwrap_or_default());
+        }
+        text
     }
 
     fn is_decisive(&self, key: &str) -> bool {
@@ -193,7 +205,9 @@ impl<'a> Binder<'a> {
     fn report_rest(&self, findings: &mut Findings) {
         findings.gaps.extend(self.own_client_setting());
         for (start, framework) in FRAMEWORKS {
-            if let Some((_, property)) = self.environment.properties.iter().find(|(key, _)| key.starts_with(start)) {
+            let own = self.environment.properties.iter().filter(|(key, _)| key.starts_with(start));
+            let own = Vec::from_iter(own.map(|(_, property)| property));
+            if let Some(property) = own.first() {
                 findings.gaps.push(Gap {
                     id: start.into(),
                     value: String::new(),
@@ -201,6 +215,7 @@ impl<'a> Binder<'a> {
                     cause: format!("the application uses {framework}, which gregor does not model"),
                     remedy: GIVE_CLIENT.into(),
                     hides: Vec::new(),
+                    unread: [self.text_of(&own)].into(),
                 });
             }
         }

@@ -8,6 +8,7 @@ use crate::{
     model::{Basis, Deployment, Gap, Origin, Setting},
     readers::{nodes::at_least_three_zones, tree::Tree},
 };
+use collections::SortedSet;
 
 const REQUIRED_NODES: &str = "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
 const REQUIRED_APART: &str = "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution";
@@ -101,6 +102,7 @@ fn unspread_brokers(pools: &[Pool<'_>]) -> Option<Gap> {
         cause: "nothing keeps Kubernetes from running all brokers in one zone".into(),
         remedy: "add topologySpreadConstraints by zone to template.pod".into(),
         hides: Vec::new(),
+        unread: SortedSet::new(),
     })
 }
 

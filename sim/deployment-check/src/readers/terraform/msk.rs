@@ -126,7 +126,7 @@ fn apply_configuration(
     let text = configuration.and_then(|resource| resource.values.setting_at("server_properties"));
     let (Some(configuration), Some(text)) = (configuration, text) else {
         let cause = format!("the file does not have the server_properties of {}", cluster.address);
-        deployment.gaps.push(cluster.gap("configuration_info", cause, vec![HiddenSetting::ServerProperties]));
+        deployment.gaps.push(unknown_configuration(cluster, "configuration_info", cause));
         return Ok(());
     };
 
@@ -135,12 +135,18 @@ fn apply_configuration(
     {
         let cause =
             format!("the cluster uses revision {revision} of {}, which is not the latest", configuration.address);
-        deployment.gaps.push(cluster.gap("revision", cause, vec![HiddenSetting::ServerProperties]));
+        deployment.gaps.push(unknown_configuration(cluster, "revision", cause));
     }
     for (key, setting) in properties::parse(&text.origin.file, &text.value)? {
         deployment.config.insert(key, Setting::stated(setting.value, text.origin.clone()));
     }
     Ok(())
+}
+
+/// Returns the gap for the server properties of a cluster. They change only with the ARN or the revision that it names.
+fn unknown_configuration(cluster: &Resource<'_>, id: &str, cause: String) -> Gap {
+    let reference = cluster.values.get("configuration_info").map(Tree::canonical_text);
+    Gap { unread: reference.into_iter().collect(), ..cluster.gap(id, cause, vec![HiddenSetting::ServerProperties]) }
 }
 
 /// Returns the revision that a configuration gets if the plan creates it.
