@@ -79,7 +79,7 @@ pub enum RemoteError {
     /// The store lacks the id that the metadata has.
     #[error(
         "the leader's remote.log.storage.url is not the cluster's object store, so it copies nothing: correct the URL or \
-         the mount, or if the old store is lost, run `gregor cluster take-store`"
+         the mount, or if the cluster is to use this store from now on, run `gregor cluster take-store`"
     )]
     OtherStore,
     /// The controller has not accepted the id of the store.

@@ -212,7 +212,7 @@ fn deleted_remote_records_stay_deleted_after_failover() {
 fn leader_neither_replaces_missing_manifest_nor_deletes_its_objects() {
     run(4, || async {
         let mut orders = Offloaded::start().await;
-        orders.store.delete(&format!("{}/0/manifest", orders.folder)).await.unwrap();
+        orders.delete_objects("manifest").await;
         let before = orders.objects(orders.folder).await;
         orders.fail_over().await;
 
@@ -488,6 +488,34 @@ fn missing_object_is_copied_again_or_else_reported() {
         assert_eq!(read(&orders.to_leader, "orders", 3).await, ["d", "next"]);
         let failure = orders.reported_failure().await.unwrap();
         assert!(failure.contains("has lost") && failure.contains("records below 3"), "{failure}");
+    });
+}
+
+#[test]
+fn leader_writes_lost_manifest_again() {
+    run(22, || async {
+        let mut orders = Offloaded::start().await;
+        orders.delete_objects("manifest").await;
+        eventually("a manifest", async || orders.objects(orders.folder).await.contains(&"manifest".to_owned())).await;
+        orders.fail_over().await;
+        assert_eq!(read(&orders.to_leader, "orders", 0).await, ALL);
+    });
+}
+
+#[test]
+fn leader_keeps_local_records_when_bucket_is_emptied() {
+    run(23, || async {
+        let orders = Offloaded::start().await;
+        orders.set("local.retention.ms", "-2").await;
+        orders.set("segment.ms", "1000").await;
+        orders.copy("d").await;
+        orders.store.delete(&orders.owner_key()).await.unwrap();
+        orders.delete_objects("").await;
+        time::sleep(Duration::from_secs(5)).await;
+
+        orders.set("local.retention.ms", "1").await;
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(orders.offset(EARLIEST_LOCAL).await, (0, 3));
     });
 }
 

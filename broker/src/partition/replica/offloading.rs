@@ -28,7 +28,9 @@ use runtime::sync::{LockGuard, Notify, Shutdown};
 use runtime::time::{self, Instant};
 use runtime::{buggify, mutated, rand, sometimes, task};
 use std::{ops::Range, sync::Arc, time::Duration};
-use storage::remote::{LocalSegment, Manifest, ManifestTopic, ObjectBuilder, ObjectId, RemoteObject, RemoteTier};
+use storage::remote::{
+    LocalSegment, MANIFEST_NAME, Manifest, ManifestTopic, ObjectBuilder, ObjectId, RemoteObject, RemoteTier,
+};
 use storage::{AbortedTransaction, LogError};
 
 /// An object is built in memory and sent with one request, so a large segment becomes several objects.
@@ -152,6 +154,9 @@ impl Offloader {
         // A DeleteRecords request may be waiting.
         self.commit(&placement, &[]).await?;
         let listed = self.list_if_due(&placement).await;
+        if self.claim.is_none() {
+            return listed;
+        }
 
         let mut uploaded = Vec::new();
         let copied = self.copy_due_segments(&placement, &mut uploaded).await;
@@ -377,6 +382,10 @@ impl Offloader {
             return Ok(());
         }
         let names = self.remote.list(&placement.folder).await?.objects;
+        if !names.iter().any(|name| name == MANIFEST_NAME) {
+            self.claim = None;
+            return Err(OffloadError::Interrupted);
+        }
         let orphans = self.lock()?.on_folder_listed(&names);
         self.garbage = orphans;
         self.next_listing = time::now() + self.listing_pause;

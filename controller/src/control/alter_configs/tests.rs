@@ -457,3 +457,17 @@ fn restored_topic_starts_above_leader_epochs_of_its_source() {
     fixture.topic("old", &[&[1]], &[TIERED, ("gregor.remote.storage.source", "5/AAAAAAAAAAAAAAAAAAAAAQ.0:1:1007")]);
     assert_eq!(fixture.partition("old").leader_epoch.0, 1007);
 }
+
+#[test]
+fn partition_that_is_added_to_tiered_topic_starts_in_leader_epoch_of_the_others() {
+    use protocol::messages::{CreatePartitionsRequest, create_partitions_request::CreatePartitionsTopic, topic_name};
+
+    let mut fixture = with_object_store();
+    fixture.topic("old", &[&[1]], &[TIERED, ("gregor.remote.storage.source", "5/AAAAAAAAAAAAAAAAAAAAAQ.0:1:1007")]);
+    let topic = CreatePartitionsTopic::default().with_name(topic_name("old")).with_count(2).with_assignments(None);
+    let request = CreatePartitionsRequest::default().with_topics(vec![topic]);
+    fixture.decide(crate::control::operations::CreatePartitions { request, placement_seed: 1 });
+
+    let partitions = fixture.image.topic_by_name("old").unwrap().partitions();
+    assert_eq!(partitions.map(|(_, partition)| partition.leader_epoch.0).collect::<Vec<_>>(), [1007, 1007]);
+}

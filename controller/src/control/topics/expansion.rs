@@ -12,6 +12,7 @@ use crate::control::directories::DirectoryLoads;
 use crate::control::draft::MetadataDraft;
 use crate::control::placement;
 use collections::SortedSet;
+use metadata::config::tiering::TopicFolder;
 use metadata::image::{Image, TopicImage};
 use protocol::error_code::ErrorCode;
 use protocol::error_message;
@@ -98,10 +99,18 @@ fn expand_one(
     if let Some(at) = isrs.iter().position(Vec::is_empty) {
         return Err(no_active_replica_error(requested.assignments.is_some(), existing + at, &assignments[at]));
     }
+    let leader_epoch = first_leader_epoch(&image, topic);
     for (partition, (replicas, isr)) in (existing as i32..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
-        draft.push(loads.place(&image, new_partition(topic.id, partition, replicas, isr, LeaderEpoch(0))));
+        draft.push(loads.place(&image, new_partition(topic.id, partition, replicas, isr, leader_epoch)));
     }
     Ok(())
+}
+
+/// Returns the leader epoch with which partitions are added. If the metadata was restored, a tiered topic may have had them
+/// before. Their manifests must then not pass for copies of the new logs, so the epochs must differ.
+fn first_leader_epoch(image: &Image, topic: &TopicImage) -> LeaderEpoch {
+    let epochs = topic.partitions().map(|(_, partition)| partition.leader_epoch);
+    epochs.max().filter(|_| TopicFolder::of(image, topic).is_some()).unwrap_or(LeaderEpoch(0))
 }
 
 /// Validates the new partition count and returns the number of partitions to add.

@@ -26,7 +26,10 @@ impl Offloader {
     pub(super) async fn claim_manifest(&mut self, placement: &Placement) -> Result<(), OffloadError> {
         let (stored, version) = self.remote.read_manifest(&placement.folder).await?.unzip();
         let claimant = self.claimant(placement)?;
-        let mut manifest = stored.unwrap_or_else(|| Manifest {
+        // If the store has lost the manifest, this leader may have the only copy.
+        let known = stored.or(self.lock()?.tier().map(|tier| tier.manifest().clone()));
+        let is_known = known.is_some();
+        let mut manifest = known.unwrap_or_else(|| Manifest {
             topic: placement.topic.clone(),
             log_start_offset: claimant.log_start_offset,
             ..Manifest::default()
@@ -39,7 +42,7 @@ impl Offloader {
 
         // Consumers need not wait for a write, which a store that is full refuses.
         let is_usable = !matches!(decision, ClaimDecision::Fenced | ClaimDecision::Diverged(_));
-        let serves_at_once = is_usable && version.is_some() && !claimant.may_lack_records;
+        let serves_at_once = is_usable && is_known && !claimant.may_lack_records;
         if serves_at_once {
             self.serve(placement, &manifest)?;
         }

@@ -113,7 +113,8 @@ impl RestoreArgs {
         time::timeout(CLAIM_TIMEOUT, wait_for_claims(&store, source)).await.map_err(|_| {
             CliError::new(format!(
                 "topic {name} exists, but its leaders have not taken the records over: see `gregor doctor`; if their \
-                 remote.log.storage.url differs from --store, restart them with that, and the restore goes on"
+                 remote.log.storage.url differs from --store, restart them with that, and run `gregor cluster \
+                 take-store`"
             ))
         })??;
         let text = format!("restored topic {name} with {}", counted(stored.partition_count, "partition"));
