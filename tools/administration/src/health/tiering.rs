@@ -12,26 +12,33 @@ const LAG_MS_MAX: u64 = 15 * 60_000;
 /// The reports of the tiered partitions.
 pub type TierReports = SortedMap<PartitionName, RemoteTierReport>;
 
-/// Returns a line each for failures and for copies that are late.
+/// Returns a line for each kind of failure, and one for copies that are late.
 pub fn problems(reports: &TierReports) -> Vec<String> {
-    [summarize(reports, failure), summarize(reports, lag)].into_iter().flatten().collect()
+    let mut kinds: SortedMap<String, Vec<(&PartitionName, String)>> = SortedMap::new();
+    for (tp, report) in reports {
+        if let Some(description) = report.failure.clone().or_else(|| lag(report)) {
+            kinds.entry(kind_of(&description)).or_default().push((tp, description));
+        }
+    }
+    kinds.values().map(|affected| summarize(affected)).collect()
 }
 
-fn summarize(reports: &TierReports, describe: fn(&RemoteTierReport) -> Option<String>) -> Option<String> {
-    let mut affected = reports.iter().filter_map(|(tp, report)| Some((tp, describe(report)?)));
-    let (first, description) = affected.next()?;
-    Some(match affected.count() {
+/// Returns a message without the offsets, sizes and object names that differ from partition to partition.
+fn kind_of(description: &str) -> String {
+    let is_common = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit()) && !word.ends_with("B:");
+    description.split(' ').filter(is_common).collect()
+}
+
+fn summarize(affected: &[(&PartitionName, String)]) -> String {
+    let (first, description) = &affected[0];
+    match affected.len() - 1 {
         0 => format!("tiered storage of {first}: {description}"),
         others => format!("tiered storage of {first} and {}: {description}", counted(others, "more partition")),
-    })
-}
-
-fn failure(report: &RemoteTierReport) -> Option<String> {
-    report.failure.clone()
+    }
 }
 
 fn lag(report: &RemoteTierReport) -> Option<String> {
-    (report.failure.is_none() && report.lag_ms > LAG_MS_MAX).then(|| {
+    (report.lag_ms > LAG_MS_MAX).then(|| {
         format!(
             "copying has been behind for {} minutes, now by {}: look for an open transaction or a slow object store",
             report.lag_ms / 60_000,
@@ -55,5 +62,15 @@ mod tests {
         let names = (0..).map(|index| PartitionName::new("orders", PartitionIndex(index)));
         let reports: TierReports = names.zip([RemoteTierReport::default(), failing.clone(), failing]).collect();
         assert_eq!(problems(&reports), ["tiered storage of orders-1 and 1 more partition: refused"]);
+    }
+
+    #[test]
+    fn one_kind_of_failure_hides_no_other() {
+        let failures = ["has lost 1/a.0/0/5", "has lost 1/a.0/1/9", "offsets 3 to 7 are missing"];
+        let failing = failures.map(|text| RemoteTierReport { failure: Some(text.to_owned()), ..Default::default() });
+        let names = (0..).map(|index| PartitionName::new("orders", PartitionIndex(index)));
+        let lines = problems(&names.zip(failing).collect());
+        assert_eq!(lines[0], "tiered storage of orders-0 and 1 more partition: has lost 1/a.0/0/5");
+        assert_eq!(lines[1..], ["tiered storage of orders-2: offsets 3 to 7 are missing"]);
     }
 }
