@@ -48,7 +48,9 @@ struct Deletion {
     target: Option<(TopicPartition, Offset)>,
     /// The highest low watermark that the live replicas have allowed in any poll.
     low_watermark_max: Offset,
-    /// Whether the partition is tiered, and no manifest has had the requested offset as its start.
+    /// Whether the leader went by tiered storage when it deleted. Otherwise its first manifest starts above the records.
+    was_tiered: bool,
+    /// Whether it still does, and no manifest has had the requested offset as its start.
     is_missing_from_manifest: bool,
 }
 
@@ -65,6 +67,7 @@ impl Deletion {
             return deletion;
         };
 
+        deletion.was_tiered = log.replica.tiered_start.is_some();
         let offset = if asked.offset == -1 { log.high_watermark() } else { Offset(asked.offset) };
         let mut policies = ledger.configs().recent_topic_values(broker, log.tp.topic_id, topic_keys::CLEANUP_POLICY);
         if policies.is_empty() {
@@ -130,7 +133,8 @@ impl RecordDeletions {
     fn update_low_watermarks(&self, ledger: &Ledger, leader: BrokerId, deletions: &mut [Deletion]) {
         for deletion in deletions {
             if let Some((tp, offset)) = deletion.target {
-                deletion.is_missing_from_manifest = ledger.is_tiered(tp) && ledger.objects.highest_start(tp) < offset;
+                deletion.is_missing_from_manifest =
+                    deletion.was_tiered && ledger.is_tiered(tp) && ledger.objects.highest_start(tp) < offset;
                 deletion.low_watermark_max = deletion.low_watermark_max.max(self.low_watermark(ledger, leader, tp));
             }
         }
