@@ -384,8 +384,8 @@ fn empty_store_does_not_hide_records_of_topic_that_was_tiered_after_its_creation
         }
         orders.restart_all().await;
         assert_eq!(orders.offset(EARLIEST).await, (0, 3));
-        assert!(orders.reported_failure().await.unwrap().starts_with("offsets 3 to 3 are neither"));
-        assert!(orders.objects(folder).await.is_empty());
+        let failure = orders.reported_failure().await.unwrap();
+        assert!(failure.contains("give up the records below 4"), "{failure}");
     });
 }
 

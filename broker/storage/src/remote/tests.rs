@@ -178,7 +178,7 @@ fn deleting_records_ends_gap_and_divergence() {
 
 #[test]
 fn manifest_without_records_only_keeps_deleted_offsets_from_being_used_again() {
-    let empty = Manifest { log_start_offset: Offset(40), ..Manifest::default() };
+    let empty = Manifest { leader_epoch: LeaderEpoch(3), log_start_offset: Offset(40), ..Manifest::default() };
     let unclean = |end| Claimant { may_lack_records: true, ..claimant(&[(1, 0), (4, end)], end) }.decide(&empty);
     assert_eq!([unclean(39), unclean(40)], [ClaimDecision::Restart(Offset(39)), ClaimDecision::Continue]);
 }
