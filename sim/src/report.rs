@@ -85,6 +85,7 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),
         "omitted_steps": outcome.omission_sentences(), "caveats": outcome.caveat_sentences(),
         "doubts": outcome.doubts.open.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "is_inconclusive": outcome.is_inconclusive(),
         "explanation": outcome.service.as_ref().map(|service| &service.explanation),
         "records": {
             "acknowledged": times(&records.acknowledged), "consumed": times(&records.consumed),

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from test_services import EXAMPLE, FAILED, TOPICS, UNUSABLE, python, sim, wait_until  # noqa: F401
+from test_services import EXAMPLE, FAILED, INCONCLUSIVE, TOPICS, UNUSABLE, python, sim, wait_until  # noqa: F401
 
 pytestmark = pytest.mark.services
 
@@ -164,6 +164,32 @@ def test_api_must_recover(sim, error, pause, code, message):
     """)
     stdout, _ = sim.run("run", "api.toml", "--seeds", 1, "-o", "json", exits=(code,))
     assert message in stdout if message else not json.loads(stdout)["results"][0]["service"].get("warnings")
+
+
+@pytest.mark.parametrize(
+    ("flag", "code", "message"),
+    [("--long-claims", INCONCLUSIVE, "still in the table 'outbox'"), ("--delete-first", FAILED, "DELETE outbox took effect")],
+)
+def test_unsent_row_is_lost_only_when_it_is_gone(sim, postgres, flag, code, message):
+    _, database, _, setup = postgres
+    (sim.directory / "relay.toml").write_text(f"""
+        title = "The relay dies before it sends a row"
+        duration = "30s"
+        topic = [{{ name = "out" }}]
+        timeline = [{{ when = "requests(Produce) has 5", fault = "client-kill", duration = "100ms" }}]
+        expect.settles_within = "3s"
+        [[workload]]
+        kind = "service"
+        command = {json.dumps(python("claiming_relay", flag))}
+        databases = [{json.dumps(database)}]
+        setup = {json.dumps(["sh", "-c", setup])}
+        input_command = {json.dumps(["sh", "-c", OUTBOX[1]])}
+        records = 12
+        output = ["out"]
+        expected = {{ out = 1 }}
+    """)
+    stdout, _ = sim.run("run", "relay.toml", "--seeds", 1, exits=(code,))
+    assert message in " ".join(stdout.split())
 
 
 def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):

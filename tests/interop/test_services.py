@@ -185,8 +185,9 @@ def test_mistake_is_found_explained_shrunk_and_repeated(sim, case, record_proper
 @pytest.mark.parametrize("case", [name for name in CASES if name not in SHARED_TWINS], indirect=True)
 def test_correct_twin_is_not_accused(sim, case, record_property):
     may_stall = any(word.endswith(("txn_offsets.py", "zombie.py")) for word in case.command)
-    document = sim.search(case.options, case.command, exits=(0, FAILED) if may_stall else (0,))
+    document = sim.search(case.options, case.command, exits=(0, FAILED, INCONCLUSIVE) if may_stall else (0,))
     record_property("covered", document["covered"])
+    assert all("pending input" in problem for problem in document["problems"])
     assert failures_except_stalls(document) == []
     assert sum(document["faults_injected"].values()) >= 10
 
@@ -195,7 +196,8 @@ def test_correct_twin_is_not_accused(sim, case, record_property):
 @pytest.mark.parametrize("case", ["revocation", "zombie"], indirect=True)
 def test_rebalance_mistake_does_not_show_with_one_instance(sim, case):
     options = case.options[: -len(TWO_INSTANCES)]
-    document = sim.search(options, case.faulty_command(), exits=(0, FAILED))
+    document = sim.search(options, case.faulty_command(), exits=(0, FAILED, INCONCLUSIVE))
+    assert all("pending input" in problem for problem in document["problems"])
     assert failures_except_stalls(document) == []
     assert "--instances 2" in document["covered"]
 

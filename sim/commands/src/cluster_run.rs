@@ -206,7 +206,7 @@ impl ClusterRunArgs {
         let heading = if all.iter().any(|(variant, _)| variant.is_some()) { "VARIANT" } else { "SCENARIO" };
         let row = |(variant, outcome): &(Option<String>, RunOutcome)| {
             let label = variant.clone().unwrap_or_else(|| stem.to_string());
-            (label, outcome.outcomes, results::prediction_status(outcome.failure.as_ref(), &outcome.doubts))
+            (label, outcome.outcomes, results::run_status(outcome))
         };
         println!("\n{}", results::outcomes_table(heading, &all.iter().map(row).collect::<Vec<_>>()));
         for (variant, outcome) in all {
@@ -217,7 +217,7 @@ impl ClusterRunArgs {
             for paragraph in doubts.into_iter().chain(outcome.caveat_sentences()) {
                 print!("{}", results::wrap(&paragraph, "  "));
             }
-            if outcome.is_inconclusive() {
+            if outcome.is_inconclusive() && outcome.pending().is_none() {
                 println!("  {HOW_TO_WAIVE}\n      {}", outcome.doubts.waivers());
             }
         }
@@ -228,7 +228,7 @@ impl ClusterRunArgs {
             serde_json::json!({
                 "scenario": self.scenario,
                 "variant": variant,
-                "status": results::prediction_status(outcome.failure.as_ref(), &outcome.doubts).to_lowercase(),
+                "status": results::run_status(outcome).to_lowercase(),
                 "passed": outcome.has_passed(),
                 "doubts": outcome.doubts,
                 "violations": outcome.violations(),
@@ -246,8 +246,8 @@ impl ClusterRunArgs {
     /// Returns the result in one sentence, which does not blame or credit gregor's server for what Kafka did.
     fn verdict(&self, outcome: &RunOutcome) -> String {
         match &outcome.failure {
-            None if outcome.service.is_some() => "Passed: the service kept its promise.".into(),
             None if outcome.is_inconclusive() => outcome.verdict(),
+            None if outcome.service.is_some() => "Passed: the service kept its promise.".into(),
             None => "Passed: the client history violates no invariant, and every outcome is as expected.".into(),
             Some(failure) if failure.name == judgement::PROGRAM_FAILURE => {
                 format!("The client program failed: {}.", failure.what)

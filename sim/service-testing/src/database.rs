@@ -6,12 +6,16 @@
 //! The proxy forwards the bytes as they came, whatever this module makes of them. So a mistake here can misplace or
 //! misname a fault, but the service never meets one that a network could not cause.
 
+mod changes;
 mod mysql;
 mod postgres;
 mod redis;
 mod sql;
 
+pub use changes::RowChange;
+
 use crate::input;
+use changes::OpenChanges;
 use collections::SortedSet;
 use serde::{Deserialize, Serialize};
 use sim::external::CallEffect;
@@ -34,6 +38,8 @@ pub struct DatabaseResponse {
     pub ids: Vec<String>,
     /// Such as `SQLSTATE 23505`.
     pub error: Option<String>,
+    /// The changes that it shows to be committed.
+    pub changes: Vec<RowChange>,
 }
 
 /// What a statement means for its transaction. A text is the name of the operation.
@@ -85,6 +91,7 @@ pub struct Conversation {
     parameters: SortedSet<String>,
     transaction: Option<Transaction>,
     is_autocommit_off: bool,
+    changes: OpenChanges,
 }
 
 fn ids_in(bytes: &[u8]) -> Vec<String> {
@@ -135,11 +142,22 @@ impl Conversation {
         Some(DatabaseRequest { ids: ids.into_iter().collect(), ..strongest })
     }
 
+    /// Returns whether the server's next bytes only confirm a BEGIN. The JDBC driver sends that together with the first
+    /// statement, whose response is then still to come.
+    pub fn only_confirms_begin(&self, bytes: &[u8]) -> bool {
+        matches!(self.protocol, Protocol::Postgres(_)) && bytes == postgres::BEGIN_RESPONSE
+    }
+
     /// Reads the server's next bytes. The error is right only if they are the first after a request.
     pub fn read_response(&mut self, bytes: &[u8]) -> DatabaseResponse {
         if matches!(self.protocol, Protocol::Undetected) {
             self.protocol = mysql::MysqlSession::from_greeting(bytes).map_or(Protocol::Unknown, Protocol::Mysql);
         }
+        let counts = match &self.protocol {
+            Protocol::Postgres(_) => postgres::row_counts(bytes),
+            Protocol::Mysql(session) => session.row_counts(bytes),
+            Protocol::Redis | Protocol::Undetected | Protocol::Unknown => Vec::new(),
+        };
         let error = match &mut self.protocol {
             Protocol::Postgres(_) => postgres::error_in(bytes),
             Protocol::Mysql(session) => session.read_response(bytes),
@@ -150,7 +168,11 @@ impl Conversation {
         if let Some(transaction) = &mut self.transaction {
             transaction.seen.extend(ids.iter().cloned());
         }
-        DatabaseResponse { ids, error }
+
+        self.changes.answer(&counts, if error.is_none() { ids.len() } else { 0 });
+        let ended = if self.transaction.is_none() { self.changes.take() } else { Vec::new() };
+        let changes = if error.is_none() { ended } else { Vec::new() };
+        DatabaseResponse { ids, error, changes }
     }
 
     fn parse(&mut self, bytes: &[u8]) -> Parsed {
@@ -173,12 +195,17 @@ impl Conversation {
             Statement::Read(operation) => {
                 Some(DatabaseRequest { operation, effect: CallEffect::Reads, ids: ids.iter().cloned().collect() })
             }
-            Statement::Write(operation) => Some(self.write(operation, ids)),
+            Statement::Write(operation) => {
+                let request = self.write(operation, ids);
+                self.changes.send(&request.operation, request.ids.clone());
+                Some(request)
+            }
             Statement::Other if !ids.is_empty() => Some(self.write("statement".into(), ids)),
             Statement::Other | Statement::Begin => None,
             Statement::Commit => self.commit(),
             Statement::Rollback => {
                 self.transaction = None;
+                self.changes = OpenChanges::default();
                 None
             }
             Statement::SetAutocommit(is_on) => {

@@ -4,6 +4,7 @@ mod calls;
 mod causes;
 mod excerpt;
 mod listing;
+mod pending;
 mod stages;
 mod submissions;
 
@@ -41,9 +42,12 @@ pub struct Evidence<'a> {
 }
 
 /// A broken promise in words.
+#[derive(Default)]
 pub struct Explanation {
     /// The failure as a clause: `2 records were lost`.
     pub what: String,
+    /// What it has in common with the explanations of the same mistake in other runs.
+    pub cause_key: String,
     pub paragraphs: Vec<Paragraph>,
     pub finding: Option<Finding>,
 }
@@ -82,7 +86,9 @@ impl Evidence<'_> {
             _ => None,
         });
         let faults: Vec<String> = faults.collect();
-        let Cause { text: cause, cure } = self.cause(breach, id);
+        let cause = self.cause(breach, id);
+        let cause_key = format!("{}; {}; {}", breach.name(), self.destination(breach).unwrap_or_default(), cause.key());
+        let Cause { text: cause, cure, .. } = cause;
         let mut paragraphs = vec![prose("Records", &records), prose("Grounds", self.grounds(breach, inputs))];
         paragraphs.push(match faults[..] {
             [] => prose("Fault", "None."),
@@ -101,7 +107,20 @@ impl Evidence<'_> {
         if let Some((_, output)) = self.observation.tool_failure.as_ref().filter(|_| breach == Breach::Check) {
             paragraphs.extend(output_paragraph("Command output".into(), output));
         }
-        Explanation { what, paragraphs, finding: id.and_then(|id| self.finding(breach, id, (records, cause))) }
+        let finding = id.and_then(|id| self.finding(breach, id, (records, cause)));
+        Explanation { what, cause_key, paragraphs, finding }
+    }
+
+    /// Returns the place of the output that an explanation is about. Each may be written by other code.
+    fn destination(&self, breach: Breach) -> Option<&str> {
+        let Comparison { lost, duplicated, retried, .. } = self.comparison;
+        let mismatches = match breach {
+            Breach::Lost => lost,
+            Breach::Duplicated => duplicated,
+            Breach::Retried => retried,
+            Breach::Reordered | Breach::AbortedRead | Breach::Check | Breach::Stalled | Breach::Pending => return None,
+        };
+        mismatches.first().map(|first| first.topic.as_str())
     }
 
     /// Says what became of the inputs, and why a missing output is taken to be missing for good.
@@ -124,6 +143,11 @@ impl Evidence<'_> {
             Breach::Lost | Breach::Check => format!(
                 "{text} The service had moved on, and then did nothing for {quiet} s. If it can take longer, raise \
                  --settles-within, or in a file expect.settles_within."
+            ),
+            Breach::Pending => format!(
+                "{text} The service had made no progress for {} s. To see whether it finishes, shorten its claims and \
+                 backoffs, or raise --settles-within, or in a file expect.settles_within.",
+                self.now.saturating_sub(self.journal.progressed_at).as_secs()
             ),
             _ => text,
         }
@@ -158,6 +182,7 @@ impl Evidence<'_> {
                 };
             }
             Breach::Stalled => return self.describe_stall(),
+            Breach::Pending => return self.describe_pending(),
         };
         let first = &mismatches[0];
         let alike = |other: &&Mismatch| {
@@ -203,13 +228,12 @@ impl Evidence<'_> {
         }
 
         let waited = (self.now - self.journal.progressed_at).as_secs();
-        let unprocessed = self.comparison.unprocessed.iter().map(|mismatch| &mismatch.id);
-        let undelivered = journal.ids.iter().filter(|id| journal.chances(id) == 0 && !journal.has_passed(id));
-        let waiting: SortedSet<&String> = unprocessed.chain(undelivered).collect();
-        let records = match waiting.len() {
-            0 => "No input is known to be unprocessed, but the service does not come to rest.".to_owned(),
-            count => format!("{count} of {} remain unprocessed: {}.", journal.ids.len(), listed(waiting)),
-        };
+        let unfinished = self.comparison.unfinished(journal);
+        if unfinished.is_empty() {
+            return ("it did not come to rest".into(), "No input is known to be unprocessed.".into(), None);
+        }
+        let count = unfinished.len();
+        let records = format!("{count} of {} remain unprocessed: {}.", journal.ids.len(), listed(unfinished));
         (format!("it made no progress for {waited} s"), records, None)
     }
 
@@ -218,7 +242,7 @@ impl Evidence<'_> {
             Breach::Lost => OutcomeName::Lost,
             Breach::Duplicated | Breach::Retried => OutcomeName::Duplicated,
             Breach::Reordered => OutcomeName::Reordered,
-            Breach::AbortedRead | Breach::Check | Breach::Stalled => return None,
+            Breach::AbortedRead | Breach::Check | Breach::Stalled | Breach::Pending => return None,
         };
         let input = self.journal.written.get(id)?;
         let fault = self.journal.entries.iter().find(|it| matches!(it.what, EntryKind::Fault(_)) && it.at >= input.at);

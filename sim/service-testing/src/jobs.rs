@@ -102,8 +102,8 @@ pub fn is_unusable(outcome: &RunOutcome) -> bool {
     outcome.failure.as_ref().is_some_and(|failure| failure.name == UNUSABLE)
 }
 
-/// Runs a service in this process, after a run without faults if its scenario needs one. A run that fails, or any if
-/// it `records`, is then replayed, and written to `folder`. `output_file` has the last lines of the service meanwhile.
+/// Runs a service in this process, after a run without faults if its scenario needs one. A run that does not pass, or
+/// any if it `records`, is then replayed, and written to `folder`. `output_file` has the service's last lines meanwhile.
 pub fn run_here(
     job: &SimJob,
     mut variant: Variant,
@@ -141,11 +141,11 @@ pub fn run_here(
     // The further steps of a planned run only prepare its first.
     let is_first_omitted = scenario.generated.is_none() && omitted.contains(&0);
     let is_all_omitted = (1..=omitted.len()).contains(&scenario.timeline.len());
-    let is_inconclusive = outcome.failure.is_none() && (is_first_omitted || is_all_omitted);
+    let is_inconclusive = outcome.has_passed() && (is_first_omitted || is_all_omitted);
     let summary = outcome.service.get_or_insert_default();
     summary.inconclusive = is_inconclusive.then(|| "the fault never fired".into());
     summary.warnings.append(&mut warnings);
-    if is_unusable(&outcome) || !(records || (outcome.failure.is_some() && folder.is_some())) {
+    if is_unusable(&outcome) || !(records || (!outcome.has_passed() && folder.is_some())) {
         return Ok(outcome);
     }
     password::hide_in_addresses(scenario);
@@ -212,7 +212,7 @@ pub async fn run_in_turn(
         if earlier().any(|done| is_unusable(&done.outcome)) {
             continue;
         }
-        let has_folder = earlier().any(|done| done.job == job && done.has_failed());
+        let has_folder = earlier().any(|done| done.job == job && (done.has_failed() || !done.outcome.has_passed()));
         let path = (!has_folder).then(|| folder::free_path(out, &job, |_| false));
         let options = ProcessOptions { folder: path.as_deref(), records: twice, ..ProcessOptions::default() };
         let done = run_in_child(job, options).await?;

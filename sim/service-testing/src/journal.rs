@@ -3,6 +3,7 @@
 //! All times are on the harness's clock.
 
 mod calls;
+mod outbox;
 mod relays;
 mod shares;
 mod submissions;
@@ -437,6 +438,17 @@ impl Journal {
 
     pub fn has_had_fault(&self) -> bool {
         self.entries.iter().any(|entry| matches!(entry.what, EntryKind::Fault(_)))
+    }
+
+    /// Returns how often a process has exited since the last progress and the last fault.
+    pub fn exits_without_progress(&self) -> usize {
+        let since = self.progressed_at.max(self.faults_end_at());
+        self.entries.iter().filter(|entry| entry.at > since && matches!(entry.what, EntryKind::Exited(_))).count()
+    }
+
+    /// Returns whether a restart has not helped the service.
+    pub fn keeps_exiting(&self) -> bool {
+        self.exits_without_progress() > 1
     }
 
     /// Records that a fault has met a message, which has this entry if it concerns the input.

@@ -173,8 +173,8 @@ impl Obstacles {
         }
     }
 
-    /// Adds the first obstacle to the result of a service that cannot be tested or has stalled, and warns of outputs
-    /// that are not judged. `reported` is the obstacle that the failure already describes.
+    /// Adds the first obstacle to the result of a service that cannot be tested or has not finished, and warns of
+    /// outputs that are not judged. `reported` is the obstacle that the failure already describes.
     pub fn explain(
         &self,
         mut result: ServiceResult,
@@ -187,18 +187,21 @@ impl Obstacles {
             ServiceWarning { kind: WarningKind::UnjudgedTopic(name), text }
         }));
         let is_stuck = |name: &str| [UNUSABLE, crate::search::STALLED].contains(&name);
-        let Some(failure) = result.failure.as_mut().filter(|failure| is_stuck(&failure.name)) else { return result };
+        let failure = result.failure.as_mut().filter(|failure| is_stuck(&failure.name));
+        let Some(what) = failure.map(|failure| &mut failure.what).or(result.summary.pending.as_mut()) else {
+            return result;
+        };
         let is_unexplained = result.summary.diagnosis == Diagnosis::Unknown;
         match self.met.iter().min_by_key(|it| !it.is_decisive()) {
             Some(obstacle) if Some(obstacle) != reported => {
-                failure.what += &format!("; {obstacle}");
+                *what += &format!("; {obstacle}");
                 let causes = result.summary.explanation.iter_mut().filter(|it| it.kind == ParagraphKind::Cause);
                 for cause in causes {
                     cause.lines.insert(0, format!("{}.", capitalized(&obstacle.to_string())));
                 }
             }
             None if is_unexplained && !self.has_connected && journal.has_started() => {
-                failure.what += &format!("; it never connected: if that is the cause, {NOT_CONNECTED}");
+                *what += &format!("; it never connected: if that is the cause, {NOT_CONNECTED}");
             }
             _ => return result,
         }

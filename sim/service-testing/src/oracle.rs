@@ -5,6 +5,7 @@
 //! take. The run without faults measures whether that is longer than the default.
 
 pub mod contents;
+mod pending;
 
 use crate::{
     input,
@@ -87,8 +88,10 @@ pub struct Comparison {
     pub counts: CountsByTopic,
     /// Outputs that are missing for good.
     pub lost: Vec<Mismatch>,
-    /// Outputs that are missing, but whose input the service has not passed.
+    /// Outputs that are missing, but whose input the service has not passed, or has stored for later.
     pub unprocessed: Vec<Mismatch>,
+    /// Those of their inputs that wait in an outbox, with the name of that table.
+    pub unsent: SortedMap<String, String>,
     /// Outputs that are missing, but whose input has gone to a dead-letter topic instead.
     pub diverted: Vec<Mismatch>,
     pub duplicated: Vec<Mismatch>,
@@ -100,7 +103,7 @@ pub struct Comparison {
     pub given_up: SortedMap<String, Fate>,
 }
 
-/// The promise that a service has broken.
+/// The promise that a service has broken, or has not been seen to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Breach {
     Lost,
@@ -110,6 +113,8 @@ pub enum Breach {
     AbortedRead,
     Check,
     Stalled,
+    /// It still holds input. The run is inconclusive, and has no failure.
+    Pending,
 }
 
 impl Breach {
@@ -122,6 +127,7 @@ impl Breach {
             Self::AbortedRead => "aborted_read",
             Self::Check => "check",
             Self::Stalled => crate::search::STALLED,
+            Self::Pending => "pending",
         }
     }
 }
@@ -217,6 +223,7 @@ impl Comparison {
             comparison.find_dropped_submissions(service, journal, observation);
         }
         comparison.excuse_unacknowledged(journal);
+        comparison.find_unsent(scenario, journal);
         comparison.find_given_up(&service.dead_letter, journal);
         let repeated = comparison.discount_redelivery(journal);
         comparison.duplicated.extend(repeated.into_iter().filter(|_| service.expected.is_none()));
@@ -446,14 +453,14 @@ impl Comparison {
         let window = stated.unwrap_or(SETTLES_WITHIN);
         let has_tool_failed = observation.tool_failure.is_some();
         let is_incomplete = observation.is_partial
-            || !self.unprocessed.is_empty()
+            || self.unprocessed.iter().any(|missing| !self.unsent.contains_key(&missing.id))
             || (has_tool_failed && !journal.has_passed_all())
             || (is_measuring && (self.empty_output(service).is_some() || journal.lacks_first_commit()));
         if is_incomplete {
             None
         } else if is_measuring {
             Some(window.max(SETTLES_WITHIN))
-        } else if has_tool_failed || !self.lost.is_empty() {
+        } else if has_tool_failed || self.first_overdue().is_some() {
             let window = if may_wait_for_lease(scenario, journal) { window.max(LEASE_WAIT) } else { window };
             Some(window + self.next_backoff(journal))
         } else if self.breach(scenario, journal).is_some() {
@@ -472,11 +479,16 @@ impl Comparison {
     /// does not wait for leases: the process may renew them until it ends, so that wait must follow the restart.
     pub fn quiet_before_restart(&self, scenario: &Scenario, journal: &Journal) -> Option<Duration> {
         let window = scenario.expect.settles_within.map_or(SETTLES_WITHIN, |limit| limit.0);
-        (journal.may_have_outbox() && !self.lost.is_empty()).then(|| window + self.next_backoff(journal))
+        (journal.may_have_outbox() && self.first_overdue().is_some()).then(|| window + self.next_backoff(journal))
+    }
+
+    /// Returns an input that the service has passed, and that lacks an output.
+    fn first_overdue(&self) -> Option<&String> {
+        self.lost.first().map(|lost| &lost.id).or(self.unsent.keys().next())
     }
 
     fn next_backoff(&self, journal: &Journal) -> Duration {
-        self.lost.first().map_or(Duration::ZERO, |lost| journal.next_backoff(&lost.id))
+        self.first_overdue().map_or(Duration::ZERO, |id| journal.next_backoff(id))
     }
 
     fn has_uncommitted_output(&self, journal: &Journal) -> bool {

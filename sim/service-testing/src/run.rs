@@ -109,15 +109,16 @@ pub fn replay(scenario: &Scenario, seed: u64, recording: Recording, options: Run
     outcome
 }
 
-/// Adds an excerpt of what each instance has printed to the explanation of a failed run.
+/// Adds an excerpt of what each instance has printed to the explanation of a run that has not passed.
 pub fn attach_output(outcome: &mut RunOutcome, output: &[String]) {
+    let has_passed = outcome.has_passed();
     let summary = outcome.service.get_or_insert_default();
     if summary.diagnosis == Diagnosis::Unknown
         && let Some(failure) = outcome.failure.as_mut().filter(|failure| failure.name == UNUSABLE)
     {
         failure.what.extend(obstacle::advice_from_output(output));
     }
-    for (instance, text) in (1..).zip(output).filter(|_| outcome.failure.is_some()) {
+    for (instance, text) in (1..).zip(output).filter(|_| !has_passed) {
         let heading = if output.len() == 1 { "Service output".into() } else { format!("Output of service {instance}") };
         summary.explanation.extend(output_paragraph(heading, text));
     }

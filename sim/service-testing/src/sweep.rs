@@ -73,7 +73,7 @@ pub enum SearchEvent<'a> {
     Planned,
     /// A run with faults has finished.
     Finished(&'a SearchedRun),
-    /// The runs have ended, and this is the first with its kind of failure. It is repeated next.
+    /// The runs have ended, and this is the first with its cause of a failure, or of pending input.
     Found(&'a SearchedRun),
 }
 
@@ -131,6 +131,9 @@ pub async fn run(
     let failures = search.report.borrow().distinct_failures();
     for index in &failures {
         on_event(SearchEvent::Found(&search.report.borrow().runs[*index]));
+    }
+    for run in search.report.borrow().distinct_pending() {
+        on_event(SearchEvent::Found(run));
     }
     if ending != SearchEnding::Interrupted {
         let repeating = search.measure_rates(failures, started_at + limit);

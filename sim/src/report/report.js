@@ -86,10 +86,10 @@ function settingsRow() {
 function renderVerdict() {
   const { failure, mutant } = run;
   const statuses = { violation: "Bug", expectation: "Failed", scenario: "Incomplete", service: "Failed" };
-  const withoutFailure = run.doubts.length ? "inconclusive" : "passed";
+  const withoutFailure = run.is_inconclusive ? "inconclusive" : "passed";
   byId("verdict").classList.add(failure?.kind ?? withoutFailure);
   byId("status").textContent = statuses[failure?.kind] ?? capitalized(withoutFailure);
-  let headline = failure || !run.doubts.length ? run.headline : capitalized(run.headline);
+  let headline = run.is_inconclusive ? capitalized(run.headline) : run.headline;
   const rows = headFindings.map((finding, index) => findingRow(index ? "Also" : "What happened", finding));
   if (isViolation) {
     const subject = mutant ? "With an injected bug, gregor" : "gregor has a bug: it";

@@ -129,12 +129,22 @@ impl RunOutcome {
         self.omitted_steps.iter().map(|step| step.description.clone()).collect()
     }
 
-    /// Returns whether the run is `ok`: it has not failed, and no doubt concerns an expectation.
+    /// Returns whether the run is `ok`: it has not failed, no doubt concerns an expectation, and no input is pending.
     pub fn has_passed(&self) -> bool {
-        self.failure.is_none() && self.doubts.open.is_empty()
+        self.failure.is_none() && self.doubts.open.is_empty() && self.pending().is_none()
     }
 
-    /// Returns whether the run has met its expectations, but Kafka might not.
+    /// Returns the input that the user's service had neither finished nor lost at the end, as a clause.
+    pub fn pending(&self) -> Option<&str> {
+        self.service.as_ref()?.pending.as_deref()
+    }
+
+    /// Returns what the runs have in common that show the same mistake of a service. It is empty for other runs.
+    pub fn cause_key(&self) -> &str {
+        self.service.as_ref().map_or("", |summary| &summary.cause_key)
+    }
+
+    /// Returns whether the run has met its expectations, but Kafka might not, or its service has not finished.
     pub fn is_inconclusive(&self) -> bool {
         self.failure.is_none() && !self.has_passed()
     }
@@ -160,6 +170,9 @@ impl RunOutcome {
 
     /// Returns the verdict for a page that has the status beside it: without `Passed:` or `Inconclusive:`.
     pub fn headline(&self) -> String {
+        if let Some(pending) = self.pending().filter(|_| self.failure.is_none()) {
+            return format!("at the end, {pending}.");
+        }
         if self.is_inconclusive() {
             return "every outcome is as expected, but the run does not show that it would be on your cluster.".into();
         }

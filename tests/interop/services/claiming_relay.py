@@ -1,4 +1,7 @@
-"""Relays an outbox whose rows it claims for 30 s. With --delete-first, it deletes them before it sends them."""
+"""Relays an outbox whose rows it claims for 30 s, or with --long-claims for 10 minutes.
+
+With --delete-first, it deletes them before it sends them.
+"""
 
 import os
 import sys
@@ -7,7 +10,8 @@ import time
 import psycopg
 from confluent_kafka import Producer
 
-CLAIM = "UPDATE outbox SET due = now() + interval '30 s' WHERE due <= now() RETURNING position, event"
+SECONDS = 600 if "--long-claims" in sys.argv else 30
+CLAIM = f"UPDATE outbox SET due = now() + interval '{SECONDS} s' WHERE due <= now() RETURNING position, event"
 TAKE = "DELETE FROM outbox RETURNING position, event"
 
 producer = Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "enable.idempotence": True})

@@ -128,7 +128,7 @@ macro_rules! expect_table {
             )*
             /// The time within which the cluster must recover after the faults have ended. The default follows from the
             /// cluster's timeouts. With a service, it is how long an output may follow the commit of its input, by
-            /// default 12 s. A service has stalled after this time without progress, or after 35 s if that is longer.
+            /// default 12 s. Its run ends after this time without progress, or after 35 s if that is longer.
             #[serde(skip_serializing_if = "Option::is_none")]
             pub settles_within: Option<TimeSpan>,
         }

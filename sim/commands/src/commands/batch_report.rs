@@ -106,7 +106,7 @@ impl FinishedRun<'_> {
         if self.done.other_hash.is_some() {
             return results::BUG;
         }
-        results::prediction_status(self.done.outcome.failure.as_ref(), &self.done.outcome.doubts)
+        results::run_status(&self.done.outcome)
     }
 
     /// Returns the result in one sentence.
@@ -176,10 +176,14 @@ impl FinishedRun<'_> {
             "hash": outcome.hash,
             "replay": self.replay(),
         });
-        if let Some(ServiceSummary { explanation, warnings, inconclusive, .. }) = &outcome.service {
+        if let Some(ServiceSummary { explanation, warnings, inconclusive, pending, .. }) = &outcome.service {
             let warnings: Vec<&String> = warnings.iter().map(|warning| &warning.text).collect();
-            result["service"] =
-                json!({ "explanation": explanation, "warnings": warnings, "inconclusive": inconclusive });
+            result["service"] = json!({
+                "explanation": explanation,
+                "warnings": warnings,
+                "inconclusive": inconclusive,
+                "pending": pending,
+            });
         }
         result
     }
@@ -247,27 +251,28 @@ impl<'a> BatchReport<'a> {
         self.runs.chunk_by(|one, other| (one.name(), one.variant()) == (other.name(), other.variant()))
     }
 
-    /// Returns the failed runs, in groups of one variant and one kind of failure.
+    /// Returns the failed runs, in groups of one variant, one kind of failure and one cause.
     pub fn failures(&self) -> Vec<Vec<&FinishedRun<'a>>> {
         let mut all = Vec::new();
         for runs in self.variants() {
             let mut groups = SortedMap::<_, Vec<_>>::new();
             for run in runs.iter().filter(|run| run.done.has_failed()) {
                 let name = run.done.outcome.failure.as_ref().map(|failure| &failure.name);
-                groups.entry((run.status(), name, run.done.other_hash.is_some())).or_default().push(run);
+                let cause = run.done.outcome.cause_key();
+                groups.entry((run.status(), name, cause, run.done.other_hash.is_some())).or_default().push(run);
             }
             all.extend(groups.into_values());
         }
         all
     }
 
-    /// Returns the inconclusive runs, in groups of one variant and the same doubts.
+    /// Returns the inconclusive runs, in groups of one variant and the same doubts or cause.
     fn inconclusive(&self) -> Vec<Vec<&FinishedRun<'a>>> {
         let mut all = Vec::new();
         for runs in self.variants() {
             let mut groups = SortedMap::<_, Vec<_>>::new();
             for run in runs.iter().filter(|run| run.status() == results::INCONCLUSIVE) {
-                groups.entry(&run.done.outcome.doubts.open).or_default().push(run);
+                groups.entry((&run.done.outcome.doubts.open, run.done.outcome.cause_key())).or_default().push(run);
             }
             all.extend(groups.into_values());
         }
@@ -440,7 +445,12 @@ impl<'a> BatchReport<'a> {
         for runs in self.inconclusive() {
             text += &format!("\n{} {}\n", results::INCONCLUSIVE, describe_runs(&runs));
             text.extend(runs[0].explanation().iter().map(|paragraph| wrap(paragraph, "  ")));
-            text += &format!("  {HOW_TO_WAIVE}\n      {}\n", runs[0].waivers());
+            if runs[0].done.outcome.pending().is_some() {
+                text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
+                text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));
+            } else {
+                text += &format!("  {HOW_TO_WAIVE}\n      {}\n", runs[0].waivers());
+            }
         }
         text.push('\n');
         for runs in self.variants().filter(|runs| runs[0].has_service()) {
@@ -502,7 +512,11 @@ impl<'a> BatchReport<'a> {
         for runs in self.inconclusive() {
             text += &format!("#### {} {}\n\n", results::INCONCLUSIVE, escape_markdown(&describe_runs(&runs)));
             text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
-            text += &format!("{HOW_TO_WAIVE} `{}`\n\n", runs[0].waivers());
+            if runs[0].done.outcome.pending().is_some() {
+                text += &(results::service_explanation(runs[0].done.outcome.service.as_ref(), "    ") + "\n");
+            } else {
+                text += &format!("{HOW_TO_WAIVE} `{}`\n\n", runs[0].waivers());
+            }
         }
         let sentences = [self.assumptions(), self.equal_variants(), self.omissions()].concat();
         text.extend(sentences.iter().chain(&self.notes).map(|sentence| escape_markdown(sentence) + "\n\n"));

@@ -12,7 +12,7 @@ use sim::{
         summary::RunSummary,
         text::{WIDTH, lines_within},
     },
-    run::{FailureKind, RunFailure},
+    run::{FailureKind, RunFailure, RunOutcome},
     scenario::doubt::RunDoubts,
     search::token::is_generated,
 };
@@ -22,9 +22,9 @@ const LABEL_WIDTH_MIN: usize = 24;
 /// The space between two columns.
 const GAP: &str = "  ";
 
-/// Like [`status`], for a run that predicts what a cluster does.
-pub fn prediction_status(failure: Option<&RunFailure>, doubts: &RunDoubts) -> &'static str {
-    if failure.is_none() && !doubts.open.is_empty() { INCONCLUSIVE } else { status(failure) }
+/// Like [`status`], for a run that may be inconclusive.
+pub fn run_status(outcome: &RunOutcome) -> &'static str {
+    if outcome.is_inconclusive() { INCONCLUSIVE } else { status(outcome.failure.as_ref()) }
 }
 
 /// Returns a paragraph for each open doubt. A failed run gets none: that Kafka might do worse changes nothing about it.
@@ -64,7 +64,9 @@ pub fn heading(run: &RunSummary) -> String {
 
 /// Formats the outcomes, the verdict and all findings of one run.
 pub fn single_run(run: &RunSummary) -> String {
-    let row = (seed_text(&run.source, run.seed), run.outcomes, prediction_status(run.failure.as_ref(), &run.doubts));
+    let is_open = !run.doubts.open.is_empty() || run.service.as_ref().is_some_and(|summary| summary.pending.is_some());
+    let status = if run.failure.is_none() && is_open { INCONCLUSIVE } else { status(run.failure.as_ref()) };
+    let row = (seed_text(&run.source, run.seed), run.outcomes, status);
     let findings: String = match &run.service {
         Some(summary) => service_explanation(Some(summary), "  "),
         None => run.findings.iter().map(|finding| wrap(&paragraph(finding), "  ")).collect(),

@@ -13,6 +13,8 @@ const COM_STMT_EXECUTE: u8 = 0x17;
 const COM_STMT_CLOSE: u8 = 0x19;
 const OK_PACKET: u8 = 0x00;
 const ERR_PACKET: u8 = 0xff;
+/// Precedes a length-encoded integer of two bytes. One below 251 is a byte by itself.
+const TWO_BYTE_INTEGER: u8 = 0xfc;
 
 /// What a client has set up on its connection.
 #[derive(Default)]
@@ -63,6 +65,24 @@ impl MysqlSession {
             _ => {}
         }
         Parsed::Message(HEADER_BYTES + payload.len(), executed)
+    }
+
+    /// Returns the number of affected rows in each OK packet with which a response starts.
+    pub(super) fn row_counts(&self, mut bytes: &[u8]) -> Vec<u64> {
+        let mut counts = Vec::new();
+        // The response to a PREPARE starts with the same byte.
+        if self.preparing.is_some() {
+            return counts;
+        }
+        while let Some((_, payload)) = first_packet(bytes) {
+            match payload {
+                [OK_PACKET, TWO_BYTE_INTEGER, low, high, ..] => counts.push(u16::from_le_bytes([*low, *high]).into()),
+                [OK_PACKET, count, ..] => counts.push(u64::from(*count)),
+                _ => break,
+            }
+            bytes = &bytes[HEADER_BYTES + payload.len()..];
+        }
+        counts
     }
 
     /// Notes the id of a prepared statement, and returns the error of a response.

@@ -6,6 +6,8 @@ use collections::SortedMap;
 const MAJOR_VERSION: u16 = 3;
 /// What SSLRequest, GSSENCRequest and CancelRequest have in place of the major version.
 const NEGOTIATION: u16 = 1234;
+/// CommandComplete for a BEGIN, and ReadyForQuery within a transaction.
+pub(super) const BEGIN_RESPONSE: &[u8] = b"C\0\0\0\x0aBEGIN\0Z\0\0\0\x05T";
 
 /// What a client has set up on its connection.
 #[derive(Default)]
@@ -63,6 +65,24 @@ impl PostgresSession {
         self.has_started = major == MAJOR_VERSION;
         Parsed::Message(length, Vec::new())
     }
+}
+
+/// Returns the number of rows of each INSERT, UPDATE and DELETE that a response completes.
+pub(super) fn row_counts(mut bytes: &[u8]) -> Vec<u64> {
+    let mut counts = Vec::new();
+    while let Some((kind, body, length)) = first_message(bytes) {
+        if kind == b'C' {
+            counts.extend(row_count(&String::from_utf8_lossy(body)));
+        }
+        bytes = &bytes[length..];
+    }
+    counts
+}
+
+/// Returns the last number in a command tag such as `INSERT 0 2`.
+fn row_count(tag: &str) -> Option<u64> {
+    let (command, count) = tag.trim_end_matches('\0').rsplit_once(' ')?;
+    count.parse().ok().filter(|_| matches!(command, "INSERT 0" | "UPDATE" | "DELETE"))
 }
 
 /// Returns the first error in a response. The COMMIT of a failed transaction completes as a ROLLBACK.

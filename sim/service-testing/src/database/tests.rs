@@ -78,3 +78,45 @@ fn statement_is_named_by_verb_and_table() {
         assert_eq!(sql::statements(text.as_bytes(), sql::Dialect::Mysql), [expected], "{text}");
     }
 }
+
+/// Describes the changes that a response shows to be committed.
+fn changes(conversation: &mut Conversation, response: &[u8]) -> Vec<String> {
+    let changes = conversation.read_response(response).changes;
+    changes.iter().map(|change| format!("{} {}", change.operation, change.rows)).collect()
+}
+
+#[test]
+fn postgres_rows_count_once_they_are_committed() {
+    let mut conversation = Conversation::default();
+    conversation.read_request(STARTUP);
+    for (query, tag, expected) in [
+        ("UPDATE outbox SET due = now()", "UPDATE 0", &[][..]),
+        ("INSERT INTO outbox VALUES (1), (2)", "INSERT 0 2", &["INSERT outbox 2"]),
+        ("BEGIN; DELETE FROM outbox", "DELETE 2", &[]),
+        ("ROLLBACK", "ROLLBACK", &[]),
+        ("BEGIN; DELETE FROM outbox", "DELETE 1", &[]),
+        ("COMMIT", "COMMIT", &["DELETE outbox 1"]),
+        ("BEGIN; DELETE FROM outbox", "DELETE 1", &[]),
+        ("COMMIT", "ROLLBACK", &[]),
+    ] {
+        conversation.read_request(&postgres(b'Q', &format!("{query}\0")));
+        assert_eq!(changes(&mut conversation, &postgres(b'C', &format!("{tag}\0"))), expected, "{query}");
+    }
+}
+
+#[test]
+fn postgres_response_to_begin_is_not_that_to_the_next_statement() {
+    let mut conversation = Conversation::default();
+    conversation.read_request(STARTUP);
+    let begun = [postgres(b'C', "BEGIN\0"), postgres(b'Z', "T")].concat();
+    assert!(conversation.only_confirms_begin(&begun));
+    assert!(!conversation.only_confirms_begin(&[begun, postgres(b'C', "DELETE 1\0")].concat()));
+}
+
+#[test]
+fn mysql_rows_are_those_of_the_ok_packet() {
+    let mut conversation = Conversation::default();
+    conversation.read_response(GREETING);
+    send(&mut conversation, &[mysql(1, "\x03\x02\0\0"), mysql(0, "\x03DELETE FROM outbox")].concat());
+    assert_eq!(changes(&mut conversation, &mysql(1, "\0\x03\0\x02\0\0\0")), ["DELETE outbox 3"]);
+}

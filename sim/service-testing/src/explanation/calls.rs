@@ -119,7 +119,8 @@ impl Evidence<'_> {
         if let Some(submission) = self.journal.submissions.get(id) {
             let text = format!("{failure} and was not repeated, but {id} got {}.", submission.response);
             let is_own = submission.is_acknowledged && submission.process == entry.process;
-            return is_own.then(|| cured(text, "Respond with a 2xx only when each write has succeeded."));
+            return is_own
+                .then(|| cured(text, "Respond with a 2xx only when each write has succeeded.").about(&failed.api));
         }
 
         let commit = self.journal.commit_of(id).filter(|commit| commit.process == entry.process)?;
@@ -137,7 +138,7 @@ impl Evidence<'_> {
             Peer::Webhook => CHECK_STATUS,
             Peer::Http | Peer::Database(_) => CHECK_STATEMENT,
         };
-        Some(cured(format!("{failure}, and the service committed {id} all the same."), cure))
+        Some(cured(format!("{failure}, and the service committed {id} all the same."), cure).about(&failed.api))
     }
 
     /// Returns whether a process has exited without making another call.
@@ -162,7 +163,7 @@ impl Evidence<'_> {
                 }
                 _ => USE_OUTBOX,
             };
-            return Some(cured(format!("{text} The sender got {}.", submission.response), cure));
+            return Some(cured(format!("{text} The sender got {}.", submission.response), cure).about(&stored.api));
         }
 
         // An early commit, or a failed send that goes unchecked, has nothing to do with the database.
@@ -177,6 +178,6 @@ impl Evidence<'_> {
         let has_tried_again = self.journal.writes_of(id).any(|(write, ..)| write.process == commit.process);
         let text = format!("{text} {interruption}, and committed it without that output.");
         let cure = "Finish a record whose first write may be there: repeat the other writes, or make them all one transaction.";
-        (!has_tried_again).then(|| cured(text, cure))
+        (!has_tried_again).then(|| cured(text, cure).about(&stored.api))
     }
 }

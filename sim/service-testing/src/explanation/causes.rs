@@ -9,12 +9,30 @@ use crate::{
 use history::outcomes::Fate;
 use protocol::{api, wording::counted_as};
 use scenario::{EFFECTS, WEBHOOK};
+use std::fmt::Display;
 
 /// Why a promise was broken.
 pub struct Cause {
     pub text: String,
     /// The change that helps, only if a request shows that the service lacks it.
     pub cure: Option<&'static str>,
+    /// The statement, the table or the topic at which the service goes wrong, if it may have the mistake at several.
+    subject: String,
+}
+
+impl Cause {
+    pub fn about(self, subject: impl Display) -> Self {
+        Self { subject: subject.to_string(), ..self }
+    }
+
+    /// Returns what is the same in each run that shows this mistake: the cure, or else the first sentence without its
+    /// ids and numbers. Later sentences name the fault.
+    pub fn key(&self) -> String {
+        let sentence = self.text.split(". ").next().unwrap_or_default().trim_end_matches('.');
+        let words = sentence.split(' ').filter(|word| !word.contains(|symbol: char| symbol.is_ascii_digit()));
+        let mistake = self.cure.map_or_else(|| Vec::from_iter(words).join(" "), str::to_owned);
+        format!("{}; {mistake}", self.subject)
+    }
 }
 
 const ACKS_ALL: &str = "Write with acks=all.";
@@ -25,11 +43,11 @@ pub const USE_GROUP: &str =
     "Give the consumer a fixed group.id and auto.offset.reset=earliest, and commit each record after its output.";
 
 pub fn cured(text: String, cure: &'static str) -> Cause {
-    Cause { text, cure: Some(cure) }
+    Cause { cure: Some(cure), ..uncured(text) }
 }
 
 pub fn uncured(text: impl Into<String>) -> Cause {
-    Cause { text: text.into(), cure: None }
+    Cause { text: text.into(), cure: None, subject: String::new() }
 }
 
 impl Evidence<'_> {
@@ -60,14 +78,15 @@ impl Evidence<'_> {
             Breach::Stalled if self.unrecovered.is_some() => uncured(
                 "The service has not recovered from an error. It may keep using a client that has failed for good.",
             ),
-            Breach::Stalled => uncured(self.why_stalled()),
+            Breach::Stalled => self.why_stalled(),
+            Breach::Pending => self.why_pending(),
         }
     }
 
     fn why_lost(&self, id: &str) -> Cause {
         if let Some(handover) = self.last_handover(id) {
             let of_write = self.why_write_vanished(id).or_else(|| self.why_write_was_given_up(id));
-            return of_write.unwrap_or_else(|| self.why_lost_after(id, handover));
+            return of_write.unwrap_or_else(|| self.why_lost_after(id, handover).about(&handover.tp.topic));
         }
         let passed = self.why_given_up(id).or_else(|| self.why_skipped(id));
         if let Some(cause) = passed.or_else(|| self.why_lost_at_call(id)).or_else(|| self.why_write_vanished(id)) {
@@ -166,7 +185,7 @@ impl Evidence<'_> {
                 "Wait out a failure before you poll again, or give the group a dead-letter topic.",
             ),
         };
-        Some(Cause { text, cure: self.service.group_dead_letter_topic().is_none().then_some(cure) })
+        Some(Cause { cure: self.service.group_dead_letter_topic().is_none().then_some(cure), ..uncured(text) })
     }
 
     /// Explains the loss of an input that a process has jumped over.
@@ -409,19 +428,20 @@ impl Evidence<'_> {
             ),
         }
     }
+}
 
-    fn why_stalled(&self) -> String {
-        let is_recent = |entry: &&Entry| entry.at > self.journal.progressed_at;
-        let exits = self.journal.entries.iter().filter(is_recent).filter(|it| matches!(it.what, EntryKind::Exited(_)));
-        match exits.count() {
-            count @ 2.. => format!("The service has exited {count} times since its last progress."),
-            _ if self.observation.is_partial => "A transaction stays open, or an output partition cannot be read. The service or its client library may hang.".into(),
-            _ if self.service.expected.is_none() && !self.comparison.unprocessed.is_empty() => {
-                "The service has neither committed these inputs nor written the output of a later one, so it may have \
-                 stopped working. If it filters them, write --partitions 1 and end the input with a record that has \
-                 an output.".into()
-            }
-            _ => "The service is running, but it or its client library has stopped working.".into(),
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_of_cause_ignores_the_record_and_the_fault_but_not_the_statement() {
+        let skipped = uncured("The service resumed in-0 after gr-000001, although it had not finished that.");
+        let again = uncured("The service resumed in-1 after gr-000012, although it had not finished that. It does so.");
+        assert_eq!(skipped.key(), again.key());
+        assert_ne!(skipped.key(), uncured("The service moved past gr-000001 in in-0.").key());
+
+        let unchecked = |statement: &str| cured(String::new(), CHECK_SENDS).about(statement).key();
+        assert_ne!(unchecked("INSERT orders"), unchecked("INSERT payments"));
     }
 }

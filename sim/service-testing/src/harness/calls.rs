@@ -5,6 +5,7 @@
 
 use super::{Shared, State, now};
 use crate::{
+    database::RowChange,
     input,
     journal::{Call, EntryKind, ExchangeStage, Process},
 };
@@ -42,6 +43,7 @@ pub struct CallResponse {
     pub ids: Vec<String>,
     /// How the call has failed, as a noun: `status 500`.
     pub error: Option<String>,
+    pub changes: Vec<RowChange>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -261,6 +263,7 @@ impl Shared {
             let call = state.journal.call_mut(entry);
             call.stage = ExchangeStage::Answered;
             call.error = response.error;
+            call.changes = response.changes;
             call.returned = response.ids.into_iter().filter(|id| !call.ids.contains(id)).collect();
         });
         self.pass_call(Leg::Response, entry).await;

@@ -61,13 +61,19 @@ async fn pass_request(shared: &Shared, number: u64, process: Process, peer: Peer
 }
 
 async fn pass_response(shared: &Shared, requests: &[u64], response: DatabaseResponse) -> bool {
-    let response = CallResponse { ids: known_ids(shared, response.ids), error: response.error };
+    let mut response =
+        CallResponse { ids: known_ids(shared, response.ids), error: response.error, changes: response.changes };
+    for change in &mut response.changes {
+        change.ids = known_ids(shared, std::mem::take(&mut change.ids));
+    }
     for number in requests {
         let open =
             shared.state.lock().database_calls.remove(number).expect("only a request that has passed is answered");
         if !shared.end_call(open, response.clone()).await {
             return false;
         }
+        // They count once, however many requests the response answers.
+        response.changes.clear();
     }
     true
 }

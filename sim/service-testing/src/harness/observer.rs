@@ -3,7 +3,7 @@
 
 use super::{Problem, Shared, State, connection, feeder, http_input, now, share_groups, submitter};
 use crate::{
-    explanation::{Evidence, output_paragraph},
+    explanation::{Evidence, Explanation, output_paragraph},
     gateway::TOOLS,
     input,
     oracle::{self, Breach, Comparison, Observation, QUIET_MIN, inputs_in},
@@ -220,7 +220,7 @@ impl Shared {
         is_due && !self.update(|state| self.restart_stopped(state))
     }
 
-    /// Returns the verdict. Unless the service `is_at_rest`, it has stalled.
+    /// Returns the verdict. Unless the service `is_at_rest`, its time is up.
     fn judge(
         &self,
         state: &State,
@@ -247,7 +247,9 @@ impl Shared {
             // Without offsets, nothing tells a record that the service has dropped from one that it still has.
             comparison.lost.append(&mut comparison.unprocessed);
         }
-        let is_at_rest = is_at_rest || (journal.reads_file() && !comparison.lost.is_empty());
+        let is_at_rest = is_at_rest
+            || (journal.reads_file() && !comparison.lost.is_empty())
+            || comparison.is_final(scenario, journal, observation, now());
         let is_measured = self.service.expected.is_none() && is_at_rest && observation.tool_failure.is_none();
         if let Some(topic) = comparison.empty_output(&self.service).filter(|_| is_measured) {
             return unusable(self.why_empty(state, observation, topic));
@@ -257,8 +259,13 @@ impl Shared {
             .unrecovered_instance(oracle::stall_timeout(scenario, journal))
             .filter(|instance| !state.may_stop.contains(&journal.process_of(*instance)));
         let is_at_rest = is_at_rest && inputs.count(Fate::Unread) == 0 && unrecovered.is_none();
-        let other =
-            if !is_at_rest { Some(Breach::Stalled) } else { observation.tool_failure.as_ref().map(|_| Breach::Check) };
+        let other = if is_at_rest {
+            observation.tool_failure.as_ref().map(|_| Breach::Check)
+        } else if unrecovered.is_none() && !comparison.pending(journal).is_empty() {
+            Some(Breach::Pending)
+        } else {
+            Some(Breach::Stalled)
+        };
         let breach = comparison.breach(scenario, journal).or(other);
         let began_at = state.began_at.unwrap_or_default();
         let evidence = Evidence {
@@ -278,7 +285,12 @@ impl Shared {
             at_seconds: evidence.seconds(now()),
             after_faults: 0,
         });
-        let (paragraphs, finding) = explanation.map(|it| (it.paragraphs, it.finding)).unwrap_or_default();
+        let (failure, pending) = match failure {
+            Some(failure) if breach == Some(Breach::Pending) => (None, Some(failure.what)),
+            failure => (failure, None),
+        };
+        let is_stuck = matches!(breach, Some(Breach::Stalled | Breach::Pending));
+        let Explanation { paragraphs, cause_key, finding, .. } = explanation.unwrap_or_default();
         ServiceResult {
             failure,
             outcomes: comparison.outcomes(scenario, journal),
@@ -288,7 +300,9 @@ impl Shared {
             steps_without_effect: state.steps_without_effect(),
             summary: ServiceSummary {
                 explanation: paragraphs,
-                diagnosis: if breach == Some(Breach::Stalled) { Diagnosis::Unknown } else { Diagnosis::Stated },
+                cause_key,
+                pending,
+                diagnosis: if is_stuck { Diagnosis::Unknown } else { Diagnosis::Stated },
                 warnings: if breach.is_none() { self.warnings(&evidence) } else { Vec::new() },
                 profile: state.traffic.profile(journal),
                 wait_seconds: journal.wait_needed(&self.service.output).as_secs_f64(),
@@ -395,6 +409,12 @@ impl Shared {
                 journal.refusing_instances().next().is_some(),
                 WarningKind::RecoveryUnproven,
                 "a fault met the last requests, so no input was left to show that the service recovers".into(),
+            ),
+            (
+                !journal.is_caught_up(now()),
+                WarningKind::RecoveryUnproven,
+                "the service finished all its input, but did not get ready for more, so it may not have recovered"
+                    .into(),
             ),
             (
                 ordered && has_own_records,

@@ -1,7 +1,7 @@
 //! Pure. The calls of a service: its requests outside Kafka, to a webhook or a database, and those that bring its input.
 
 use super::{Entry, EntryKind, ExchangeStage, Journal, Process};
-use crate::input;
+use crate::{database::RowChange, input};
 use collections::{SortedMap, SortedSet};
 use scenario::{CallApi, Peer};
 use sim::external::{CallEffect, CallProfile};
@@ -19,6 +19,8 @@ pub struct Call {
     pub ids: Vec<String>,
     /// The further ids in the response.
     pub returned: Vec<String>,
+    /// The changes of rows that it has committed.
+    pub changes: Vec<RowChange>,
     pub stage: ExchangeStage,
     /// How it has failed, as a noun: `status 500`.
     pub error: Option<String>,
@@ -28,7 +30,16 @@ pub struct Call {
 
 impl Call {
     pub fn new(api: CallApi, effect: CallEffect, ids: Vec<String>) -> Self {
-        Self { api, effect, ids, returned: Vec::new(), stage: ExchangeStage::Held, error: None, is_hit: false }
+        Self {
+            api,
+            effect,
+            ids,
+            returned: Vec::new(),
+            changes: Vec::new(),
+            stage: ExchangeStage::Held,
+            error: None,
+            is_hit: false,
+        }
     }
 
     pub fn all_ids(&self) -> impl Iterator<Item = &String> {

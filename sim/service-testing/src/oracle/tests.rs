@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::{
+    database::RowChange,
+    gateway::Exit,
     input::id,
     journal::{Call, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process, Submission, WrittenInput},
 };
@@ -411,5 +413,140 @@ fn duplicate_is_no_retry_when_its_row_was_read_again() {
         fixture.journal.note_work_of_call(Duration::ZERO, entry);
 
         assert_eq!(fixture.judge(&[1, 2, 3, 4, 4]).0, breach);
+    }
+}
+
+/// The traffic of a service that stores its input in a table, and sends it from there.
+impl Fixture {
+    fn call(&mut self, operation: &str, returned: &[u32], changed_rows: u64, ids: &[u32]) {
+        let api = format!("Database {operation}").parse::<CallApi>().unwrap();
+        let effect = if operation.starts_with("SELECT") { CallEffect::Reads } else { CallEffect::Commits };
+        let ids: Vec<String> = ids.iter().copied().map(id).collect();
+        let mut call = Call::new(api, effect, ids.clone());
+        call.stage = ExchangeStage::Delivered;
+        call.returned = returned.iter().copied().map(id).collect();
+        if changed_rows > 0 {
+            call.changes.push(RowChange { operation: operation.into(), rows: changed_rows, ids });
+        }
+        let entry = self.journal.add(Duration::ZERO, FIRST, EntryKind::Call(call));
+        self.journal.note_work_of_call(Duration::ZERO, entry);
+    }
+
+    fn send(&mut self, numbers: &[u32]) {
+        let kind = ExchangeKind::Write { acks: -1, is_idempotent: true, is_transactional: false };
+        let part =
+            Part::new(PartitionName::new("out", PartitionIndex(0)), numbers.iter().copied().map(id).collect(), 0);
+        let write = Exchange::new(api::find(api::PRODUCE).unwrap(), kind, vec![part]);
+        let write = Exchange { stage: ExchangeStage::Delivered, ..write };
+        self.journal.add(Duration::ZERO, FIRST, EntryKind::Exchange(write));
+    }
+
+    fn with_fault(mut self) -> Self {
+        self.journal.add(Duration::ZERO, Process::default(), EntryKind::Fault("kill".into()));
+        self
+    }
+
+    fn compare(&self, numbers: &[u32]) -> Comparison {
+        Comparison::new(&self.scenario, &self.journal, &observation(numbers))
+    }
+
+    fn pending(&self, numbers: &[u32]) -> Vec<String> {
+        self.compare(numbers).pending(&self.journal).into_iter().cloned().collect()
+    }
+}
+
+/// Returns a service that has stored these inputs in its outbox, has read those, and has sent the first three. `before`
+/// and `after` are its statements around the send, with the numbers of rows that they change.
+fn relay(stored: &[u32], read: &[u32], before: &[(&str, u64)], after: &[(&str, u64)]) -> Fixture {
+    let mut fixture = Fixture::new(ONE_EACH).commit(4).with_fault();
+    fixture.call("INSERT orders", &[], 4, &[1, 2, 3, 4]);
+    fixture.call("INSERT outbox", &[], stored.len() as u64, stored);
+    fixture.call("SELECT outbox", read, 0, &[]);
+    for (operation, rows) in before {
+        fixture.call(operation, &[], *rows, &[]);
+    }
+    fixture.send(&[1, 2, 3]);
+    for (operation, rows) in after {
+        fixture.call(operation, &[], *rows, &[]);
+    }
+    fixture.call("SELECT outbox", &[], 0, &[]);
+    fixture
+}
+
+#[test]
+fn unsent_row_is_pending_until_the_relay_has_finished_it() {
+    const UPDATE: &str = "UPDATE outbox";
+    const DELETE: &str = "DELETE outbox";
+    let all = &[1, 2, 3, 4][..];
+    let sent = &[1, 2, 3][..];
+    for (name, fixture, is_pending) in [
+        ("claimed, to be deleted", relay(all, all, &[(UPDATE, 4)], &[(DELETE, 3)]), true),
+        ("claimed, to be marked", relay(all, all, &[(UPDATE, 4)], &[(UPDATE, 3), (UPDATE, 0)]), true),
+        ("postponed", relay(all, all, &[(UPDATE, 4)], &[(DELETE, 3), (UPDATE, 1)]), true),
+        ("not read", relay(all, sent, &[], &[(DELETE, 3)]), true),
+        ("deleted first", relay(all, all, &[(DELETE, 4)], &[]), false),
+        ("marked first", relay(all, all, &[(UPDATE, 4)], &[(UPDATE, 0)]), false),
+        ("claimed and marked", relay(all, all, &[(UPDATE, 4)], &[(UPDATE, 4)]), false),
+        ("deleted without a read", relay(all, sent, &[], &[(DELETE, 4)]), false),
+        ("behind the position", relay(all, all, &[("UPDATE positions", 1)], &[]), false),
+        ("never in the outbox", relay(sent, sent, &[(UPDATE, 3)], &[(DELETE, 2)]), false),
+    ] {
+        let (breach, quiet) = fixture.judge(sent);
+        assert_eq!(breach, (!is_pending).then_some(Breach::Lost), "{name}");
+        assert_eq!(fixture.pending(sent), Vec::from_iter(is_pending.then(|| id(4))), "{name}");
+        assert!(quiet >= Some(SETTLES_WITHIN), "{name}");
+    }
+}
+
+#[test]
+fn acknowledged_output_is_lost_although_its_row_is_open() {
+    let fixture = relay(&[1, 2, 3, 4], &[1, 2, 3, 4], &[("UPDATE outbox", 4)], &[("DELETE outbox", 2)]);
+    assert_eq!(fixture.judge(&[1, 2]).0, Some(Breach::Lost));
+    assert_eq!(Vec::from_iter(fixture.compare(&[1, 2]).unsent.into_keys()), [id(4)]);
+}
+
+#[test]
+fn table_is_no_outbox_unless_it_is_polled_and_sent_from() {
+    let mut read_back = Fixture::new(ONE_EACH).commit(4);
+    read_back.call("INSERT orders", &[], 4, &[1, 2, 3, 4]);
+    read_back.call("SELECT orders", &[1, 2, 3], 0, &[]);
+    read_back.send(&[1, 2, 3]);
+    assert_eq!(read_back.judge(&[1, 2, 3]).0, Some(Breach::Lost));
+
+    let mut watched = Fixture::new(ONE_EACH).commit(4);
+    watched.call("SELECT orders", &[], 0, &[]);
+    watched.call("INSERT orders", &[], 4, &[1, 2, 3, 4]);
+    watched.send(&[1, 2, 3]);
+    watched.call("SELECT orders", &[1, 2, 3, 4], 0, &[]);
+    assert_eq!(watched.judge(&[1, 2, 3]).0, Some(Breach::Lost));
+}
+
+#[test]
+fn uncommitted_input_is_pending_after_a_fault_unless_the_service_keeps_exiting() {
+    assert!(Fixture::new(ONE_EACH).commit(2).pending(&[1, 2]).is_empty());
+
+    let mut fixture = Fixture::new(ONE_EACH).commit(2).with_fault();
+    for pending in [vec![id(3), id(4)], Vec::new()] {
+        fixture.journal.add(Duration::from_secs(1), FIRST, EntryKind::Exited(Exit::Code(1)));
+        assert_eq!(fixture.pending(&[1, 2]), pending);
+    }
+}
+
+#[test]
+fn service_that_has_processed_all_its_input_is_judged_without_coming_to_rest() {
+    let exactly_once = format!("{ONE_EACH}\ndelivers = 'exactly-once'");
+    for (keys, committed, outputs, is_final) in [
+        (ONE_EACH, 4, &[1, 2, 3, 4][..], true),
+        (ONE_EACH, 2, &[1, 2, 3, 4], true),
+        (ONE_EACH, 2, &[1, 2, 3], false),
+        (exactly_once.as_str(), 4, &[1, 2, 3, 4], true),
+        (exactly_once.as_str(), 2, &[1, 2, 3, 4], false),
+    ] {
+        let fixture = Fixture::new(keys).commit(committed).with_fault();
+        let comparison = fixture.compare(outputs);
+        let is_final_at = |now| comparison.is_final(&fixture.scenario, &fixture.journal, &observation(outputs), now);
+        assert_eq!(is_final_at(STALL_TIMEOUT), is_final, "{keys}, {committed}, {outputs:?}");
+        assert!(!is_final_at(Duration::ZERO));
+        assert!(is_final || !fixture.pending(outputs).is_empty());
     }
 }

@@ -21,6 +21,7 @@ use std::{path::PathBuf, time::Duration};
 
 /// A cluster that has lost this much time against the wall clock may itself have made the service's requests time out.
 const LAG_SECONDS_MAX: f64 = 10.0;
+const OVERLOADED: &str = "the host is overloaded";
 /// How much longer the later runs of a search take than its first. The outages are among them.
 const LATER_RUNS_FACTOR: u32 = 2;
 
@@ -77,6 +78,7 @@ impl SearchedRun {
         let diagnosis = outcome.service.as_ref().map(|summary| &summary.diagnosis);
         let inconclusive = match &outcome.failure {
             _ if plan.is_none() => None,
+            None if has_lagged && outcome.pending().is_some() => Some(OVERLOADED.to_owned()),
             None => outcome.service.as_ref().and_then(|summary| summary.inconclusive.clone()),
             Some(failure) if failure.name == UNUSABLE => Some(match diagnosis {
                 Some(Diagnosis::StartTimeout(what)) => {
@@ -84,11 +86,12 @@ impl SearchedRun {
                 }
                 Some(Diagnosis::Stated | Diagnosis::Unknown) | None => failure.what.clone(),
             }),
-            Some(failure) => (failure.name == STALLED && has_lagged).then(|| "the host is overloaded".to_owned()),
+            Some(failure) => (failure.name == STALLED && has_lagged).then(|| OVERLOADED.to_owned()),
         };
-        let has_misfired = inconclusive.is_some() && outcome.failure.is_some();
+        let has_misfired = inconclusive.is_some() && !outcome.has_passed();
         if let Some((why, summary)) = inconclusive.as_ref().zip(outcome.service.as_mut()) {
             outcome.failure = None;
+            summary.pending = None;
             summary.inconclusive = Some(why.clone());
         }
         let name = plan.map_or("no fault", |plan| &plan.name).to_owned();
@@ -111,6 +114,11 @@ impl SearchedRun {
     /// Returns whether the run failed, or its replay differs.
     pub fn is_failure(&self) -> bool {
         self.done.has_failed()
+    }
+
+    /// Returns whether the run has ended with input that the service had neither finished nor lost.
+    pub fn is_pending(&self) -> bool {
+        !self.is_failure() && self.done.outcome.pending().is_some()
     }
 }
 
@@ -223,14 +231,21 @@ impl ServiceSearchReport {
         self.left_out = left_out.into_iter().filter_map(|(applies, what)| applies.then_some(what)).collect();
     }
 
-    /// Returns the index of the first run with each kind of failure. A stall comes last.
+    /// Returns the index of the first run with each kind of failure and each cause. A stall comes last.
     pub fn distinct_failures(&self) -> Vec<usize> {
         let mut seen = SortedSet::new();
         let name = |index: &usize| failure_name(&self.runs[*index].done.outcome);
+        let mut is_new = |index: &usize| seen.insert((name(index), self.runs[*index].done.outcome.cause_key()));
         let mut all: Vec<usize> =
-            (0..self.runs.len()).filter(|index| self.runs[*index].is_failure() && seen.insert(name(index))).collect();
+            (0..self.runs.len()).filter(|index| self.runs[*index].is_failure() && is_new(index)).collect();
         all.sort_by_key(|index| name(index) == Some(STALLED));
         all
+    }
+
+    /// Returns the first run with each cause of pending input.
+    pub fn distinct_pending(&self) -> Vec<&SearchedRun> {
+        let mut seen = SortedSet::new();
+        self.runs.iter().filter(|run| run.is_pending() && seen.insert(run.done.outcome.cause_key())).collect()
     }
 
     /// Returns the runs that say something about their faults.
@@ -303,6 +318,17 @@ impl ServiceSearchReport {
         if self.runs.iter().any(SearchedRun::is_failure) {
             return Vec::new();
         }
+        self.describe_pending().into_iter().chain(self.describe_untried(ending, took)).collect()
+    }
+
+    fn describe_pending(&self) -> Option<String> {
+        let pending: Vec<&SearchedRun> = self.runs.iter().filter(|run| run.is_pending()).collect();
+        let first = pending.first()?;
+        let what = first.done.outcome.pending()?;
+        Some(format!("{} ended with pending input: in run {}, {what}", counted(pending.len(), "run"), first.number))
+    }
+
+    fn describe_untried(&self, ending: SearchEnding, took: Duration) -> Option<String> {
         let untried = self.kinds.keys().filter(|kind| !self.has_fired(kind) && !self.lacks_request(kind));
         let why_not =
             |kind: &String| self.runs.iter().rfind(|run| run.kind.as_ref() == Some(kind))?.inconclusive.clone();
@@ -317,7 +343,7 @@ impl ServiceSearchReport {
             [] if ending == SearchEnding::TimeLimit && combinations < self.seeds && !self.kinds.is_empty() => {
                 format!("only {combinations} of the {} seeds have run: raise --for, or remove it", self.seeds)
             }
-            [] if self.conclusive().count() > 0 => return Vec::new(),
+            [] if self.conclusive().count() > 0 => return None,
             [] if ending == SearchEnding::TimeLimit => {
                 "the time ended during the runs without faults: raise --for, or remove it".into()
             }
@@ -331,7 +357,7 @@ impl ServiceSearchReport {
                 format!("{count} not tried, such as '{first}'{why}")
             }
         };
-        vec![problem]
+        Some(problem)
     }
 }
 
@@ -375,6 +401,27 @@ mod tests {
             report.problems(SearchEnding::TimeLimit, Duration::from_secs(120)),
             ["1 kind of fault was not tried, such as 'late': raise --for to about 4m, or remove it"]
         );
+    }
+
+    #[test]
+    fn search_does_not_pass_when_input_was_pending_in_any_run() {
+        let mut report = report(&[("kill", true), ("kill", true), ("late", true)]);
+        report.runs[0].done.outcome.service.as_mut().unwrap().pending = Some("1 record was still uncommitted".into());
+        assert_eq!(
+            report.problems(SearchEnding::Complete, Duration::ZERO),
+            ["1 run ended with pending input: in run 0, 1 record was still uncommitted"]
+        );
+        assert_eq!(report.distinct_pending().len(), 1);
+    }
+
+    #[test]
+    fn search_explains_each_cause_of_the_same_failure() {
+        let mut report = report(&[("kill", true); 3]);
+        for (run, cause) in report.runs.iter_mut().zip(["early commit", "early commit", "unchecked send"]) {
+            run.done.outcome.failure = Some(sim::run::RunFailure { name: "lost".into(), ..Default::default() });
+            run.done.outcome.service.as_mut().unwrap().cause_key = cause.into();
+        }
+        assert_eq!(report.distinct_failures(), [0, 2]);
     }
 
     #[test]

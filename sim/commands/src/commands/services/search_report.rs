@@ -36,6 +36,7 @@ pub fn row(run: &SearchedRun) -> String {
             format!("{}: {}", results::FAIL, failure.what)
         }
         (None, Some(failure)) => format!("{}: {}", results::status(Some(failure)), failure.name),
+        (None, None) if run.is_pending() => format!("inconclusive: {}", outcome.pending().unwrap_or_default()),
         (None, None) => {
             let allowed = [(outcome.outcomes.lost, "lost"), (outcome.outcomes.duplicated, "duplicated")];
             let allowed = allowed
@@ -47,17 +48,20 @@ pub fn row(run: &SearchedRun) -> String {
     format!("{:>4}  {:<FAULT_WIDTH$} {:>5.1} s  {result}", run.number, run.name, run.took.as_secs_f64())
 }
 
-/// Explains the failure of a run.
+/// Explains the failure of a run, or its pending input.
 pub fn explanation(run: &SearchedRun) -> String {
     let outcome = &run.done.outcome;
-    let mut text = format!("\n{} in run {}: {}\n", results::status(outcome.failure.as_ref()), run.number, run.name);
+    let mut text = format!("\n{} in run {}: {}\n", results::run_status(outcome), run.number, run.name);
     text += &results::wrap(&results::verdict(outcome), "");
     text += &results::service_explanation(outcome.service.as_ref(), "");
     if let Some(path) = &run.folder {
         let report = path.join(folder::REPORT);
         let quoted = results::quoted(&path.to_string_lossy());
         text += &format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
-        text += &format!("shrink: gregor sim shrink {quoted}\nrerun:  gregor sim run {quoted} --repeat 5\n");
+        if !run.is_pending() {
+            text += &format!("shrink: gregor sim shrink {quoted}\n");
+        }
+        text += &format!("rerun:  gregor sim run {quoted} --repeat 5\n");
     }
     text
 }
@@ -103,7 +107,7 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
     if ending == SearchEnding::Failed {
         return "The search stopped at this failure; --keep-going goes on.".into();
     }
-    let inconclusive = search.runs.iter().filter(|run| run.inconclusive.is_some()).count();
+    let inconclusive = search.runs.iter().filter(|run| run.inconclusive.is_some() || run.is_pending()).count();
     let has_outlasted = search.runs.iter().flat_map(|run| &run.done.outcome.service).any(|it| it.has_outlasted_outage);
     let mut left_out: Vec<String> = search.left_out.iter().map(|what| (*what).into()).collect();
     if has_outlasted {
