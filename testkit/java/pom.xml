@@ -11,8 +11,9 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- The oldest supported version. -->
+    <!-- The oldest supported versions. -->
     <junit.version>5.9.3</junit.version>
+    <spring.version>5.3.39</spring.version>
   </properties>
 
   <dependencies>
@@ -22,10 +23,25 @@
       <version>${junit.version}</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-context</artifactId>
+      <version>${spring.version}</version>
+      <scope>provided</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-test</artifactId>
+      <version>${spring.version}</version>
+      <scope>provided</scope>
+    </dependency>
   </dependencies>
 
   <build>
     <resources>
+      <resource>
+        <directory>src/main/resources</directory>
+      </resource>
       <!-- testkit/build puts a program for each platform there. Without one, the jar has only the library. -->
       <resource>
         <directory>program</directory>

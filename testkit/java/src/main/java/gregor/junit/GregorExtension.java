@@ -1,9 +1,9 @@
 package gregor.junit;
 
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
@@ -17,18 +17,18 @@ import org.junit.jupiter.api.extension.TestInstancePreConstructCallback;
 import org.opentest4j.TestAbortedException;
 
 /**
- * Gives tests a cluster, as a parameter of type {@link Gregor} and in Spring Boot's {@code spring.kafka} properties.
+ * Gives tests a cluster, as a parameter of type {@link Gregor} and in place of the brokers that Spring's
+ * properties name.
  *
  * <p>All tests with the same options share one cluster, which stops with the JVM. They run one at a time, because a
  * fault affects every client. After each test, and before its {@code @AfterEach} methods, the cluster is healed, and a
  * request fault that never fired fails the test.
  */
 public final class GregorExtension implements BeforeAllCallback, TestInstancePreConstructCallback, BeforeEachCallback,
-        AfterTestExecutionCallback, AfterEachCallback, ParameterResolver {
+        AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback, ParameterResolver {
     private static final Namespace NAMESPACE = Namespace.create(GregorExtension.class);
     // No shutdown hook stops these clusters, because Spring's own hook needs them to close its clients.
     private static final Map<List<String>, Gregor> CLUSTERS = new ConcurrentHashMap<>();
-    private static final Map<String, String> SPRING_PROPERTIES = new HashMap<>();
 
     private final ClusterOptions options;
 
@@ -50,13 +50,13 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
 
     @Override
     public void beforeAll(ExtensionContext context) {
-        configureSpring(cluster());
+        SpringProperties.export(context.getRequiredTestClass(), cluster());
     }
 
     /** With {@code Lifecycle.PER_CLASS}, Spring starts the application before {@link #beforeAll}. */
     @Override
     public void preConstructTestInstance(TestInstanceFactoryContext factory, ExtensionContext context) {
-        configureSpring(cluster());
+        SpringProperties.export(factory.getTestClass(), cluster());
     }
 
     @Override
@@ -93,6 +93,11 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
     }
 
     @Override
+    public void afterAll(ExtensionContext context) {
+        SpringProperties.release(context.getRequiredTestClass());
+    }
+
+    @Override
     public boolean supportsParameter(ParameterContext parameter, ExtensionContext context) {
         return parameter.getParameter().getType() == Gregor.class;
     }
@@ -104,17 +109,5 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
 
     private static boolean isAborted(ExtensionContext context) {
         return context.getExecutionException().orElse(null) instanceof TestAbortedException;
-    }
-
-    /** Sets system properties, which take precedence over application.properties and need no class of Spring. */
-    private static synchronized void configureSpring(Gregor gregor) {
-        Map<String, String> wanted = new HashMap<>();
-        gregor.clientProperties().forEach((name, value) -> wanted.put(
-                name.equals("bootstrap.servers") ? "spring.kafka.bootstrap-servers" : "spring.kafka.properties." + name,
-                value.toString()));
-        SPRING_PROPERTIES.keySet().stream().filter(name -> !wanted.containsKey(name)).forEach(System::clearProperty);
-        SPRING_PROPERTIES.clear();
-        SPRING_PROPERTIES.putAll(wanted);
-        wanted.forEach(System::setProperty);
     }
 }

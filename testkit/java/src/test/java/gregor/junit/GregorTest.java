@@ -122,6 +122,7 @@ class GregorTest {
     @Test
     void extensionSetsSpringsBootstrapServers(Gregor gregor) {
         assertEquals(gregor.bootstrapServers(), System.getProperty("spring.kafka.bootstrap-servers"));
+        assertEquals(gregor.bootstrapServers(), System.getProperty("spring.kafka.producer.bootstrap-servers"));
         assertEquals(gregor.bootstrapServers(), gregor.environment().get("KAFKA_BOOTSTRAP_SERVERS"));
         assertEquals(gregor.schemaRegistryUrl(), gregor.environment().get("SCHEMA_REGISTRY_URL"));
     }
