@@ -1,7 +1,7 @@
 //! Pure. Whether the runs of a service may overlap. Two that share a table would hide each other's losses, because their
 //! inputs have the same ids.
 
-use scenario::Scenario;
+use scenario::{DatabaseAddress, Scenario};
 
 /// PostgreSQL accepts 100 connections by default, and a pool usually opens 10.
 const RUNS_WITH_DATABASE_MAX: usize = 8;
@@ -30,8 +30,13 @@ impl Overlap {
         }
 
         let is_numbered = |text: &String| text.contains("{run}");
-        match service.databases.iter().filter(|address| is_numbered(address)).count() {
+        let addresses = service.database_addresses();
+        let own = service.databases.iter().zip(&addresses);
+        match own.filter(|(text, address)| is_numbered(text) || service.template_of(address).is_some()).count() {
             0 if service.setup.iter().any(is_numbered) => Self::Limited,
+            0 if addresses.iter().any(DatabaseAddress::can_be_copied) => {
+                Self::Impossible("they share a database without --copy-database")
+            }
             0 => Self::Impossible("neither --setup nor --database has {run}"),
             numbered if numbered < service.databases.len() => Self::Impossible("one --database lacks {run}"),
             _ => Self::Limited,
@@ -44,6 +49,27 @@ impl Overlap {
             Self::Impossible(_) => 1,
             Self::Limited => RUNS_WITH_DATABASE_MAX,
             Self::Unlimited => usize::MAX,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use scenario::{ServiceWorkload, Workload};
+
+    #[test]
+    fn runs_overlap_only_when_each_database_is_copied_or_numbered() {
+        for (databases, copy_database, overlaps) in [
+            (&["postgres://db/shop"][..], false, false),
+            (&["postgres://db/shop"], true, true),
+            (&["postgres://db/shop", "redis://db/1"], true, false),
+            (&["postgres://db/shop", "redis://db/{run}"], true, true),
+        ] {
+            let databases = databases.iter().copied().map(String::from).collect();
+            let service = ServiceWorkload { databases, copy_database, ..ServiceWorkload::new("in") };
+            let scenario = Scenario { workloads: vec![Workload::Service(service)], ..Scenario::default() };
+            assert_eq!(Overlap::of(&scenario) == Overlap::Limited, overlaps, "{:?}", scenario.service());
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Pure. The address of a service's database, as the user writes it for the service: `localhost:6379`, or a URL such as
 //! `jdbc:postgresql://localhost/orders`.
 
+const POSTGRES: &str = "postgres";
 /// The port of a URL that has none, by the start of its scheme.
 const DEFAULT_PORTS: [(&str, u16); 6] =
-    [("postgres", 5432), ("mysql", 3306), ("mariadb", 3306), ("redis", 6379), ("valkey", 6379), ("mongodb", 27017)];
+    [(POSTGRES, 5432), ("mysql", 3306), ("mariadb", 3306), ("redis", 6379), ("valkey", 6379), ("mongodb", 27017)];
 
 /// An address, split around its host and port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,11 +61,55 @@ impl DatabaseAddress {
     pub fn at(&self, host: &str, port: u16) -> String {
         format!("{}{host}:{port}{}", self.before_host, self.after_port)
     }
+
+    /// Returns the name of the database, which is the path of the URL.
+    pub fn name(&self) -> Option<&str> {
+        self.after_port.strip_prefix('/')?.split(['?', ';']).next().filter(|name| !name.is_empty())
+    }
+
+    /// Returns the address of another database on the same server. An address without a name stays as it is.
+    pub fn with_name(&self, name: &str) -> Self {
+        let after_port = match self.name() {
+            Some(own) => self.after_port.replacen(own, name, 1),
+            None => self.after_port.clone(),
+        };
+        Self { after_port, ..self.clone() }
+    }
+
+    /// Returns whether it is a URL of PostgreSQL with the name of a database, which can be the template of another.
+    pub fn can_be_copied(&self) -> bool {
+        let is_postgres = self.before_host.split_once("://").is_some_and(|(scheme, _)| is_scheme_of(scheme, POSTGRES));
+        is_postgres && self.name().is_some()
+    }
+
+    /// Returns the user of a URL, with its percent-encoding. JDBC has it in a parameter.
+    pub fn user(&self) -> Option<&str> {
+        self.login().and_then(|login| login.split(':').next()).or_else(|| self.parameter("user"))
+    }
+
+    /// Like [`Self::user`], for the password.
+    pub fn password(&self) -> Option<&str> {
+        let in_login = self.login().and_then(|login| login.split_once(':'));
+        in_login.map(|(_, password)| password).or_else(|| self.parameter("password"))
+    }
+
+    fn login(&self) -> Option<&str> {
+        self.before_host.split_once("://")?.1.strip_suffix('@')
+    }
+
+    fn parameter(&self, name: &str) -> Option<&str> {
+        let mut parameters = self.after_port.split(['?', '&', ';']).filter_map(|text| text.split_once('='));
+        parameters.find(|(own, _)| *own == name).map(|(_, value)| value)
+    }
+}
+
+/// Returns whether a scheme such as `jdbc:postgresql` or `postgresql+asyncpg` is that of a server.
+fn is_scheme_of(scheme: &str, server: &str) -> bool {
+    scheme.rsplit(':').next().is_some_and(|protocol| protocol.starts_with(server))
 }
 
 fn default_port(scheme: &str) -> Option<u16> {
-    let protocol = scheme.rsplit(':').next()?;
-    DEFAULT_PORTS.into_iter().find(|(name, _)| protocol.starts_with(name)).map(|(_, port)| port)
+    DEFAULT_PORTS.into_iter().find(|(server, _)| is_scheme_of(scheme, server)).map(|(_, port)| port)
 }
 
 #[cfg(test)]
@@ -86,6 +131,25 @@ mod tests {
             let address = DatabaseAddress::parse(text).unwrap();
             assert_eq!(address.server(), server);
             assert_eq!(address.at("proxy", 1), replaced);
+        }
+    }
+
+    #[test]
+    fn copy_differs_only_in_its_name_and_has_the_login_of_either_form() {
+        for (text, copy) in [
+            ("postgres://shop:a:b@db/shop", "postgres://shop:a:b@db:5432/copy"),
+            (
+                "jdbc:postgresql://db/shop?user=shop&password=a:b",
+                "jdbc:postgresql://db:5432/copy?user=shop&password=a:b",
+            ),
+        ] {
+            let address = DatabaseAddress::parse(text).unwrap();
+            assert!(address.can_be_copied(), "{text}");
+            assert_eq!(address.with_name("copy").at("db", 5432), copy);
+            assert_eq!((address.user(), address.password()), (Some("shop"), Some("a:b")));
+        }
+        for text in ["postgres:5432", "postgres://db", "postgres://db/?user=shop", "mysql://postgres@db/shop"] {
+            assert!(!DatabaseAddress::parse(text).unwrap().can_be_copied(), "{text}");
         }
     }
 

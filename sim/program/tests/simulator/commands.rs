@@ -369,6 +369,16 @@ fn service_that_commits_first_loses_records_and_replays_without_its_processes() 
 }
 
 #[test]
+fn service_without_an_input_url_gets_a_port() {
+    let project = Project::new();
+    project.write("service.sh", "echo $1 > argument; echo $PORT > variable; exit 3");
+    project.sim("service --input-topic in --output-topic out -- sh service.sh {port}", 2);
+
+    assert!(project.read("argument").trim().parse::<u16>().is_ok(), "{}", project.read("argument"));
+    assert_eq!(project.read("argument"), project.read("variable"));
+}
+
+#[test]
 fn service_that_cannot_be_tested_is_a_usage_error_with_its_output() {
     let project = Project::new();
     project.write("crash.sh", "echo 'no such database' >&2; exit 3");

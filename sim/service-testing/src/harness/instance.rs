@@ -126,7 +126,7 @@ fn on_exit(shared: &Shared, state: &mut State, instance: usize, exit: Exit) -> b
         _ if was_stopped => {}
         Exit::Code(0) if shared.service.reads_file() => state.journal.instance(instance).is_finished = true,
         _ if state.began_at.is_none() && shared.service.clients > 1 => state.give_up(format!(
-            "{name} {exit} before it read its input: give each its own ports and files, by $GREGOR_INSTANCE"
+            "{name} {exit} before it read its input: give each its own port and files, by {{port}} and {{instance}}"
         )),
         _ if state.began_at.is_none() => {
             state.give_up_for(Problem::unexplained(format!("{name} {exit} before it read its input")))

@@ -40,7 +40,7 @@ pub struct Processes {
     bootstrap: Vec<String>,
     registry_url: String,
     pub directory: PathBuf,
-    run: RunNumber,
+    pub run: RunNumber,
     has_tls: bool,
     settings: Vec<InstanceSetting>,
     /// They are hidden in all output, because a process may print the URL of its database.

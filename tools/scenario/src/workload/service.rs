@@ -16,6 +16,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 const INSTANCES_MAX: i32 = 8;
+/// With the largest input, this many rounds leave the ids their six digits.
+const ROUNDS_MAX: u32 = 50;
 
 /// A user's own program. Most options of `gregor sim service` set the field with their name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -30,6 +32,11 @@ pub struct ServiceWorkload {
     /// For a service without a `topic`: the number of inputs. The default is 24, or the number of samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
+    /// How often the service gets its input in one run, each time with new ids and with the steps of that `round`. Each
+    /// round is judged before the next. Times, counts of messages and the numbers of inputs in a step start again in
+    /// each. The default is 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rounds: Option<u32>,
     /// What the service promises.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delivers: DeliverySemantics,
@@ -37,9 +44,9 @@ pub struct ServiceWorkload {
     #[serde(flatten)]
     pub input: InputValues,
     /// The service's program and its arguments, run in the working directory. It gets `KAFKA_BOOTSTRAP_SERVERS`,
-    /// `SCHEMA_REGISTRY_URL`, `GREGOR_INSTANCE` and `GREGOR_RUN_DIR`, and without a `topic` the file `GREGOR_INPUT`
-    /// with one value in each line. `{bootstrap}`, `{broker}`, `{broker_port}`, `{registry}`, `{instance}` and
-    /// `{input}` expand in arguments.
+    /// `SCHEMA_REGISTRY_URL`, `GREGOR_INSTANCE`, `GREGOR_RUN_DIR` and a free `PORT`, and without a `topic` the file
+    /// `GREGOR_INPUT` with one value in each line. `{bootstrap}`, `{broker}`, `{broker_port}`, `{registry}`,
+    /// `{instance}`, `{port}` and `{input}` expand in arguments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// For a service without a `topic`: the URL to which each input is sent, such as
@@ -110,12 +117,16 @@ pub struct ServiceWorkload {
     /// an address, the proxy listens on that port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub databases: Vec<String>,
+    /// Whether each run gets its own copy of each PostgreSQL database in `databases`, which `psql` makes. `{database}`
+    /// then leads to the copy, and `{database_name}` is its name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copy_database: bool,
     /// A command that gives the service one input, such as a row in its outbox. It gets the value on standard input and
     /// the id as `{id}`, and must exit with 0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub input_command: Vec<String>,
     /// A command that resets the service's external state before each run. Such runs overlap only if it or a database's
-    /// address has `{run}`, a number that no other run has at the same time.
+    /// address has `{run}`, a number that no other run has at the same time, or with `copy_database`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub setup: Vec<String>,
     /// A command that prints one line for each side effect of the service. The lines are judged like output records.
@@ -198,6 +209,17 @@ impl ServiceWorkload {
         if self.databases.is_empty() && self.command.iter().any(|word| word.contains("{database}")) {
             return fail("command", "{database} needs an address: write --database, or 'databases' in a scenario");
         }
+        let addresses = self.database_addresses();
+        let templates: Vec<&str> = addresses.iter().filter_map(|address| self.template_of(address)).collect();
+        if self.copy_database && templates.is_empty() {
+            return fail(
+                "copy_database",
+                "only a database of PostgreSQL can be copied: give --database a URL such as postgres://localhost/shop",
+            );
+        }
+        if templates.iter().any(|name| name.contains("{run}")) {
+            return fail("copy_database", "all runs copy the same database: remove {run} from its name");
+        }
         if !self.input_command.is_empty() && (!self.topic.is_empty() || self.input_url.is_some()) {
             return fail("input_command", "the service already has an input: remove that, or the input command");
         }
@@ -207,6 +229,11 @@ impl ServiceWorkload {
     /// Returns the addresses in [`Self::databases`] of a valid workload.
     pub fn database_addresses(&self) -> Vec<DatabaseAddress> {
         self.databases.iter().filter_map(|text| DatabaseAddress::parse(text).ok()).collect()
+    }
+
+    /// Returns the name of the database at an address, if each run gets a copy of it.
+    pub fn template_of<'a>(&self, address: &'a DatabaseAddress) -> Option<&'a str> {
+        address.name().filter(|_| self.copy_database && address.can_be_copied())
     }
 
     /// Returns the topic to which the brokers write the records that the workload's share group gives up (KIP-1191).
@@ -232,6 +259,12 @@ impl ServiceWorkload {
         }
         if self.clients > INSTANCES_MAX {
             return fail("clients", &format!("a service has at most {INSTANCES_MAX} instances"));
+        }
+        if !(1..=ROUNDS_MAX).contains(&scenario.rounds()) {
+            return fail("rounds", &format!("a run has 1 to {ROUNDS_MAX} rounds: write rounds = 2"));
+        }
+        if scenario.rounds() > 1 && self.reads_file() {
+            return fail("rounds", "a service that reads a file gets its input only once: remove the key");
         }
         if self.topic.is_empty() && scenario.workloads.len() > 1 {
             return fail("kind", "name the topic that the service reads: write topic = \"NAME\"");

@@ -76,9 +76,16 @@ pub struct ServiceArgs {
     #[arg(long, value_name = "ADDRESS")]
     #[serde(rename = "databases")]
     database: Vec<String>,
+    /// Give each run its own copy of the PostgreSQL database
+    ///
+    /// The database in --database is then only the template, and runs overlap without --setup. {database} leads to the
+    /// copy, and {database_name} is its name. psql must be installed, and the user must be allowed to create databases
+    #[arg(long, requires = "database")]
+    copy_database: bool,
     /// Shell command that resets the service's state before each run
     ///
-    /// Runs then overlap only if it or --database has {run}, a number that no other run has at the same time
+    /// Runs then overlap only if it or --database has {run}, a number that no other run has at the same time, or with
+    /// --copy-database
     #[arg(long, value_name = "COMMAND")]
     #[serde(serialize_with = "in_shell")]
     setup: Option<String>,
@@ -160,7 +167,7 @@ pub struct ServiceArgs {
     #[arg(long, help_heading = OUTPUT)]
     no_retry_duplicates: bool,
     /// How long an output may follow the commit of its input (default: 12s, or twice the longest such time without
-    /// faults). The service has stalled after this time without progress, or after 35s if that is longer
+    /// faults). A run ends after this time without progress, or after 35s if that is longer
     #[arg(long, help_heading = OUTPUT, value_name = "DURATION", value_parser = TimeSpan::parse)]
     #[serde(skip)]
     settles_within: Option<TimeSpan>,
@@ -193,8 +200,8 @@ pub struct ServiceArgs {
 
     /// The service and its arguments. It must connect to $KAFKA_BOOTSTRAP_SERVERS
     ///
-    /// In an argument, {bootstrap} is the same list, and {broker} a single address. $GREGOR_RUN_DIR is a new directory
-    /// in each run, for its state
+    /// In an argument, {bootstrap} is the same list, and {broker} a single address. {port}, or $PORT, is a free port on
+    /// which the service can listen. $GREGOR_RUN_DIR is a new directory in each run, for its state
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
