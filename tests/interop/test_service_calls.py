@@ -53,6 +53,14 @@ def postgres(require, monkeypatch):
 
 
 @pytest.fixture
+def template(postgres):
+    """Like `postgres`, but each run gets a copy of a database that has a table."""
+    subprocess.run(["createdb", "box_office"], check=True)
+    subprocess.run(["psql", "box_office", "-c", "CREATE TABLE tickets (id bigserial, customer text)"], check=True)
+    return ["--database", f"postgres://127.0.0.1:{os.environ['PGPORT']}/box_office", "--copy-database"]
+
+
+@pytest.fixture
 def redis(require):
     """Like `postgres`. Other tests take numbers for their runs too, so the default of 16 databases would not do."""
     require("redis-server")
@@ -103,6 +111,16 @@ CASES = {
         "COMMIT of INSERT orders took effect",
         WITH_URL + example("orders_fixed"),
         "postgres",
+    ),
+    "id_in_response": Twins(
+        posted("out"), python("receipt_api", "--respond-first"), "The service knows gr-", python("receipt_api")
+    ),
+    "id_in_statement": Twins(
+        [*posted("out"), "--effects", "psql {database_name} -Atc 'SELECT id FROM tickets'"],
+        python("numbering_api", "--commit-first"),
+        "The service knows gr-",
+        python("numbering_api"),
+        "template",
     ),
     "failed_insert": Twins(
         ["--input-topic", "in", *ROWS],
@@ -210,3 +228,9 @@ def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
 def test_service_that_bypasses_the_proxy_is_refused(sim):
     _, stderr = sim.run("service", *TOPICS, "--database", "localhost:1", "--", *python("relay"), exits=(UNUSABLE,))
     assert "give it {database}" in stderr
+
+
+def test_service_that_connects_to_the_template_is_refused(sim, template):
+    connects = ["psql", "--port", "{database_port}", "box_office", "-c", "SELECT pg_sleep(30)"]
+    _, stderr = sim.run("service", *TOPICS, *template, "--", "env", "PGSSLMODE=disable", *connects, exits=(UNUSABLE,))
+    assert "not to the run's copy" in " ".join(stderr.split())

@@ -10,13 +10,18 @@ mod changes;
 mod mysql;
 mod postgres;
 mod redis;
+mod rows;
 mod sql;
 
 pub use changes::RowChange;
 
-use crate::input;
+use crate::{
+    input,
+    made_ids::{LearnedIds, MadeIds},
+};
 use changes::OpenChanges;
 use collections::SortedSet;
+use rows::RowReader;
 use serde::{Deserialize, Serialize};
 use sim::external::CallEffect;
 
@@ -92,6 +97,7 @@ pub struct Conversation {
     transaction: Option<Transaction>,
     is_autocommit_off: bool,
     changes: OpenChanges,
+    rows: RowReader,
 }
 
 fn ids_in(bytes: &[u8]) -> Vec<String> {
@@ -103,7 +109,7 @@ fn ids_in(bytes: &[u8]) -> Vec<String> {
 impl Conversation {
     /// Reads the client's next bytes, and returns the request that they complete. Several count as one, which has the
     /// name of that with the strongest effect.
-    pub fn read_request(&mut self, bytes: &[u8]) -> Option<DatabaseRequest> {
+    pub fn read_request(&mut self, bytes: &[u8], made_ids: &MadeIds) -> Option<DatabaseRequest> {
         if matches!(self.protocol, Protocol::Undetected) {
             self.protocol = match bytes.first()? {
                 b'*' => Protocol::Redis,
@@ -120,6 +126,8 @@ impl Conversation {
             match self.parse(rest) {
                 Parsed::Message(length, statements) => {
                     input::scan(&rest[..length], &mut self.parameters);
+                    let message = (&rest[..length], &statements[..]);
+                    self.parameters.extend(self.rows.read_request(&self.protocol, message, made_ids));
                     rest = &rest[length..];
                     if !statements.is_empty() {
                         let ids = std::mem::take(&mut self.parameters);
@@ -149,7 +157,7 @@ impl Conversation {
     }
 
     /// Reads the server's next bytes. The error is right only if they are the first after a request.
-    pub fn read_response(&mut self, bytes: &[u8]) -> DatabaseResponse {
+    pub fn read_response(&mut self, bytes: &[u8], made_ids: &MadeIds) -> DatabaseResponse {
         if matches!(self.protocol, Protocol::Undetected) {
             self.protocol = mysql::MysqlSession::from_greeting(bytes).map_or(Protocol::Unknown, Protocol::Mysql);
         }
@@ -164,7 +172,10 @@ impl Conversation {
             Protocol::Redis => redis::error_in(bytes),
             Protocol::Undetected | Protocol::Unknown => None,
         };
-        let ids = ids_in(bytes);
+        let mut ids = ids_in(bytes);
+        ids.extend(self.rows.read_response(&self.protocol, bytes, made_ids));
+        ids.sort();
+        ids.dedup();
         if let Some(transaction) = &mut self.transaction {
             transaction.seen.extend(ids.iter().cloned());
         }
@@ -173,6 +184,11 @@ impl Conversation {
         let ended = if self.transaction.is_none() { self.changes.take() } else { Vec::new() };
         let changes = if error.is_none() { ended } else { Vec::new() };
         DatabaseResponse { ids, error, changes }
+    }
+
+    /// Returns the ids that the service has made for its input, as far as the bytes since the last call show them.
+    pub fn take_learned_ids(&mut self) -> Vec<LearnedIds> {
+        std::mem::take(&mut self.rows.learned)
     }
 
     fn parse(&mut self, bytes: &[u8]) -> Parsed {

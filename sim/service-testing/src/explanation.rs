@@ -89,7 +89,9 @@ impl Evidence<'_> {
         let cause = self.cause(breach, id);
         let cause_key = format!("{}; {}; {}", breach.name(), self.destination(breach).unwrap_or_default(), cause.key());
         let Cause { text: cause, cure, .. } = cause;
-        let mut paragraphs = vec![prose("Records", &records), prose("Grounds", self.grounds(breach, inputs))];
+        let mut paragraphs = vec![prose("Records", &records)];
+        paragraphs.extend(id.and_then(|id| self.describe_made_ids(id)).map(|text| prose("Ids", text)));
+        paragraphs.push(prose("Grounds", self.grounds(breach, inputs)));
         paragraphs.push(match faults[..] {
             [] => prose("Fault", "None."),
             [_] => prose("Fault", faults.concat() + "."),
@@ -121,6 +123,13 @@ impl Evidence<'_> {
             Breach::Reordered | Breach::AbortedRead | Breach::Check | Breach::Stalled | Breach::Pending => return None,
         };
         mismatches.first().map(|first| first.topic.as_str())
+    }
+
+    /// Names the service's own ids of an input, by which the user finds it in the logs, if the outputs have only those.
+    fn describe_made_ids(&self, id: &str) -> Option<String> {
+        let is_followed = self.observation.outputs.iter().any(|it| !it.ids.is_empty() && !it.values.is_empty());
+        let made = self.journal.made_ids.of_input(id);
+        (is_followed && !made.is_empty()).then(|| format!("The service knows {id} as {}.", listed(made)))
     }
 
     /// Says what became of the inputs, and why a missing output is taken to be missing for good.

@@ -7,6 +7,7 @@
 use crate::{
     database::{DatabaseRequest, DatabaseResponse},
     http::{HttpOutcome, HttpRequest},
+    made_ids::LearnedIds,
     obstacle::Obstacle,
     record_schemas::SchemaEvent,
 };
@@ -120,6 +121,8 @@ pub enum HostEvent {
     },
     Obstacle(Obstacle),
     Schema(SchemaEvent),
+    /// It precedes the event of the response or the statement that has shown the ids.
+    MadeIds(LearnedIds),
 }
 
 /// What the proxy of a database has read.

@@ -15,10 +15,14 @@ mod instance;
 mod observer;
 mod problem;
 mod reader;
+mod rounds;
 mod share_groups;
+mod status;
 mod submitter;
 mod traffic;
 mod webhook;
+
+pub use status::RunStatus;
 
 use crate::{
     gateway::{EventSource, HostCommand, HostEvent, TOOLS, ToolResult},
@@ -43,12 +47,13 @@ use runtime::{
 };
 use scenario::{Scenario, ServiceWorkload, Workload, condition::Measure};
 use sim::{
-    external::{ExternalService, ServiceProgress, StartedFault},
+    external::{ExternalService, FaultStatus, ServiceProgress, StartedFault},
     run::{ServiceHarness, ServiceResult},
     workloads::ClientHosts,
     world::WorkloadClient,
 };
 use std::{
+    collections::VecDeque,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -101,6 +106,8 @@ struct State {
     last_fault: usize,
     /// The processes that have had a permanent error or an outage, after which they may stop working.
     may_stop: SortedSet<Process>,
+    /// The same for the earlier rounds.
+    may_have_stopped_earlier: SortedSet<Process>,
     /// When the service sent its requests, oldest first. The reference is dead once a request or its connection has ended.
     requests: Vec<(Duration, Weak<()>)>,
     /// The aborted transactions that the timeline has asked for, and that are not written yet.
@@ -114,7 +121,17 @@ struct State {
     /// Whether the instances may start.
     is_set_up: bool,
     began_at: Option<Duration>,
+    /// The current round, from 1. It is 0 until the first begins.
+    round: u32,
+    /// The input of all rounds so far.
+    input: Vec<InputRecord>,
+    /// For each source of input, the records that it has yet to begin with: those of a round, or a probe.
+    due_input: Vec<VecDeque<Vec<InputRecord>>>,
     must_finish: bool,
+    /// Whether the fault of the judged round has struck, once the timeline has asked for a further round.
+    continues_after: Option<FaultStatus>,
+    status: RunStatus,
+    status_reports: Option<mpsc::UnboundedSender<RunStatus>>,
     /// Why the service cannot be tested.
     problem: Option<Problem>,
     /// The same, for a reason that is not the service's even after a fault.
@@ -151,13 +168,14 @@ impl Harness {
         incoming: (mpsc::UnboundedReceiver<HostEvent>, Option<(EventSource, mpsc::UnboundedSender<HostEvent>)>),
         reaction_time: Duration,
     ) -> Self {
+        let scenario = &rounds::expecting_all_rounds(scenario);
         let service = scenario.service().expect("the scenario has a service").clone();
         let mut state = State { incoming: Some(incoming), traffic: Traffic::new(scenario), ..State::default() };
         state.calls = CallSteps::new(scenario);
         state.instances = ports.iter().map(|_| InstanceState::new()).collect();
         state.journal.instances = (TOOLS + 1..ports.len()).map(|instance| (instance, Default::default())).collect();
         state.journal.takes_submissions = service.takes_submissions();
-        state.journal.ids = input::generate(scenario).concat().into_iter().map(|record| record.id).collect();
+        state.release_input(input::generate(scenario));
         for load in scenario.produce_workloads() {
             let indexes = 0..scenario.topic(&load.topic).expect("the scenario was validated").partitions;
             let partitions = indexes.map(|index| PartitionName::new(&load.topic, PartitionIndex(index)));
@@ -180,6 +198,11 @@ impl Harness {
         }))
     }
 
+    /// Sends each new status of the run.
+    pub(crate) fn report_status_to(&self, reports: mpsc::UnboundedSender<RunStatus>) {
+        self.0.state.lock().status_reports = Some(reports);
+    }
+
     fn run<F: Future<Output = ()> + Send + 'static>(
         &self,
         hosts: &mut dyn ClientHosts,
@@ -193,7 +216,7 @@ impl Harness {
 impl ServiceHarness for Harness {
     fn start(&self, hosts: &mut dyn ClientHosts) {
         self.0.state.lock().bootstrap = hosts.bootstrap();
-        let mut inputs = input::generate(&self.0.scenario).into_iter();
+        let mut sources = 0;
         for load in &self.0.scenario.workloads {
             match load {
                 Workload::Service(service) => {
@@ -203,8 +226,9 @@ impl ServiceHarness for Harness {
                 }
                 Workload::Produce(producer) => {
                     let producer = producer.clone();
-                    let records: Vec<InputRecord> = inputs.next().unwrap_or_default();
-                    self.run(hosts, move |shared| feeder::run(shared, producer.clone(), records.clone()));
+                    let source = sources;
+                    sources += 1;
+                    self.run(hosts, move |shared| feeder::run(shared, producer.clone(), source));
                 }
                 _ => unreachable!("a service has only producers beside it"),
             }
@@ -219,6 +243,13 @@ impl ServiceHarness for Harness {
     fn take_result(&self) -> Option<ServiceResult> {
         self.0.state.lock().result.take()
     }
+
+    fn continue_after(&self, fault_status: FaultStatus) {
+        self.0.update(|state| {
+            state.progress = ServiceProgress::Starting;
+            state.continues_after = Some(fault_status);
+        });
+    }
 }
 
 impl ExternalService for Harness {
@@ -228,12 +259,15 @@ impl ExternalService for Harness {
 
     fn begin(&self) {
         self.0.update(|state| {
-            state.began_at = Some(now());
-            let started_at = state.journal.entries.first().map_or(now(), |entry| entry.at);
-            // Nothing shows when a service without an input topic has started.
-            let stated = self.0.service.start_timeout.filter(|_| self.0.service.reads_file());
-            state.journal.grace = stated.map_or(now() - started_at, |limit| limit.0);
-            state.journal.progress(now());
+            if state.began_at.is_none() {
+                state.began_at = Some(now());
+                let started_at = state.journal.entries.first().map_or(now(), |entry| entry.at);
+                // Nothing shows when a service without an input topic has started.
+                let stated = self.0.service.start_timeout.filter(|_| self.0.service.reads_file());
+                state.journal.grace = stated.map_or(now() - started_at, |limit| limit.0);
+                state.journal.start_time = state.journal.active_at.saturating_sub(started_at);
+            }
+            state.begin_round(&self.0.scenario);
         });
     }
 
@@ -361,6 +395,7 @@ impl Shared {
                 }
                 HostEvent::Ran(result) => self.update(|state| state.tool_result = Some(result)),
                 HostEvent::Schema(event) => self.state.lock().journal.schemas.apply(event, &self.scenario),
+                HostEvent::MadeIds(learned) => self.state.lock().journal.made_ids.learn(&learned),
                 HostEvent::Failed(why) => self.update(|state| state.give_up(why)),
                 HostEvent::Unavailable(why) => self.update(|state| state.unavailable = Some(Problem::stated(why))),
                 HostEvent::Database { number, message } => {

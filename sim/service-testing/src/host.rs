@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "processes and their files are never simulated")]
 
 mod database;
+mod database_copy;
 mod fixed_port;
 mod http_input;
 mod login;
@@ -19,7 +20,9 @@ mod webhook;
 
 use crate::{
     gateway::{HostCommand, HostEvent, TOOLS},
+    harness::RunStatus,
     input,
+    made_ids::{LearnedIds, MadeIds},
     obstacle::Obstacle,
 };
 use bytes::{Bytes, BytesMut};
@@ -41,7 +44,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -101,11 +104,15 @@ struct Sockets {
     is_incomplete: AtomicBool,
     tls: Option<ServiceTls>,
     logins: Logins,
+    /// The same as the harness has. With these, the traffic of a database can be read without entering the recording.
+    made_ids: Lock<MadeIds>,
+    /// How many processes of the service have started.
+    starts: AtomicU32,
 }
 
 impl Host {
     /// Opens the ports for a scenario's service, but starts none of its processes. Starts this program as
-    /// `sim watchdog`, which must call [`supervisor::watchdog::run_watchdog`].
+    /// `sim watchdog`, which must call [`supervisor::watchdog::run_watchdog`]. Copies the databases that are templates.
     ///
     /// # Errors
     /// There is no free port, or the temporary directory cannot be written.
@@ -124,6 +131,9 @@ impl Host {
             is_incomplete: AtomicBool::new(false),
             tls: service.tls.then(ServiceTls::new).transpose()?,
             logins: Logins::new(service),
+            // The proxy of a database takes this lock while it holds that of its connection.
+            made_ids: Lock::new(LockRank::ServiceProcesses, MadeIds::default()),
+            starts: AtomicU32::new(0),
         });
         let mut ports = vec![Vec::new(); service.clients as usize + 1];
         let mut tasks = Vec::new();
@@ -146,6 +156,9 @@ impl Host {
         processes.define("PORT", "{port}", http_input.ports.iter().map(u16::to_string).collect());
         processes.define("WEBHOOK_URL", "{webhook}", webhook.urls.clone());
         sockets.or_fail(database::define_addresses(service, &database_ports, &mut processes));
+        if !sockets.is_incomplete.load(Relaxed) {
+            sockets.or_fail(database::copy_templates(service, processes.run.number).await);
+        }
         let processes = Arc::new(processes);
         tasks.extend(webhook.serve(&sockets, &processes.directory));
         for port in database_ports {
@@ -186,6 +199,19 @@ impl Host {
         }));
     }
 
+    /// Keeps the latest status that is sent to the returned channel in a file, as JSON. A reader may see a part of it.
+    pub(crate) fn mirror_status(&mut self, path: PathBuf) -> mpsc::UnboundedSender<RunStatus> {
+        let (reports, mut reported) = mpsc::unbounded_channel::<RunStatus>();
+        self.tasks.push(task::spawn("status-mirror", async move {
+            while let Some(status) = reported.recv().await {
+                let json = serde_json::to_vec(&status).expect("a status has only strings as keys");
+                // The result of the run has all that the reader must know.
+                std::fs::write(&path, json).ok();
+            }
+        }));
+        reports
+    }
+
     /// Kills all processes of the run and deletes its directory. Returns what each instance has printed.
     pub async fn close(self) -> Vec<String> {
         self.registry.request();
@@ -205,7 +231,10 @@ async fn execute(
 ) {
     while let Some(command) = commands.recv().await {
         match command {
-            HostCommand::Start { instance } => processes.start(instance),
+            HostCommand::Start { instance } => {
+                sockets.starts.fetch_add(1, Relaxed);
+                processes.start(instance);
+            }
             HostCommand::Signal { instance, signal } => processes.signal(instance, signal),
             HostCommand::MarkFault(description) => processes.mark_output(&format!("{FAULT_MARK} {description} ---")),
             HostCommand::Decide { number, passes } => {
@@ -239,6 +268,13 @@ impl Sockets {
     fn report(&self, event: HostEvent) {
         // The run may have ended.
         self.events.send(event).ok();
+    }
+
+    /// Notes and reports the ids that the service has made for an input.
+    fn learn(&self, learned: LearnedIds) {
+        let learned = LearnedIds { starts: self.starts.load(Relaxed), ..learned };
+        self.made_ids.lock().learn(&learned);
+        self.report(HostEvent::MadeIds(learned));
     }
 
     /// Ends the run if a part of the host cannot be set up, and returns that part without any ports.

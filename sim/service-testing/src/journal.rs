@@ -3,6 +3,7 @@
 //! All times are on the harness's clock.
 
 mod calls;
+mod made_ids;
 mod outbox;
 mod relays;
 mod shares;
@@ -16,6 +17,7 @@ pub use calls::Call;
 use crate::{
     gateway::Exit,
     input::{self, InputRecord},
+    made_ids::MadeIds,
     record_schemas::{RecordContents, RunSchemas},
 };
 use client::PartitionName;
@@ -248,9 +250,17 @@ impl PartitionProgress {
 #[derive(Clone, Debug, Default)]
 pub struct Journal {
     pub entries: Vec<Entry>,
-    /// The ids of all input, including what is not written yet.
+    /// The ids of the input of all rounds so far, including what is not written yet.
     pub ids: SortedSet<String>,
+    /// The lowest id that no earlier round has had.
+    pub first_id_of_round: String,
+    pub round_began_at: Duration,
+    /// How long the service has been busy with its first start.
+    pub start_time: Duration,
     pub aborted: SortedSet<String>,
+    pub made_ids: MadeIds,
+    /// Whether an output has had one of gregor's ids.
+    pub passes_ids_on: bool,
     pub schemas: RunSchemas,
     pub written: SortedMap<String, WrittenInput>,
     /// Whether the input is submitted one record at a time, and is not `written` to topics.

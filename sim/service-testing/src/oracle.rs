@@ -10,6 +10,7 @@ mod pending;
 use crate::{
     input,
     journal::{Journal, WrittenInput},
+    made_ids::NamedValue,
 };
 use collections::{SortedMap, SortedSet};
 use history::outcomes::{Fate, OutcomeName, Outcomes, Tally};
@@ -46,6 +47,8 @@ pub struct Output {
     pub partition: i32,
     pub ids: Vec<String>,
     pub fields: OutputFields,
+    /// If it has none of gregor's ids: its words and numbers, among which may be an id that the service has made.
+    pub values: Vec<NamedValue>,
 }
 
 /// What a service has done, as far as anyone else can see.
@@ -239,10 +242,12 @@ impl Comparison {
         (topic, expected): (&String, &OutputCounts),
         observation: &Observation,
     ) {
-        let expected = match expected {
+        let mut expected = match expected {
             OutputCounts::Each(count) => journal.ids.iter().map(|id| (id.clone(), *count)).collect(),
             OutputCounts::ById(counts) => counts.clone(),
         };
+        // The others belong to later rounds.
+        expected.retain(|id, _| journal.reads_file() || journal.ids.contains(id));
         let actual = self.counts.get(topic).cloned().unwrap_or_default();
         let distinct = service.distinct.get(topic);
         let contents = distinct
@@ -499,7 +504,7 @@ impl Comparison {
 }
 
 /// Returns whether a service whose outputs are complete could still fail, by a further output or by changing its state.
-fn could_break_promise_later(scenario: &Scenario, journal: &Journal) -> bool {
+pub fn could_break_promise_later(scenario: &Scenario, journal: &Journal) -> bool {
     let service = scenario.service().expect("the scenario has a service");
     scenario.expectation(OutcomeName::Duplicated).max.is_some()
         || service.no_retry_duplicates

@@ -15,6 +15,8 @@ const OK_PACKET: u8 = 0x00;
 const ERR_PACKET: u8 = 0xff;
 /// Precedes a length-encoded integer of two bytes. One below 251 is a byte by itself.
 const TWO_BYTE_INTEGER: u8 = 0xfc;
+const THREE_BYTE_INTEGER: u8 = 0xfd;
+const EIGHT_BYTE_INTEGER: u8 = 0xfe;
 
 /// What a client has set up on its connection.
 #[derive(Default)]
@@ -34,6 +36,24 @@ fn first_packet(bytes: &[u8]) -> Option<(u8, &[u8])> {
 
 fn leading_u32(bytes: &[u8]) -> u32 {
     bytes.first_chunk().map_or(0, |chunk| u32::from_le_bytes(*chunk))
+}
+
+/// Returns the text of a command, if it is a query.
+pub(super) fn query_text(message: &[u8]) -> Option<&[u8]> {
+    first_packet(message)?.1.strip_prefix(&[COM_QUERY])
+}
+
+/// Returns the value of the `AUTO_INCREMENT` column, if a response says that one row was inserted.
+pub(super) fn last_insert_id(response: &[u8]) -> Option<u64> {
+    let encoded = first_packet(response)?.1.strip_prefix(&[OK_PACKET, 1])?;
+    let bytes = match *encoded.first()? {
+        TWO_BYTE_INTEGER => encoded.get(1..=2)?,
+        THREE_BYTE_INTEGER => encoded.get(1..=3)?,
+        EIGHT_BYTE_INTEGER => encoded.get(1..=8)?,
+        _ => &encoded[..1],
+    };
+    let id = bytes.iter().rfold(0_u64, |id, byte| (id << 8) | u64::from(*byte));
+    (id > 0).then_some(id)
 }
 
 impl MysqlSession {

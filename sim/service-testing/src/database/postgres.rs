@@ -1,5 +1,7 @@
 //! Pure. Finds the statements in PostgreSQL's protocol, version 3 ("Message Formats" in its manual).
 
+pub(super) mod rows;
+
 use super::{Parsed, Statement, sql};
 use collections::SortedMap;
 

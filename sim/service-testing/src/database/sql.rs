@@ -1,6 +1,8 @@
-//! Pure. Finds the verb and the table of SQL statements. That needs their words, and no grammar.
+//! Pure. Finds the verb and the table of SQL statements, and the rows of an INSERT. That needs their words and
+//! parentheses, and no grammar.
 
 use super::Statement;
+use crate::made_ids::values::Row;
 
 /// The dialects differ in whether a backslash escapes a quote.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,4 +105,63 @@ fn word_after<'a>(words: &[&'a str], keyword: &str) -> Option<&'a str> {
 fn operation(verb: &str, table: Option<&str>) -> String {
     let table = table.unwrap_or_default().trim_end_matches(|symbol: char| symbol.is_ascii_digit() || symbol == '_');
     format!("{} {table}", verb.to_uppercase()).trim_end().to_owned()
+}
+
+/// Returns the rows that follow the `VALUES` of an INSERT, with `parameters` in place of `$1` and so on.
+pub(super) fn inserted_rows(text: &[u8], parameters: &[Vec<u8>], dialect: Dialect) -> Vec<Row> {
+    const KEYWORD: &[u8] = b"values";
+    let starts_rows = |start: &usize| {
+        let Some((word, rest)) = text[*start..].split_at_checked(KEYWORD.len()) else { return false };
+        !is_in_name(&text[start - 1]) && word.eq_ignore_ascii_case(KEYWORD) && rest.trim_ascii_start().starts_with(b"(")
+    };
+    let Some(start) = (1..text.len()).find(starts_rows) else { return Vec::new() };
+    let head = text[..start].trim_ascii_end();
+    if !words(head, dialect).iter().any(|word| word == "insert") {
+        return Vec::new();
+    }
+    let list = head.strip_suffix(b")").and_then(|head| head.rsplit(|byte| *byte == b'(').next());
+    let columns = words(list.unwrap_or_default(), dialect);
+
+    let mut rows = Vec::new();
+    let mut rest = &text[start + KEYWORD.len()..];
+    while let Some(inside) = rest.trim_ascii_start().strip_prefix(b"(") {
+        let (items, after_row) = split_list(inside, dialect);
+        let names = columns.iter().cloned().chain(std::iter::repeat(String::new()));
+        rows.push(names.zip(items.into_iter().map(|item| value_of(item, parameters))).collect());
+        rest = after_row.trim_ascii_start().strip_prefix(b",").unwrap_or_default();
+    }
+    rows
+}
+
+/// Returns the items of a list whose parenthesis is already open, and what follows the list.
+fn split_list(mut rest: &[u8], dialect: Dialect) -> (Vec<&[u8]>, &[u8]) {
+    let mut items = Vec::new();
+    let mut item = rest;
+    let mut depth = 0;
+    while let Some((&byte, tail)) = rest.split_first() {
+        if depth == 0 && matches!(byte, b',' | b')') {
+            items.push(&item[..item.len() - rest.len()]);
+            item = tail;
+        }
+        match byte {
+            b')' if depth == 0 => return (items, tail),
+            b')' => depth -= 1,
+            b'(' => depth += 1,
+            _ => {}
+        }
+        rest = if byte == b'\'' { after_string(tail, dialect) } else { tail };
+    }
+    (items, rest)
+}
+
+/// Returns the string, the parameter or the number in an item of `VALUES`, without any cast.
+fn value_of(item: &[u8], parameters: &[Vec<u8>]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(item);
+    if let Some((string, _)) = text.split_once('\'').and_then(|(_, rest)| rest.rsplit_once('\'')) {
+        return string.into();
+    }
+    let Some((_, rest)) = text.split_once('$') else { return text.split("::").next().unwrap_or_default().into() };
+    let digits = rest.split(|symbol: char| !symbol.is_ascii_digit()).next().unwrap_or_default();
+    let index = digits.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+    index.and_then(|index| parameters.get(index)).cloned().unwrap_or_default()
 }

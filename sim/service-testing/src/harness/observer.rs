@@ -1,7 +1,7 @@
 //! Leads a service through a run: prepares the cluster, waits until the service reads its input, follows its progress,
-//! and judges it once it has come to rest.
+//! and judges it once it has come to rest, in each round.
 
-use super::{Problem, Shared, State, connection, feeder, http_input, now, share_groups, submitter};
+use super::{Problem, Shared, State, connection, feeder, http_input, now, rounds, share_groups, status, submitter};
 use crate::{
     explanation::{Evidence, Explanation, output_paragraph},
     gateway::TOOLS,
@@ -15,7 +15,7 @@ use protocol::wording::counted_as;
 use runtime::{task, time};
 use scenario::{EFFECTS, OutputCounts, WEBHOOK};
 use sim::{
-    external::{Diagnosis, ServiceProgress, ServiceSummary, ServiceWarning, UNUSABLE, WarningKind},
+    external::{Diagnosis, PassedRound, ServiceProgress, ServiceSummary, ServiceWarning, UNUSABLE, WarningKind},
     run::{FailureKind, RecordTimes, RunFailure, ServiceResult},
 };
 use std::{sync::Arc, time::Duration};
@@ -38,17 +38,57 @@ pub async fn run(shared: Arc<Shared>) {
         task::spawn("http-ports", http_input::watch_ports(shared.clone()));
         task::spawn("submitter", submitter::run(shared.clone()));
     }
+    if shared.scenario.timeline.is_empty() {
+        task::spawn("activity", status::follow_activity(shared.clone()));
+    }
+    Box::pin(play_rounds(&shared, &cluster)).await;
+    shared.report(ServiceProgress::Ended);
+    // The gateway must go on pacing the simulation until the run has ended.
+    std::future::pending().await
+}
+
+/// Judges one round after another, for as long as the timeline asks for more. Returns if the service does not go on.
+async fn play_rounds(shared: &Shared, cluster: &Cluster) {
+    let mut began_at = now();
+    let mut round = 1;
+    loop {
+        let result = Box::pin(result_of_round(shared, cluster, round)).await;
+        let passed = PassedRound {
+            outcomes: result.outcomes,
+            warnings: result.summary.warnings.clone(),
+            has_outlasted_outage: result.summary.has_outlasted_outage,
+            ..PassedRound::default()
+        };
+        shared.update(|state| state.result = Some(result));
+        shared.report(ServiceProgress::Ended);
+
+        let fault_status = shared.until(|state| state.continues_after.take()).await;
+        let goes_on = runtime::select! {
+            _ = shared.until(|state| state.problem.clone().or(state.unavailable.clone())) => false,
+            has_passed = Box::pin(rounds::probe(shared)) => has_passed,
+        };
+        if !goes_on {
+            return;
+        }
+
+        let passed = PassedRound { seconds: (now() - began_at).as_secs_f64(), fault_status, ..passed };
+        shared.update(|state| state.change_status(|status| status.earlier_rounds.push(passed)));
+        began_at = now();
+        round += 1;
+    }
+}
+
+async fn result_of_round(shared: &Shared, cluster: &Cluster, round: u32) -> ServiceResult {
     let (result, reported) = runtime::select! {
         problem = shared.until(|state| state.unavailable.clone()) => (unusable(problem), None),
-        problem = shared.until(|state| state.problem.clone()) => (given_up(&shared, problem.clone()), problem.obstacle),
-        result = Box::pin(lead(&shared, &cluster)) => (result, None),
+        problem = shared.until(|state| state.problem.clone()) => (given_up(shared, problem.clone()), problem.obstacle),
+        result = Box::pin(lead(shared, cluster, round)) => (result, None),
     };
-    shared.update(|state| {
-        state.result = Some(state.obstacles.explain(result, reported.as_ref(), &shared.scenario, &state.journal));
-    });
-    shared.report(ServiceProgress::Ended);
-    // The gateway must go on pacing the simulation until the run has taken the result.
-    std::future::pending().await
+    let state = shared.state.lock();
+    let result = state.obstacles.explain(result, reported.as_ref(), &shared.scenario, &state.journal);
+    let mut result = state.allow_for_earlier_rounds(result);
+    result.summary.earlier_rounds = state.status.earlier_rounds.clone();
+    result
 }
 
 /// Makes the cluster create its internal topics now, or the service's client would back off for a second.
@@ -62,7 +102,7 @@ async fn load_coordinators(cluster: &Cluster) {
 /// Returns the result of a run that a problem has ended. After a fault, the problem is a failure of the service.
 fn given_up(shared: &Shared, problem: Problem) -> ServiceResult {
     let has_had_fault = shared.state.lock().journal.has_had_fault();
-    if has_had_fault { failed(FailureKind::Service, "unfinished", problem) } else { unusable(problem) }
+    if has_had_fault { failed(FailureKind::Service, rounds::UNFINISHED, problem) } else { unusable(problem) }
 }
 
 fn unusable(problem: Problem) -> ServiceResult {
@@ -76,14 +116,15 @@ fn failed(kind: FailureKind, name: &str, Problem { what, output, diagnosis, .. }
     ServiceResult { failure: Some(failure), summary, ..ServiceResult::default() }
 }
 
-async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
+/// Starts the service, and waits until it reads its input.
+async fn start(shared: &Shared) -> Result<(), Problem> {
     if !shared.service.setup.is_empty()
         && let Err((why, output)) = shared.run_tool("setup", &shared.service.setup, String::new()).await
     {
-        return unusable(Problem::of_command(why, output));
+        return Err(Problem::of_command(why, output));
     }
     if let Some(why) = shared.why_state_is_stale().await {
-        return unusable(Problem::stated(why));
+        return Err(Problem::stated(why));
     }
     shared.update(|state| state.is_set_up = true);
     let limit = shared.scenario.start_timeout();
@@ -92,15 +133,24 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
         if now() > deadline {
             let (missing, advice) = crate::obstacle::why_not_ready(&shared.state.lock().journal);
             let what = format!("{missing} within {} s: {advice}", limit.as_secs_f64());
-            return unusable(Problem { diagnosis: Diagnosis::StartTimeout(missing), ..Problem::stated(what) });
+            return Err(Problem { diagnosis: Diagnosis::StartTimeout(missing), ..Problem::stated(what) });
         }
         shared.pause().await;
     }
     if !shared.service.group_properties.is_empty() && !shared.state.lock().journal.is_shared() {
-        return unusable(Problem::stated("it reads its input in no share group: remove --group-config"));
+        return Err(Problem::stated("it reads its input in no share group: remove --group-config"));
+    }
+    Ok(())
+}
+
+async fn lead(shared: &Shared, cluster: &Cluster, round: u32) -> ServiceResult {
+    if round == 1
+        && let Err(problem) = start(shared).await
+    {
+        return unusable(problem);
     }
     shared.report(ServiceProgress::Busy);
-    shared.until(|state| state.began_at).await;
+    shared.until(|state| (state.round == round).then_some(())).await;
     while !shared.state.lock().must_finish {
         shared.report(if shared.has_finished_input() || shared.has_stalled() {
             ServiceProgress::Idle
@@ -167,7 +217,7 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
 }
 
 impl Shared {
-    async fn pause(&self) {
+    pub(super) async fn pause(&self) {
         let is_quiet = now() >= self.state.lock().journal.active_at + REREAD_INTERVAL;
         time::sleep(if is_quiet { SLOW_POLL_INTERVAL } else { POLL_INTERVAL }).await;
     }
@@ -179,7 +229,7 @@ impl Shared {
     }
 
     /// Returns how long the service has been quiet, if it has received all input and awaits no response about it.
-    fn quiet(&self) -> Option<Duration> {
+    pub(super) fn quiet(&self) -> Option<Duration> {
         let state = self.state.lock();
         let is_waiting = Arc::strong_count(&self.in_flight) > 1 || state.aborts_due > 0;
         let is_stopping =
@@ -291,6 +341,11 @@ impl Shared {
         };
         let is_stuck = matches!(breach, Some(Breach::Stalled | Breach::Pending));
         let Explanation { paragraphs, cause_key, finding, .. } = explanation.unwrap_or_default();
+        // Both read the whole journal, and only those of a run with one round are used.
+        let (profile, wait) = match scenario.rounds() {
+            1 => (state.traffic.profile(journal), journal.wait_needed(&self.service.output)),
+            _ => Default::default(),
+        };
         ServiceResult {
             failure,
             outcomes: comparison.outcomes(scenario, journal),
@@ -304,8 +359,8 @@ impl Shared {
                 pending,
                 diagnosis: if is_stuck { Diagnosis::Unknown } else { Diagnosis::Stated },
                 warnings: if breach.is_none() { self.warnings(&evidence) } else { Vec::new() },
-                profile: state.traffic.profile(journal),
-                wait_seconds: journal.wait_needed(&self.service.output).as_secs_f64(),
+                profile,
+                wait_seconds: wait.as_secs_f64(),
                 has_outlasted_outage: state.has_outlasted_outage(),
                 counts: comparison.counts,
                 contents: if scenario.timeline.is_empty() {
@@ -357,8 +412,8 @@ impl Shared {
                     .into()
             }
             None => format!(
-                "no output in '{empty}' has the id of an input: put {{id}} in a field that it passes on (--value or \
-                 --id-field)"
+                "no output in '{empty}' has the id of an input, or an id from its response or from its row in \
+                 --database: put {{id}} in a field that it passes on (--value or --id-field)"
             ),
         };
         Problem::stated(why)

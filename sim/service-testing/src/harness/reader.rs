@@ -1,10 +1,11 @@
 //! Observes what a service has done: reads its output topics, and runs the user's commands.
 
-use super::Shared;
+use super::{Problem, Shared};
 use crate::{
     gateway::{Exit, HostCommand, ToolResult},
     input,
     journal::Journal,
+    made_ids::{attribute_outputs, values},
     oracle::{Observation, Output, contents::fields_of},
 };
 use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, IsolationLevel, PartitionIndex, PartitionName};
@@ -83,18 +84,29 @@ impl Shared {
         observation.outputs.extend_from_slice(&self.state.lock().webhook_outputs);
         if !self.service.effects.is_empty() {
             match self.run_tool("effects", &self.service.effects, String::new()).await {
-                Ok(lines) => observation.outputs.extend(lines.lines().map(|line| self.effect(line))),
+                Ok(lines) => observation.outputs.extend(self.effects(&lines)),
                 Err(failure) => {
                     observation.tool_failure = Some(failure);
                     observation.are_effects_unknown = true;
                 }
             }
         }
+        if let Err(why) = self.follow_made_ids(&mut observation.outputs) {
+            self.update(|state| state.unavailable = Some(Problem::stated(why)));
+            return std::future::pending().await;
+        }
         if !self.service.check.is_empty() && observation.tool_failure.is_none() {
             let stdin = self.input_as_json();
             observation.tool_failure = self.run_tool("check", &self.service.check, stdin).await.err();
         }
         observation
+    }
+
+    /// Finds the inputs of the outputs that have only the service's ids. The error says why that is impossible.
+    fn follow_made_ids(&self, outputs: &mut [Output]) -> Result<(), String> {
+        let journal = &self.state.lock().journal;
+        let unacknowledged = Vec::from_iter(journal.submissions.keys().filter(|id| journal.is_unacknowledged(id)));
+        attribute_outputs(&journal.made_ids, &self.service, &unacknowledged, outputs)
     }
 
     fn add_output(&self, record: &ConsumerRecord, observation: &mut Observation) {
@@ -123,7 +135,19 @@ impl Shared {
                 input::name_of_value(header.value.as_deref().unwrap_or_default()),
             );
         }
-        observation.outputs.push(Output { topic: topic.to_string(), partition: partition.0, ids, fields });
+        let values = if ids.is_empty() { values::of_record(key.as_deref(), decoded, headers) } else { Vec::new() };
+        observation.outputs.push(Output { topic: topic.to_string(), partition: partition.0, ids, fields, values });
+    }
+
+    fn effects(&self, lines: &str) -> Vec<Output> {
+        let mut effects: Vec<Output> = lines.lines().map(|line| self.effect(line)).collect();
+        // A single number for the whole input is a count or a sum, although an id may equal it.
+        if let [only] = &mut effects[..]
+            && self.service.expected.is_none()
+        {
+            only.values.retain(|value| !value.is_number());
+        }
+        effects
     }
 
     fn effect(&self, line: &str) -> Output {
@@ -134,13 +158,15 @@ impl Shared {
         Output {
             topic: EFFECTS.into(),
             partition: 0,
+            values: if ids.is_empty() { values::of_message(line.as_bytes()) } else { Vec::new() },
             ids: ids.into_iter().collect(),
             fields: fields_of(&[("line", line.as_bytes())]),
         }
     }
 
     fn input_as_json(&self) -> String {
-        let journal = &self.state.lock().journal;
+        let state = self.state.lock();
+        let journal = &state.journal;
         let line = |input::InputRecord { id, topic, partition, key, value, .. }| {
             let offset = journal.written.get(&id).map(|written| written.offset);
             json!({
@@ -148,7 +174,7 @@ impl Shared {
                 "acknowledged": !journal.is_unacknowledged(&id),
             })
         };
-        input::generate(&self.scenario).concat().into_iter().map(|record| format!("{}\n", line(record))).collect()
+        state.input.iter().cloned().map(|record| format!("{}\n", line(record))).collect()
     }
 
     /// Adds the committed records of the output topics. Returns whether no transaction is open in them, or `None` if

@@ -5,6 +5,7 @@ mod shares;
 use crate::{
     input::{self, ID_HEADER},
     journal::{EntryKind, Exchange, ExchangeKind, ExchangeStage, Journal, Part, Process},
+    made_ids::values,
 };
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
@@ -72,6 +73,8 @@ pub struct Traffic {
     /// The number of requests (`true`) or responses of each API, and the instance of the latest.
     counts: SortedMap<(bool, ApiKey), (u64, usize)>,
     carried: SortedSet<(ApiKey, String)>,
+    /// What is added to the number of an input in a condition of this round.
+    number_before: u32,
     /// The offsets in each open transaction that concerns the input, with their groups.
     open_transactions: SortedMap<String, Vec<(String, Part)>>,
     /// The groups and member ids of each instance.
@@ -133,6 +136,12 @@ impl Traffic {
         }
     }
 
+    pub fn begin_round(&mut self, number_before: u32) {
+        self.counts.clear();
+        self.carried.clear();
+        self.number_before = number_before;
+    }
+
     fn is_output(&self, tp: &PartitionName) -> bool {
         self.outputs.iter().any(|output| **output == *tp.topic)
     }
@@ -144,7 +153,9 @@ impl Traffic {
 
     pub fn count(&self, measure: &Measure) -> u64 {
         match measure {
-            Measure::Carrying { api, record } => self.carried.contains(&(*api, input::id(*record))).into(),
+            Measure::Carrying { api, record } => {
+                self.carried.contains(&(*api, input::id(self.number_before.saturating_add(*record)))).into()
+            }
             _ => Self::key(measure).and_then(|key| self.counts.get(&key)).map_or(0, |(count, _)| *count),
         }
     }
@@ -188,6 +199,8 @@ impl Traffic {
             joins_group: self.first_group.is_some(),
             reads_uncommitted: journal.reads_uncommitted,
             lock_ms: journal.is_shared().then_some(journal.lock_duration.as_millis() as u64),
+            start_ms: journal.start_time.as_millis() as u64,
+            work_ms: journal.progressed_at.saturating_sub(journal.round_began_at).as_millis() as u64,
             calls: journal.call_profiles(),
             ..self.profile.clone()
         }
@@ -290,9 +303,8 @@ impl Traffic {
                 sequence = sequence.or(header.has_producer_id().then_some(own));
                 count += i64::from(header.record_count);
                 first.get_or_insert(header);
-                for Record { key, value, headers, .. } in &records {
-                    let contents = journal.schemas.read(key.as_deref(), value.as_deref(), headers);
-                    ids.extend(journal.ids_in(&contents, value.as_deref()));
+                for record in &records {
+                    ids.extend(self.inputs_of(journal, &tp, record));
                 }
             }
             if !ids.is_empty() {
@@ -307,6 +319,21 @@ impl Traffic {
         let is_idempotent = header.has_producer_id();
         let is_transactional = header.is_transactional();
         Some((ExchangeKind::Write { acks, is_idempotent, is_transactional }, parts))
+    }
+
+    /// Returns the inputs of a record that the service writes to a partition.
+    fn inputs_of(&self, journal: &mut Journal, tp: &PartitionName, record: &Record) -> Vec<String> {
+        let Record { key, value, headers, .. } = record;
+        let is_output = self.is_output(tp);
+        let contents = journal.schemas.read(key.as_deref(), value.as_deref(), headers);
+        let ids = journal.ids_in(&contents, value.as_deref());
+        if !ids.is_empty() {
+            journal.passes_ids_on |= is_output;
+            return ids;
+        }
+
+        let decoded = contents.value.as_deref().map(str::as_bytes).or(value.as_deref());
+        journal.inputs_in_transit(&values::of_record(key.as_deref(), decoded, headers), &tp.topic, is_output)
     }
 
     fn note_member(&mut self, note: &RequestNote, message: Message<'_>) {

@@ -1,10 +1,11 @@
 //! The proxy between a service and the user's own database. It reports each request and the start of its response, and
 //! forwards them or cuts the connection as the harness decides. The bytes themselves stay here, and are never recorded.
 
-use super::{LOOPBACK, REQUEST_OVERHEAD, Sockets, accept, fixed_port, processes::Processes};
+use super::{LOOPBACK, REQUEST_OVERHEAD, Sockets, accept, database_copy, fixed_port, processes::Processes};
 use crate::{
     database::Conversation,
     gateway::{DatabaseMessage, HostEvent, TOOLS},
+    made_ids::MadeIds,
     password::{self, Password},
 };
 use bytes::BytesMut;
@@ -27,6 +28,8 @@ pub struct DatabasePort {
     listener: Listener,
     database: usize,
     address: DatabaseAddress,
+    /// The name of the database, if the run has a copy of it.
+    template: Option<String>,
     /// `None` for a fixed port, which all instances share.
     instance: Option<usize>,
 }
@@ -36,16 +39,20 @@ pub async fn listen(scenario: &Scenario) -> Result<Vec<DatabasePort>, String> {
     let service = scenario.service().expect("the scenario has a service");
     let mut ports = Vec::new();
     for (database, address) in service.database_addresses().into_iter().enumerate() {
+        let port_of = |listener, instance| {
+            let template = service.template_of(&address).map(str::to_owned);
+            DatabasePort { listener, database, address: address.clone(), template, instance }
+        };
         if let Some(port) = address.fixed_port {
             for listener in fixed_port::listen(port, scenario).await? {
-                ports.push(DatabasePort { listener, database, address: address.clone(), instance: None });
+                ports.push(port_of(listener, None));
             }
             continue;
         }
         for instance in 1..=service.clients as usize {
             let bound = Listener::bind(&format!("{LOOPBACK}:0")).await;
             let listener = bound.map_err(|error| format!("cannot open a port for its database: {error}"))?;
-            ports.push(DatabasePort { listener, database, address: address.clone(), instance: Some(instance) });
+            ports.push(port_of(listener, Some(instance)));
         }
     }
     Ok(ports)
@@ -58,7 +65,11 @@ pub fn define_addresses(
     ports: &[DatabasePort],
     processes: &mut Processes,
 ) -> Result<(), String> {
-    for (database, server) in service.database_addresses().iter().enumerate() {
+    for (database, written) in service.database_addresses().iter().enumerate() {
+        let server = match service.template_of(written) {
+            Some(template) => written.with_name(&database_copy::name_of_copy(template, processes.run.number)),
+            None => written.clone(),
+        };
         let mut addresses = vec![server.at(&server.host, server.port)];
         let mut numbers = vec![server.port.to_string()];
         for instance in 1..=service.clients as usize {
@@ -72,26 +83,46 @@ pub fn define_addresses(
         }
 
         let name = Peer::Database(database).to_string().to_lowercase();
-        let variable = format!("GREGOR_{}", name.to_uppercase());
+        let variable = variable_of(database);
         for address in &mut addresses {
-            *address = with_password(address, &format!("{variable}_PASSWORD"))?;
+            *address = with_password(address, database)?;
         }
         if let Some(password) = Password::in_address(&addresses[TOOLS]) {
             processes.passwords.push(password);
         }
         processes.define_with_tools(&variable, &format!("{{{name}}}"), &addresses);
         processes.define_with_tools(&format!("{variable}_PORT"), &format!("{{{name}_port}}"), &numbers);
+        if let Some(own) = server.name() {
+            let names = vec![own.to_owned(); addresses.len()];
+            processes.define_with_tools(&format!("{variable}_NAME"), &format!("{{{name}_name}}"), &names);
+        }
     }
     Ok(())
 }
 
-/// Puts the value of an environment variable in place of the placeholder of a password, if the address has one.
-fn with_password(address: &str, variable: &str) -> Result<String, String> {
-    if !address.contains(password::PLACEHOLDER) {
-        return Ok(address.to_owned());
+/// Copies each database that is a template, for the run with this number. The error says what to do instead.
+pub async fn copy_templates(service: &ServiceWorkload, run: u32) -> Result<(), String> {
+    for (database, address) in service.database_addresses().iter().enumerate() {
+        let Some(template) = service.template_of(address) else { continue };
+        let password = address.password().map(|written| with_password(written, database)).transpose()?;
+        database_copy::create(address, password, template, run).await?;
     }
-    match std::env::var(variable) {
-        Ok(value) => Ok(address.replace(password::PLACEHOLDER, &value)),
+    Ok(())
+}
+
+/// Returns the environment variable with the address of a database. The names of its other variables start with that.
+fn variable_of(database: usize) -> String {
+    format!("GREGOR_{}", Peer::Database(database).to_string().to_uppercase())
+}
+
+/// Puts the password of a database, from the environment, in place of its placeholder, if the text has one.
+fn with_password(text: &str, database: usize) -> Result<String, String> {
+    if !text.contains(password::PLACEHOLDER) {
+        return Ok(text.to_owned());
+    }
+    let variable = format!("{}_PASSWORD", variable_of(database));
+    match std::env::var(&variable) {
+        Ok(value) => Ok(text.replace(password::PLACEHOLDER, &value)),
         Err(_) => Err(format!("the address of its database lacks the password: set {variable}")),
     }
 }
@@ -103,7 +134,9 @@ impl DatabasePort {
             let (client, peer) = accept(&self.listener).await;
             let instance = self.owner(peer.port(), &directory, instances).await;
             let state = Lock::new(LockRank::ServiceHost, ConnectionState::default());
-            let connection = Connection { sockets: sockets.clone(), instance, database: self.database, state };
+            let template = self.template.clone();
+            let connection =
+                Connection { sockets: sockets.clone(), instance, database: self.database, template, state };
             task::spawn("database-connection", connection.proxy(client, self.address.server()));
         }
     }
@@ -122,6 +155,7 @@ struct Connection {
     sockets: Arc<Sockets>,
     instance: usize,
     database: usize,
+    template: Option<String>,
     state: Lock<ConnectionState>,
 }
 
@@ -160,8 +194,9 @@ impl Connection {
     async fn forward_requests(&self, mut client: ReadHalf, mut server: WriteHalf) -> Option<()> {
         let mut bytes = BytesMut::with_capacity(READ_BYTES);
         while read_next(&mut client, &mut bytes).await {
+            self.keep_from_template(&bytes)?;
             if self.instance != TOOLS {
-                let request = self.state.lock().conversation.read_request(&bytes);
+                let request = self.read(|conversation, made_ids| conversation.read_request(&bytes, made_ids));
                 let is_call = request.is_some();
                 let message = DatabaseMessage::Request { instance: self.instance, database: self.database, request };
                 let number = self.submit(message).await?;
@@ -176,18 +211,44 @@ impl Connection {
         std::future::pending().await
     }
 
+    /// Ends the run, and returns `None`, if a client logs in to the template. Its rows would be in each later copy.
+    fn keep_from_template(&self, bytes: &[u8]) -> Option<()> {
+        let Some(template) = self.template.as_ref().filter(|name| database_copy::is_login_to(bytes, name)) else {
+            return Some(());
+        };
+        let name = Peer::Database(self.database).to_string().to_lowercase();
+        self.sockets.report(HostEvent::Unavailable(format!(
+            "it connects to '{template}' and not to the run's copy: give it {{{name}}} as the URL, or {{{name}_name}} as \
+             the name"
+        )));
+        None
+    }
+
     /// Returns when the connection must be cut, or the server has closed it.
     async fn forward_responses(&self, mut server: ReadHalf, mut client: WriteHalf) -> Option<()> {
         let mut bytes = BytesMut::with_capacity(READ_BYTES);
         while read_next(&mut server, &mut bytes).await {
-            let response = self.state.lock().conversation.read_response(&bytes);
-            let requests = std::mem::take(&mut self.state.lock().unanswered);
-            if !requests.is_empty() {
-                self.submit(DatabaseMessage::Response { requests, response }).await?;
+            let only_confirms_begin = self.state.lock().conversation.only_confirms_begin(&bytes);
+            if !only_confirms_begin {
+                let response = self.read(|conversation, made_ids| conversation.read_response(&bytes, made_ids));
+                let requests = std::mem::take(&mut self.state.lock().unanswered);
+                if !requests.is_empty() {
+                    self.submit(DatabaseMessage::Response { requests, response }).await?;
+                }
             }
             client.send(&bytes, &[]).await.ok()?;
         }
         None
+    }
+
+    /// Lets the conversation read some bytes, and reports the service's ids that they have shown.
+    fn read<T>(&self, read_bytes: impl FnOnce(&mut Conversation, &MadeIds) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = read_bytes(&mut state.conversation, &self.sockets.made_ids.lock());
+        for learned in state.conversation.take_learned_ids() {
+            self.sockets.learn(learned);
+        }
+        result
     }
 
     /// Waits for the harness's decision about a message. Returns the message's number if it passes.

@@ -1,9 +1,10 @@
-//! Sends HTTP requests to the instances of a service.
+//! Chooses the port on which each instance of a service can listen, and sends HTTP requests to it.
 
-use super::Sockets;
+use super::{LOOPBACK, Sockets};
 use crate::{
     gateway::HostEvent,
     http::{HttpOutcome, HttpRequest},
+    made_ids::LearnedIds,
 };
 use runtime::task;
 use scenario::ServiceWorkload;
@@ -23,7 +24,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 const BODY_BYTES_MAX: u64 = 1 << 20;
 const DETAIL_CHARS_MAX: usize = 1_000;
 
-/// The HTTP addresses of a service. It has none unless it takes its input over HTTP.
+/// The HTTP addresses of a service. One that takes no input there may still listen, for health checks or metrics.
 #[derive(Default)]
 pub struct HttpInput {
     host: String,
@@ -36,11 +37,11 @@ pub struct HttpInput {
 impl HttpInput {
     /// Chooses the ports. The error says what to do instead.
     pub fn new(service: &ServiceWorkload) -> Result<Self, String> {
-        let Some(url) = service.http_input() else { return Ok(Self::default()) };
-        let mut input = Self { host: url.host.to_owned(), ..Self::default() };
-        if let Some(port) = url.port {
+        let url = service.http_input();
+        let mut input = Self { host: url.map_or(LOOPBACK, |url| url.host).to_owned(), ..Self::default() };
+        if let Some(port) = url.and_then(|url| url.port) {
             input.ports.push(port);
-            if is_listening(&format!("{}:{port}", url.host)) {
+            if is_listening(&format!("{}:{port}", input.host)) {
                 let unknown = format!("port {port} is in use: stop the program that listens on it");
                 return Err(PortHolder::find(port).map_or(unknown, |holder| holder.describe(port)));
             }
@@ -51,7 +52,7 @@ impl HttpInput {
         let skipped = std::process::id() as usize % FREE_PORTS.len();
         let mut free = FREE_PORTS.skip(skipped).chain(FREE_PORTS).filter_map(reserve);
         for _ in 0..service.clients {
-            let (port, reservation) = free.next().ok_or("no port is free for it: write one in --input-url")?;
+            let (port, reservation) = free.next().ok_or("no port is free for it: lower --jobs")?;
             input.ports.push(port);
             input.reservations.push(reservation);
         }
@@ -72,8 +73,9 @@ impl HttpInput {
 
     pub fn request(&self, sockets: &Arc<Sockets>, instance: usize, request: HttpRequest) {
         let Some(address) = self.address(instance) else { return };
+        let learner = sockets.clone();
         report_from_thread(sockets, move || {
-            Some(send(&address, request).map_or_else(HostEvent::Failed, HostEvent::Requested))
+            Some(send(&learner, &address, &request).map_or_else(HostEvent::Failed, HostEvent::Requested))
         });
     }
 }
@@ -101,9 +103,9 @@ fn is_listening(address: &str) -> bool {
     resolved.any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok())
 }
 
-/// Sends a request on a connection of its own, and waits for as long as that stays open. The error says that the user's
-/// options give no valid request.
-fn send(address: &str, request: HttpRequest) -> Result<HttpOutcome, String> {
+/// Sends a request on a connection of its own, and waits for as long as that stays open. Reports the ids in a successful
+/// response. The error says that the user's options give no valid request.
+fn send(sockets: &Sockets, address: &str, request: &HttpRequest) -> Result<HttpOutcome, String> {
     let mut builder =
         Request::builder().method(request.method.as_str()).uri(format!("http://{address}{}", request.path));
     for (name, value) in &request.headers {
@@ -113,7 +115,7 @@ fn send(address: &str, request: HttpRequest) -> Result<HttpOutcome, String> {
     let agent = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).build().new_agent();
     let result = match request.method.as_str() {
         "GET" | "DELETE" => agent.run(builder.body(()).map_err(invalid)?),
-        _ => agent.run(builder.body(request.body).map_err(invalid)?),
+        _ => agent.run(builder.body(request.body.clone()).map_err(invalid)?),
     };
     let mut response = match result {
         Ok(response) => response,
@@ -123,7 +125,15 @@ fn send(address: &str, request: HttpRequest) -> Result<HttpOutcome, String> {
     // The status counts even if the body is cut off.
     let mut body = Vec::new();
     response.body_mut().as_reader().take(BODY_BYTES_MAX).read_to_end(&mut body).ok();
-    let location = response.headers().get("location").filter(|_| response.status().is_redirection());
+    let location = response.headers().get("location");
+    let created = location.and_then(|location| location.to_str().ok()).unwrap_or_default();
+    if response.status().is_success()
+        && let Some(learned) = LearnedIds::of_response(request, &body, created)
+    {
+        sockets.learn(learned);
+    }
+
+    let location = location.filter(|_| response.status().is_redirection());
     let detail = String::from_utf8_lossy(location.map_or(&body, |location| location.as_bytes()));
     Ok(HttpOutcome::Response {
         status: response.status().as_u16(),
