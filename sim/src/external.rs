@@ -1,6 +1,7 @@
 //! What a run reports about a user's service, which runs outside the simulation.
 
 use collections::{SortedMap, SortedSet};
+use history::outcomes::Outcomes;
 use scenario::CallApi;
 pub use scenario::external::{ExternalService, ServiceProgress, StartedFault};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,11 @@ pub type OutputsById = SortedMap<String, Vec<OutputFields>>;
 pub struct ServiceSummary {
     /// The explanation of the failure, followed by what the service has printed.
     pub explanation: Vec<Paragraph>,
+    /// What the explanation has in common with those of the same mistake in other runs. It is empty without one.
+    #[serde(default)]
+    pub cause_key: String,
+    /// The input that the service had neither finished nor lost at the end, as a clause. The run is then inconclusive.
+    pub pending: Option<String>,
     /// What is known about the cause, if the service cannot be tested or has stalled.
     pub diagnosis: Diagnosis,
     /// What is worth knowing, although it breaks no promise.
@@ -36,6 +42,12 @@ pub struct ServiceSummary {
     pub has_outlasted_outage: bool,
     /// The time that the simulation has lost against the wall clock, in seconds.
     pub lag_seconds: f64,
+    /// Whether the fault of the last round has struck.
+    #[serde(default)]
+    pub fault_status: FaultStatus,
+    /// The rounds before the last that was played. The service has passed them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_rounds: Vec<PassedRound>,
     /// Why a search counts the run neither as passed nor as failed.
     pub inconclusive: Option<String>,
     /// The trace hash of a replay from the recording, if there was one.
@@ -46,6 +58,34 @@ pub struct ServiceSummary {
     /// The run directory, if one was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<PathBuf>,
+}
+
+/// Whether the fault of a round has struck. That is the fault of its first step, or any in a random timeline.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FaultStatus {
+    /// It has, or the round has no steps.
+    #[default]
+    Fired,
+    /// All steps have begun, but the service has sent no message for the fault to strike.
+    Unmet,
+    /// A step has not begun.
+    NotDue,
+}
+
+/// A round in which a service has kept its promise, and after which it has gone on.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PassedRound {
+    /// The seconds since the end of the previous round, or else since the service was started.
+    pub seconds: f64,
+    /// Whether its fault has struck.
+    pub fault_status: FaultStatus,
+    /// The outcomes of the run so far.
+    pub outcomes: Outcomes,
+    /// The warnings of the run so far.
+    pub warnings: Vec<ServiceWarning>,
+    /// Whether the service was still retrying when an outage ended.
+    pub has_outlasted_outage: bool,
 }
 
 /// What is known about the cause of a service's failure.
@@ -146,6 +186,12 @@ pub struct ServiceProfile {
     pub reads_uncommitted: bool,
     /// How long its records are locked, if it reads its input in a share group.
     pub lock_ms: Option<u64>,
+    /// How long it has taken to start, in milliseconds.
+    #[serde(default)]
+    pub start_ms: u64,
+    /// How long it has then taken for its input, in milliseconds.
+    #[serde(default)]
+    pub work_ms: u64,
     /// Each kind of request outside Kafka.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<CallProfile>,
@@ -166,6 +212,9 @@ pub struct CallProfile {
     pub answered: Vec<u32>,
     /// The number of each input that was in several requests, and in how many.
     pub repeated: Vec<(u32, u64)>,
+    /// Whether the service has made them only before it began to work on its input, as a migration does.
+    #[serde(default)]
+    pub is_of_start: bool,
 }
 
 /// What a request outside Kafka does to its receiver.

@@ -288,6 +288,7 @@ impl Runner {
 
     fn begin_timeline(&mut self, began_at: &OnceLock<SimTime>) {
         self.began_at = *began_at.get_or_init(clock::now);
+        self.schedule = Schedule::new(&self.scenario, self.began_at.as_nanos());
         let shared = self.cluster.shared();
         let shared = &mut *shared.borrow_mut();
         shared.timeline.begin(self.began_at, &shared.checker.ledger);
@@ -317,11 +318,18 @@ impl Runner {
         end
     }
 
+    /// Like [`Self::repair`], and reports to the invariants that no fault will follow.
+    async fn heal(&mut self) -> Result<(), String> {
+        self.repair().await?;
+        observe::emit(|| ClusterEvent::Healed);
+        Ok(())
+    }
+
     /// Ends all faults and starts every node that is down.
     ///
     /// # Errors
     /// Names a fault that does not end in time, for example because a node does not shut down.
-    async fn heal(&mut self) -> Result<(), String> {
+    async fn repair(&mut self) -> Result<(), String> {
         let deadline = SimTime::from_nanos(self.schedule.healing_deadline(now_ns())) + self.allowance();
         if self.scenario.budget() == Budget::Edge && !self.scenario.may_need_any_broker() {
             self.cluster.reap_exited();
@@ -339,7 +347,6 @@ impl Runner {
             self.cluster.start(id);
         }
         simulation::end_buggify();
-        observe::emit(|| ClusterEvent::Healed);
         Ok(())
     }
 

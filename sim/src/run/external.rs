@@ -1,14 +1,17 @@
 //! The phases of a run with a user's service. The service is judged by its output, so there is no final drain.
+//!
+//! A run may have several rounds, each with its own input and steps. The cluster recovers and the service is judged after
+//! each. The result of the run is that of the last round that was played.
 
 use super::*;
 use crate::{
     clock,
-    external::{ExternalService, ServiceProgress, ServiceSummary, UNUSABLE},
+    external::{ExternalService, FaultStatus, ServiceProgress, ServiceSummary, UNUSABLE},
     time::SimTime,
     workloads::ClientHosts,
 };
 use history::outcomes::{Fates, Outcomes};
-use scenario::RunEvidence;
+use scenario::{RunEvidence, schedule::OmissionKind};
 
 /// A user's service with the clients that write its input and judge its output.
 pub trait ServiceHarness: ExternalService {
@@ -19,6 +22,9 @@ pub trait ServiceHarness: ExternalService {
     fn changed(&self) -> Arc<runtime::sync::Notify>;
     /// Returns the result, once the progress is [`ServiceProgress::Ended`].
     fn take_result(&self) -> Option<ServiceResult>;
+    /// Gives the service one input after a round that it has passed. The progress is [`ServiceProgress::Starting`] until
+    /// it has processed that, and becomes [`ServiceProgress::Ended`] if it does not.
+    fn continue_after(&self, fault_status: FaultStatus);
 }
 
 /// How a service was judged. All times in seconds count from the start of the timeline.
@@ -64,16 +70,32 @@ impl ServiceResult {
 }
 
 impl Runner {
-    /// Starts the service, plays the timeline, and waits for the service's result.
+    /// Starts the service, and plays each round until one does not pass.
     pub(super) async fn run_with_service(&mut self, began_at: &OnceLock<SimTime>) -> Result<RunEnd, SetupError> {
         let missing = || SetupError::Rejected("a service runs only in `gregor sim run`, `service` and `replay`".into());
         let service = self.harness.clone().ok_or_else(missing)?;
         service.start(&mut self.cluster);
         self.await_service(&*service, |progress| progress != ServiceProgress::Starting).await;
         self.begin_timeline(began_at);
+        loop {
+            let unsettled = self.play_round(&*service).await.err();
+            if unsettled.is_some() || !self.prepare_next_round(&*service).await {
+                return Ok(RunEnd { unsettled, drained: false });
+            }
+            self.schedule.begin_next_round(now_ns());
+        }
+    }
+
+    /// Plays the steps of one round, and takes the service's result.
+    ///
+    /// # Errors
+    /// Says why the cluster has not recovered.
+    async fn play_round(&mut self, service: &dyn ServiceHarness) -> Result<(), String> {
         service.begin();
         self.run_timeline().await;
-        let mut unsettled = self.heal().await.err();
+        let is_last = self.schedule.round() == self.scenario.rounds();
+        let repaired = if is_last { self.heal().await } else { self.repair().await };
+        let mut unsettled = repaired.err();
         if unsettled.is_none() && !self.has_violation() && service.progress() != ServiceProgress::Ended {
             let healed_at = clock::now();
             unsettled = self.await_recovery(Duration::ZERO).await.err().flatten();
@@ -83,13 +105,62 @@ impl Runner {
         }
         if unsettled.is_none() {
             service.finish();
-            self.await_service(&*service, |progress| progress == ServiceProgress::Ended).await;
+            self.await_service(service, |progress| progress == ServiceProgress::Ended).await;
         }
-        self.service_result = service.take_result();
-        for step in self.service_result.iter().flat_map(|result| &result.steps_without_effect) {
-            self.schedule.omit(*step, now_ns(), "the service sent no such message afterwards");
+
+        let mut result = service.take_result();
+        if let Some(result) = &mut result {
+            for step in &result.steps_without_effect {
+                self.schedule.omit(*step, now_ns(), "the service sent no such message afterwards");
+            }
+            result.summary.fault_status = self.fault_status(&result.steps_without_effect);
         }
-        Ok(RunEnd { unsettled, drained: false })
+        self.service_result = result;
+        unsettled.map_or(Ok(()), Err)
+    }
+
+    /// Returns the indexes of the steps in the rounds for which `is_wanted` holds.
+    fn steps_of_rounds(&self, is_wanted: impl Fn(u32) -> bool) -> Vec<usize> {
+        let steps = &self.scenario.timeline;
+        (0..steps.len()).filter(|index| is_wanted(steps[*index].round())).collect()
+    }
+
+    /// Returns whether the fault of this round has struck. `unmet` has the steps whose fault no message has met.
+    fn fault_status(&self, unmet: &[usize]) -> FaultStatus {
+        let steps = self.steps_of_rounds(|round| round == self.schedule.round());
+        let Some((first, others)) = steps.split_first() else { return FaultStatus::Fired };
+        let has_happened = |step: &usize| {
+            self.schedule.omitted().iter().all(|it| it.step != *step || it.kind == OmissionKind::Unfinished)
+        };
+        // The further steps only prepare the first, unless they were drawn at random.
+        if has_happened(first) || (self.scenario.generated.is_some() && others.iter().any(has_happened)) {
+            FaultStatus::Fired
+        } else if unmet.contains(first) && others.iter().all(has_happened) {
+            FaultStatus::Unmet
+        } else {
+            FaultStatus::NotDue
+        }
+    }
+
+    /// Returns whether a further round follows: the service has kept its promise so far, and still works.
+    async fn prepare_next_round(&mut self, service: &dyn ServiceHarness) -> bool {
+        let Some(ServiceResult { failure: None, summary, .. }) = &self.service_result else { return false };
+        let round = self.schedule.round();
+        if round == self.scenario.rounds() || self.has_violation() || self.setup_error.is_some() {
+            return false;
+        }
+
+        if summary.pending.is_none() && summary.inconclusive.is_none() {
+            service.continue_after(summary.fault_status);
+            self.await_service(service, |progress| progress != ServiceProgress::Starting).await;
+        }
+        let is_ready = service.progress() == ServiceProgress::Busy;
+        if !is_ready {
+            for step in self.steps_of_rounds(|later| later > round) {
+                self.schedule.omit(step, now_ns(), &format!("the service did not go on after round {round}"));
+            }
+        }
+        is_ready
     }
 
     /// Waits until the service has got far enough, or an invariant is violated. The service has its own deadlines.

@@ -1,4 +1,4 @@
-//! Executes the steps of a timeline in the simulated cluster, when the [`Schedule`] says so.
+//! Executes the steps of a timeline in the simulated cluster, when its schedule says so.
 
 use super::{Runner, disk_space::DiskSpaceMonitor};
 use crate::{
@@ -21,7 +21,7 @@ use scenario::{
     AdminOperation, Defaults, StepAction, StepFault, TimelineStep,
     fault::{FaultKind, TargetKind},
     rolling_restart::RollingRestart,
-    schedule::{ActiveFault, OmissionKind, PlayedFault, Schedule},
+    schedule::{ActiveFault, OmissionKind, PlayedFault},
 };
 
 /// A fault in progress.
@@ -69,14 +69,13 @@ impl From<SkipReason> for Omission {
 }
 
 impl Runner {
-    /// Executes the timeline until it ends or an invariant is violated.
+    /// Executes the timeline, or one round of it, until it ends or an invariant is violated.
     pub(super) async fn run_timeline(&mut self) {
         let violated = self.cluster.violated();
         let ended = self.cluster.exited();
         let changed = self.cluster.changed();
         let service = self.harness.clone();
         let of_service = service.as_ref().map(|service| service.changed()).unwrap_or_default();
-        self.schedule = Schedule::new(&self.scenario, self.began_at.as_nanos());
         let mut disk_space = DiskSpaceMonitor::new(self.scenario.cluster.disk_size);
         loop {
             let now = now_ns();

@@ -22,7 +22,7 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-/// The wall-clock limit for one run, in seconds, after which its process is killed.
+/// The wall-clock limit for one run, in seconds, after which its process is killed. It applies to each round of a service.
 const RUN_SECONDS_MAX: u64 = 600;
 
 /// The name of the failure of a run whose process crashed or was killed.
@@ -159,6 +159,10 @@ pub struct ProcessOptions<'a> {
     pub records: bool,
     /// The file in which a run with a service keeps the last lines that the service has printed.
     pub output_file: Option<&'a Path>,
+    /// The file in which a run with a service keeps its progress.
+    pub status_file: Option<&'a Path>,
+    /// The number of its rounds after the first.
+    pub further_rounds: u32,
 }
 
 struct RunningJob {
@@ -169,6 +173,7 @@ struct RunningJob {
     /// The process's standard error.
     errors: NamedTempFile,
     started_at: time::Instant,
+    seconds_max: u64,
     has_timed_out: bool,
 }
 
@@ -356,7 +361,7 @@ impl RunningJob {
 
     fn has_exited(&mut self) -> bool {
         let is_running = matches!(self.child.try_wait(), Ok(None));
-        if is_running && self.started_at.elapsed() > Duration::from_secs(RUN_SECONDS_MAX) {
+        if is_running && self.started_at.elapsed() > Duration::from_secs(self.seconds_max) {
             self.has_timed_out = true;
             self.child.kill().ok();
         }
@@ -381,8 +386,9 @@ impl RunningJob {
     fn describe_end(&mut self) -> String {
         if self.has_timed_out {
             return format!(
-                "its process was killed at the limit of {RUN_SECONDS_MAX} s of real time: shorten the duration, or \
-                 lower the clients' rate"
+                "its process was killed at the limit of {} s of real time: shorten the duration, or lower the clients' \
+                 rate",
+                self.seconds_max
             );
         }
         let status = self.child.wait().map_or_else(|error| error.to_string(), |status| status.to_string());
@@ -412,6 +418,9 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     if let Some(path) = options.output_file {
         command.arg("--output-file").arg(path);
     }
+    if let Some(path) = options.status_file {
+        command.arg("--status-file").arg(path);
+    }
     if options.keep_trace {
         command.arg("--trace");
     }
@@ -433,7 +442,8 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     let child = command.env("RUST_BACKTRACE", "0").args(["--", &job.source]).spawn()?;
     let second = options.second;
     let started_at = time::now();
-    Ok(RunningJob { job: index, second, child, report, errors, started_at, has_timed_out: false })
+    let seconds_max = RUN_SECONDS_MAX * (1 + u64::from(options.further_rounds));
+    Ok(RunningJob { job: index, second, child, report, errors, started_at, seconds_max, has_timed_out: false })
 }
 
 /// Limits the CPU time, memory and output of a process with mutants. The limits hold even if this process is killed first.

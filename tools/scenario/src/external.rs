@@ -6,7 +6,7 @@ use crate::condition::Measure;
 pub trait ExternalService: Send + Sync {
     /// Returns how far the service has got.
     fn progress(&self) -> ServiceProgress;
-    /// Starts the input, and the counting of messages.
+    /// Starts the input of a round, and the counting of its messages.
     fn begin(&self);
     /// Returns the value of a measure of messages.
     fn count(&self, measure: &Measure) -> u64;
@@ -30,14 +30,14 @@ pub trait ExternalService: Send + Sync {
 /// How far a service has got in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ServiceProgress {
-    /// It does not read all of its input partitions yet.
+    /// It does not read all of its input partitions yet, or has yet to show that it is ready for a further round.
     #[default]
     Starting,
     /// It may send further requests.
     Busy,
     /// It has committed all input, or has stalled.
     Idle,
-    /// It has been judged.
+    /// Its round has been judged.
     Ended,
 }
 

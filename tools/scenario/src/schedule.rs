@@ -83,8 +83,8 @@ impl AwaitedCondition {
     }
 }
 
-/// The trigger of a step.
-#[derive(Debug)]
+/// The trigger of a step. The default is never due.
+#[derive(Debug, Default)]
 struct Trigger {
     /// The condition, until it has held. It is polled from `armed_at` on.
     condition: Option<AwaitedCondition>,
@@ -105,22 +105,48 @@ pub struct Schedule<F> {
     active: Vec<ActiveFault<F>>,
     omitted: Vec<OmittedStep>,
     began_at: u64,
+    /// The round whose steps can happen.
+    round: u32,
+    /// The end of that round.
     ends_at: u64,
 }
 
 impl<F: PlayedFault> Schedule<F> {
     /// Starts the timeline of a scenario that has passed [`Scenario::check`].
     pub fn new(scenario: &Scenario, began_at: u64) -> Self {
+        let mut schedule = Self {
+            scenario: Box::new(scenario.clone()),
+            triggers: Vec::new(),
+            active: Vec::new(),
+            omitted: Vec::new(),
+            began_at,
+            round: 0,
+            ends_at: began_at,
+        };
+        schedule.begin_next_round(began_at);
+        schedule
+    }
+
+    /// Replaces the steps that can happen with those of the next round, once all faults have ended.
+    pub fn begin_next_round(&mut self, now: u64) {
+        let round = self.round + 1;
         let trigger = |step: &TimelineStep| {
+            if step.round() != round {
+                return Trigger::default();
+            }
             let condition = step.when.clone().map(AwaitedCondition::new);
-            let armed_at = began_at + step.at.map_or(0, TimeSpan::nanos);
+            let armed_at = now + step.at.map_or(0, TimeSpan::nanos);
             let next_at = condition.is_none().then_some(armed_at);
             Trigger { condition, armed_at, next_at, last_due_at: None, has_ended: false }
         };
-        let triggers = scenario.timeline.iter().map(trigger).collect();
-        let ends_at = began_at + scenario.duration.nanos();
-        let scenario = Box::new(scenario.clone());
-        Self { scenario, triggers, active: Vec::new(), omitted: Vec::new(), began_at, ends_at }
+        self.triggers = self.scenario.timeline.iter().map(trigger).collect();
+        self.round = round;
+        self.ends_at = now + self.scenario.duration.nanos();
+    }
+
+    /// Returns the current round, from 1.
+    pub fn round(&self) -> u32 {
+        self.round
     }
 
     /// Returns the steps.
@@ -236,13 +262,16 @@ impl<F: PlayedFault> Schedule<F> {
         }
     }
 
-    /// Ends the timeline, and records each step that is still waiting. `what` has ended: `the timeline`.
+    /// Ends the round, and records each step that is still waiting. `what` has ended: `the timeline`.
     pub fn finish(&mut self, now: u64, what: &str) {
         let never_held = |condition: &StepCondition| format!("'{condition}' never held");
         // The random search does not fit its faults into the timeline.
         let is_generated = self.scenario.generated.is_some();
         let mut waiting = Vec::new();
         for (index, trigger) in self.triggers.iter().enumerate().filter(|(_, it)| it.last_due_at.is_none()) {
+            if self.steps()[index].round() != self.round {
+                continue;
+            }
             let is_polled = trigger.condition.is_some() && trigger.armed_at <= now;
             let reason = self.steps()[index].when.as_ref().map(never_held).filter(|_| is_polled);
             let reason = reason.unwrap_or(format!("{what} ended first"));
@@ -351,6 +380,23 @@ mod tests {
         ] {
             assert_eq!(play(keys, 0, None), (expected.into(), Vec::new()), "{keys}");
         }
+    }
+
+    #[test]
+    fn step_waits_for_its_round_and_counts_its_time_from_there() {
+        let text = "title = 't'\nduration = '10s'\ntopic = [{ name = 'a' }]\n\
+                    workload = [{ kind = 'service', command = ['x'], input_command = ['y'], output = ['a'], rounds = 2 }]\n\
+                    timeline = [{ round = 2, at = '2s', fault = 'client-kill' }]";
+        let mut schedule = Schedule::<Option<RollingRestart>>::new(&Scenario::parse(text).unwrap(), 0);
+        assert!(schedule.take_due(0, 3 * SECOND, &|_| None).is_none());
+        assert!(schedule.is_over(3 * SECOND, Some(ServiceProgress::Busy)));
+        schedule.finish(3 * SECOND, "the timeline");
+        assert!(schedule.omitted().is_empty());
+
+        schedule.begin_next_round(20 * SECOND);
+        assert!(!schedule.is_over(21 * SECOND, Some(ServiceProgress::Busy)));
+        assert!(schedule.take_due(0, 21 * SECOND, &|_| None).is_none());
+        assert!(schedule.take_due(0, 22 * SECOND, &|_| None).is_some());
     }
 
     #[test]

@@ -81,7 +81,12 @@ impl Scenario {
         self.service().and_then(|service| service.start_timeout).map_or(default, |timeout| timeout.0)
     }
 
-    /// Returns the number of records in all input of the service.
+    /// Returns the number of rounds of a run. Only a service can have more than one.
+    pub fn rounds(&self) -> u32 {
+        self.service().and_then(|service| service.rounds).unwrap_or(1)
+    }
+
+    /// Returns the number of records in all input of the service, in one round.
     pub fn input_count(&self) -> usize {
         let in_topics = self.produce_workloads().map(ProduceWorkload::input_records);
         let counts = in_topics.chain(self.service().map(ServiceWorkload::input_records));
@@ -118,6 +123,9 @@ impl Scenario {
         let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
         if step.error.is_some() && step.fault != Some(FaultKind::RejectRequest) {
             return fail("error", "'error' has no effect on this step: remove it");
+        }
+        if !(1..=self.rounds()).contains(&step.round()) {
+            return fail("round", "the run has no such round: remove the key, or raise 'rounds' of the service");
         }
         if let Some(topic) = &step.topic {
             if step.api.is_none() || !self.strikes_service(step) {
@@ -210,6 +218,8 @@ expected = { out = 1 }
             ("id_field =", "key_format = 'long'\nid_field =", "have no keys"),
             ("expected =", "any_of = [['out', 'in']]\nexpected =", "add it to 'output'"),
             ("expected =", "port = 0\nexpected =", "such as 9092"),
+            ("expected =", "rounds = 0\nexpected =", "1 to 50 rounds"),
+            ("\"lose-response\"", "\"lose-response\", round = 2", "raise 'rounds'"),
             ("id_field =", "tls = true\nid_field =", "does not use it"),
             ("\"order.id\"", "\"id\"", "sample 1 is not JSON with the field 'id'"),
             ("{ out = 1 }", "{ other = 1 }", "not among the service's outputs"),

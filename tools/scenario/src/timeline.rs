@@ -31,6 +31,9 @@ pub struct DiskDelays {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimelineStep {
+    /// For a service with several `rounds`: the one that has this step. The default is 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub round: Option<u32>,
     /// The time of the step, from the start of the timeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<TimeSpan>,
@@ -165,6 +168,11 @@ impl TimelineStep {
     /// Returns the target, the parameter and the other rules of the step's fault.
     pub fn fault_spec(&self) -> Option<&'static FaultSpec> {
         self.fault.map(FaultKind::spec)
+    }
+
+    /// Returns the round that has the step, from 1.
+    pub fn round(&self) -> u32 {
+        self.round.unwrap_or(1)
     }
 
     /// Returns the end of the step's first fault, if it has a duration and starts as early as it can.

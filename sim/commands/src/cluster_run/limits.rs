@@ -24,6 +24,7 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
         (scenario.lasting_faults, "'lasting_faults'"),
         (!scenario.final_idle_time.0.is_zero(), "'final_idle_time'"),
         (scenario.compare_outages, "'compare_outages'"),
+        (scenario.rounds() > 1, "'rounds'"),
         (scenario.generated.is_some(), "the fault budget of a generated timeline"),
     ];
     let of_cluster = of_cluster.into_iter().find_map(|(is_set, what)| is_set.then(|| what.to_owned()));
