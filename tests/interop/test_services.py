@@ -160,6 +160,11 @@ def failures_except_stalls(document):
     return [failure for failure in document["failures"] if failure["name"] != "stalled"]
 
 
+def problems_except_stalls(document):
+    """Such a hang leaves pending input or is a stall, and need not repeat."""
+    return [problem for problem in document["problems"] if not re.search("pending input|made no progress", problem)]
+
+
 @pytest.mark.parametrize("case", CASES, indirect=True)
 def test_mistake_is_found_explained_shrunk_and_repeated(sim, case, record_property):
     document = sim.search([*case.options, "--settles-within", "3s"], case.faulty_command(), exits=(FAILED,))
@@ -187,7 +192,7 @@ def test_correct_twin_is_not_accused(sim, case, record_property):
     may_stall = any(word.endswith(("txn_offsets.py", "zombie.py")) for word in case.command)
     document = sim.search(case.options, case.command, exits=(0, FAILED, INCONCLUSIVE) if may_stall else (0,))
     record_property("covered", document["covered"])
-    assert all("pending input" in problem for problem in document["problems"])
+    assert problems_except_stalls(document) == []
     assert failures_except_stalls(document) == []
     assert sum(document["faults_injected"].values()) >= 10
 
@@ -197,7 +202,7 @@ def test_correct_twin_is_not_accused(sim, case, record_property):
 def test_rebalance_mistake_does_not_show_with_one_instance(sim, case):
     options = case.options[: -len(TWO_INSTANCES)]
     document = sim.search(options, case.faulty_command(), exits=(0, FAILED, INCONCLUSIVE))
-    assert all("pending input" in problem for problem in document["problems"])
+    assert problems_except_stalls(document) == []
     assert failures_except_stalls(document) == []
     assert "--instances 2" in document["covered"]
 
@@ -271,12 +276,13 @@ def test_share_example_passes_only_with_its_fix(sim, name, failures):
     assert {failure["name"] for failure in document["failures"]} == failures
 
 
-def test_fifty_recorded_runs_replay_without_the_service(sim):
+def test_recorded_runs_replay_without_the_service(sim):
     copy = shutil.copytree(SERVICES, sim.directory / "services")
     sim.search([*TOPICS, "--keep-runs"], [sys.executable, copy / "relay.py"])
     shutil.rmtree(copy)
     folders = [path for path in (sim.directory / "gregor-runs").iterdir() if path.is_dir()]
-    assert len(folders) >= 50
+    assert len(folders) >= 20
+    assert any("rounds = " in (folder / "scenario.toml").read_text() for folder in folders)
     for folder in folders:
         sim.assert_replays(folder)
 

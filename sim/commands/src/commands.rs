@@ -102,6 +102,9 @@ pub struct SingleRunArgs {
     /// Keep the last lines of a service in this file while it runs
     #[arg(long)]
     output_file: Option<PathBuf>,
+    /// Keep the progress of a service in this file while it runs
+    #[arg(long)]
+    status_file: Option<PathBuf>,
     #[arg(long)]
     report: PathBuf,
     #[arg(long)]
@@ -176,14 +179,10 @@ impl SingleRunArgs {
         let options = RunOptions { keep, record, canary: self.canary, ..RunOptions::default() };
         let variant = driver::variant(&job).map_err(CliError::usage)?;
         let mut outcome = if variant.scenario.service().is_some() {
-            service_testing::jobs::run_here(
-                &job,
-                variant,
-                self.out.as_deref(),
-                self.record,
-                self.output_file.as_deref(),
-            )
-            .map_err(cli_error)?
+            let files =
+                service_testing::LiveFiles { output: self.output_file.as_deref(), status: self.status_file.as_deref() };
+            service_testing::jobs::run_here(&job, variant, self.out.as_deref(), self.record, files)
+                .map_err(cli_error)?
         } else {
             let outcome = driver::run_in_process(&job, &variant.scenario, options);
             if let Some(path) = &self.out {

@@ -100,10 +100,33 @@ fn sources(scenario: &Scenario) -> impl Iterator<Item = Source<'_>> {
     of_topics.chain(scenario.service().filter(|service| service.topic.is_empty()).map(Source::without_topic))
 }
 
-/// Returns the records of each workload that describes input, in the order in which they are sent.
+/// Returns the records of each workload that describes input, in the order in which they are sent in the first round.
 pub fn generate(scenario: &Scenario) -> Vec<Vec<InputRecord>> {
+    numbered_from(scenario, 1)
+}
+
+/// Returns the number before that of a round's first input. The probe that precedes the round has it.
+pub fn number_before(scenario: &Scenario, round: u32) -> u32 {
+    (round - 1) * (scenario.input_count() as u32 + 1)
+}
+
+/// Like [`generate`], for any round. Only the ids differ.
+pub fn of_round(scenario: &Scenario, round: u32) -> Vec<Vec<InputRecord>> {
+    numbered_from(scenario, number_before(scenario, round) + 1)
+}
+
+/// Like [`generate`], with only the record that has the number `original`. It gets a higher `number`.
+pub fn copy(scenario: &Scenario, original: u32, number: u32) -> Vec<Vec<InputRecord>> {
+    let wanted = id(number);
+    let mut all = numbered_from(scenario, number - original + 1);
+    for records in &mut all {
+        records.retain(|record| record.id == wanted);
+    }
+    all
+}
+
+fn numbered_from(scenario: &Scenario, mut first: u32) -> Vec<Vec<InputRecord>> {
     let mut all = Vec::new();
-    let mut first = 1;
     for source in sources(scenario) {
         all.push(source.generate(source.records, first));
         first += source.records;
@@ -311,6 +334,19 @@ mod tests {
             let by_key = partition_for_key(record.key.as_ref().unwrap().as_bytes(), 3).0;
             assert_eq!((record.partition, by_key), (index as i32 % 3, index as i32 % 3));
         }
+    }
+
+    #[test]
+    fn later_rounds_and_probes_repeat_the_samples_with_new_ids() {
+        let mut load = ProduceWorkload::new("in");
+        load.traffic.records = Some(2);
+        load.input.values = vec!["a {id}".into(), "b {id}".into()];
+        let scenario = Scenario { workloads: vec![Workload::Produce(load)], ..Scenario::default() };
+        let values = |sources: Vec<Vec<InputRecord>>| Vec::from_iter(sources.concat().into_iter().map(|it| it.value));
+
+        assert_eq!(values(of_round(&scenario, 1)), ["a gr-000001", "b gr-000002"]);
+        assert_eq!(values(copy(&scenario, 2, number_before(&scenario, 2))), ["b gr-000003"]);
+        assert_eq!(values(of_round(&scenario, 2)), ["a gr-000004", "b gr-000005"]);
     }
 
     #[test]

@@ -1,23 +1,27 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
-use crate::{Recording, oracle, password};
+use crate::{LiveFiles, Recording, harness::RunStatus, oracle, password};
 use collections::SortedSet;
 use protocol::wording::counted;
-use runtime::{disk::Disk, task::block_on_real};
-use scenario::{Scenario, TimeSpan, Variant, schedule::OmissionKind};
+use runtime::{disk::Disk, task::block_on_real, time};
+use scenario::{Scenario, TimeSpan, Variant};
 use sim::{
     batch::{BatchError, folder},
-    external::{ServiceSummary, ServiceWarning, UNUSABLE, WarningKind},
+    external::{FaultStatus, ServiceSummary, ServiceWarning, UNUSABLE, WarningKind},
     run::{FailureKind, RunFailure, RunOptions, RunOutcome},
     search::{
         driver::{self, JobResult, ProcessOptions},
         token::SimJob,
     },
 };
-use std::{cell::Cell, path::Path};
+use std::{cell::Cell, path::Path, pin::pin, time::Duration};
 use tempfile::TempDir;
 
-const FIRST_OUTPUT: &str = "first-output.log";
+/// Why a round says nothing about its fault.
+pub(crate) const NEVER_FIRED: &str = "the fault never fired";
+/// The name of the file, beside its scenario, in which a run keeps its status.
+const STATUS: &str = "status.json";
+const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns whether a scenario has a service and faults, but does not say which outputs to expect.
 pub fn needs_baseline(scenario: &Scenario) -> bool {
@@ -29,6 +33,7 @@ pub fn without_faults(scenario: &Scenario) -> Scenario {
     let mut scenario = Scenario { timeline: Vec::new(), ..scenario.clone() };
     if let Some(service) = scenario.service_mut() {
         service.expected = None;
+        service.rounds = None;
     }
     scenario.expect.remove_minimums();
     scenario
@@ -103,18 +108,18 @@ pub fn is_unusable(outcome: &RunOutcome) -> bool {
 }
 
 /// Runs a service in this process, after a run without faults if its scenario needs one. A run that does not pass, or
-/// any if it `records`, is then replayed, and written to `folder`. `output_file` has the service's last lines meanwhile.
+/// any if it `records`, is then replayed, and written to `folder`.
 pub fn run_here(
     job: &SimJob,
     mut variant: Variant,
     folder: Option<&Path>,
     records: bool,
-    output_file: Option<&Path>,
+    files: LiveFiles<'_>,
 ) -> Result<RunOutcome, BatchError> {
     let scenario = &mut variant.scenario;
     let mut warnings = Vec::new();
     let live = |scenario: &Scenario| {
-        let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed, output_file))?;
+        let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed, files))?;
         block_on_real(crate::keep_output(scenario, &mut outcome, &recording.output, folder));
         Ok::<_, BatchError>((outcome, recording))
     };
@@ -136,14 +141,11 @@ pub fn run_here(
         warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
     let (mut outcome, recording) = live(scenario)?;
-    let omitted = outcome.omitted_steps.iter().filter(|omitted| omitted.kind != OmissionKind::Unfinished);
-    let omitted: SortedSet<usize> = omitted.map(|omitted| omitted.step).collect();
-    // The further steps of a planned run only prepare its first.
-    let is_first_omitted = scenario.generated.is_none() && omitted.contains(&0);
-    let is_all_omitted = (1..=omitted.len()).contains(&scenario.timeline.len());
-    let is_inconclusive = outcome.has_passed() && (is_first_omitted || is_all_omitted);
+    let has_passed = outcome.has_passed();
     let summary = outcome.service.get_or_insert_default();
-    summary.inconclusive = is_inconclusive.then(|| "the fault never fired".into());
+    if has_passed && summary.fault_status != FaultStatus::Fired {
+        summary.inconclusive.get_or_insert_with(|| NEVER_FIRED.into());
+    }
     summary.warnings.append(&mut warnings);
     if is_unusable(&outcome) || !(records || (!outcome.has_passed() && folder.is_some())) {
         return Ok(outcome);
@@ -193,7 +195,9 @@ pub fn read_recording(run: &str) -> Result<Recording, BatchError> {
 
 /// Runs a job with a service in a child process. Dropping the future ends the run and all its processes.
 async fn run_in_child(job: SimJob, options: ProcessOptions<'_>) -> Result<JobResult, BatchError> {
-    let outcome = driver::rerun(&job, options).await?;
+    // The child reports a scenario that cannot be read.
+    let further_rounds = driver::variant(&job).map_or(0, |variant| variant.scenario.rounds() - 1);
+    let outcome = driver::rerun(&job, ProcessOptions { further_rounds, ..options }).await?;
     let replay_hash = outcome.service.as_ref().and_then(|summary| summary.replay_hash.clone());
     Ok(JobResult { job, other_hash: replay_hash.filter(|hash| *hash != outcome.hash), outcome })
 }
@@ -236,27 +240,37 @@ impl ServiceRunner {
         Ok(Self { name: name.to_owned(), scratch: TempDir::with_prefix("gregor-scenarios-")?, started: Cell::new(0) })
     }
 
-    pub async fn run(
-        &self,
-        scenario: &Scenario,
-        folder: Option<&Path>,
-        records: bool,
-    ) -> Result<JobResult, BatchError> {
-        let number = self.started.replace(self.started.get() + 1);
-        let path = self.scratch.path().join(format!("{number}/{}.toml", self.name));
-        folder::write(&path, scenario.to_toml().as_bytes()).await?;
-        let job =
-            SimJob { source: path.to_string_lossy().into_owned(), seed: scenario.seeds_or_default()[0], mutant: None };
-        let output_file = (number == 0).then(|| self.scratch.path().join(FIRST_OUTPUT));
-        let options =
-            ProcessOptions { folder, records, output_file: output_file.as_deref(), ..ProcessOptions::default() };
-        run_in_child(job, options).await
+    /// Runs a scenario, and keeps nothing but its result.
+    pub async fn run(&self, scenario: &Scenario) -> Result<JobResult, BatchError> {
+        self.follow(scenario, ProcessOptions::default(), |_| {}).await
     }
 
-    /// Returns the last lines of the service in the first run, even if that was cut off.
-    pub fn first_output(&self) -> String {
-        let bytes = Disk::real_unchecked(self.scratch.path()).read(FIRST_OUTPUT).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+    /// Runs a scenario, and meanwhile passes its status to `on_status` from time to time.
+    pub async fn follow(
+        &self,
+        scenario: &Scenario,
+        options: ProcessOptions<'_>,
+        mut on_status: impl FnMut(RunStatus),
+    ) -> Result<JobResult, BatchError> {
+        let number = self.started.replace(self.started.get() + 1);
+        let directory = self.scratch.path().join(number.to_string());
+        let path = directory.join(format!("{}.toml", self.name));
+        folder::write(&path, scenario.to_toml().as_bytes()).await?;
+
+        let job =
+            SimJob { source: path.to_string_lossy().into_owned(), seed: scenario.seeds_or_default()[0], mutant: None };
+        let status_file = directory.join(STATUS);
+        let mut running = pin!(run_in_child(job, ProcessOptions { status_file: Some(&status_file), ..options }));
+        loop {
+            if let Ok(done) = time::timeout(STATUS_INTERVAL, running.as_mut()).await {
+                return done;
+            }
+            let bytes = Disk::real_unchecked(&directory).read(STATUS).unwrap_or_default();
+            // The child may be writing it.
+            if let Ok(status) = serde_json::from_slice(&bytes) {
+                on_status(status);
+            }
+        }
     }
 }
 

@@ -58,7 +58,7 @@ pub struct Minimization<'a> {
 }
 
 async fn run(runner: &ServiceRunner, scenario: &Scenario) -> Result<RunOutcome, MinimizationError> {
-    let outcome = runner.run(scenario, None, false).await.map_err(MinimizationError::Batch)?.outcome;
+    let outcome = runner.run(scenario).await.map_err(MinimizationError::Batch)?.outcome;
     match is_unusable(&outcome) {
         true => Err(MinimizationError::Unusable(Box::new(outcome))),
         false => Ok(outcome),

@@ -68,18 +68,22 @@ pub fn with_short_waits(scenario: &Scenario) -> Scenario {
     scenario
 }
 
+/// The files that show a run while it is under way.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LiveFiles<'a> {
+    /// Has the last lines that the service has printed, and all of them once the run has ended.
+    pub output: Option<&'a Path>,
+    /// Has how far the run has got.
+    pub status: Option<&'a Path>,
+}
+
 /// Runs a scenario's service against the simulated cluster, in real time. No process is left when it returns.
-/// `output_file` has the last lines of the service while it runs.
 ///
 /// # Errors
 /// The host has no free port, or its temporary directory cannot be written.
-pub async fn run_live(
-    scenario: &Scenario,
-    seed: u64,
-    output_file: Option<&Path>,
-) -> io::Result<(RunOutcome, Recording)> {
+pub async fn run_live(scenario: &Scenario, seed: u64, files: LiveFiles<'_>) -> io::Result<(RunOutcome, Recording)> {
     let (mut host, link) = Host::open(scenario).await?;
-    if let Some(path) = output_file {
+    if let Some(path) = files.output {
         host.mirror_output(path.to_owned());
     }
     let (pacer, source) = Pacer::start(link.events)?;
@@ -87,10 +91,17 @@ pub async fn run_live(
     let ports = link.ports.clone();
     let scenario = with_short_waits(scenario);
     let harness = Harness::simulated(&scenario, (link.ports, link.commands), source);
+    if let Some(path) = files.status {
+        harness.report_status_to(host.mirror_status(path.to_owned()));
+    }
     let options =
         RunOptions { external: Some(Arc::new(harness)), start_date_ms: Some(start_date_ms), ..RunOptions::default() };
     let ran = task::blocking(move || run::run(&scenario, seed, options)).await;
     let output = host.close().await;
+    if let Some(path) = files.output {
+        // The verdict does not depend on the file.
+        folder::write(path, whole_output(&output).as_bytes()).await.ok();
+    }
     let mut outcome = ran?;
     let (events, lag) = pacer.stop().await;
     attach_output(&mut outcome, &output);
@@ -124,6 +135,12 @@ pub fn attach_output(outcome: &mut RunOutcome, output: &[String]) {
     }
 }
 
+/// Returns what all instances have printed, as one text.
+fn whole_output(output: &[String]) -> String {
+    let titled = |(instance, text)| format!("--- service {instance} ---\n{text}\n");
+    if output.len() == 1 { output.concat() } else { (1..).zip(output).map(titled).collect() }
+}
+
 /// Writes all that a service has printed to a file, if it cannot be tested or fails without faults, and names the file
 /// in the explanation. The file is beside the run directory `folder`, or else in the temporary directory.
 pub async fn keep_output(scenario: &Scenario, outcome: &mut RunOutcome, output: &[String], folder: Option<&Path>) {
@@ -134,8 +151,7 @@ pub async fn keep_output(scenario: &Scenario, outcome: &mut RunOutcome, output: 
     if !is_wanted || output.iter().all(|text| text.trim().is_empty()) {
         return;
     }
-    let titled = |(instance, text)| format!("--- service {instance} ---\n{text}\n");
-    let text = if output.len() == 1 { output.concat() } else { (1..).zip(output).map(titled).collect() };
+    let text = whole_output(output);
     let write = async || -> Result<PathBuf, BatchError> {
         let temporary = tempfile::Builder::new().prefix("gregor-service-").suffix(".log").disable_cleanup(true).clone();
         let path = match folder {

@@ -1,11 +1,13 @@
-//! Pure. Plans the runs of a search from what a service does without faults.
+//! Pure. Plans the faults of a search from what a service does without faults.
 //!
 //! Faults that are tied to requests find far more than faults that are tied to the clock, and their failures repeat
 //! (Meiklejohn et al., "Service-Level Fault Injection Testing", 2021). Single faults come first, because a kill excuses
-//! the duplicates that another fault causes. Each kind of fault is tried once before any is tried at a second request.
+//! the duplicates that another fault causes. Each kind of fault is tried once before any is tried at a second request:
+//! a `pass` is the place of that request in the order in which they are tried.
 
 mod calls;
 mod errors;
+mod order;
 
 use client::PartitionName;
 use errors::{ApiErrors, errors_of};
@@ -22,9 +24,13 @@ use scenario::{
 };
 use serde::Deserialize;
 use sim::{external::ServiceProfile, search::swarm::KeyedRng};
+use std::time::Duration;
 
 /// The name of the failure of a service that makes no progress.
 pub const STALLED: &str = "stalled";
+
+/// The name of a run or a round without faults.
+pub(crate) const NO_FAULT: &str = "no fault";
 
 /// The APIs that decide the fate of a record.
 const DECISIVE: [ApiKey; 5] =
@@ -63,6 +69,8 @@ const CLUSTER_FAULTS: [FaultKind; 9] = [
 /// The part of a search that a plan belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
+    /// No fault: the service must do the same as in its first run.
+    NoFault,
     /// Kills and restarts of the service.
     Process,
     /// Delays, lost responses, errors and outages of each API that it uses.
@@ -77,19 +85,36 @@ pub enum Stage {
     Combinations,
 }
 
-/// One run of a search.
+/// One fault of a search, or one combination. It gets a round of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The part of the search.
     pub stage: Stage,
-    /// What it has in common with the plans that inject the same fault at another request. Combinations have none.
+    /// What it has in common with the plans that inject the same fault at another request. A search can pass
+    /// without the plans that have none.
     pub kind: Option<String>,
     /// Its faults in a few words.
     pub name: String,
     /// Whether its fault waits for a request that the service need not send: after a restart, or in every run.
     pub may_not_fire: bool,
-    /// The scenario, with its seed. Every step is optional, and the first has the fault that the plan is about.
+    /// Whether it must be the first round of a run, because earlier input may keep its fault from showing anything.
+    pub opens_run: bool,
+    /// About how long its round takes, if it has a single fault.
+    pub time: Duration,
+    /// The scenario of a run with only this round, with its seed. Every step is optional, and the first has the fault
+    /// that the plan is about.
     pub scenario: Scenario,
+}
+
+impl Plan {
+    pub(crate) fn new(stage: Stage, kind: Option<String>, name: String, scenario: Scenario) -> Self {
+        Self { stage, kind, name, may_not_fire: false, opens_run: false, time: Duration::ZERO, scenario }
+    }
+
+    /// Returns whether a step has this fault.
+    fn has(&self, fault: FaultKind) -> bool {
+        self.scenario.timeline.iter().any(|step| step.fault == Some(fault))
+    }
 }
 
 /// A message at which a step happens.
@@ -214,8 +239,8 @@ impl Planner<'_> {
     }
 
     /// Returns the trigger at the request that has this place in [`ORDINALS`], if the service sends that many.
-    fn trigger(&self, at: fn(ApiKey, u64) -> Trigger, api: ApiKey, round: usize) -> Option<Trigger> {
-        ORDINALS.into_iter().filter(|nth| *nth <= self.count(at(api, 1))).nth(round).map(|nth| at(api, nth))
+    fn trigger(&self, at: fn(ApiKey, u64) -> Trigger, api: ApiKey, pass: usize) -> Option<Trigger> {
+        ORDINALS.into_iter().filter(|nth| *nth <= self.count(at(api, 1))).nth(pass).map(|nth| at(api, nth))
     }
 
     /// Returns whether the search writes aborted input.
@@ -239,50 +264,56 @@ impl Planner<'_> {
     /// Returns a plan whose `kind` ends with the API of its trigger.
     fn plan(&self, stage: Stage, kind: String, at: Trigger, steps: impl IntoIterator<Item = TimelineStep>) -> Plan {
         let name = format!("{kind} {}", at.nth());
-        let scenario = self.with_timeline(Vec::from_iter(steps));
-        Plan { stage, kind: Some(kind), name, may_not_fire: false, scenario }
+        Plan::new(stage, Some(kind), name, self.with_timeline(Vec::from_iter(steps)))
     }
 
-    /// Returns the plans with one fault: first one of each kind, taken from the stages in turn. `alone` plans for one
-    /// instance, with which the faults run that need no second. A second would wait for a heartbeat after each start.
+    /// Returns the plan of a round without faults.
+    pub(crate) fn without_fault(&self) -> Plan {
+        Plan::new(Stage::NoFault, None, NO_FAULT.into(), self.with_timeline(Vec::new()))
+    }
+
+    /// Returns the plans with one fault: first one of each kind, the likely and cheap before the others. `alone` plans
+    /// for one instance, with which the faults run that need no second. A second would wait for a heartbeat after each
+    /// start.
     pub fn enumerate(&self, alone: &Self) -> Vec<Plan> {
-        let of_round = |round| {
+        let of_pass = |pass| {
             let stages = [
-                alone.calls(round),
-                alone.process(round),
-                alone.requests(round),
-                alone.cluster(round),
-                self.rebalances(round),
+                alone.calls(pass),
+                alone.process(pass),
+                alone.requests(pass),
+                alone.cluster(pass),
+                self.rebalances(pass),
             ];
-            let mut ranked: Vec<_> = stages.into_iter().flat_map(|plans| plans.into_iter().enumerate()).collect();
-            ranked.sort_by_key(|(rank, _)| *rank);
-            ranked.into_iter().map(|(_, plan)| plan)
+            alone.in_order(stages.concat())
         };
-        (0..ORDINALS.len()).flat_map(of_round).collect()
+        let mut all: Vec<Plan> = (0..ORDINALS.len()).flat_map(of_pass).collect();
+        all.sort_by_key(|plan| plan.kind.is_none());
+        all
     }
 
-    fn process(&self, round: usize) -> Vec<Plan> {
+    fn process(&self, pass: usize) -> Vec<Plan> {
         // A kill alone can find an early commit too, but only by winning a race, so its failure repeats less often.
-        let mut all = if round == 0 { self.holds_until_commit() } else { Vec::new() };
-        all.extend(self.hold_until_response(round));
+        let mut all = if pass == 0 { self.holds_until_commit() } else { Vec::new() };
+        all.extend(self.hold_until_response(pass));
+        all.extend(self.kill_before_first_commit().filter(|_| pass == 0));
         let mut add = |verb: &str, at: Trigger, step| {
             all.push(self.plan(Stage::Process, format!("{verb} {}", at.describe()), at, [step]));
         };
-        let fetch = self.trigger(Trigger::After, self.fetch_api(), round);
-        if let Some(at) = fetch.filter(|_| round == 0 && self.tries_aborted_input()) {
+        let fetch = self.trigger(Trigger::After, self.fetch_api(), pass);
+        if let Some(at) = fetch.filter(|_| pass == 0 && self.tries_aborted_input()) {
             add("abort an input transaction", at, at.step(FaultKind::AbortedInput, None));
         }
-        let around = |api| [Trigger::Before, Trigger::After].map(|at| self.trigger(at, api, round));
+        let around = |api| [Trigger::Before, Trigger::After].map(|at| self.trigger(at, api, pass));
         for at in DECISIVE.into_iter().flat_map(around).flatten().chain(fetch) {
             add("kill", at, at.kill());
         }
         if let Some((at, lock_ms)) = fetch.zip(self.profile.lock_ms) {
             add("pause until the locks expire", at, at.step(FaultKind::ClientPause, Some(lock_ms + DELAY_MS)));
         }
-        if let Some(at) = self.trigger(Trigger::Before, api::PRODUCE, round).or(fetch) {
+        if let Some(at) = self.trigger(Trigger::Before, api::PRODUCE, pass).or(fetch) {
             add("SIGTERM", at, at.step(FaultKind::ClientRestart, Some(DOWNTIME_MS)));
         }
-        if let Some(at) = self.trigger(Trigger::Before, api::PRODUCE, round) {
+        if let Some(at) = self.trigger(Trigger::Before, api::PRODUCE, pass) {
             // It arrives once the next process has begun to write, too late for any look at the output.
             let late = TimelineStep {
                 delay: Some(TimeSpan::millis(TIMELINE_MS)),
@@ -294,9 +325,19 @@ impl Planner<'_> {
         all
     }
 
+    /// Returns the plan that restarts a service whose group has no offsets yet.
+    fn kill_before_first_commit(&self) -> Option<Plan> {
+        let at = Trigger::After(api::FETCH, 1);
+        if !self.profile.joins_group || self.count(at) == 0 {
+            return None;
+        }
+        let name = "kill before the first commit".to_owned();
+        Some(Plan { name: name.clone(), opens_run: true, ..self.plan(Stage::Process, name, at, [at.kill()]) })
+    }
+
     /// Returns the plan that kills a service as soon as it responds to an HTTP request, while its output cannot leave.
-    fn hold_until_response(&self, round: usize) -> Option<Plan> {
-        let nth = ORDINALS[round];
+    fn hold_until_response(&self, pass: usize) -> Option<Plan> {
+        let nth = ORDINALS[pass];
         if self.service().input_url.is_none() || !self.uses(api::PRODUCE) || nth > self.base.input_count() as u64 {
             return None;
         }
@@ -339,27 +380,26 @@ impl Planner<'_> {
     }
 
     /// Returns the faults of each API that the service uses. Those of the APIs that it uses for each batch come first.
-    fn requests(&self, round: usize) -> Vec<Plan> {
+    fn requests(&self, pass: usize) -> Vec<Plan> {
         let used = API_TABLE.iter().filter(|api| self.profile.apis.contains(api.name)).map(|api| api.key);
         let mut all = Vec::new();
         for api in DECISIVE.into_iter().chain(OF_EACH_BATCH) {
             // A Fetch is sent long before its records exist.
             let at = if matches!(api, api::FETCH | api::SHARE_FETCH) { Trigger::After } else { Trigger::Before };
             // Which records a failed write takes with it depends on its place in a batch, so each is a kind of its own.
-            let rounds =
-                if api != api::PRODUCE { round..round + 1 } else { 0..ORDINALS.len() * usize::from(round == 0) };
-            for (round, at) in rounds.filter_map(|round| Some((round, self.trigger(at, api, round)?))) {
+            let passes = if api != api::PRODUCE { pass..pass + 1 } else { 0..ORDINALS.len() * usize::from(pass == 0) };
+            for (pass, at) in passes.filter_map(|pass| Some((pass, self.trigger(at, api, pass)?))) {
                 // An outage covers the later requests too.
                 let faults =
-                    self.faults_of(api, at).into_iter().filter(|(_, steps)| round == 0 || !is_outage(&steps[0]));
+                    self.faults_of(api, at).into_iter().filter(|(_, steps)| pass == 0 || !is_outage(&steps[0]));
                 let plans = faults.map(|(name, steps)| self.plan(Stage::Requests, name, at, steps));
                 all.extend(plans.map(|it| {
-                    if api == api::PRODUCE && round > 0 { Plan { kind: Some(it.name.clone()), ..it } } else { it }
+                    if api == api::PRODUCE && pass > 0 { Plan { kind: Some(it.name.clone()), ..it } } else { it }
                 }));
             }
         }
         // A service may check the writes to one topic, and not those to another.
-        for topic in self.several_outputs().filter(|_| round == 0) {
+        for topic in self.several_outputs().filter(|_| pass == 0) {
             let at = Trigger::Before(api::PRODUCE, 1);
             for (name, mut steps) in
                 self.faults_of(api::PRODUCE, at).into_iter().filter(|(_, steps)| steps[0].duration.is_none())
@@ -369,18 +409,21 @@ impl Planner<'_> {
                 all.push(Plan { name: name.clone(), ..self.plan(Stage::Requests, name, at, steps) });
             }
         }
-        for api in used.filter(|api| round == 0 && !DECISIVE.contains(api) && !OF_EACH_BATCH.contains(api)) {
+        for api in used.filter(|api| pass == 0 && !DECISIVE.contains(api) && !OF_EACH_BATCH.contains(api)) {
             let Some(at) = self.restart_for(api) else { continue };
             for (name, mut steps) in self.faults_of(api, at) {
                 if steps[0].delay.is_some() {
                     steps[0].duration = None;
                     steps[0].until = Some(Measure::Responses(api).changes());
                 }
-                let name = format!("{name} after a kill");
-                let steps = steps.into_iter().chain([at.kill()]);
+                // A running member sends the next heartbeat by itself.
+                let kill = (api != api::HEARTBEAT).then(|| at.kill());
+                let name = if kill.is_some() { format!("{name} after a kill") } else { name };
+                let steps = steps.into_iter().chain(kill);
                 all.push(Plan {
                     name: name.clone(),
                     may_not_fire: true,
+                    opens_run: api == api::LIST_OFFSETS,
                     ..self.plan(Stage::Requests, name, at, steps)
                 });
             }
@@ -432,19 +475,19 @@ impl Planner<'_> {
     }
 
     /// Returns each fault of a broker, on the leader that the service is about to use, and the loss of each coordinator.
-    fn cluster(&self, round: usize) -> Vec<Plan> {
-        let written = self.trigger(Trigger::Before, api::PRODUCE, round).and_then(|at| {
+    fn cluster(&self, pass: usize) -> Vec<Plan> {
+        let written = self.trigger(Trigger::Before, api::PRODUCE, pass).and_then(|at| {
             let (topic, index) = self.profile.produced_partitions.get(at.nth() as usize - 1)?.as_ref()?;
             Some((at, PartitionName::new(topic, PartitionIndex(*index))))
         });
         let input = PartitionName::new(&self.service().topic, PartitionIndex(0));
-        let read = self.trigger(Trigger::After, self.fetch_api(), round).map(|at| (at, input.clone()));
+        let read = self.trigger(Trigger::After, self.fetch_api(), pass).map(|at| (at, input.clone()));
         let leader = |(at, tp): &(Trigger, PartitionName), fault| (*at, NodeSelector::Leader(tp.clone()), fault);
         // The other faults at further requests are left to the combinations.
-        let faults = CLUSTER_FAULTS.into_iter().take(if round == 0 { CLUSTER_FAULTS.len() } else { 1 });
+        let faults = CLUSTER_FAULTS.into_iter().take(if pass == 0 { CLUSTER_FAULTS.len() } else { 1 });
         let mut all =
             Vec::from_iter(faults.filter_map(|fault| Some(leader(written.as_ref().or(read.as_ref())?, fault))));
-        if round == 0 {
+        if pass == 0 {
             all.extend(written.and(read).map(|read| leader(&read, FaultKind::Kill)));
             let acknowledge = self.trigger(Trigger::Before, api::SHARE_ACKNOWLEDGE, 0);
             all.extend(acknowledge.map(|at| (at, NodeSelector::ShareCoordinator(input), FaultKind::Kill)));
@@ -465,19 +508,19 @@ impl Planner<'_> {
         all.into_iter().filter(|_| self.base.cluster.brokers >= 3).map(plan).collect()
     }
 
-    fn rebalances(&self, round: usize) -> Vec<Plan> {
+    fn rebalances(&self, pass: usize) -> Vec<Plan> {
         let mut all = Vec::new();
-        let Some(fetch) = self.trigger(Trigger::After, self.fetch_api(), round).filter(|_| self.service().clients > 1)
+        let Some(fetch) = self.trigger(Trigger::After, self.fetch_api(), pass).filter(|_| self.service().clients > 1)
         else {
             return all;
         };
-        let before = DECISIVE.into_iter().filter_map(|api| self.trigger(Trigger::Before, api, round));
+        let before = DECISIVE.into_iter().filter_map(|api| self.trigger(Trigger::Before, api, pass));
         for at in before.chain([fetch]) {
             let kind = format!("pause an instance {}", at.describe());
             all.push(self.plan(Stage::Rebalances, kind, at, [at.step(FaultKind::ClientPause, Some(REBALANCE_MS))]));
         }
-        let survivor = NodeSelector::Service(round as i32 % 2 + 1);
-        let other = NodeSelector::Service((round as i32 + 1) % 2 + 1);
+        let survivor = NodeSelector::Service(pass as i32 % 2 + 1);
+        let other = NodeSelector::Service((pass as i32 + 1) % 2 + 1);
         // The hold keeps the survivor in the middle of a batch until it learns of the rebalance.
         let hold = self.uses(api::PRODUCE).then(|| on(survivor, fetch.hold(api::PRODUCE, REBALANCE_MS)));
         for (verb, fault, downtime) in
@@ -499,7 +542,7 @@ impl Planner<'_> {
         let has_kill = steps.iter().any(|step| step.fault == Some(FaultKind::ClientKill));
         let name = format!("seed {seed}: {}", names.join(", "));
         let scenario = self.with_timeline(steps.clone());
-        let mut plan = Plan { stage: Stage::Combinations, kind: None, name, may_not_fire: false, scenario };
+        let mut plan = Plan::new(Stage::Combinations, None, name, scenario);
         plan.scenario.seeds = vec![seed];
         plan.scenario.generated = Some(Generated { budget: Budget::Within, pinned: false });
         let rate_per_s = (self.base.input_count() as u32).div_ceil(3);
@@ -612,9 +655,33 @@ mod tests {
             assert_eq!(plans.iter().filter(|other| other.name == plan.name).count(), 1, "{}", plan.name);
         }
         assert!(plans.iter().any(|plan| plan.scenario.service().unwrap().waits_for_timeouts));
-        let first = plans.iter().take(4).map(|plan| (plan.stage, plan.scenario.service().unwrap().clients));
-        let expected = [(Stage::Process, 1), (Stage::Requests, 1), (Stage::Cluster, 1), (Stage::Rebalances, 2)];
-        assert_eq!(Vec::from_iter(first), expected);
+        for plan in plans.iter().filter(|plan| plan.stage != Stage::Combinations) {
+            let instances = if plan.stage == Stage::Rebalances { 2 } else { 1 };
+            assert_eq!(plan.scenario.service().unwrap().clients, instances, "{}", plan.name);
+        }
+    }
+
+    #[test]
+    fn faults_without_a_restart_come_first_when_a_start_is_slow_and_those_of_a_start_last() {
+        let base = base(1);
+        let used = profile(&["Produce", "Fetch", "OffsetCommit", "OffsetFetch"].map(|api| (api, 6)));
+        let first_of_each_kind = |start_ms| {
+            let profile = ServiceProfile { start_ms, ..used.clone() };
+            let planner = planner(&base, &profile);
+            let mut kinds = collections::SortedSet::new();
+            let mut plans = planner.enumerate(&planner);
+            plans.retain(|plan| kinds.insert(plan.kind.clone()));
+            Vec::from_iter(plans.into_iter().map(|plan| plan.name))
+        };
+
+        let quick = first_of_each_kind(300);
+        let slow = first_of_each_kind(20_000);
+        assert_eq!(quick[0], "hold Produce 1 until a commit, then kill");
+        assert!(slow[..6].iter().all(|name| !name.contains("kill")), "{slow:?}");
+        assert!(slow[..6].iter().any(|name| name == "INVALID_RECORD for Produce 2"), "{slow:?}");
+        for names in [quick, slow] {
+            assert!(names.iter().rev().take(5).all(|name| name.ends_with("OffsetFetch after a kill")), "{names:?}");
+        }
     }
 
     #[test]
@@ -629,12 +696,14 @@ mod tests {
             sent,
             answered,
             repeated: vec![],
+            is_of_start: false,
         };
         let calls = vec![
             call("Database INSERT orders", CallEffect::Commits, vec![1, 2, 3], vec![1, 2, 3]),
             call("Database SELECT outbox", CallEffect::Reads, vec![], vec![1, 2, 3]),
             CallProfile { repeated: vec![(3, 2)], ..call("Database SET", CallEffect::Commits, vec![3], vec![3]) },
             call("Database2 request", CallEffect::Unknown, vec![], vec![]),
+            CallProfile { is_of_start: true, ..call("Database INSERT history", CallEffect::Commits, vec![], vec![]) },
         ];
         let profile = ServiceProfile { calls, ..profile(&[("OffsetCommit", 6)]) };
         let planner = planner(&base, &profile);
@@ -644,6 +713,8 @@ mod tests {
             assert_eq!(Scenario::parse(&plan.scenario.to_toml()).as_ref(), Ok(&plan.scenario), "{}", plan.name);
             assert_eq!(plans.iter().filter(|other| other.name == plan.name).count(), 1, "{}", plan.name);
         }
+        let first_of_start = plans.iter().position(|plan| plan.name.contains("history")).unwrap();
+        assert!(plans[first_of_start..].iter().all(|plan| plan.name.contains("history") && plan.kind.is_none()));
         let conditions = plans.iter().filter_map(|plan| plan.scenario.timeline[0].when.as_ref());
         let has_condition = |text: &str| conditions.clone().any(|condition| condition.to_string() == text);
         assert!(has_condition("responses(Database SELECT outbox) has 2"));

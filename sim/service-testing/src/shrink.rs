@@ -3,6 +3,7 @@
 use crate::search::{Planner, SearchOptions};
 use scenario::{OutputCounts, ProduceWorkload, Scenario, TimelineStep, Workload, condition::Measure, fault::FaultKind};
 use sim::external::ServiceProfile;
+use std::ops::Range;
 
 /// An input is not shortened below this, because later requests must still exist.
 const RECORDS_MIN: u64 = 24;
@@ -21,6 +22,37 @@ fn changed(base: &Scenario, change: impl FnOnce(&mut Scenario)) -> Option<Scenar
 
 /// Returns valid scenarios that are smaller, the largest reduction first.
 pub fn smaller(base: &Scenario) -> Vec<Scenario> {
+    [with_fewer_rounds(base), with_less_in_each_round(base)].concat()
+}
+
+/// Returns the scenarios without some rounds before the last: without halves of them, then quarters, and so on.
+fn with_fewer_rounds(base: &Scenario) -> Vec<Scenario> {
+    let last = base.rounds();
+    let mut candidates = Vec::new();
+    let mut count = last - 1;
+    while count > 0 {
+        for first in (1..last).step_by(count as usize) {
+            candidates.extend(changed(base, |one| remove_rounds(one, first..last.min(first + count))));
+        }
+        count /= 2;
+    }
+    candidates
+}
+
+fn remove_rounds(scenario: &mut Scenario, removed: Range<u32>) {
+    let count = removed.len() as u32;
+    let rounds = scenario.rounds() - count;
+    scenario.timeline.retain(|step| !removed.contains(&step.round()));
+    for step in &mut scenario.timeline {
+        let round = if step.round() >= removed.end { step.round() - count } else { step.round() };
+        step.round = (rounds > 1).then_some(round);
+    }
+    if let Some(service) = scenario.service_mut() {
+        service.rounds = (rounds > 1).then_some(rounds);
+    }
+}
+
+fn with_less_in_each_round(base: &Scenario) -> Vec<Scenario> {
     let steps = 0..base.timeline.len();
     let alone = steps.clone().filter(|_| base.timeline.len() > 2);
     let alone = alone.map(|index| changed(base, |one| one.timeline = vec![base.timeline[index].clone()]));
@@ -78,6 +110,11 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
             input.traffic.rate_per_s = ProduceWorkload::new(&input.topic).traffic.rate_per_s;
         }
     });
+    // The planner knows only single rounds.
+    if base.rounds() > 1 {
+        return Vec::from_iter(in_lockstep);
+    }
+
     let steady = in_lockstep.as_ref().unwrap_or(base);
     let options = SearchOptions::default();
     let planner = Planner { base: steady, profile, options: &options };
@@ -106,6 +143,28 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn candidates_keep_only_the_rounds_that_the_failure_needs() {
+        let text = r#"
+title = "t"
+duration = "30s"
+topic = [{ name = "out" }]
+workload = [{ kind = "service", command = ["x"], input_command = ["y"], output = ["out"], rounds = 5 }]
+timeline = [
+  { round = 2, at = "1s", fault = "client-restart" },
+  { round = 3, at = "1s", fault = "client-pause" },
+  { round = 5, at = "1s", fault = "client-kill" },
+]
+"#;
+        let has = |one: &Scenario, fault| one.timeline.iter().any(|step| step.fault == Some(fault));
+        let still_fails = |one: &Scenario| has(one, FaultKind::ClientPause) && has(one, FaultKind::ClientKill);
+        let steps =
+            std::iter::successors(Scenario::parse(text).ok(), |best| smaller(best).into_iter().find(still_fails));
+        let best = steps.last().unwrap();
+        assert_eq!(best.rounds(), 2);
+        assert_eq!(Vec::from_iter(best.timeline.iter().map(TimelineStep::round)), [1, 2]);
+    }
 
     #[test]
     fn candidates_shrink_until_one_step_one_instance_and_short_input_remain() {

@@ -1,31 +1,38 @@
 //! Searches for the faults that break a service: runs it without faults, and then with the faults that its
 //! requests suggest.
+//!
+//! Each run is a child process with its own cluster, and starts the service once. It plays one plan after another, each
+//! in a round with its own input and verdict, until one does not pass. The queue gives a run the more plans, the longer
+//! its service takes to start.
 
+mod baseline;
 mod load;
+mod queue;
+mod repetition;
 pub mod results;
 
 use crate::{
     explanation::output_paragraph,
-    jobs::{
-        ServiceRunner, blame_baseline, distinguish_outputs, expect_outputs_of, failure_name, is_unusable,
-        without_faults,
-    },
-    search::{Plan, Planner, STALLED, SearchOptions},
+    harness::RunStatus,
+    jobs::ServiceRunner,
+    search::{NO_FAULT, Plan, Planner, SearchOptions},
 };
-use futures_util::{FutureExt, StreamExt, future::try_join_all, stream::FuturesUnordered};
+use baseline::Baseline;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use load::{HostLoad, SAMPLE_INTERVAL};
-use results::{SearchEnding, SearchedRun, ServiceSearchReport};
+use protocol::wording::counted;
+use queue::PlanQueue;
+use results::{RunUnderWay, SearchEnding, SearchedRound, ServiceSearchReport, Suspect};
 use runtime::{task, time};
 use scenario::Scenario;
 use sim::{
     batch::{BatchError, folder},
-    external::{ServiceProfile, ServiceSummary},
-    run::FailureKind,
-    search::driver::JobResult,
+    external::{PassedRound, ServiceSummary},
+    loading,
+    search::driver::ProcessOptions,
 };
 use std::{
     cell::{Cell, RefCell},
-    collections::VecDeque,
     path::{Path, PathBuf},
     pin::{Pin, pin},
     time::Duration,
@@ -36,10 +43,11 @@ const FURTHER_RUNS_TIME: Duration = Duration::from_secs(150);
 /// The most time before its limit that a search keeps free for the last runs, which may wait for a client's timeouts.
 const LAST_RUNS_TIME: Duration = Duration::from_secs(120);
 const SEEDS: u64 = 20;
-/// How often a failed run is repeated to measure its rate.
-const REPEATS: usize = 4;
-/// A slow run is repeated less often, so that its repetitions take about this long at most.
-const REPEATS_TIME: Duration = Duration::from_secs(60);
+/// For this many times the time that a service takes to start, no run is started only so that runs can overlap. The
+/// likeliest faults may well end the search by then.
+const ALONE_TIME_IN_STARTS: u32 = 10;
+/// If this many runs end because the service does not go on, before any has had a second round, it probably never does.
+const EARLY_ENDS_MAX: usize = 3;
 
 /// How long a search goes on.
 pub struct SearchLimits {
@@ -63,18 +71,18 @@ pub struct SearchResources<'a> {
 
 /// What a search reports while it runs.
 pub enum SearchEvent<'a> {
-    /// It has begun to do this.
+    /// It is doing this, in a few words that replace the previous ones.
     Doing(&'a str),
+    /// A sentence or two about what it does next, and why.
+    Note(&'a str),
     /// The run without faults has passed, with the scenario that expects its outputs, and the time that it took.
     Measured(&'a Scenario, &'a ServiceSummary, Duration),
-    /// Two runs at once gave different results, so the runs now take turns.
-    RunsInterfere,
     /// The runs with faults begin.
     Planned,
-    /// A run with faults has finished.
-    Finished(&'a SearchedRun),
-    /// The runs have ended, and this is the first with its cause of a failure, or of pending input.
-    Found(&'a SearchedRun),
+    /// A round with faults has finished.
+    Finished(&'a SearchedRound),
+    /// The runs have ended, and this round stands for its cause of a failure, or of pending input.
+    Found(&'a SearchedRound),
 }
 
 struct Search<'a> {
@@ -82,11 +90,19 @@ struct Search<'a> {
     resources: &'a SearchResources<'a>,
     on_event: &'a dyn Fn(SearchEvent<'_>),
     runner: ServiceRunner,
-    /// After this, only the first run of a kind of fault starts.
+    /// The file with what the service prints in its first run.
+    first_log: PathBuf,
+    /// After this, only the first plan of a kind of fault starts.
     last_start: Option<time::Instant>,
     jobs: Cell<Option<usize>>,
-    /// The number of runs that have started, except for repetitions.
+    /// Whether further runs without faults have agreed with the first. Until then, no runs overlap.
+    is_compared: Cell<bool>,
+    /// How long the service takes to start.
+    start_time: Cell<Duration>,
+    /// The number of runs that have started, except for those that only measure a rate.
     numbered: Cell<usize>,
+    /// The number of runs that have ended because the service did not go on after a round that it had passed.
+    early_ends: Cell<usize>,
     report: RefCell<ServiceSearchReport>,
 }
 
@@ -109,9 +125,13 @@ pub async fn run(
         resources,
         on_event,
         runner: ServiceRunner::new(name)?,
+        first_log: format!("{}.log", folder_of(resources.out, name, 1).display()).into(),
         last_start: further.or(limits.seeds.is_none().then_some(FURTHER_RUNS_TIME)).map(|time| started_at + time),
         jobs: Cell::new(resources.parallel),
+        is_compared: Cell::new(false),
+        start_time: Cell::new(Duration::ZERO),
         numbered: Cell::new(0),
+        early_ends: Cell::new(0),
         report: RefCell::new(ServiceSearchReport::new(name, &scenario)),
     };
     let limit = limits.time.unwrap_or(Duration::MAX);
@@ -124,17 +144,12 @@ pub async fn run(
         }
     };
     let ending = until_limit(Box::pin(search.run(scenario, limits))).await?;
-    if ending != SearchEnding::Failed && search.report.borrow().runs.is_empty() {
-        search.report.borrow_mut().first_output =
-            output_paragraph("Service output".into(), &search.runner.first_output());
+    if ending != SearchEnding::Failed && search.report.borrow().rounds.is_empty() {
+        let output = loading::read_text(&search.first_log).unwrap_or_default();
+        search.report.borrow_mut().first_output = output_paragraph("Service output".into(), &output);
     }
-    let failures = search.report.borrow().distinct_failures();
-    for index in &failures {
-        on_event(SearchEvent::Found(&search.report.borrow().runs[*index]));
-    }
-    for run in search.report.borrow().distinct_pending() {
-        on_event(SearchEvent::Found(run));
-    }
+
+    let failures = search.announce_findings();
     if ending != SearchEnding::Interrupted {
         let repeating = search.measure_rates(failures, started_at + limit);
         until_limit(Box::pin(repeating.map(|done| done.map(|()| ending)))).await?;
@@ -142,12 +157,13 @@ pub async fn run(
     Ok((search.report.into_inner(), ending))
 }
 
-/// What the runs without faults have shown.
-struct Baseline {
-    /// The scenario with the expected outputs, and the requests of its run.
-    all: (Scenario, ServiceProfile),
-    /// The same for one instance, if the members of a group share the input.
-    alone: (Scenario, ServiceProfile),
+/// Returns the path for the directory of the run with this number.
+fn folder_of(out: &Path, name: &str, run: usize) -> PathBuf {
+    folder::unused_path(out, &format!("{name}-{run}"), |_| false)
+}
+
+fn titled(scenario: &Scenario, faults: &str) -> Scenario {
+    Scenario { title: format!("{}: {faults}", scenario.title), ..scenario.clone() }
 }
 
 impl Search<'_> {
@@ -155,185 +171,269 @@ impl Search<'_> {
         (self.on_event)(event);
     }
 
+    fn folder_of(&self, run: usize) -> PathBuf {
+        folder_of(self.resources.out, &self.runner.name, run)
+    }
+
     async fn run(&self, scenario: Scenario, limits: &SearchLimits) -> Result<SearchEnding, BatchError> {
         let started_at = time::now();
-        let Some(Baseline { all, alone }) = Box::pin(self.measure(scenario)).await? else {
-            return Ok(SearchEnding::Failed);
+        let baseline = match Box::pin(self.measure(scenario)).await? {
+            Some(first) if !first.defers_comparison() => Box::pin(self.compare(&first)).await?,
+            first => first,
         };
+        let Some(baseline) = baseline else { return Ok(SearchEnding::Failed) };
         self.report.borrow_mut().baseline_time = started_at.elapsed();
+        self.start_time.set(baseline.start_time());
 
         let options = self.options;
-        let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, options });
+        let planner = Planner { base: &baseline.scenario, profile: &baseline.summary.profile, options };
+        let alone = Planner { base: &baseline.alone.0, profile: &baseline.alone.1, options };
         let enumerated = planner.enumerate(&alone);
-        let seeds = limits.seeds.or(limits.time.is_none().then_some(SEEDS));
         self.report.borrow_mut().plan(&planner, &enumerated, limits.seeds);
-        self.notify(SearchEvent::Planned);
+        let mut queue = PlanQueue::new(enumerated, &baseline.scenario, baseline.start_time());
+        if !self.is_compared.get() {
+            queue.put_first(vec![planner.without_fault()]);
+        }
+        let seeds = limits.seeds.or(limits.time.is_none().then_some(SEEDS));
         let combinations = (limits.from..).take(seeds.map_or(usize::MAX, |seeds| seeds as usize));
-        let combinations =
+        let mut combinations =
             combinations.map(|seed| planner.combination(seed)).take_while(|plan| !plan.scenario.timeline.is_empty());
-        self.run_plans(enumerated.into(), combinations).await
+
+        self.notify(SearchEvent::Planned);
+        loop {
+            let ending = Box::pin(self.run_plans(&baseline, &mut queue, &mut combinations)).await?;
+            let has_repeated = Box::pin(self.repeat_suspects(&mut queue)).await?;
+            if self.must_stop() {
+                return Ok(SearchEnding::Failed);
+            }
+            if !has_repeated {
+                return Ok(ending);
+            }
+        }
+    }
+
+    /// Returns whether a failure ends the search.
+    fn must_stop(&self) -> bool {
+        let ends_search = |round: &SearchedRound| match round.stage {
+            None => round.is_failure(),
+            Some(_) => round.is_decisive() && !self.options.keep_going,
+        };
+        self.report.borrow().rounds.iter().any(ends_search)
+    }
+
+    fn is_late(&self) -> bool {
+        self.last_start.is_some_and(|last| time::now() > last)
+    }
+
+    /// Runs plans until none is left, or a round shows a failure that would end the search. No run is then under way.
+    async fn run_plans(
+        &self,
+        baseline: &Baseline,
+        queue: &mut PlanQueue,
+        combinations: &mut dyn Iterator<Item = Plan>,
+    ) -> Result<SearchEnding, BatchError> {
+        let overlaps_at = time::now() + baseline.start_time() * ALONE_TIME_IN_STARTS;
+        let mut running = FuturesUnordered::new();
+        let mut load = HostLoad::new();
+        loop {
+            while self.has_room(running.len(), &mut load) {
+                let Some(plans) = self.next_plans(queue, combinations) else { break };
+                running.push(Box::pin(self.play(self.begin(plans))));
+            }
+            let Ok(finished) = time::timeout(SAMPLE_INTERVAL, running.next()).await else { continue };
+            let Some(finished) = finished else {
+                let is_complete = queue.waiting().next().is_none() && combinations.next().is_none();
+                return Ok(if is_complete { SearchEnding::Complete } else { SearchEnding::TimeLimit });
+            };
+
+            let (run, last) = finished?;
+            let is_decisive = last.as_ref().is_some_and(SearchedRound::is_decisive) && !self.options.keep_going;
+            Box::pin(self.end_run(run, last, baseline, queue)).await;
+            if is_decisive || self.must_stop() {
+                let cut_off: Vec<usize> = self.report.borrow().unfinished.keys().copied().collect();
+                for run in cut_off.into_iter().rev() {
+                    self.return_plans(run, false, queue);
+                }
+                return Ok(SearchEnding::Failed);
+            }
+
+            let awaits_comparison = !self.is_compared.get() && self.jobs.get() != Some(1) && time::now() >= overlaps_at;
+            if awaits_comparison
+                && queue.waiting().any(|plan| !self.is_late() || self.report.borrow().needs(plan))
+                && Box::pin(self.compare(baseline)).await?.is_none()
+            {
+                return Ok(SearchEnding::Failed);
+            }
+        }
+    }
+
+    /// Returns whether a run may start beside this many.
+    fn has_room(&self, running: usize, load: &mut HostLoad) -> bool {
+        match self.jobs.get() {
+            _ if !self.is_compared.get() => running == 0,
+            Some(jobs) => running < jobs,
+            None => running < self.resources.parallel_max && load.has_room(running),
+        }
+    }
+
+    /// Takes the plans of the next run. Those without which the search cannot pass come first.
+    fn next_plans(&self, queue: &mut PlanQueue, combinations: &mut dyn Iterator<Item = Plan>) -> Option<Vec<Plan>> {
+        let needed = queue.take_run(|plan| self.report.borrow().needs(plan), Duration::MAX);
+        if needed.is_some() || self.is_late() {
+            return needed;
+        }
+
+        let time_left = self.last_start.map_or(Duration::MAX, |last| last - time::now());
+        let mut further = || queue.take_run(|_| true, time_left);
+        let mut combination = || combinations.next().map(|plan| vec![plan]);
+        // One run in three is a combination, so that they are reached.
+        if self.numbered.get().is_multiple_of(3) {
+            combination().or_else(further)
+        } else {
+            further().or_else(combination)
+        }
     }
 
     /// Enters a run in the report as under way, and returns its number.
-    fn begin(&self, plan: Option<&Plan>) -> usize {
-        let number = self.numbered.replace(self.numbered.get() + 1) + 1;
-        self.report.borrow_mut().unfinished.insert(number, plan.and_then(|plan| plan.kind.clone()));
-        number
+    fn begin(&self, plans: Vec<Plan>) -> usize {
+        let run = self.numbered.replace(self.numbered.get() + 1) + 1;
+        self.report.borrow_mut().unfinished.insert(run, RunUnderWay { plans, passed: Vec::new() });
+        run
     }
 
-    async fn run_without_faults(&self, scenario: &Scenario) -> Result<SearchedRun, BatchError> {
-        self.run_as(self.begin(None), scenario, None).await
-    }
+    /// Plays a run from the queue, and enters each round that it passes. Returns its number and its last round.
+    async fn play(&self, run: usize) -> Result<(usize, Option<SearchedRound>), BatchError> {
+        let scenario = {
+            let plans = &self.report.borrow().unfinished[&run].plans;
+            let faults = if plans.len() == 1 { plans[0].name.clone() } else { counted(plans.len(), "round") };
+            titled(&queue::in_rounds(plans), &faults)
+        };
+        let folder = self.folder_of(run);
+        let options =
+            ProcessOptions { folder: Some(&folder), records: self.options.keep_runs, ..ProcessOptions::default() };
+        self.show_round(run);
 
-    async fn run_as(&self, number: usize, scenario: &Scenario, plan: Option<&Plan>) -> Result<SearchedRun, BatchError> {
-        let folder: Option<PathBuf> = (plan.is_some() || self.options.keep_runs || number == 1)
-            .then(|| folder::unused_path(self.resources.out, &format!("{}-{number}", self.runner.name), |_| false));
-        let title = format!("{}: {}", scenario.title, plan.map_or("no fault", |plan| &plan.name));
-        if let Some(plan) = &plan {
-            self.notify(SearchEvent::Doing(&format!("run {number}: {}", plan.name)));
-        }
-        let scenario = Scenario { title, ..scenario.clone() };
         let started_at = time::now();
-        let done = self.runner.run(&scenario, folder.as_deref(), self.options.keep_runs).await?;
-        self.report.borrow_mut().unfinished.remove(&number);
-        let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
-        Ok(SearchedRun::new(number, (scenario, plan), done, folder, started_at.elapsed()))
-    }
-
-    /// Reports a run without faults. If it has failed only by comparison, adds what the service has printed.
-    async fn conclude(&self, mut run: SearchedRun) {
-        let outcome = &mut run.done.outcome;
-        let output = std::mem::take(&mut outcome.service.get_or_insert_default().output);
-        let folder =
-            folder::unused_path(self.resources.out, &format!("{}-{}", self.runner.name, run.number), |_| false);
-        crate::attach_output(outcome, &output);
-        crate::keep_output(&run.scenario, outcome, &output, Some(&folder)).await;
-        self.report.borrow_mut().runs.push(run);
-    }
-
-    /// Runs the service without faults: once to measure it, and again to see that runs are alike and do not disturb
-    /// each other. Returns `None` if that fails.
-    async fn measure(&self, mut scenario: Scenario) -> Result<Option<Baseline>, BatchError> {
-        self.notify(SearchEvent::Doing("running the service without faults"));
-        let mut first = self.run_without_faults(&without_faults(&scenario)).await?;
-        blame_baseline(&mut first.done.outcome);
-        expect_outputs_of(&mut scenario, &mut first.done.outcome);
-        let measured = first.done.outcome.service.clone();
-        let has_failed = first.done.has_failed();
-        let took = first.took;
-        self.conclude(first).await;
-        let Some(summary) = measured.filter(|_| !has_failed) else { return Ok(None) };
-        scenario.timeline.clear();
-        self.notify(SearchEvent::Measured(&scenario, &summary, took));
-        let mut alone = scenario.clone();
-        if summary.profile.joins_group
-            && let Some(service) = alone.service_mut()
-        {
-            service.clients = 1;
+        let on_status = |status: RunStatus| self.enter_passed(run, &status.earlier_rounds);
+        let done = self.runner.follow(&scenario, options, on_status).await?;
+        if let Some(summary) = &done.outcome.service {
+            self.enter_passed(run, &summary.earlier_rounds);
         }
-        let mut second = if alone == scenario { scenario.clone() } else { without_faults(&alone) };
-        loop {
-            let controls = [&second, &scenario].into_iter().take(self.jobs.get().unwrap_or(2));
-            let mut controls = try_join_all(controls.map(|control| self.run_without_faults(control))).await?;
-            let counts = |run: &SearchedRun| run.done.outcome.service.as_ref().map(|summary| summary.counts.clone());
-            let differs = |run: &SearchedRun| run.done.has_failed() || counts(run).as_ref() != Some(&summary.counts);
-            let Some(index) = controls.iter().position(differs) else {
-                let own = controls[0].done.outcome.service.as_ref().filter(|_| alone != scenario).unwrap_or(&summary);
-                let mut summaries = vec![&summary];
-                summaries.extend(controls.iter().flat_map(|control| &control.done.outcome.service));
-                distinguish_outputs(&mut scenario, &summaries);
-                distinguish_outputs(&mut alone, &summaries);
-                let alone = (alone, own.profile.clone());
-                self.report.borrow_mut().runs.append(&mut controls);
-                return Ok(Some(Baseline { all: (scenario, summary.profile), alone }));
-            };
-            // Each instance may have a task of its own.
-            if index == 0 && alone != scenario {
-                alone = scenario.clone();
-                second = scenario.clone();
-                continue;
+        Ok((run, self.report.borrow().last_round(run, done, started_at.elapsed())))
+    }
+
+    fn show_round(&self, run: usize) {
+        let RunUnderWay { plans, passed } = &self.report.borrow().unfinished[&run];
+        let place = if plans.len() > 1 { format!(", {} of {}", passed.len() + 1, plans.len()) } else { String::new() };
+        self.notify(SearchEvent::Doing(&format!("run {run}{place}: {}", plans[passed.len()].name)));
+    }
+
+    /// Enters those of the rounds that a run has passed which are new.
+    fn enter_passed(&self, run: usize, rounds: &[PassedRound]) {
+        let entered = self.report.borrow().unfinished[&run].passed.len();
+        for passed in rounds.iter().skip(entered) {
+            self.report.borrow_mut().enter_passed(run, passed.clone());
+            if let Some(round) = self.report.borrow().rounds.last().filter(|round| round.stage.is_some()) {
+                self.notify(SearchEvent::Finished(round));
             }
-            if self.jobs.replace(Some(1)) == Some(1) {
-                let mut control = controls.swap_remove(index);
-                results::blame_difference(&mut control.done.outcome, &scenario);
-                self.conclude(control).await;
-                return Ok(None);
-            }
-            self.notify(SearchEvent::RunsInterfere);
+            self.show_round(run);
         }
     }
 
-    /// Runs the plans until one shows a failure other than a stall, which may hide nothing and is often a library's.
-    async fn run_plans(
+    /// Enters the last round of a run from the queue.
+    async fn end_run(&self, run: usize, last: Option<SearchedRound>, baseline: &Baseline, queue: &mut PlanQueue) {
+        let plans = self.report.borrow().unfinished[&run].plans.clone();
+        let has_last = last.is_some();
+        if let Some(round) = last {
+            if round.stage.is_some() {
+                self.notify(SearchEvent::Finished(&round));
+            }
+            if round.earlier + 1 < plans.len() && round.inconclusive.is_none() && round.done.outcome.has_passed() {
+                self.note_early_end(queue);
+            }
+
+            if round.stage.is_none() && !baseline.agrees_with(&round) {
+                self.conclude_difference(round, baseline).await;
+            } else if round.stage.is_some() && plans.len() > 1 && round.blames_service() {
+                let plans = plans[..=round.earlier].to_vec();
+                self.report.borrow_mut().suspects.push(Suspect { round, plans, is_repeated: false });
+            } else {
+                self.report.borrow_mut().rounds.push(round);
+            }
+        }
+        self.return_plans(run, has_last, queue);
+    }
+
+    /// Ends a run, and gives the queue the plans that it has not played, or has played in vain.
+    fn return_plans(&self, run: usize, has_last: bool, queue: &mut PlanQueue) {
+        let mut report = self.report.borrow_mut();
+        let RunUnderWay { mut plans, passed } = report.unfinished.remove(&run).expect("the run has begun");
+        queue.put_first(plans.split_off(passed.len() + usize::from(has_last)));
+        for plan in plans.into_iter().filter(|plan| report.needs(plan)) {
+            queue.retry(plan);
+        }
+    }
+
+    fn note_early_end(&self, queue: &mut PlanQueue) {
+        self.early_ends.set(self.early_ends.get() + 1);
+        let has_gone_on = self.report.borrow().rounds.iter().any(|round| round.earlier > 0);
+        if self.early_ends.get() >= EARLY_ENDS_MAX && !has_gone_on {
+            self.stop_sharing_runs(queue, "The service does not process a copy of an input with a new id");
+        }
+    }
+
+    /// Starts the service for each further plan. `why` is a sentence without its period.
+    fn stop_sharing_runs(&self, queue: &mut PlanQueue, why: &str) {
+        if queue.shares_runs() {
+            queue.stop_sharing_runs();
+            self.notify(SearchEvent::Note(&format!("{why}. From now on, each fault has a run of its own.")));
+            self.report.borrow_mut().left_out.push("further input in the same process, which it treats differently");
+        }
+    }
+
+    /// Runs a scenario that is not from the queue. `plan` has the fault of its last round.
+    async fn run_by_itself(
         &self,
-        mut plans: VecDeque<Plan>,
-        mut combinations: impl Iterator<Item = Plan>,
-    ) -> Result<SearchEnding, BatchError> {
-        let mut running = FuturesUnordered::new();
-        let mut load = HostLoad::new();
-        let mut retried = Vec::new();
-        loop {
-            let is_late = self.last_start.is_some_and(|last| time::now() > last);
-            while self.jobs.get().map_or_else(
-                || running.len() < self.resources.parallel_max && load.has_room(running.len()),
-                |jobs| running.len() < jobs,
-            ) {
-                let untried = plans.iter().position(|plan| self.report.borrow().needs(plan));
-                let plan = match untried {
-                    Some(index) => plans.remove(index),
-                    None if is_late => None,
-                    // One run in three is a combination, so that they are reached.
-                    None if self.numbered.get().is_multiple_of(3) => combinations.next().or_else(|| plans.pop_front()),
-                    None => plans.pop_front().or_else(|| combinations.next()),
-                };
-                let Some(plan) = plan else { break };
-                let number = self.begin(Some(&plan));
-                running.push(Box::pin(async move { (self.run_as(number, &plan.scenario, Some(&plan)).await, plan) }));
+        scenario: &Scenario,
+        plan: Option<&Plan>,
+        options: ProcessOptions<'_>,
+    ) -> Result<SearchedRound, BatchError> {
+        let run = self.begin(Vec::new());
+        let faults = plan.map_or(NO_FAULT, |plan| &plan.name);
+        let scenario = titled(scenario, faults);
+        let records = self.options.keep_runs;
+        let folder = (plan.is_some() || records || run == 1).then(|| self.folder_of(run));
+        let options = ProcessOptions { folder: folder.as_deref(), records, ..options };
+        self.notify(SearchEvent::Doing(&format!("run {run}: {faults}")));
+
+        let started_at = time::now();
+        let on_status = |status: RunStatus| {
+            if !status.activity.is_empty() {
+                self.notify(SearchEvent::Doing(&format!("run {run}, without faults: {}", status.activity)));
             }
-            let Ok(finished) = time::timeout(SAMPLE_INTERVAL, running.next()).await else { continue };
-            let Some((run, plan)) = finished else {
-                let is_complete = plans.is_empty() && combinations.next().is_none();
-                return Ok(if is_complete { SearchEnding::Complete } else { SearchEnding::TimeLimit });
-            };
-            let run = run?;
-            self.notify(SearchEvent::Finished(&run));
-            let is_decisive = run.is_failure() && failure_name(&run.done.outcome) != Some(STALLED);
-            self.report.borrow_mut().runs.push(run);
-            if is_decisive && !self.options.keep_going {
-                self.report.borrow_mut().unfinished.clear();
-                return Ok(SearchEnding::Failed);
-            }
-            if self.report.borrow().needs(&plan) && !retried.contains(&plan.name) {
-                retried.push(plan.name.clone());
-                plans.push_back(plan);
-            }
-        }
+        };
+        let done = self.runner.follow(&scenario, options, on_status).await?;
+        self.report.borrow_mut().unfinished.remove(&run);
+        let earlier = done.outcome.service.as_ref().map_or(0, |summary| summary.earlier_rounds.len());
+        Ok(SearchedRound::new((run, earlier), (scenario, plan), done, started_at.elapsed()))
     }
 
-    /// Repeats these runs, and counts how often each fails in the same way. Skips one that would pass the deadline.
-    async fn measure_rates(&self, failures: Vec<usize>, deadline: time::Instant) -> Result<(), BatchError> {
-        let jobs = self.jobs.get().unwrap_or(2 * task::parallelism());
-        for index in failures {
-            let (scenario, failure, took) = {
-                let run = &self.report.borrow().runs[index];
-                (run.scenario.clone(), run.done.outcome.failure.clone(), run.took)
-            };
-            let Some(failure) = failure.filter(|failure| failure.kind == FailureKind::Service) else { continue };
-            if time::now() + took > deadline {
-                continue;
-            }
-
-            self.notify(SearchEvent::Doing(&format!("repeating the run that shows '{}'", failure.name)));
-            let rounds = (REPEATS_TIME.div_duration_f64(took).round() as usize).max(1);
-            let count = rounds.saturating_mul(jobs).min(REPEATS);
-            let repeats = futures_util::stream::iter(0..count).map(|_| self.runner.run(&scenario, None, false));
-            let mut repeats = repeats.buffer_unordered(jobs);
-            while let Some(JobResult { outcome, .. }) = repeats.next().await.transpose()? {
-                if !is_unusable(&outcome) {
-                    self.report.borrow_mut().runs[index].repeats.push(failure_name(&outcome) == Some(&failure.name));
-                }
-            }
+    /// Reports what each cause of a failure or of pending input looks like, and returns the rounds of the failures.
+    fn announce_findings(&self) -> Vec<usize> {
+        let failures = self.report.borrow().distinct_failures();
+        for index in &failures {
+            self.notify(SearchEvent::Found(&self.report.borrow().rounds[*index]));
         }
-        Ok(())
+        if let Some(suspect) = self.report.borrow().suspects.iter().find(|suspect| suspect.round.is_failure())
+            && failures.is_empty()
+        {
+            self.notify(SearchEvent::Found(&suspect.round));
+        }
+
+        self.report.borrow_mut().enter_unconfirmed();
+        for round in self.report.borrow().distinct_pending() {
+            self.notify(SearchEvent::Found(round));
+        }
+        failures
     }
 }

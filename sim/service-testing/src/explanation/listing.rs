@@ -18,8 +18,9 @@ fn is_idle_poll(entry: &Entry) -> bool {
 impl Evidence<'_> {
     /// Returns the lines about a record, or without one the last things that the service has done.
     pub(super) fn listing(&self, id: Option<&str>) -> Vec<String> {
-        let mut since_start: Vec<&Entry> =
-            self.journal.entries.iter().filter(|entry| entry.at >= self.began_at).collect();
+        let is_of_round = id.is_none_or(|id| id > self.journal.first_id_of_round.as_str());
+        let since = if is_of_round { self.began_at.max(self.journal.round_began_at) } else { self.began_at };
+        let mut since_start: Vec<&Entry> = self.journal.entries.iter().filter(|entry| entry.at >= since).collect();
         since_start.retain(|entry| !is_idle_poll(entry));
         since_start.sort_by_key(|entry| entry.at);
         let since_start = since_start.into_iter();

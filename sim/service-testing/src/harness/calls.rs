@@ -102,13 +102,27 @@ pub struct CallCounter {
 pub struct CallSteps {
     counters: Vec<CallCounter>,
     faults: Vec<CallFault>,
+    /// What is added to the number of an input in a condition of this round.
+    number_before: u32,
 }
 
 impl CallSteps {
     pub fn new(scenario: &Scenario) -> Self {
         let counted = scenario.condition_measures().filter_map(|measure| measure.calls().cloned());
         let counters = counted.map(|counted| CallCounter { counted, count: 0, latest_instance: None }).collect();
-        Self { counters, faults: Vec::new() }
+        Self { counters, ..Self::default() }
+    }
+
+    pub fn begin_round(&mut self, number_before: u32) {
+        for counter in &mut self.counters {
+            counter.count = 0;
+            counter.latest_instance = None;
+        }
+        self.number_before = number_before;
+    }
+
+    pub fn end_round(&mut self) {
+        self.faults.clear();
     }
 
     pub fn counter(&self, measure: &Measure) -> Option<&CallCounter> {
@@ -116,10 +130,11 @@ impl CallSteps {
     }
 
     fn counters_of<'a>(&'a mut self, leg: Leg, call: &'a Call) -> impl Iterator<Item = &'a mut CallCounter> {
+        let number_before = self.number_before;
         self.counters.iter_mut().filter(move |CallCounter { counted, .. }| {
             counted.counts_responses == (leg == Leg::Response)
                 && counted.api.includes(&call.api)
-                && counted.record.is_none_or(|number| call.carries(&input::id(number)))
+                && counted.record.is_none_or(|number| call.carries(&input::id(number_before.saturating_add(number))))
         })
     }
 

@@ -61,35 +61,45 @@ async fn write(shared: &Shared, producer: &Producer, records: &[InputRecord]) ->
     Ok(written)
 }
 
-pub async fn run(shared: Arc<Shared>, load: ProduceWorkload, records: Vec<InputRecord>) {
+/// Writes the input of the source with this index, in each round.
+pub async fn run(shared: Arc<Shared>, load: ProduceWorkload, source: usize) {
     let producer = producer(&shared, None);
-    let began_at = shared.until(|state| state.began_at).await;
+    loop {
+        let records = shared.until(|state| state.take_due_input(source)).await;
+        if let Err(why) = feed(&shared, &producer, &load, &records).await {
+            shared.update(|state| state.give_up(why));
+            return;
+        }
+    }
+}
+
+async fn feed(
+    shared: &Shared,
+    producer: &Producer,
+    load: &ProduceWorkload,
+    records: &[InputRecord],
+) -> Result<(), String> {
+    let began_at = now();
     let partitions = shared.scenario.topic(&load.topic).map_or(1, |topic| topic.partitions as usize);
     let in_lockstep = (RECORDS_PER_PARTITION * partitions).max(BATCH_RECORDS_MIN).max(records.len() / BATCHES_MAX);
     let lockstep = load.topic_input.lockstep;
-    let mut rest = &records[..];
+    let mut rest = records;
     while !rest.is_empty() {
         let due = 1 + ((now() - began_at).as_secs_f64() * f64::from(load.traffic.rate_per_s)) as usize;
         let count = if lockstep { in_lockstep } else { due.saturating_sub(records.len() - rest.len()) };
         let batch = rest.split_off(..count.min(rest.len())).expect("the range is within the slice");
         if lockstep && rest.is_empty() && batch.len() < records.len() {
-            await_faults(&shared).await;
+            await_faults(shared).await;
         }
-        let written = match write(&shared, &producer, batch).await {
-            Ok(written) => written,
-            Err(why) => {
-                shared.update(|state| state.give_up(why));
-                return;
-            }
-        };
+        let written = write(shared, producer, batch).await?;
         shared.update(|state| {
             for input in written.iter().cloned() {
                 state.journal.write(input);
             }
         });
-        if lockstep { await_service(&shared, &written).await } else { time::sleep(PACE).await }
+        if lockstep { await_service(shared, &written).await } else { time::sleep(PACE).await }
     }
-    std::future::pending().await
+    Ok(())
 }
 
 /// Waits until each fault has met its message and each outage has ended, so that input is left to show the effect.

@@ -6,7 +6,7 @@ use super::{
     feeder::{BATCH_RECORDS_MIN, BATCHES_MAX, await_faults},
     http_input, now,
 };
-use crate::input::{self, InputRecord};
+use crate::input::InputRecord;
 use runtime::time;
 use std::{sync::Arc, time::Duration};
 
@@ -20,22 +20,28 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(300);
 const RECOVERY_INPUTS: usize = 3;
 
 pub async fn run(shared: Arc<Shared>) {
-    let records = input::generate(&shared.scenario).concat();
-    let batches: Vec<&[InputRecord]> = records.chunks(BATCH_RECORDS_MIN.max(records.len() / BATCHES_MAX)).collect();
-    shared.until(|state| state.began_at).await;
+    loop {
+        // A service that takes submissions has no other source of input.
+        let records = shared.until(|state| state.take_due_input(0)).await;
+        submit_all(&shared, &records).await;
+    }
+}
 
+async fn submit_all(shared: &Shared, records: &[InputRecord]) {
+    let batches: Vec<&[InputRecord]> = records.chunks(BATCH_RECORDS_MIN.max(records.len() / BATCHES_MAX)).collect();
+    let mut remaining = records.len();
     for (index, batch) in batches.iter().enumerate() {
         if index > 0 && index == batches.len() - 1 {
-            await_faults(&shared).await;
+            await_faults(shared).await;
         }
         for record in *batch {
-            let remaining = records.len() - shared.state.lock().journal.submissions.len();
             if remaining <= RECOVERY_INPUTS * shared.service.clients as usize {
-                allow_recovery(&shared).await;
+                allow_recovery(shared).await;
             }
+            remaining -= 1;
             let submission = match shared.service.input_url {
-                Some(_) => http_input::submit(&shared, record).await,
-                None => command_input::submit(&shared, record).await,
+                Some(_) => http_input::submit(shared, record).await,
+                None => command_input::submit(shared, record).await,
             };
             let is_acknowledged = submission.is_acknowledged;
             shared.update(|state| state.journal.end_submission(&record.id, submission));

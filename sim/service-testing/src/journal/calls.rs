@@ -1,6 +1,6 @@
 //! Pure. The calls of a service: its requests outside Kafka, to a webhook or a database, and those that bring its input.
 
-use super::{Entry, EntryKind, ExchangeStage, Journal, Process};
+use super::{Entry, EntryKind, ExchangeKind, ExchangeStage, Journal, Process};
 use crate::{database::RowChange, input};
 use collections::{SortedMap, SortedSet};
 use scenario::{CallApi, Peer};
@@ -145,10 +145,23 @@ impl Journal {
         for (_, call) in self.calls().filter(|(entry, _)| entry.at <= self.active_at + IDLE_AFTER) {
             kinds.entry(&call.api).or_default().push(call);
         }
-        kinds.values().map(|calls| self.profile_of(calls)).collect()
+        let work_began_at = self.work_began_at();
+        let at_work = self.calls().filter(|(entry, _)| entry.at >= work_began_at);
+        let at_work: SortedSet<&CallApi> = at_work.map(|(_, call)| &call.api).collect();
+        kinds.iter().map(|(api, calls)| self.profile_of(calls, !at_work.contains(api))).collect()
     }
 
-    fn profile_of(&self, calls: &[&Call]) -> CallProfile {
+    /// Returns when the service first passed on an id. It is zero unless the last input came later, because a service may
+    /// also work without showing ids, and write them at the end.
+    fn work_began_at(&self) -> Duration {
+        let with_id = self.calls().filter(|(_, call)| call.api.peer != Peer::Http && call.all_ids().next().is_some());
+        let writes = self.exchanges().filter(|(_, exchange)| matches!(exchange.kind, ExchangeKind::Write { .. }));
+        let first = with_id.map(|(entry, _)| entry.at).chain(writes.map(|(entry, _)| entry.at)).min();
+        let last_input_at = self.deliveries.values().map(|(at, _)| *at).max();
+        first.filter(|first| Some(*first) < last_input_at).unwrap_or_default()
+    }
+
+    fn profile_of(&self, calls: &[&Call], is_of_start: bool) -> CallProfile {
         let numbers = |ids: SortedSet<&String>| -> Vec<u32> {
             (1..=self.ids.len() as u32).filter(|number| ids.contains(&input::id(*number))).collect()
         };
@@ -164,6 +177,7 @@ impl Journal {
             api: calls[0].api.clone(),
             effect: calls.iter().map(|call| call.effect).fold(CallEffect::Reads, Ord::max),
             count: calls.len() as u64,
+            is_of_start,
             sent: numbers(calls.iter().flat_map(|call| &call.ids).collect()),
             answered: numbers(calls.iter().flat_map(|call| call.all_ids()).collect()),
         }

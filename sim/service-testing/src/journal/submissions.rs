@@ -72,11 +72,13 @@ impl Journal {
         })
     }
 
-    /// Returns the acknowledged inputs that have been in no Produce request or webhook call yet, as in an outbox.
+    /// Returns this round's acknowledged inputs that have been in no Produce request or webhook call yet, as in an outbox.
     pub fn unsent_submissions(&self) -> impl Iterator<Item = &String> {
-        let mut sent: SortedSet<&String> = self.produced.iter().map(|(_, id)| id).collect();
-        sent.extend(self.callers.keys().filter(|(api, _)| api.peer == Peer::Webhook).map(|(_, id)| id));
-        self.submissions.keys().filter(move |id| !self.is_unacknowledged(id) && !sent.contains(id))
+        let is_of_round = move |id: &&String| **id >= self.first_id_of_round;
+        let produced = self.produced.iter().map(|(_, id)| id);
+        let called = self.callers.keys().filter(|(api, _)| api.peer == Peer::Webhook).map(|(_, id)| id);
+        let sent: SortedSet<&String> = produced.chain(called).filter(is_of_round).collect();
+        self.submissions.keys().filter(is_of_round).filter(move |id| !self.is_unacknowledged(id) && !sent.contains(id))
     }
 
     /// Returns when an input was committed, or when its submission ended.

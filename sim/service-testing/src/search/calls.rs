@@ -77,25 +77,25 @@ impl CallSite<'_> {
     }
 }
 
-/// Returns the calls with one operation that get faults in a round.
-fn sites_of(call: &CallProfile, round: usize) -> Vec<CallSite<'_>> {
+/// Returns the calls with one operation that get faults in a pass.
+fn sites_of(call: &CallProfile, pass: usize) -> Vec<CallSite<'_>> {
     if call.effect == CallEffect::Unknown {
         // The first requests may be those of a login.
-        let first = 1 + call.count / 4 + round as u64 * UNKNOWN_REQUESTS;
+        let first = 1 + call.count / 4 + pass as u64 * UNKNOWN_REQUESTS;
         let ordinals = (first..=call.count).take(UNKNOWN_REQUESTS as usize);
         return ordinals.map(|ordinal| CallSite { call, ordinal, record: None, occurrence: 1 }).collect();
     }
-    let Some(ordinal) = ORDINALS.into_iter().filter(|nth| *nth <= call.count).nth(round) else { return Vec::new() };
+    let Some(ordinal) = ORDINALS.into_iter().filter(|nth| *nth <= call.count).nth(pass) else { return Vec::new() };
     // The first choice has commits before it, and input after it.
     let records = &call.answered;
     let mut places = vec![records.len() / 3, 0, records.len().saturating_sub(1)];
     places.dedup();
-    let record = places.get(round).and_then(|place| records.get(*place)).copied();
+    let record = places.get(pass).and_then(|place| records.get(*place)).copied();
     let mut sites = vec![CallSite { call, ordinal, record, occurrence: 1 }];
 
     // Calls with one name may come from different code, such as a POST that charges and a POST that notifies.
     // Within a transaction they fail together.
-    if round == 0
+    if pass == 0
         && call.effect != CallEffect::Writes
         && let Some((number, count)) = most_repeated(call)
     {
@@ -114,37 +114,37 @@ fn most_repeated(call: &CallProfile) -> Option<(u32, u64)> {
 }
 
 impl Planner<'_> {
-    /// Returns the calls that get faults in a round. Those that change something come first.
-    fn call_sites(&self, round: usize) -> Vec<CallSite<'_>> {
+    /// Returns the calls that get faults in a pass. Those that change something come first.
+    fn call_sites(&self, pass: usize) -> Vec<CallSite<'_>> {
         let mut sites = Vec::new();
         for call in &self.profile.calls {
             if call.api.peer != Peer::Http {
-                sites.extend(sites_of(call, round));
+                sites.extend(sites_of(call, pass));
             }
         }
         sites.sort_by_key(|site| !site.call.effect.may_last());
         sites
     }
 
-    pub(super) fn calls(&self, round: usize) -> Vec<Plan> {
+    pub(super) fn calls(&self, pass: usize) -> Vec<Plan> {
         let mut plans = Vec::new();
-        for site in self.call_sites(round) {
+        for site in self.call_sites(pass) {
             for (fault, step) in site.faults() {
-                plans.push(self.plan_at_call(&fault, &site, round, vec![step]));
+                plans.push(self.plan_at_call(&fault, &site, pass, vec![step]));
             }
-            if round == 0 {
+            if pass == 0 {
                 plans.push(self.outage_from(&site));
             }
         }
-        if round == 0 {
-            let mut operations = self.call_sites(round);
+        if pass == 0 {
+            let mut operations = self.call_sites(pass);
             operations.dedup_by_key(|site| site.call);
             plans.extend(operations.iter().filter_map(|site| self.hold_call_until_commit(site)));
         }
         plans
     }
 
-    fn plan_at_call(&self, fault: &str, site: &CallSite<'_>, round: usize, steps: Vec<TimelineStep>) -> Plan {
+    fn plan_at_call(&self, fault: &str, site: &CallSite<'_>, pass: usize, steps: Vec<TimelineStep>) -> Plan {
         let operation = match site.occurrence {
             1 => format!("{fault} {}", site.call.api),
             later => format!("{fault} {} {later}", site.call.api),
@@ -154,12 +154,19 @@ impl Planner<'_> {
             None => format!("{operation} {}", site.ordinal),
         };
         let kind = match site.call.effect {
-            CallEffect::Unknown => format!("{operation} {}", site.ordinal - round as u64 * UNKNOWN_REQUESTS),
+            CallEffect::Unknown => format!("{operation} {}", site.ordinal - pass as u64 * UNKNOWN_REQUESTS),
             CallEffect::Reads | CallEffect::Writes | CallEffect::Commits => operation,
         };
         // A call that only some inputs have, or none, may be a timer's or depend on how the input is batched.
         let may_not_fire = site.occurrence > 1 || site.call.sent.len() < self.base.input_count();
-        Plan { stage: Stage::Calls, kind: Some(kind), name, may_not_fire, scenario: self.with_timeline(steps) }
+        Plan { may_not_fire, ..self.plan_for(site, kind, name, steps) }
+    }
+
+    /// A call of the service's start usually precedes the timeline, so a search can pass without its faults.
+    fn plan_for(&self, site: &CallSite<'_>, kind: String, name: String, steps: Vec<TimelineStep>) -> Plan {
+        let is_of_start = site.call.is_of_start;
+        let plan = Plan::new(Stage::Calls, (!is_of_start).then_some(kind), name, self.with_timeline(steps));
+        Plan { opens_run: is_of_start, ..plan }
     }
 
     /// Returns the plan in which a whole peer is out, from this call on.
@@ -187,12 +194,13 @@ impl Planner<'_> {
         let interval = TimeSpan::millis(COMMIT_INTERVAL_MS).max(self.base.expect.settles_within.unwrap_or_default());
         let hold = TimelineStep { until: Some(commit.condition()), ..first.hold(interval) };
         let name = format!("hold {} until a commit, then kill", site.call.api);
-        Some(Plan { name: name.clone(), ..self.plan(Stage::Calls, name, commit, [commit.kill(), hold]) })
+        Some(self.plan_for(site, name.clone(), name, vec![commit.kill(), hold]))
     }
 
     /// Draws a fault of a call for a combination, unless the service makes none.
     pub(super) fn draw_call_step(&self, draws: &KeyedRng, nth: u64) -> Option<TimelineStep> {
-        let sites: Vec<CallSite<'_>> = (0..ORDINALS.len()).flat_map(|round| self.call_sites(round)).collect();
+        let mut sites: Vec<CallSite<'_>> = (0..ORDINALS.len()).flat_map(|pass| self.call_sites(pass)).collect();
+        sites.retain(|site| !site.call.is_of_start);
         let steps: Vec<TimelineStep> = sites.iter().flat_map(CallSite::faults).map(|(_, step)| step).collect();
         (!steps.is_empty()).then(|| draws.pick("call-fault", nth, &steps).clone())
     }

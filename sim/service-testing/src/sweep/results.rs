@@ -1,29 +1,30 @@
-//! Pure. The runs of a search of a service, and what they have shown.
+//! Pure. The rounds of a search of a service, and what they have shown.
 
 use crate::{
-    jobs::{blame_baseline, failure_name, unusable},
+    jobs::{NEVER_FIRED, blame_baseline, failure_name, unusable},
     oracle::{self, SETTLES_WITHIN},
     place,
-    search::{Plan, Planner, STALLED, Stage},
+    search::{NO_FAULT, Plan, Planner, STALLED, Stage},
 };
 use collections::{SortedMap, SortedSet};
+use history::outcomes::OutcomeName;
 use protocol::{
     api,
     wording::{counted, counted_as},
 };
 use scenario::{Scenario, StepApi};
 use sim::{
-    external::{CallEffect, Diagnosis, Paragraph, ParagraphKind, UNUSABLE},
+    external::{CallEffect, Diagnosis, FaultStatus, Paragraph, ParagraphKind, PassedRound, ServiceSummary, UNUSABLE},
     run::{FailureKind, RunOutcome},
-    search::driver::JobResult,
+    search::{driver::JobResult, token::SimJob},
 };
 use std::{path::PathBuf, time::Duration};
 
 /// A cluster that has lost this much time against the wall clock may itself have made the service's requests time out.
 const LAG_SECONDS_MAX: f64 = 10.0;
 const OVERLOADED: &str = "the host is overloaded";
-/// How much longer the later runs of a search take than its first. The outages are among them.
-const LATER_RUNS_FACTOR: u32 = 2;
+/// How much longer the later rounds of a search take than its first. The outages and the restarts are among them.
+const LATER_ROUNDS_FACTOR: u32 = 2;
 
 /// Why a search has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,40 +39,42 @@ pub enum SearchEnding {
     Interrupted,
 }
 
-/// One run of a search.
-pub struct SearchedRun {
-    /// Its position in the order in which the runs started, from 1.
-    pub number: usize,
+/// One round of a search: an input, its faults, and the verdict. A run has one or more.
+pub struct SearchedRound {
+    /// The position of its run in the order in which the runs started, from 1.
+    pub run: usize,
+    /// The number of the rounds before it in that run.
+    pub(super) earlier: usize,
     /// The name of its faults.
     pub name: String,
-    /// `None` for a run without faults.
+    /// `None` for a round without faults.
     pub stage: Option<Stage>,
     /// The kind of its fault, if it has only one.
     kind: Option<String>,
-    /// The scenario that ran.
+    /// The scenario that repeats it.
     pub scenario: Scenario,
     /// The result.
     pub done: JobResult,
-    /// The run directory, if it has one.
+    /// The run directory, if the run has one and this is its last round.
     pub folder: Option<PathBuf>,
     /// The real time that it took.
     pub took: Duration,
-    /// Why the run says nothing about its faults.
+    /// Why the round says nothing about its faults.
     pub inconclusive: Option<String>,
-    /// Whether the run is inconclusive because the service did not work, and not because its fault was never due.
-    has_misfired: bool,
+    /// Whether it is inconclusive only because the service has not sent the request that its fault waited for.
+    lacks_request: bool,
     /// Whether each repetition has failed in the same way.
     pub repeats: Vec<bool>,
 }
 
-impl SearchedRun {
+impl SearchedRound {
     pub(super) fn new(
-        number: usize,
+        (run, earlier): (usize, usize),
         (scenario, plan): (Scenario, Option<&Plan>),
         mut done: JobResult,
-        folder: Option<PathBuf>,
         took: Duration,
     ) -> Self {
+        let plan = plan.filter(|plan| plan.stage != Stage::NoFault);
         let outcome = &mut done.outcome;
         let stage = plan.map(|plan| plan.stage);
         let has_lagged = outcome.service.as_ref().is_some_and(|summary| summary.lag_seconds > LAG_SECONDS_MAX);
@@ -88,16 +91,23 @@ impl SearchedRun {
             }),
             Some(failure) => (failure.name == STALLED && has_lagged).then(|| OVERLOADED.to_owned()),
         };
-        let has_misfired = inconclusive.is_some() && !outcome.has_passed();
+        let has_waited = match stage {
+            // A service may make a call only for its first inputs.
+            Some(Stage::Calls) => earlier == 0,
+            _ => outcome.service.as_ref().is_some_and(|summary| summary.fault_status == FaultStatus::Unmet),
+        };
+        let lacks_request = has_waited && inconclusive.as_deref() == Some(NEVER_FIRED);
+        let folder = outcome.service.as_ref().and_then(|summary| summary.folder.clone());
         if let Some((why, summary)) = inconclusive.as_ref().zip(outcome.service.as_mut()) {
             outcome.failure = None;
             summary.pending = None;
             summary.inconclusive = Some(why.clone());
         }
-        let name = plan.map_or("no fault", |plan| &plan.name).to_owned();
+        let name = plan.map_or(NO_FAULT, |plan| &plan.name).to_owned();
         let kind = plan.and_then(|plan| plan.kind.clone());
         Self {
-            number,
+            run,
+            earlier,
             name,
             stage,
             kind,
@@ -106,17 +116,33 @@ impl SearchedRun {
             folder,
             took,
             inconclusive,
-            has_misfired,
+            lacks_request,
             repeats: Vec::new(),
         }
     }
 
-    /// Returns whether the run failed, or its replay differs.
+    /// Returns whether the service is to blame for a round that has not passed.
+    pub(super) fn blames_service(&self) -> bool {
+        let has_broken_promise = self.done.outcome.failure.as_ref().is_some_and(|it| it.kind == FailureKind::Service);
+        self.done.other_hash.is_none() && (has_broken_promise || self.is_pending())
+    }
+
+    /// Returns whether it is a failure other than a stall, which may hide nothing and is often a library's.
+    pub(super) fn is_decisive(&self) -> bool {
+        self.is_failure() && failure_name(&self.done.outcome) != Some(STALLED)
+    }
+
+    /// Returns what it has in common with the rounds that show the same mistake.
+    pub(super) fn finding(&self) -> (Option<&str>, &str) {
+        (failure_name(&self.done.outcome), self.done.outcome.cause_key())
+    }
+
+    /// Returns whether the round failed, or its replay differs.
     pub fn is_failure(&self) -> bool {
         self.done.has_failed()
     }
 
-    /// Returns whether the run has ended with input that the service had neither finished nor lost.
+    /// Returns whether the round has ended with input that the service had neither finished nor lost.
     pub fn is_pending(&self) -> bool {
         !self.is_failure() && self.done.outcome.pending().is_some()
     }
@@ -149,6 +175,33 @@ pub(super) fn blame_difference(outcome: &mut RunOutcome, scenario: &Scenario) {
     }
 }
 
+/// A run that has started.
+#[derive(Default)]
+pub(super) struct RunUnderWay {
+    /// The plan of each round, if the run has come from the queue.
+    pub plans: Vec<Plan>,
+    /// The rounds that it is known to have passed. The next plan is under way.
+    pub passed: Vec<PassedRound>,
+}
+
+/// A round that has not passed, in a run with several. Alone it may pass, or have a shorter explanation.
+pub(super) struct Suspect {
+    pub round: SearchedRound,
+    /// The plans of its run, up to its own.
+    pub plans: Vec<Plan>,
+    /// Whether it has been repeated, in vain.
+    pub is_repeated: bool,
+}
+
+/// Takes from the outcomes of a run those that its earlier rounds have had.
+fn without_earlier(outcome: &mut RunOutcome, earlier: &[PassedRound]) {
+    let Some(before) = earlier.last().map(|round| round.outcomes) else { return };
+    for name in OutcomeName::ALL {
+        let own = outcome.outcomes.get(name).map(|count| count.saturating_sub(before.get(name).unwrap_or(0)));
+        outcome.outcomes.set(name, own);
+    }
+}
+
 /// The results of a search.
 #[derive(Default)]
 pub struct ServiceSearchReport {
@@ -156,10 +209,13 @@ pub struct ServiceSearchReport {
     pub name: String,
     /// Its title.
     pub title: String,
-    /// The runs that have finished, in that order.
-    pub runs: Vec<SearchedRun>,
-    /// The runs that are under way, or that the end of the search has cut off, with their kinds.
-    pub unfinished: SortedMap<usize, Option<String>>,
+    /// The rounds that have finished, in that order, except for the suspects.
+    pub rounds: Vec<SearchedRound>,
+    /// The runs that are under way, or that the end of the search has cut off, by their numbers.
+    pub(super) unfinished: SortedMap<usize, RunUnderWay>,
+    pub(super) suspects: Vec<Suspect>,
+    /// A failure that has not been repeated, as a clause.
+    unconfirmed: Option<String>,
     /// Each kind of fault that the search must try, with its stage, and whether the service may give it no chance.
     kinds: SortedMap<String, (Stage, bool)>,
     /// The number of combinations that the user has asked for.
@@ -180,7 +236,7 @@ pub struct ServiceSearchReport {
 
 /// How many kinds of fault of one stage a search has tried.
 pub struct StageCoverage {
-    /// The kinds that have fired in a run that ended with a verdict.
+    /// The kinds that have fired in a round that ended with a verdict.
     pub tried: usize,
     /// The kinds that it had to try, apart from those whose request the service did not send.
     pub planned: usize,
@@ -195,7 +251,8 @@ impl ServiceSearchReport {
         self.seeds = seeds.unwrap_or(0) as usize;
         let kind = |plan: &Plan| Some((plan.kind.clone()?, (plan.stage, plan.may_not_fire)));
         self.kinds = enumerated.iter().filter_map(kind).collect();
-        let apis = enumerated.iter().filter_map(|plan| plan.scenario.timeline[0].api.as_ref());
+        let required = enumerated.iter().filter(|plan| plan.kind.is_some());
+        let apis = required.filter_map(|plan| plan.scenario.timeline[0].api.as_ref());
         let apis = apis.filter(|api| !matches!(api, StepApi::Call(calls) if calls.operation.is_empty()));
         self.apis = apis.map(StepApi::to_string).collect::<SortedSet<_>>().into_iter().collect();
         self.window = planner.base.expect.settles_within.map_or(SETTLES_WITHIN, |limit| limit.0);
@@ -209,6 +266,10 @@ impl ServiceSearchReport {
                 planner.profile.calls.iter().any(|call| call.effect == CallEffect::Unknown),
                 "faults at each statement of a database whose calls are named 'request', because it has TLS or is \
                  not PostgreSQL, MySQL or Redis",
+            ),
+            (
+                planner.profile.calls.iter().any(|call| call.is_of_start),
+                "some faults of the calls that it makes only while it starts, such as migrations",
             ),
             (is_alone && planner.profile.joins_group, "rebalances between instances (--instances 2)"),
             (
@@ -231,30 +292,96 @@ impl ServiceSearchReport {
         self.left_out = left_out.into_iter().filter_map(|(applies, what)| applies.then_some(what)).collect();
     }
 
-    /// Returns the index of the first run with each kind of failure and each cause. A stall comes last.
+    /// Enters the next round that a run has passed.
+    pub(super) fn enter_passed(&mut self, run: usize, passed: PassedRound) {
+        let under_way = self.unfinished.get_mut(&run).expect("the run has begun");
+        let earlier = under_way.passed.len();
+        let plan = &under_way.plans[earlier];
+        let summary = ServiceSummary {
+            warnings: passed.warnings.clone(),
+            has_outlasted_outage: passed.has_outlasted_outage,
+            fault_status: passed.fault_status,
+            inconclusive: (passed.fault_status != FaultStatus::Fired).then(|| NEVER_FIRED.into()),
+            ..ServiceSummary::default()
+        };
+        let mut outcome = RunOutcome { outcomes: passed.outcomes, service: Some(summary), ..RunOutcome::default() };
+        without_earlier(&mut outcome, &under_way.passed);
+
+        let source = format!("round {} of run {run}", earlier + 1);
+        let job = SimJob { source, seed: plan.scenario.seeds_or_default()[0], mutant: None };
+        let done = JobResult { job, outcome, other_hash: None };
+        let took = Duration::from_secs_f64(passed.seconds);
+        self.rounds.push(SearchedRound::new((run, earlier), (plan.scenario.clone(), Some(plan)), done, took));
+        under_way.passed.push(passed);
+    }
+
+    /// Returns the round that the result of a run is about, which `took` this long in all. There is none if the result
+    /// only repeats that of a round that has been entered.
+    pub(super) fn last_round(&self, run: usize, mut done: JobResult, took: Duration) -> Option<SearchedRound> {
+        let RunUnderWay { plans, passed } = &self.unfinished[&run];
+        if done.outcome.has_passed() {
+            if done.outcome.service.as_ref().is_some_and(|summary| summary.earlier_rounds.len() < passed.len()) {
+                return None;
+            }
+            without_earlier(&mut done.outcome, passed);
+        }
+        let plan = &plans[passed.len()];
+        let took = took.saturating_sub(Duration::from_secs_f64(passed.iter().map(|round| round.seconds).sum()));
+        Some(SearchedRound::new((run, passed.len()), (plan.scenario.clone(), Some(plan)), done, took))
+    }
+
+    /// Enters a suspect as it is.
+    pub(super) fn enter_suspect(&mut self, index: usize) {
+        let suspect = self.suspects.remove(index);
+        self.rounds.push(suspect.round);
+    }
+
+    /// Enters the suspects that are left at the end. A failure that has not been repeated is inconclusive.
+    pub(super) fn enter_unconfirmed(&mut self) {
+        for Suspect { mut round, is_repeated, .. } in std::mem::take(&mut self.suspects) {
+            if let Some(failure) = round.done.outcome.failure.take() {
+                let why = match is_repeated {
+                    true => "that did not happen again, neither with its fault alone nor with the whole run",
+                    false => "the search ended before it could repeat that",
+                };
+                let why = format!("run {} failed ({}), but {why}", round.run, failure.what);
+                round.done.outcome.service.get_or_insert_default().inconclusive = Some(why.clone());
+                round.inconclusive = Some(why.clone());
+                self.unconfirmed.get_or_insert(why);
+            }
+            self.rounds.push(round);
+        }
+    }
+
+    /// Returns the number of runs that the end of the search has cut off.
+    pub fn cut_off(&self) -> usize {
+        self.unfinished.len()
+    }
+
+    /// Returns the index of one round with each kind of failure and each cause: one that has been repeated, or else the
+    /// first. A stall comes last.
     pub fn distinct_failures(&self) -> Vec<usize> {
+        let mut all: Vec<usize> = (0..self.rounds.len()).filter(|index| self.rounds[*index].is_failure()).collect();
+        all.sort_by_key(|index| (!self.rounds[*index].is_decisive(), self.rounds[*index].repeats.is_empty()));
         let mut seen = SortedSet::new();
-        let name = |index: &usize| failure_name(&self.runs[*index].done.outcome);
-        let mut is_new = |index: &usize| seen.insert((name(index), self.runs[*index].done.outcome.cause_key()));
-        let mut all: Vec<usize> =
-            (0..self.runs.len()).filter(|index| self.runs[*index].is_failure() && is_new(index)).collect();
-        all.sort_by_key(|index| name(index) == Some(STALLED));
+        all.retain(|index| seen.insert(self.rounds[*index].finding()));
         all
     }
 
-    /// Returns the first run with each cause of pending input.
-    pub fn distinct_pending(&self) -> Vec<&SearchedRun> {
+    /// Returns the first round with each cause of pending input.
+    pub fn distinct_pending(&self) -> Vec<&SearchedRound> {
         let mut seen = SortedSet::new();
-        self.runs.iter().filter(|run| run.is_pending() && seen.insert(run.done.outcome.cause_key())).collect()
+        self.rounds.iter().filter(|round| round.is_pending() && seen.insert(round.done.outcome.cause_key())).collect()
     }
 
-    /// Returns the runs that say something about their faults.
-    pub fn conclusive(&self) -> impl Iterator<Item = &SearchedRun> {
-        self.runs.iter().filter(|run| run.stage.is_some() && run.inconclusive.is_none())
+    /// Returns the rounds that say something about their faults.
+    pub fn conclusive(&self) -> impl Iterator<Item = &SearchedRound> {
+        self.rounds.iter().filter(|round| round.stage.is_some() && round.inconclusive.is_none())
     }
 
     fn has_fired(&self, kind: &String) -> bool {
-        self.conclusive().any(|run| run.kind.as_ref() == Some(kind))
+        let suspects = self.suspects.iter().map(|suspect| &suspect.round);
+        self.conclusive().chain(suspects).any(|round| round.kind.as_ref() == Some(kind))
     }
 
     /// Returns the kinds of fault that have waited in vain for a request that the service need not send.
@@ -263,18 +390,15 @@ impl ServiceSearchReport {
     }
 
     fn lacks_request(&self, kind: &String) -> bool {
-        let has_waited = |run: &SearchedRun| {
-            // For a request after a restart, one fault is armed, and the other is the kill.
-            let was_ready = run.stage == Some(Stage::Calls) || run.done.outcome.faults_injected() > 1;
-            run.kind.as_ref() == Some(kind) && !run.has_misfired && was_ready
-        };
-        self.kinds[kind].1 && !self.has_fired(kind) && self.runs.iter().any(has_waited)
+        let has_waited = |round: &SearchedRound| round.lacks_request && round.kind.as_ref() == Some(kind);
+        self.kinds[kind].1 && !self.has_fired(kind) && self.rounds.iter().any(has_waited)
     }
 
     /// Returns whether the search cannot pass without a plan like this, and none is under way.
     pub(super) fn needs(&self, plan: &Plan) -> bool {
+        let mut under_way = self.unfinished.values().flat_map(|run| &run.plans[run.passed.len()..]);
         plan.kind.as_ref().is_some_and(|kind| !self.has_fired(kind) && !self.lacks_request(kind))
-            && self.unfinished.values().all(|kind| *kind != plan.kind)
+            && under_way.all(|other| other.kind != plan.kind)
     }
 
     /// Returns the coverage of each stage that has kinds of fault.
@@ -292,21 +416,21 @@ impl ServiceSearchReport {
     pub fn warnings(&self) -> Vec<String> {
         let mut kinds = SortedSet::new();
         let mut all = Vec::new();
-        for run in &self.runs {
-            let warnings = run.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
+        for round in &self.rounds {
+            let warnings = round.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
             let new = warnings.filter(|warning| kinds.insert(warning.kind.clone()));
-            all.extend(new.map(|warning| format!("Warning: in run {}, {}.", run.number, warning.text)));
+            all.extend(new.map(|warning| format!("Warning: in run {}, {}.", round.run, warning.text)));
         }
         all
     }
 
-    /// Says which time limit would leave room for this many further runs, at the pace of those that have finished.
-    fn advise_limit(&self, took: Duration, further_runs: usize) -> String {
-        let finished = self.runs.iter().filter(|run| run.stage.is_some()).count();
+    /// Says which time limit would leave room for this many further rounds, at the pace of those that have finished.
+    fn advise_limit(&self, took: Duration, further_rounds: usize) -> String {
+        let finished = self.rounds.iter().filter(|round| round.stage.is_some()).count();
         let Some(pace) = took.saturating_sub(self.baseline_time).checked_div(finished as u32) else {
             return "raise --for, or remove it".into();
         };
-        let needed = took + pace * LATER_RUNS_FACTOR * further_runs as u32;
+        let needed = took + pace * LATER_ROUNDS_FACTOR * further_rounds as u32;
         format!("raise --for to about {}m, or remove it", needed.as_secs() / 60 + 1)
     }
 
@@ -315,24 +439,25 @@ impl ServiceSearchReport {
         if ending == SearchEnding::Interrupted {
             return vec!["the search was interrupted".into()];
         }
-        if self.runs.iter().any(SearchedRun::is_failure) {
+        if self.rounds.iter().any(SearchedRound::is_failure) {
             return Vec::new();
         }
-        self.describe_pending().into_iter().chain(self.describe_untried(ending, took)).collect()
+        let all = [self.unconfirmed.clone(), self.describe_pending(), self.describe_untried(ending, took)];
+        all.into_iter().flatten().collect()
     }
 
     fn describe_pending(&self) -> Option<String> {
-        let pending: Vec<&SearchedRun> = self.runs.iter().filter(|run| run.is_pending()).collect();
+        let pending: Vec<&SearchedRound> = self.rounds.iter().filter(|round| round.is_pending()).collect();
         let first = pending.first()?;
         let what = first.done.outcome.pending()?;
-        Some(format!("{} ended with pending input: in run {}, {what}", counted(pending.len(), "run"), first.number))
+        Some(format!("{} ended with pending input: in run {}, {what}", counted(pending.len(), "run"), first.run))
     }
 
     fn describe_untried(&self, ending: SearchEnding, took: Duration) -> Option<String> {
         let untried = self.kinds.keys().filter(|kind| !self.has_fired(kind) && !self.lacks_request(kind));
         let why_not =
-            |kind: &String| self.runs.iter().rfind(|run| run.kind.as_ref() == Some(kind))?.inconclusive.clone();
-        let combinations = self.runs.iter().filter(|run| run.stage == Some(Stage::Combinations)).count();
+            |kind: &String| self.rounds.iter().rfind(|round| round.kind.as_ref() == Some(kind))?.inconclusive.clone();
+        let combinations = self.rounds.iter().filter(|round| round.stage == Some(Stage::Combinations)).count();
         let problem = match Vec::from_iter(untried)[..] {
             [] if !self.kinds.is_empty() && !self.unfinished.is_empty() => {
                 format!(
@@ -364,34 +489,71 @@ impl ServiceSearchReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sim::{external::ServiceSummary, search::token::SimJob};
 
-    fn plan(kind: &str, may_not_fire: bool) -> Plan {
-        Plan {
-            stage: Stage::Requests,
-            kind: Some(kind.into()),
-            name: kind.into(),
-            may_not_fire,
-            scenario: Scenario::default(),
-        }
+    fn plan(stage: Stage, kind: &str) -> Plan {
+        Plan::new(stage, Some(kind.into()), kind.into(), Scenario::default())
+    }
+
+    fn result(summary: ServiceSummary) -> JobResult {
+        let outcome = RunOutcome { service: Some(summary), ..RunOutcome::default() };
+        JobResult { job: SimJob { source: String::new(), seed: 0, mutant: None }, outcome, other_hash: None }
+    }
+
+    fn fired(has_fired: bool) -> JobResult {
+        let fault_status = if has_fired { FaultStatus::Fired } else { FaultStatus::Unmet };
+        let inconclusive = (!has_fired).then(|| NEVER_FIRED.into());
+        result(ServiceSummary { fault_status, inconclusive, ..ServiceSummary::default() })
     }
 
     /// Returns the report of a search that has planned `kill` and `late`, and has run these plans, fired or not.
-    fn report(runs: &[(&str, bool)]) -> ServiceSearchReport {
+    fn report(rounds: &[(&str, bool)]) -> ServiceSearchReport {
         let kinds = [("kill".into(), (Stage::Process, false)), ("late".into(), (Stage::Requests, true))].into();
-        let run = |(kind, has_fired): &(&str, bool)| {
-            let summary = ServiceSummary { inconclusive: (!has_fired).then(String::new), ..ServiceSummary::default() };
-            let outcome =
-                RunOutcome { service: Some(summary), faults: [(String::new(), 2)].into(), ..RunOutcome::default() };
-            let done =
-                JobResult { job: SimJob { source: String::new(), seed: 0, mutant: None }, outcome, other_hash: None };
-            SearchedRun::new(0, (Scenario::default(), Some(&plan(kind, false))), done, None, Duration::ZERO)
+        let round = |(kind, has_fired): &(&str, bool)| {
+            let plan = plan(Stage::Requests, kind);
+            SearchedRound::new((0, 0), (Scenario::default(), Some(&plan)), fired(*has_fired), Duration::ZERO)
         };
-        ServiceSearchReport { kinds, runs: runs.iter().map(run).collect(), ..ServiceSearchReport::default() }
+        ServiceSearchReport { kinds, rounds: rounds.iter().map(round).collect(), ..ServiceSearchReport::default() }
     }
 
-    fn passes(runs: &[(&str, bool)]) -> bool {
-        report(runs).problems(SearchEnding::Complete, Duration::ZERO).is_empty()
+    #[test]
+    fn each_round_of_a_run_counts_only_once_it_is_judged_and_its_fault_has_fired() {
+        let plans = vec![plan(Stage::Process, "kill"), plan(Stage::Requests, "late"), plan(Stage::Requests, "other")];
+        let mut report = report(&[]);
+        report.unfinished.insert(2, RunUnderWay { plans, passed: Vec::new() });
+        report.enter_passed(2, PassedRound { fault_status: FaultStatus::NotDue, ..PassedRound::default() });
+        assert!(report.needs(&plan(Stage::Process, "kill")));
+        assert!(!report.needs(&plan(Stage::Requests, "late")) && !report.has_fired(&"late".into()));
+
+        // The run has ended with the result of its first round.
+        assert!(report.last_round(2, fired(true), Duration::ZERO).is_none());
+        let second = ServiceSummary { earlier_rounds: vec![PassedRound::default()], ..ServiceSummary::default() };
+        assert_eq!(report.last_round(2, result(second), Duration::ZERO).unwrap().name, "late");
+    }
+
+    #[test]
+    fn call_that_was_not_made_is_excused_only_in_the_first_round_of_a_run() {
+        let plan = plan(Stage::Calls, "cut");
+        let round = |earlier| {
+            SearchedRound::new((2, earlier), (Scenario::default(), Some(&plan)), fired(false), Duration::ZERO)
+        };
+        assert_eq!([0, 1].map(|earlier| round(earlier).lacks_request), [true, false]);
+    }
+
+    #[test]
+    fn search_does_not_pass_when_a_failure_has_not_repeated() {
+        let mut report = report(&[("kill", true), ("late", true), ("kill", true)]);
+        let mut round = report.rounds.pop().unwrap();
+        round.done.outcome.failure =
+            Some(sim::run::RunFailure { what: "1 record was lost".into(), ..Default::default() });
+        report.suspects.push(Suspect { round, plans: Vec::new(), is_repeated: true });
+        report.enter_unconfirmed();
+
+        let problems = report.problems(SearchEnding::Complete, Duration::ZERO);
+        assert!(problems[0].starts_with("run 0 failed (1 record was lost), but that did not happen again"));
+    }
+
+    fn passes(rounds: &[(&str, bool)]) -> bool {
+        report(rounds).problems(SearchEnding::Complete, Duration::ZERO).is_empty()
     }
 
     #[test]
@@ -406,7 +568,7 @@ mod tests {
     #[test]
     fn search_does_not_pass_when_input_was_pending_in_any_run() {
         let mut report = report(&[("kill", true), ("kill", true), ("late", true)]);
-        report.runs[0].done.outcome.service.as_mut().unwrap().pending = Some("1 record was still uncommitted".into());
+        report.rounds[0].done.outcome.service.as_mut().unwrap().pending = Some("1 record was still uncommitted".into());
         assert_eq!(
             report.problems(SearchEnding::Complete, Duration::ZERO),
             ["1 run ended with pending input: in run 0, 1 record was still uncommitted"]
@@ -417,9 +579,9 @@ mod tests {
     #[test]
     fn search_explains_each_cause_of_the_same_failure() {
         let mut report = report(&[("kill", true); 3]);
-        for (run, cause) in report.runs.iter_mut().zip(["early commit", "early commit", "unchecked send"]) {
-            run.done.outcome.failure = Some(sim::run::RunFailure { name: "lost".into(), ..Default::default() });
-            run.done.outcome.service.as_mut().unwrap().cause_key = cause.into();
+        for (round, cause) in report.rounds.iter_mut().zip(["early commit", "early commit", "unchecked send"]) {
+            round.done.outcome.failure = Some(sim::run::RunFailure { name: "lost".into(), ..Default::default() });
+            round.done.outcome.service.as_mut().unwrap().cause_key = cause.into();
         }
         assert_eq!(report.distinct_failures(), [0, 2]);
     }

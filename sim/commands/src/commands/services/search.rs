@@ -25,8 +25,6 @@ use std::process::ExitCode;
 const SEARCH: &str = "The search";
 /// Longer than the default `message.timeout.ms` of librdkafka, and short enough for the time limit of one run.
 const OUTAGE_SECONDS_MAX: u64 = 330;
-const RUNS_INTERFERE: &str =
-    "Two runs at once did not give the same result, perhaps because of a port or a file: trying one at a time.";
 
 /// The arguments of `gregor sim service`.
 #[derive(clap::Args)]
@@ -178,11 +176,11 @@ impl ServiceSearchArgs {
                 SearchEvent::Measured(scenario, summary, took) => {
                     results::wrap(&search_report::describe_baseline(scenario, summary, took), "")
                 }
-                SearchEvent::RunsInterfere => RUNS_INTERFERE.into(),
+                SearchEvent::Note(text) => results::wrap(text, ""),
                 SearchEvent::Planned => search_report::heading(),
-                SearchEvent::Finished(run) => search_report::row(run),
-                SearchEvent::Found(run) if is_unusable(&run.done.outcome) => return,
-                SearchEvent::Found(run) => search_report::explanation(run),
+                SearchEvent::Finished(round) => search_report::row(round),
+                SearchEvent::Found(round) if is_unusable(&round.done.outcome) => return,
+                SearchEvent::Found(round) => search_report::explanation(round),
             };
             progress.suspend(|| batch.print_status(lines.trim_end()));
         };

@@ -1,4 +1,4 @@
-//! What a search of a service prints: a row for each run, the explanation of each failure, and what it has covered.
+//! What a search of a service prints: a row for each round, the explanation of each failure, and what it has covered.
 
 use crate::commands::{
     batch::{self, BatchArgs, EXIT_INCONCLUSIVE, ResultFiles},
@@ -6,13 +6,13 @@ use crate::commands::{
     results::{self, counted},
 };
 use cli::output::CliError;
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use protocol::wording::{counted_as, uncapitalized};
 use service_testing::{
     jobs::{filtered_inputs, is_unusable},
     place,
     search::Stage,
-    sweep::results::{SearchEnding, SearchedRun, ServiceSearchReport, StageCoverage},
+    sweep::results::{SearchEnding, SearchedRound, ServiceSearchReport, StageCoverage},
 };
 use sim::{
     batch::{folder, selection::SelectedScenario},
@@ -26,17 +26,17 @@ use std::time::Duration;
 const EXIT_INTERRUPTED: u8 = 130;
 const FAULT_WIDTH: usize = 62;
 
-/// Returns the line of a run in the table.
-pub fn row(run: &SearchedRun) -> String {
-    let outcome = &run.done.outcome;
-    let result = match (&run.inconclusive, &outcome.failure) {
-        _ if run.done.other_hash.is_some() => format!("{}: its replay differs", results::BUG),
+/// Returns the line of a round in the table.
+pub fn row(round: &SearchedRound) -> String {
+    let outcome = &round.done.outcome;
+    let result = match (&round.inconclusive, &outcome.failure) {
+        _ if round.done.other_hash.is_some() => format!("{}: its replay differs", results::BUG),
         (Some(why), _) => format!("inconclusive: {why}"),
         (None, Some(failure)) if failure.kind == FailureKind::Service => {
             format!("{}: {}", results::FAIL, failure.what)
         }
         (None, Some(failure)) => format!("{}: {}", results::status(Some(failure)), failure.name),
-        (None, None) if run.is_pending() => format!("inconclusive: {}", outcome.pending().unwrap_or_default()),
+        (None, None) if round.is_pending() => format!("inconclusive: {}", outcome.pending().unwrap_or_default()),
         (None, None) => {
             let allowed = [(outcome.outcomes.lost, "lost"), (outcome.outcomes.duplicated, "duplicated")];
             let allowed = allowed
@@ -45,20 +45,20 @@ pub fn row(run: &SearchedRun) -> String {
             results::OK.to_owned() + &allowed.collect::<String>()
         }
     };
-    format!("{:>4}  {:<FAULT_WIDTH$} {:>5.1} s  {result}", run.number, run.name, run.took.as_secs_f64())
+    format!("{:>4}  {:<FAULT_WIDTH$} {:>5.1} s  {result}", round.run, round.name, round.took.as_secs_f64())
 }
 
-/// Explains the failure of a run, or its pending input.
-pub fn explanation(run: &SearchedRun) -> String {
-    let outcome = &run.done.outcome;
-    let mut text = format!("\n{} in run {}: {}\n", results::run_status(outcome), run.number, run.name);
+/// Explains the failure of a round, or its pending input.
+pub fn explanation(round: &SearchedRound) -> String {
+    let outcome = &round.done.outcome;
+    let mut text = format!("\n{} in run {}: {}\n", results::run_status(outcome), round.run, round.name);
     text += &results::wrap(&results::verdict(outcome), "");
     text += &results::service_explanation(outcome.service.as_ref(), "");
-    if let Some(path) = &run.folder {
+    if let Some(path) = &round.folder {
         let report = path.join(folder::REPORT);
         let quoted = results::quoted(&path.to_string_lossy());
         text += &format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
-        if !run.is_pending() {
+        if !round.is_pending() {
             text += &format!("shrink: gregor sim shrink {quoted}\n");
         }
         text += &format!("rerun:  gregor sim run {quoted} --repeat 5\n");
@@ -92,11 +92,12 @@ pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Du
 
 /// Says how often each failure has repeated.
 fn rates(search: &ServiceSearchReport) -> Vec<String> {
-    let failed = search.distinct_failures().into_iter().map(|index| &search.runs[index]);
-    let of_service = |run: &&SearchedRun| run.done.outcome.failure.iter().any(|it| it.kind == FailureKind::Service);
-    let rate = |SearchedRun { number, repeats, .. }: &SearchedRun| match repeats.iter().filter(|same| **same).count() {
-        _ if repeats.is_empty() => format!("There was no time to repeat run {number}."),
-        same => format!("Repeated, run {number} failed in the same way {same} of {} times.", repeats.len()),
+    let failed = search.distinct_failures().into_iter().map(|index| &search.rounds[index]);
+    let of_service =
+        |round: &&SearchedRound| round.done.outcome.failure.iter().any(|it| it.kind == FailureKind::Service);
+    let rate = |SearchedRound { run, repeats, .. }: &SearchedRound| match repeats.iter().filter(|same| **same).count() {
+        _ if repeats.is_empty() => format!("There was no time to repeat run {run}."),
+        same => format!("Repeated, run {run} failed in the same way {same} of {} times.", repeats.len()),
     };
     failed.filter(of_service).map(rate).collect()
 }
@@ -107,8 +108,9 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
     if ending == SearchEnding::Failed {
         return "The search stopped at this failure; --keep-going goes on.".into();
     }
-    let inconclusive = search.runs.iter().filter(|run| run.inconclusive.is_some() || run.is_pending()).count();
-    let has_outlasted = search.runs.iter().flat_map(|run| &run.done.outcome.service).any(|it| it.has_outlasted_outage);
+    let inconclusive = search.rounds.iter().filter(|round| round.inconclusive.is_some() || round.is_pending()).count();
+    let has_outlasted =
+        search.rounds.iter().flat_map(|round| &round.done.outcome.service).any(|it| it.has_outlasted_outage);
     let mut left_out: Vec<String> = search.left_out.iter().map(|what| (*what).into()).collect();
     if has_outlasted {
         left_out.push(format!(
@@ -127,8 +129,8 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
     let all = [
         (true, format!("The service uses {}.", search.apis.join(", "))),
         (true, format!("An output may follow its commit by {} s (--settles-within).", search.window.as_secs_f64())),
-        (inconclusive > 0, format!("Inconclusive: {}.", counted(inconclusive, "run"))),
-        (!search.unfinished.is_empty(), format!("Cut off: {}.", counted(search.unfinished.len(), "run"))),
+        (inconclusive > 0, format!("Inconclusive: {}.", counted(inconclusive, "fault"))),
+        (search.cut_off() > 0, format!("Cut off: {}.", counted(search.cut_off(), "run"))),
         (!left_out.is_empty(), format!("Not tried: {}.", left_out.join("; "))),
     ];
     Vec::from_iter(all.into_iter().filter_map(|(applies, sentence)| applies.then_some(sentence))).join(" ")
@@ -142,23 +144,24 @@ fn verdict(search: &ServiceSearchReport, problems: &[String], took: Duration) ->
             Stage::Requests => "request",
             Stage::Calls => "call",
             Stage::Cluster => "cluster",
-            Stage::Rebalances | Stage::Combinations => "rebalance",
+            Stage::Rebalances => "rebalance",
+            Stage::NoFault | Stage::Combinations => unreachable!("only single faults have kinds"),
         };
         format!("{tried} of {planned} {name}")
     };
-    let word = match search.runs.iter().any(SearchedRun::is_failure) {
+    let word = match search.rounds.iter().any(SearchedRound::is_failure) {
         true => "Failed",
         false if problems.is_empty() => "Passed",
         false => "Inconclusive",
     };
     let stages = Vec::from_iter(search.coverage().into_iter().map(of_stage));
-    let runs = search.conclusive().count();
-    let combinations = search.conclusive().filter(|run| run.stage == Some(Stage::Combinations)).count();
+    let runs: SortedSet<usize> = search.conclusive().map(|round| round.run).collect();
+    let combinations = search.conclusive().filter(|round| round.stage == Some(Stage::Combinations)).count();
     let tried = match stages.join(", ") {
         kinds if kinds.is_empty() => "no fault".into(),
         kinds => format!("{kinds} faults, {}", counted(combinations, "combination")),
     };
-    format!("{word}: {} in {:.0} s tried {tried}.", counted(runs, "run"), took.as_secs_f64())
+    format!("{word}: {} in {:.0} s tried {tried}.", counted(runs.len(), "run"), took.as_secs_f64())
 }
 
 /// Prints the results, writes their files, and returns the exit code.
@@ -171,15 +174,15 @@ pub fn finish(
     took: Duration,
     (batch, files): (&BatchArgs, ResultFiles),
 ) -> Result<u8, CliError> {
-    search.runs.sort_by_key(|run| run.number);
-    let selected = |run: &SearchedRun| SelectedScenario {
-        source: run.done.job.source.clone(),
+    search.rounds.sort_by_key(|round| round.run);
+    let selected = |round: &SearchedRound| SelectedScenario {
+        source: round.done.job.source.clone(),
         name: search.name.clone(),
-        variant: Some(format!("run {}: {}", run.number, run.name)),
-        scenario: Scenario { title: search.title.clone(), ..run.scenario.clone() },
+        variant: Some(format!("run {}: {}", round.run, round.name)),
+        scenario: Scenario { title: search.title.clone(), ..round.scenario.clone() },
     };
-    let selected: Vec<SelectedScenario> = search.runs.iter().map(selected).collect();
-    let finished = search.runs.iter().map(|run| run.done.clone()).collect();
+    let selected: Vec<SelectedScenario> = search.rounds.iter().map(selected).collect();
+    let finished = search.rounds.iter().map(|round| round.done.clone()).collect();
     let mut report = BatchReport::new(BatchCommand::Service, &selected, finished);
     report.seconds = took.as_secs_f64();
     report.problems = search.problems(ending, took);
@@ -190,16 +193,16 @@ pub fn finish(
     files.write(&report)?;
 
     let mut document = report.document();
-    let repeated = search.runs.iter().filter(|run| !run.repeats.is_empty()).map(|run| {
-        let failed = run.repeats.iter().filter(|is_same| **is_same).count();
-        serde_json::json!({ "run": run.number, "repeats": run.repeats.len(), "failed": failed })
+    let repeated = search.rounds.iter().filter(|round| !round.repeats.is_empty()).map(|round| {
+        let failed = round.repeats.iter().filter(|is_same| **is_same).count();
+        serde_json::json!({ "run": round.run, "repeats": round.repeats.len(), "failed": failed })
     });
     document["covered"] = covered.into();
     document["rates"] = repeated.collect();
-    if let Some(run) = search.runs.iter().find(|run| is_unusable(&run.done.outcome)) {
+    if let Some(round) = search.rounds.iter().find(|round| is_unusable(&round.done.outcome)) {
         batch.print_result("", &document)?;
-        let details = results::service_explanation(run.done.outcome.service.as_ref(), "");
-        let message = format!("{}\n{details}", uncapitalized(&run.done.outcome.verdict()).trim_end_matches('.'));
+        let details = results::service_explanation(round.done.outcome.service.as_ref(), "");
+        let message = format!("{}\n{details}", uncapitalized(&round.done.outcome.verdict()).trim_end_matches('.'));
         return Err(CliError::usage(message.trim_end()));
     }
     if let Some(paragraph) = search.first_output.take() {

@@ -50,7 +50,8 @@ pub async fn minimize(
             .when
             .as_ref()
             .map_or_else(|| format!("at {}", step.at.unwrap_or_default()), |when| format!("when {when}"));
-        println!("  {trigger}: {step}{}", step.api.as_ref().map_or(String::new(), |api| format!(" ({api})")));
+        let round = step.round.map_or(String::new(), |round| format!("in round {round}, "));
+        println!("  {round}{trigger}: {step}{}", step.api.as_ref().map_or(String::new(), |api| format!(" ({api})")));
     }
     println!("The result failed {failed} of {runs} runs.");
     let path = results::quoted(&out.to_string_lossy());
