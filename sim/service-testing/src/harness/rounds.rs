@@ -3,6 +3,7 @@
 //! Each round has a copy of the input with new ids. Its verdict covers the input of all rounds so far. Between two rounds,
 //! the service gets one input without any fault, the probe. If it does not process that, the run ends, and a search
 //! starts the service again: it may have stopped with good reason, and a fault that meets such a service shows nothing.
+//! But no reason allows it to commit or acknowledge the probe and drop it. The next round then follows, and judges that.
 
 use super::{Shared, State, now};
 use crate::{
@@ -79,7 +80,7 @@ impl State {
         if self.round > 1 {
             self.release_input(input::of_round(scenario, self.round));
         }
-        self.traffic.begin_round(number_before);
+        self.traffic.begin_round(number_before, &self.journal);
         self.calls.begin_round(number_before);
         self.journal.round_began_at = now();
         self.journal.progress(now());
@@ -97,14 +98,25 @@ impl State {
         self.must_finish = false;
     }
 
+    fn may_have_stopped(&self) -> bool {
+        self.may_have_stopped_earlier.iter().any(|process| self.journal.is_alive(*process))
+    }
+
+    /// Returns whether the service must have written the outputs of an input by itself, without a restart.
+    fn owes_outputs(&self, id: &str) -> bool {
+        let may_wait_for_restart = self.journal.may_have_outbox() && self.may_have_stopped();
+        self.journal.has_passed(id) && !self.journal.is_unacknowledged(id) && !may_wait_for_restart
+    }
+
     /// Makes a round inconclusive if the earlier ones may be why it has not ended well. A probe does not reach every part
     /// of a service, and the limits of a run count all rounds.
     pub(super) fn allow_for_earlier_rounds(&self, mut result: ServiceResult) -> ServiceResult {
         let name = result.failure.as_ref().map(|failure| failure.name.as_str());
         let is_stuck = name == Some(STALLED) || result.summary.pending.is_some();
-        let may_have_stopped = self.may_have_stopped_earlier.iter().any(|process| self.journal.is_alive(*process));
         let why = match &result.failure {
-            _ if is_stuck && may_have_stopped => "the service may have stopped after an earlier error".to_owned(),
+            _ if is_stuck && self.may_have_stopped() => {
+                "the service may have stopped after an earlier error".to_owned()
+            }
             Some(failure) if failure.name == UNFINISHED && self.round > 1 => failure.what.clone(),
             _ => return result,
         };
@@ -118,7 +130,7 @@ impl State {
     }
 }
 
-/// Sends the probe, and returns whether the service has processed it in the time that an output may take.
+/// Sends the probe, and returns whether the service has processed or dropped it in the time that an output may take.
 pub async fn probe(shared: &Shared) -> bool {
     let scenario = &shared.scenario;
     let (id, grace) = shared.update(|state| {
@@ -140,7 +152,7 @@ pub async fn probe(shared: &Shared) -> bool {
         }
         shared.pause().await;
     }
-    false
+    shared.state.lock().owes_outputs(&id)
 }
 
 impl Shared {
@@ -178,6 +190,7 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::Submission;
     use sim::run::{FailureKind, RunFailure};
     use std::time::Duration;
 
@@ -213,5 +226,23 @@ mod tests {
         assert!(!still_fails(STALLED, false));
         assert!(still_fails(STALLED, true));
         assert!(still_fails("lost", false));
+    }
+
+    #[test]
+    fn acknowledged_probe_is_judged_unless_its_relay_may_have_stopped() {
+        let id = input::id(25);
+        let is_judged = |is_acknowledged: bool, has_had_error: bool| {
+            let mut state = State::default();
+            state.journal.takes_submissions = true;
+            state.journal.start(Duration::ZERO, 1);
+            let process = state.journal.process_of(1);
+            state.may_have_stopped_earlier.extend(has_had_error.then_some(process));
+            let submission = Submission { process, ended_at: Duration::ZERO, is_acknowledged, response: String::new() };
+            state.journal.end_submission(&id, submission);
+            state.owes_outputs(&id)
+        };
+        assert!(is_judged(true, false));
+        assert!(!is_judged(false, false));
+        assert!(!is_judged(true, true));
     }
 }

@@ -75,6 +75,8 @@ pub struct Traffic {
     carried: SortedSet<(ApiKey, String)>,
     /// What is added to the number of an input in a condition of this round.
     number_before: u32,
+    /// Where the input of the earlier rounds ends in each partition.
+    earlier_ends: SortedMap<PartitionName, i64>,
     /// The offsets in each open transaction that concerns the input, with their groups.
     open_transactions: SortedMap<String, Vec<(String, Part)>>,
     /// The groups and member ids of each instance.
@@ -136,10 +138,16 @@ impl Traffic {
         }
     }
 
-    pub fn begin_round(&mut self, number_before: u32) {
+    pub fn begin_round(&mut self, number_before: u32, journal: &Journal) {
         self.counts.clear();
         self.carried.clear();
         self.number_before = number_before;
+        self.earlier_ends = journal.partitions.iter().map(|(tp, partition)| (tp.clone(), partition.end)).collect();
+    }
+
+    /// Returns whether a commit passes no input of this round. A periodic one may come long after its own round.
+    fn is_of_earlier_rounds(&self, commit: &[Part]) -> bool {
+        commit.iter().all(|part| self.earlier_ends.get(&part.tp).is_some_and(|end| part.offset <= *end))
     }
 
     fn is_output(&self, tp: &PartitionName) -> bool {
@@ -268,6 +276,9 @@ impl Traffic {
                 api::SHARE_ACKNOWLEDGE => true,
                 _ => false,
             };
+        if let Some((_, parts)) = exchange.as_ref().filter(|_| api.key == api::OFFSET_COMMIT) {
+            note.is_unrelated = self.is_of_earlier_rounds(parts);
+        }
         if !note.is_unrelated && !self.profile.apis.contains(api.name) {
             self.profile.apis.insert(api.name.to_owned());
         }
@@ -433,4 +444,22 @@ fn add_read(journal: &mut Journal, response: Message<'_>, parts: Vec<Part>) -> O
     let exchange =
         Exchange { stage: ExchangeStage::Answered, ..Exchange::new(response.api, ExchangeKind::Read, parts) };
     (!exchange.parts.is_empty()).then(|| journal.add(response.at, response.process, EntryKind::Exchange(exchange)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commit_belongs_to_a_round_only_when_it_passes_its_input() {
+        let tp = PartitionName::new("in", PartitionIndex(0));
+        let mut journal = Journal::default();
+        journal.partitions.entry(tp.clone()).or_default().end = 25;
+        let mut traffic = Traffic::default();
+        traffic.begin_round(25, &journal);
+
+        let is_late = |offset| traffic.is_of_earlier_rounds(&[Part::new(tp.clone(), Vec::new(), offset)]);
+        assert!(is_late(25));
+        assert!(!is_late(26));
+    }
 }
