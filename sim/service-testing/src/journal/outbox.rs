@@ -143,6 +143,8 @@ impl Journal {
                 let Some((verb, name)) = verb_and_table(&change.operation) else { continue };
                 let table = tables.entry((call.api.peer, name)).or_default();
                 match verb {
+                    // A later statement of its transaction may be the first to show the input.
+                    "INSERT" if change.ids.is_empty() => table.inserts.push((call.ids.as_slice(), change.rows)),
                     "INSERT" => table.inserts.push((change.ids.as_slice(), change.rows)),
                     "DELETE" => table.deleted_rows += change.rows,
                     _ => table.updated_rows += change.rows,

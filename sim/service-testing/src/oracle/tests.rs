@@ -550,3 +550,13 @@ fn service_that_has_processed_all_its_input_is_judged_without_coming_to_rest() {
         assert!(is_final || !fixture.pending(outputs).is_empty());
     }
 }
+
+#[test]
+fn row_without_a_known_id_belongs_to_the_input_of_its_transaction() {
+    let mut fixture = relay(&[1, 2, 3], &[1, 2, 3], &[], &[("DELETE outbox", 3)]);
+    fixture.call("COMMIT of INSERT outbox", &[], 0, &[4]);
+    let commit = fixture.journal.entries.len() - 1;
+    let change = RowChange { operation: "INSERT outbox".into(), rows: 1, ids: Vec::new() };
+    fixture.journal.call_mut(commit).changes.push(change);
+    assert_eq!(fixture.pending(&[1, 2, 3]), [id(4)]);
+}

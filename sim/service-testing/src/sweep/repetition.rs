@@ -76,7 +76,12 @@ impl Search<'_> {
     /// Enters a suspect without repeating it if another round has shown the same, and returns whether one has.
     fn enter_if_known(&self, index: usize) -> bool {
         let mut report = self.report.borrow_mut();
-        let finding = report.suspects[index].round.finding();
+        let suspect = &report.suspects[index].round;
+        if suspect.is_pending() && suspect.may_have_miscounted_rows() {
+            return false;
+        }
+
+        let finding = suspect.finding();
         let is_known = report.rounds.iter().any(|round| round.blames_service() && round.finding() == finding);
         if is_known {
             report.enter_suspect(index);
@@ -85,24 +90,27 @@ impl Search<'_> {
     }
 
     async fn repeat(&self, index: usize) -> Result<Repetition, BatchError> {
-        let (plans, failure, took) = {
+        let (plans, failure, may_be_pending, took) = {
             let report = self.report.borrow();
             let Suspect { round, plans, .. } = &report.suspects[index];
             self.notify(SearchEvent::Note(&format!("Repeating the last fault of run {} alone.", round.run)));
-            (plans.clone(), failure_name(&round.done.outcome).map(str::to_owned), round.took)
+            let failure = failure_name(&round.done.outcome).map(str::to_owned);
+            (plans.clone(), failure, round.may_have_miscounted_rows(), round.took)
         };
         let plan = plans.last().expect("a suspect has a plan");
-        match self.repeat_alone(plan, failure.as_deref(), took).await? {
+        match self.repeat_alone(plan, failure.as_deref(), may_be_pending, took).await? {
             Some(alone) => Ok(Repetition::Confirmed(Box::new(alone))),
             None => self.repeat_run(&plans, failure.as_deref()).await,
         }
     }
 
-    /// Returns the first repetition of a plan that confirms its failure, with the rate of those that do.
+    /// Returns the first repetition of a plan that confirms its failure, with the rate of those that do. Pending input
+    /// takes the place of a failure that `may_be_pending`.
     async fn repeat_alone(
         &self,
         plan: &Plan,
         failure: Option<&str>,
+        may_be_pending: bool,
         took: Duration,
     ) -> Result<Option<SearchedRound>, BatchError> {
         let (jobs, count) = self.repetitions(took);
@@ -112,7 +120,8 @@ impl Search<'_> {
 
         let repeats = all.iter().filter(|it| it.inconclusive.is_none()).map(|it| confirms(it, failure)).collect();
         // Pending input may turn out to be lost.
-        let confirming = (0..all.len()).filter(|index| confirms(&all[*index], failure));
+        let explains = |round: &SearchedRound| confirms(round, failure) || (may_be_pending && round.is_pending());
+        let confirming = (0..all.len()).filter(|index| explains(&all[*index]));
         let best = confirming.min_by_key(|index| all[*index].is_pending());
         let mut alone = best.map(|index| all.remove(index));
         if let Some(alone) = &mut alone {

@@ -2,7 +2,7 @@
 
 use crate::{
     jobs::{NEVER_FIRED, blame_baseline, failure_name, unusable},
-    oracle::{self, SETTLES_WITHIN},
+    oracle::{self, Breach, SETTLES_WITHIN},
     place,
     search::{NO_FAULT, Plan, Planner, STALLED, Stage},
 };
@@ -130,6 +130,14 @@ impl SearchedRound {
     /// Returns whether it is a failure other than a stall, which may hide nothing and is often a library's.
     pub(super) fn is_decisive(&self) -> bool {
         self.is_failure() && failure_name(&self.done.outcome) != Some(STALLED)
+    }
+
+    /// Returns whether its input may be pending although it is lost, or the reverse. The numbers of changed rows tell the
+    /// two apart, and include those of the earlier rounds.
+    pub(super) fn may_have_miscounted_rows(&self) -> bool {
+        let has_database = self.scenario.service().is_some_and(|service| !service.databases.is_empty());
+        let lacks_output = self.is_pending() || failure_name(&self.done.outcome) == Some(Breach::Lost.name());
+        self.earlier > 0 && has_database && lacks_output
     }
 
     /// Returns what it has in common with the rounds that show the same mistake.
@@ -537,6 +545,20 @@ mod tests {
             SearchedRound::new((2, earlier), (Scenario::default(), Some(&plan)), fired(false), Duration::ZERO)
         };
         assert_eq!([0, 1].map(|earlier| round(earlier).lacks_request), [true, false]);
+    }
+
+    #[test]
+    fn pending_row_may_be_miscounted_only_after_an_earlier_round() {
+        let may_be_miscounted = |earlier, databases: Vec<String>| {
+            let service = scenario::ServiceWorkload { databases, ..scenario::ServiceWorkload::new("in") };
+            let scenario = Scenario { workloads: vec![scenario::Workload::Service(service)], ..Scenario::default() };
+            let done = result(ServiceSummary { pending: Some(String::new()), ..ServiceSummary::default() });
+            let plan = plan(Stage::Calls, "cut");
+            SearchedRound::new((2, earlier), (scenario, Some(&plan)), done, Duration::ZERO).may_have_miscounted_rows()
+        };
+        assert!(may_be_miscounted(1, vec!["db:5432".into()]));
+        assert!(!may_be_miscounted(0, vec!["db:5432".into()]));
+        assert!(!may_be_miscounted(1, Vec::new()));
     }
 
     #[test]
