@@ -45,6 +45,8 @@ pub struct MadeIds {
     roles: SortedMap<String, NumberRole>,
     /// The words that are no ids, because several inputs have them.
     repeated_words: SortedSet<String>,
+    /// The inputs that may have got an id that gregor has not seen.
+    with_unseen_id: SortedSet<String>,
 }
 
 /// A value of a message that is an id, with the inputs that have got it. Those are several if the service has reused it.
@@ -60,6 +62,9 @@ impl MadeIds {
 
     /// Adds the ids of an input.
     pub fn learn(&mut self, learned: &LearnedIds) {
+        if learned.values.is_empty() {
+            self.with_unseen_id.insert(learned.input.clone());
+        }
         for value in &learned.values {
             self.add(value, &learned.input, learned.starts);
         }

@@ -114,11 +114,13 @@ impl RowReader {
         };
 
         let inserted = std::mem::take(&mut self.inserted);
-        // An INSERT that skips a row returns fewer, and nothing shows which.
         if inserted.len() == rows.len() {
             for (InsertedRow { table, input }, row) in inserted.iter().zip(&rows) {
                 self.learned.extend(input.as_ref().and_then(|input| LearnedIds::of_row(input, table, row)));
             }
+        } else if (1..inserted.len()).contains(&rows.len()) {
+            // An INSERT that skips a row returns fewer, and nothing shows which.
+            self.learned.extend(inserted.iter().filter_map(|row| row.input.as_deref()).map(LearnedIds::unseen));
         }
         if !inserted.is_empty() || made_ids.is_empty() {
             return Vec::new();

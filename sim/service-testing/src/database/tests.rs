@@ -185,3 +185,16 @@ fn mysql_ids_are_learned_from_each_row_and_from_the_ok_packet_but_other_data_is_
         assert_eq!(Vec::from_iter(made_ids.of_input(&input::id(number))), [made]);
     }
 }
+
+#[test]
+fn postgres_insert_that_skips_a_row_gives_no_input_a_certain_id() {
+    let mut conversation = Conversation::default();
+    let made_ids = MadeIds::default();
+    conversation.read_request(STARTUP, &made_ids);
+    let insert =
+        "INSERT INTO orders (customer) VALUES ('gr-000001'), ('gr-000002') ON CONFLICT DO NOTHING RETURNING id\0";
+    conversation.read_request(&postgres(b'Q', insert), &made_ids);
+    conversation.read_response(&[description("id"), postgres(b'D', &cells(&["8"]))].concat(), &made_ids);
+
+    assert_eq!(conversation.take_learned_ids(), ["gr-000001", "gr-000002"].map(LearnedIds::unseen));
+}

@@ -2,7 +2,8 @@
 //!
 //! A request that gets no response may still create an order. Unless a statement has shown its id, the outputs of that
 //! order have an id that no input has got. They go to the unacknowledged inputs, one id to each. If there are several such
-//! inputs, the pairs may be wrong, but an order with a row and without its event is still missing an output.
+//! inputs, the pairs may be wrong, but an order with a row and without its event is still missing an output. The
+//! same goes for the inputs of an INSERT that has returned the ids of only some of its rows.
 
 use super::{MadeIds, NamedValue};
 use crate::oracle::Output;
@@ -16,8 +17,7 @@ fn form_of(value: &NamedValue) -> IdForm {
     (value.subject.clone(), value.is_number(), value.is_uuid())
 }
 
-/// Gives each output with `values` the ids of its inputs. `unacknowledged` has the inputs whose submission has failed, in
-/// their order.
+/// Gives each output with `values` the ids of its inputs. `unacknowledged` has the inputs whose submission has failed.
 ///
 /// # Errors
 /// Nothing shows which input an output belongs to. The message says what to do instead.
@@ -47,7 +47,9 @@ pub fn attribute_outputs(
     }
 
     // An input that has some outputs is the most likely to have the others, and so is a recent one.
-    let mut candidates: Vec<&String> = unacknowledged.iter().rev().copied().collect();
+    let without_id: SortedSet<&String> = unacknowledged.iter().copied().chain(&made_ids.with_unseen_id).collect();
+    let mut candidates: Vec<&String> = without_id.into_iter().collect();
+    candidates.reverse();
     candidates.sort_by_key(|input| !outputs.iter().any(|output| output.ids.contains(input)));
     for (destination, forms) in &forms {
         let own = outputs.iter_mut().filter(|output| service.destination_of(&output.topic) == *destination);

@@ -23,6 +23,7 @@ const VALUES_MAX: usize = 64;
 pub struct LearnedIds {
     /// gregor's id of the input.
     pub input: String,
+    /// Empty if the input may have got an id that gregor has not seen.
     pub values: Vec<NamedValue>,
     pub is_from_response: bool,
     /// How many processes of the service had started. The host sets it.
@@ -34,6 +35,11 @@ impl LearnedIds {
         values.retain(|value| !has_id_of_gregor(value));
         values.truncate(VALUES_MAX);
         (!values.is_empty()).then(|| Self { input: input.to_owned(), values, is_from_response, starts: 0 })
+    }
+
+    /// Says that an input may have got an id, and that nothing shows which.
+    pub fn unseen(input: &str) -> Self {
+        Self { input: input.to_owned(), values: Vec::new(), is_from_response: false, starts: 0 }
     }
 
     /// Returns the ids in the body and the `Location` of the successful response to an input, the main one first.

@@ -115,3 +115,13 @@ fn id_that_a_later_process_reuses_rules_out_a_verdict() {
         assert!(why.starts_with(&format!("it has given the id {body} to gr-000001 and gr-000002")), "{why}");
     }
 }
+
+#[test]
+fn unknown_id_goes_to_latest_input_of_an_insert_that_has_skipped_rows() {
+    let mut made_ids = MadeIds::default();
+    respond(&mut made_ids, (1, 1), &uuid(1), "");
+    for number in 1..=3 {
+        made_ids.learn(&LearnedIds::unseen(&id(number)));
+    }
+    assert_eq!(attribute(&made_ids, &[], &[("out", uuid(1)), ("out", uuid(3))]).unwrap(), [id(1), id(3)]);
+}
