@@ -162,7 +162,8 @@ def failures_except_stalls(document):
 
 def problems_except_stalls(document):
     """Such a hang leaves pending input or is a stall, and need not repeat."""
-    return [problem for problem in document["problems"] if not re.search("pending input|made no progress", problem)]
+    hang = r"ended with pending input|failed \(it (made no progress|did not come to rest)"
+    return [problem for problem in document["problems"] if not re.search(hang, problem)]
 
 
 @pytest.mark.parametrize("case", CASES, indirect=True)
@@ -276,13 +277,13 @@ def test_share_example_passes_only_with_its_fix(sim, name, failures):
     assert {failure["name"] for failure in document["failures"]} == failures
 
 
-def test_recorded_runs_replay_without_the_service(sim):
+def test_fifty_recorded_rounds_replay_without_the_service(sim):
     copy = shutil.copytree(SERVICES, sim.directory / "services")
     sim.search([*TOPICS, "--keep-runs"], [sys.executable, copy / "relay.py"])
     shutil.rmtree(copy)
     folders = [path for path in (sim.directory / "gregor-runs").iterdir() if path.is_dir()]
-    assert len(folders) >= 20
-    assert any("rounds = " in (folder / "scenario.toml").read_text() for folder in folders)
+    rounds = [re.search(r"rounds = (\d+)", (folder / "scenario.toml").read_text()) for folder in folders]
+    assert any(rounds) and sum(int(match[1]) if match else 1 for match in rounds) >= 50
     for folder in folders:
         sim.assert_replays(folder)
 
