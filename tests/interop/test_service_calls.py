@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from test_services import EXAMPLE, FAILED, TOPICS, UNUSABLE, python, sim, wait_until  # noqa: F401
+from test_services import EXAMPLE, FAILED, INCONCLUSIVE, TOPICS, UNUSABLE, python, sim, wait_until  # noqa: F401
 
 pytestmark = pytest.mark.services
 
@@ -50,6 +50,14 @@ def postgres(require, monkeypatch):
                 yield ["--database", f"postgres://127.0.0.1:{port}/shop_{{run}}", "--setup", setup]
             finally:
                 server.send_signal(signal.SIGINT)
+
+
+@pytest.fixture
+def template(postgres):
+    """Like `postgres`, but each run gets a copy of a database that has a table."""
+    subprocess.run(["createdb", "box_office"], check=True)
+    subprocess.run(["psql", "box_office", "-c", "CREATE TABLE tickets (id bigserial, customer text)"], check=True)
+    return ["--database", f"postgres://127.0.0.1:{os.environ['PGPORT']}/box_office", "--copy-database"]
 
 
 @pytest.fixture
@@ -103,6 +111,16 @@ CASES = {
         "COMMIT of INSERT orders took effect",
         WITH_URL + example("orders_fixed"),
         "postgres",
+    ),
+    "id_in_response": Twins(
+        posted("out"), python("receipt_api", "--respond-first"), "The service knows gr-", python("receipt_api")
+    ),
+    "id_in_statement": Twins(
+        [*posted("out"), "--effects", "psql {database_name} -Atc 'SELECT id FROM tickets'"],
+        python("numbering_api", "--commit-first"),
+        "The service knows gr-",
+        python("numbering_api"),
+        "template",
     ),
     "failed_insert": Twins(
         ["--input-topic", "in", *ROWS],
@@ -166,6 +184,32 @@ def test_api_must_recover(sim, error, pause, code, message):
     assert message in stdout if message else not json.loads(stdout)["results"][0]["service"].get("warnings")
 
 
+@pytest.mark.parametrize(
+    ("flag", "code", "message"),
+    [("--long-claims", INCONCLUSIVE, "still in the table 'outbox'"), ("--delete-first", FAILED, "DELETE outbox took effect")],
+)
+def test_unsent_row_is_lost_only_when_it_is_gone(sim, postgres, flag, code, message):
+    _, database, _, setup = postgres
+    (sim.directory / "relay.toml").write_text(f"""
+        title = "The relay dies before it sends a row"
+        duration = "30s"
+        topic = [{{ name = "out" }}]
+        timeline = [{{ when = "requests(Produce) has 5", fault = "client-kill", duration = "100ms" }}]
+        expect.settles_within = "3s"
+        [[workload]]
+        kind = "service"
+        command = {json.dumps(python("claiming_relay", flag))}
+        databases = [{json.dumps(database)}]
+        setup = {json.dumps(["sh", "-c", setup])}
+        input_command = {json.dumps(["sh", "-c", OUTBOX[1]])}
+        records = 12
+        output = ["out"]
+        expected = {{ out = 1 }}
+    """)
+    stdout, _ = sim.run("run", "relay.toml", "--seeds", 1, exits=(code,))
+    assert message in " ".join(stdout.split())
+
+
 def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
     twins = CASES["failed_insert"]
     server = [word.replace("postgres://", "postgres://test:sesame@") for word in postgres]
@@ -184,3 +228,9 @@ def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
 def test_service_that_bypasses_the_proxy_is_refused(sim):
     _, stderr = sim.run("service", *TOPICS, "--database", "localhost:1", "--", *python("relay"), exits=(UNUSABLE,))
     assert "give it {database}" in stderr
+
+
+def test_service_that_connects_to_the_template_is_refused(sim, template):
+    connects = ["psql", "--port", "{database_port}", "box_office", "-c", "SELECT pg_sleep(30)"]
+    _, stderr = sim.run("service", *TOPICS, *template, "--", "env", "PGSSLMODE=disable", *connects, exits=(UNUSABLE,))
+    assert "not to the run's copy" in " ".join(stderr.split())

@@ -6,13 +6,22 @@
 //! The proxy forwards the bytes as they came, whatever this module makes of them. So a mistake here can misplace or
 //! misname a fault, but the service never meets one that a network could not cause.
 
+mod changes;
 mod mysql;
 mod postgres;
 mod redis;
+mod rows;
 mod sql;
 
-use crate::input;
+pub use changes::RowChange;
+
+use crate::{
+    input,
+    made_ids::{LearnedIds, MadeIds},
+};
+use changes::OpenChanges;
 use collections::SortedSet;
+use rows::RowReader;
 use serde::{Deserialize, Serialize};
 use sim::external::CallEffect;
 
@@ -34,6 +43,8 @@ pub struct DatabaseResponse {
     pub ids: Vec<String>,
     /// Such as `SQLSTATE 23505`.
     pub error: Option<String>,
+    /// The changes that it shows to be committed.
+    pub changes: Vec<RowChange>,
 }
 
 /// What a statement means for its transaction. A text is the name of the operation.
@@ -85,6 +96,8 @@ pub struct Conversation {
     parameters: SortedSet<String>,
     transaction: Option<Transaction>,
     is_autocommit_off: bool,
+    changes: OpenChanges,
+    rows: RowReader,
 }
 
 fn ids_in(bytes: &[u8]) -> Vec<String> {
@@ -96,7 +109,7 @@ fn ids_in(bytes: &[u8]) -> Vec<String> {
 impl Conversation {
     /// Reads the client's next bytes, and returns the request that they complete. Several count as one, which has the
     /// name of that with the strongest effect.
-    pub fn read_request(&mut self, bytes: &[u8]) -> Option<DatabaseRequest> {
+    pub fn read_request(&mut self, bytes: &[u8], made_ids: &MadeIds) -> Option<DatabaseRequest> {
         if matches!(self.protocol, Protocol::Undetected) {
             self.protocol = match bytes.first()? {
                 b'*' => Protocol::Redis,
@@ -113,6 +126,8 @@ impl Conversation {
             match self.parse(rest) {
                 Parsed::Message(length, statements) => {
                     input::scan(&rest[..length], &mut self.parameters);
+                    let message = (&rest[..length], &statements[..]);
+                    self.parameters.extend(self.rows.read_request(&self.protocol, message, made_ids));
                     rest = &rest[length..];
                     if !statements.is_empty() {
                         let ids = std::mem::take(&mut self.parameters);
@@ -135,22 +150,45 @@ impl Conversation {
         Some(DatabaseRequest { ids: ids.into_iter().collect(), ..strongest })
     }
 
+    /// Returns whether the server's next bytes only confirm a BEGIN. The JDBC driver sends that together with the first
+    /// statement, whose response is then still to come.
+    pub fn only_confirms_begin(&self, bytes: &[u8]) -> bool {
+        matches!(self.protocol, Protocol::Postgres(_)) && bytes == postgres::BEGIN_RESPONSE
+    }
+
     /// Reads the server's next bytes. The error is right only if they are the first after a request.
-    pub fn read_response(&mut self, bytes: &[u8]) -> DatabaseResponse {
+    pub fn read_response(&mut self, bytes: &[u8], made_ids: &MadeIds) -> DatabaseResponse {
         if matches!(self.protocol, Protocol::Undetected) {
             self.protocol = mysql::MysqlSession::from_greeting(bytes).map_or(Protocol::Unknown, Protocol::Mysql);
         }
+        let counts = match &self.protocol {
+            Protocol::Postgres(_) => postgres::row_counts(bytes),
+            Protocol::Mysql(session) => session.row_counts(bytes),
+            Protocol::Redis | Protocol::Undetected | Protocol::Unknown => Vec::new(),
+        };
         let error = match &mut self.protocol {
             Protocol::Postgres(_) => postgres::error_in(bytes),
             Protocol::Mysql(session) => session.read_response(bytes),
             Protocol::Redis => redis::error_in(bytes),
             Protocol::Undetected | Protocol::Unknown => None,
         };
-        let ids = ids_in(bytes);
+        let mut ids = ids_in(bytes);
+        ids.extend(self.rows.read_response(&self.protocol, bytes, made_ids));
+        ids.sort();
+        ids.dedup();
         if let Some(transaction) = &mut self.transaction {
             transaction.seen.extend(ids.iter().cloned());
         }
-        DatabaseResponse { ids, error }
+
+        self.changes.answer(&counts, if error.is_none() { ids.len() } else { 0 });
+        let ended = if self.transaction.is_none() { self.changes.take() } else { Vec::new() };
+        let changes = if error.is_none() { ended } else { Vec::new() };
+        DatabaseResponse { ids, error, changes }
+    }
+
+    /// Returns the ids that the service has made for its input, as far as the bytes since the last call show them.
+    pub fn take_learned_ids(&mut self) -> Vec<LearnedIds> {
+        std::mem::take(&mut self.rows.learned)
     }
 
     fn parse(&mut self, bytes: &[u8]) -> Parsed {
@@ -173,12 +211,17 @@ impl Conversation {
             Statement::Read(operation) => {
                 Some(DatabaseRequest { operation, effect: CallEffect::Reads, ids: ids.iter().cloned().collect() })
             }
-            Statement::Write(operation) => Some(self.write(operation, ids)),
+            Statement::Write(operation) => {
+                let request = self.write(operation, ids);
+                self.changes.send(&request.operation, request.ids.clone());
+                Some(request)
+            }
             Statement::Other if !ids.is_empty() => Some(self.write("statement".into(), ids)),
             Statement::Other | Statement::Begin => None,
             Statement::Commit => self.commit(),
             Statement::Rollback => {
                 self.transaction = None;
+                self.changes = OpenChanges::default();
                 None
             }
             Statement::SetAutocommit(is_on) => {

@@ -3,6 +3,8 @@
 //! All times are on the harness's clock.
 
 mod calls;
+mod made_ids;
+mod outbox;
 mod relays;
 mod shares;
 mod submissions;
@@ -15,6 +17,7 @@ pub use calls::Call;
 use crate::{
     gateway::Exit,
     input::{self, InputRecord},
+    made_ids::MadeIds,
     record_schemas::{RecordContents, RunSchemas},
 };
 use client::PartitionName;
@@ -247,9 +250,17 @@ impl PartitionProgress {
 #[derive(Clone, Debug, Default)]
 pub struct Journal {
     pub entries: Vec<Entry>,
-    /// The ids of all input, including what is not written yet.
+    /// The ids of the input of all rounds so far, including what is not written yet.
     pub ids: SortedSet<String>,
+    /// The lowest id that no earlier round has had.
+    pub first_id_of_round: String,
+    pub round_began_at: Duration,
+    /// How long the service has been busy with its first start.
+    pub start_time: Duration,
     pub aborted: SortedSet<String>,
+    pub made_ids: MadeIds,
+    /// Whether an output has had one of gregor's ids.
+    pub passes_ids_on: bool,
     pub schemas: RunSchemas,
     pub written: SortedMap<String, WrittenInput>,
     /// Whether the input is submitted one record at a time, and is not `written` to topics.
@@ -437,6 +448,17 @@ impl Journal {
 
     pub fn has_had_fault(&self) -> bool {
         self.entries.iter().any(|entry| matches!(entry.what, EntryKind::Fault(_)))
+    }
+
+    /// Returns how often a process has exited since the last progress and the last fault.
+    pub fn exits_without_progress(&self) -> usize {
+        let since = self.progressed_at.max(self.faults_end_at());
+        self.entries.iter().filter(|entry| entry.at > since && matches!(entry.what, EntryKind::Exited(_))).count()
+    }
+
+    /// Returns whether a restart has not helped the service.
+    pub fn keeps_exiting(&self) -> bool {
+        self.exits_without_progress() > 1
     }
 
     /// Records that a fault has met a message, which has this entry if it concerns the input.

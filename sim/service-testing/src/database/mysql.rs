@@ -13,6 +13,10 @@ const COM_STMT_EXECUTE: u8 = 0x17;
 const COM_STMT_CLOSE: u8 = 0x19;
 const OK_PACKET: u8 = 0x00;
 const ERR_PACKET: u8 = 0xff;
+/// Precedes a length-encoded integer of two bytes. One below 251 is a byte by itself.
+const TWO_BYTE_INTEGER: u8 = 0xfc;
+const THREE_BYTE_INTEGER: u8 = 0xfd;
+const EIGHT_BYTE_INTEGER: u8 = 0xfe;
 
 /// What a client has set up on its connection.
 #[derive(Default)]
@@ -32,6 +36,24 @@ fn first_packet(bytes: &[u8]) -> Option<(u8, &[u8])> {
 
 fn leading_u32(bytes: &[u8]) -> u32 {
     bytes.first_chunk().map_or(0, |chunk| u32::from_le_bytes(*chunk))
+}
+
+/// Returns the text of a command, if it is a query.
+pub(super) fn query_text(message: &[u8]) -> Option<&[u8]> {
+    first_packet(message)?.1.strip_prefix(&[COM_QUERY])
+}
+
+/// Returns the value of the `AUTO_INCREMENT` column, if a response says that one row was inserted.
+pub(super) fn last_insert_id(response: &[u8]) -> Option<u64> {
+    let encoded = first_packet(response)?.1.strip_prefix(&[OK_PACKET, 1])?;
+    let bytes = match *encoded.first()? {
+        TWO_BYTE_INTEGER => encoded.get(1..=2)?,
+        THREE_BYTE_INTEGER => encoded.get(1..=3)?,
+        EIGHT_BYTE_INTEGER => encoded.get(1..=8)?,
+        _ => &encoded[..1],
+    };
+    let id = bytes.iter().rfold(0_u64, |id, byte| (id << 8) | u64::from(*byte));
+    (id > 0).then_some(id)
 }
 
 impl MysqlSession {
@@ -63,6 +85,24 @@ impl MysqlSession {
             _ => {}
         }
         Parsed::Message(HEADER_BYTES + payload.len(), executed)
+    }
+
+    /// Returns the number of affected rows in each OK packet with which a response starts.
+    pub(super) fn row_counts(&self, mut bytes: &[u8]) -> Vec<u64> {
+        let mut counts = Vec::new();
+        // The response to a PREPARE starts with the same byte.
+        if self.preparing.is_some() {
+            return counts;
+        }
+        while let Some((_, payload)) = first_packet(bytes) {
+            match payload {
+                [OK_PACKET, TWO_BYTE_INTEGER, low, high, ..] => counts.push(u16::from_le_bytes([*low, *high]).into()),
+                [OK_PACKET, count, ..] => counts.push(u64::from(*count)),
+                _ => break,
+            }
+            bytes = &bytes[HEADER_BYTES + payload.len()..];
+        }
+        counts
     }
 
     /// Notes the id of a prepared statement, and returns the error of a response.

@@ -5,6 +5,7 @@ mod shares;
 use crate::{
     input::{self, ID_HEADER},
     journal::{EntryKind, Exchange, ExchangeKind, ExchangeStage, Journal, Part, Process},
+    made_ids::values,
 };
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
@@ -72,6 +73,10 @@ pub struct Traffic {
     /// The number of requests (`true`) or responses of each API, and the instance of the latest.
     counts: SortedMap<(bool, ApiKey), (u64, usize)>,
     carried: SortedSet<(ApiKey, String)>,
+    /// What is added to the number of an input in a condition of this round.
+    number_before: u32,
+    /// Where the input of the earlier rounds ends in each partition.
+    earlier_ends: SortedMap<PartitionName, i64>,
     /// The offsets in each open transaction that concerns the input, with their groups.
     open_transactions: SortedMap<String, Vec<(String, Part)>>,
     /// The groups and member ids of each instance.
@@ -133,6 +138,18 @@ impl Traffic {
         }
     }
 
+    pub fn begin_round(&mut self, number_before: u32, journal: &Journal) {
+        self.counts.clear();
+        self.carried.clear();
+        self.number_before = number_before;
+        self.earlier_ends = journal.partitions.iter().map(|(tp, partition)| (tp.clone(), partition.end)).collect();
+    }
+
+    /// Returns whether a commit passes no input of this round. A periodic one may come long after its own round.
+    fn is_of_earlier_rounds(&self, commit: &[Part]) -> bool {
+        commit.iter().all(|part| self.earlier_ends.get(&part.tp).is_some_and(|end| part.offset <= *end))
+    }
+
     fn is_output(&self, tp: &PartitionName) -> bool {
         self.outputs.iter().any(|output| **output == *tp.topic)
     }
@@ -144,7 +161,9 @@ impl Traffic {
 
     pub fn count(&self, measure: &Measure) -> u64 {
         match measure {
-            Measure::Carrying { api, record } => self.carried.contains(&(*api, input::id(*record))).into(),
+            Measure::Carrying { api, record } => {
+                self.carried.contains(&(*api, input::id(self.number_before.saturating_add(*record)))).into()
+            }
             _ => Self::key(measure).and_then(|key| self.counts.get(&key)).map_or(0, |(count, _)| *count),
         }
     }
@@ -188,6 +207,8 @@ impl Traffic {
             joins_group: self.first_group.is_some(),
             reads_uncommitted: journal.reads_uncommitted,
             lock_ms: journal.is_shared().then_some(journal.lock_duration.as_millis() as u64),
+            start_ms: journal.start_time.as_millis() as u64,
+            work_ms: journal.progressed_at.saturating_sub(journal.round_began_at).as_millis() as u64,
             calls: journal.call_profiles(),
             ..self.profile.clone()
         }
@@ -255,6 +276,9 @@ impl Traffic {
                 api::SHARE_ACKNOWLEDGE => true,
                 _ => false,
             };
+        if let Some((_, parts)) = exchange.as_ref().filter(|_| api.key == api::OFFSET_COMMIT) {
+            note.is_unrelated = self.is_of_earlier_rounds(parts);
+        }
         if !note.is_unrelated && !self.profile.apis.contains(api.name) {
             self.profile.apis.insert(api.name.to_owned());
         }
@@ -290,9 +314,8 @@ impl Traffic {
                 sequence = sequence.or(header.has_producer_id().then_some(own));
                 count += i64::from(header.record_count);
                 first.get_or_insert(header);
-                for Record { key, value, headers, .. } in &records {
-                    let contents = journal.schemas.read(key.as_deref(), value.as_deref(), headers);
-                    ids.extend(journal.ids_in(&contents, value.as_deref()));
+                for record in &records {
+                    ids.extend(self.inputs_of(journal, &tp, record));
                 }
             }
             if !ids.is_empty() {
@@ -307,6 +330,21 @@ impl Traffic {
         let is_idempotent = header.has_producer_id();
         let is_transactional = header.is_transactional();
         Some((ExchangeKind::Write { acks, is_idempotent, is_transactional }, parts))
+    }
+
+    /// Returns the inputs of a record that the service writes to a partition.
+    fn inputs_of(&self, journal: &mut Journal, tp: &PartitionName, record: &Record) -> Vec<String> {
+        let Record { key, value, headers, .. } = record;
+        let is_output = self.is_output(tp);
+        let contents = journal.schemas.read(key.as_deref(), value.as_deref(), headers);
+        let ids = journal.ids_in(&contents, value.as_deref());
+        if !ids.is_empty() {
+            journal.passes_ids_on |= is_output;
+            return ids;
+        }
+
+        let decoded = contents.value.as_deref().map(str::as_bytes).or(value.as_deref());
+        journal.inputs_in_transit(&values::of_record(key.as_deref(), decoded, headers), &tp.topic, is_output)
     }
 
     fn note_member(&mut self, note: &RequestNote, message: Message<'_>) {
@@ -406,4 +444,22 @@ fn add_read(journal: &mut Journal, response: Message<'_>, parts: Vec<Part>) -> O
     let exchange =
         Exchange { stage: ExchangeStage::Answered, ..Exchange::new(response.api, ExchangeKind::Read, parts) };
     (!exchange.parts.is_empty()).then(|| journal.add(response.at, response.process, EntryKind::Exchange(exchange)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commit_belongs_to_a_round_only_when_it_passes_its_input() {
+        let tp = PartitionName::new("in", PartitionIndex(0));
+        let mut journal = Journal::default();
+        journal.partitions.entry(tp.clone()).or_default().end = 25;
+        let mut traffic = Traffic::default();
+        traffic.begin_round(25, &journal);
+
+        let is_late = |offset| traffic.is_of_earlier_rounds(&[Part::new(tp.clone(), Vec::new(), offset)]);
+        assert!(is_late(25));
+        assert!(!is_late(26));
+    }
 }
