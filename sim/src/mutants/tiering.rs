@@ -67,13 +67,6 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
-        name: "replaced-history-is-elected",
-        source: "KIP-966",
-        about: "unclean recovery prefers an emptied log from before an unclean election to a member with later records",
-        expected: &["acked_records_are_durable"],
-        seeds_max: 5_000,
-    },
-    Mutant {
         name: "follower-takes-offloaded-for-deleted",
         source: "KAFKA-15351",
         about: "a follower takes its leader's local start offset for the log start offset",

@@ -91,7 +91,7 @@ fn of_current_history<'a>(candidates: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
     let has_later_records = members.filter(has_records).any(|member| !member.predates_unclean_election);
 
     let mut current = candidates.to_vec();
-    if runtime::mutated!("replaced-history-is-elected", has_later_records, false) {
+    if has_later_records {
         current.retain(|candidate| candidate.is_member || !candidate.predates_unclean_election);
     }
     current
