@@ -95,7 +95,7 @@ impl<'a> ProposedChange<'a> {
         is_verbose: bool,
         observer: &dyn CheckObserver,
     ) -> Result<CheckResult, BatchError> {
-        for section in gate_report::static_sections(&self.settings, &self.static_regressions()) {
+        for section in gate_report::static_sections(self, &self.static_regressions()) {
             observer.print(&section.text());
         }
 

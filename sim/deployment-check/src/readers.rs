@@ -86,7 +86,7 @@ pub(crate) struct Reading {
     /// A line for each file or resource that mentions Kafka, and is no part of the deployment, and for each unused
     /// variable.
     pub skipped: Vec<String>,
-    /// The input files that may concern Kafka.
+    /// The input files that may concern Kafka, and the properties files to which they refer.
     pub files: Vec<InputFile>,
 }
 
@@ -96,8 +96,8 @@ struct Context<'a> {
     open: &'a dyn Fn(&str) -> Option<String>,
     /// The user's variables that no reader has asked for so far.
     unused_variables: RefCell<SortedSet<String>>,
-    /// The texts of the files to which others have referred. A path would not identify one, because of `..` and links.
-    opened_texts: RefCell<SortedSet<String>>,
+    /// The files to which others have referred, by their paths.
+    opened: RefCell<SortedMap<String, InputFile>>,
 }
 
 impl Context<'_> {
@@ -111,8 +111,14 @@ impl Context<'_> {
         let joined = directory(from).join(reference.trim_start_matches("./"));
         let path = PathBuf::from_iter(joined.components()).display().to_string();
         let text = (self.open)(&path)?;
-        self.opened_texts.borrow_mut().insert(text.clone());
-        Some(InputFile { text, path, role: FileRole::Found })
+        let file = InputFile { text, path, role: FileRole::Found };
+        self.opened.borrow_mut().insert(file.path.clone(), file.clone());
+        Some(file)
+    }
+
+    /// Returns whether another file has referred to this one. A path would not identify it, because of `..` and links.
+    fn has_opened(&self, file: &InputFile) -> bool {
+        self.opened.borrow().values().any(|opened| opened.text == file.text)
     }
 }
 
@@ -187,7 +193,7 @@ pub(crate) fn read(
     open: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Reading, ScenarioError> {
     let unused_variables = RefCell::new(options.variables.keys().cloned().collect());
-    let context = Context { options, open, unused_variables, opened_texts: RefCell::default() };
+    let context = Context { options, open, unused_variables, opened: RefCell::default() };
     let mut findings = Findings::default();
     let mut sources = Sources::default();
     let inputs = Vec::from_iter(files.iter().filter(|file| file.role != FileRole::Found || !refusal::is_report(file)));
@@ -211,9 +217,12 @@ pub(crate) fn read(
     properties::read(sources.properties, &context, &mut findings)?;
     strimzi::read(sources.strimzi, &context, &mut findings)?;
     compose::read(&sources.compose, &context, &mut findings)?;
+    if options.cluster.is_none() {
+        findings.clusters.retain(|cluster| !cluster.is_mounted(&inputs, &context));
+    }
     spring::read(sources.spring, &context, &mut findings)?;
     // A script that a service of Compose runs has been read.
-    scripts.retain(|(file, _)| !context.opened_texts.borrow().contains(&file.text));
+    scripts.retain(|(file, _)| !context.has_opened(file));
     for (file, refusal) in scripts {
         findings.refuse(file, refusal)?;
     }
@@ -236,6 +245,11 @@ pub(crate) fn read(
     reading.files = inputs.into_iter().cloned().collect();
     let concerns_kafka = |file: &InputFile| detection::mentions_kafka(file) || refusal::declares_topics(file);
     reading.files.retain(|file| file.role != FileRole::Found || concerns_kafka(file));
+    for file in context.opened.into_inner().into_values().filter(|file| file.path.ends_with(".properties")) {
+        if files.iter().all(|input| input.text != file.text) {
+            reading.files.push(file);
+        }
+    }
     for name in context.unused_variables.into_inner() {
         reading.skipped.push(format!("skipped --var {name}: no setting of Kafka in the files uses it"));
     }
@@ -246,6 +260,12 @@ pub(crate) fn read(
 }
 
 impl FoundCluster {
+    /// Returns whether these are properties that a service of Compose mounts, even where its image may not read them.
+    fn is_mounted(&self, inputs: &[&InputFile], context: &Context<'_>) -> bool {
+        self.deployment.as_ref().is_ok_and(|deployment| deployment.platform == Platform::Unknown)
+            && inputs.iter().any(|file| file.path == self.origin.file && context.has_opened(file))
+    }
+
     fn is_selected(&self, options: &ReadOptions) -> bool {
         let is_called = |name: &String| *name == self.name || Path::new(&self.origin.file).ends_with(name);
         options.cluster.as_ref().is_none_or(is_called)

@@ -158,7 +158,9 @@ impl<'a> BestChange<'a> {
         let heading = format!("{change} (run with {})", counted(self.trials.len(), "failure"));
         let mut gains = describe("Helps", &self.largest(|trial| &trial.gains));
         let unrepeated = self.trials.iter().filter(|(_, trial)| !trial.gains.is_empty() && !trial.is_repeated);
-        let names = Vec::from_iter(unrepeated.map(|(name, _)| *name)).join(", ");
+        let mut names = Vec::from_iter(unrepeated.map(|(name, _)| *name));
+        names.dedup();
+        let names = names.join(", ");
         if !names.is_empty() {
             gains.push(format!("Only one seed showed the gain in {names}, so it may be chance"));
         }

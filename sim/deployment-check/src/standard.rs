@@ -163,6 +163,12 @@ pub(crate) struct FailureScope {
 }
 
 impl FailureScope {
+    /// Returns whether a report has the same words for another scope. Their runs differ if the leaders have different
+    /// properties.
+    pub fn has_same_names(&self, other: &Self) -> bool {
+        self.topics == other.topics && self.clients == other.clients
+    }
+
     /// Makes the run answer for the topics and the applications of another too.
     pub fn include(&mut self, other: &Self) {
         self.topics.extend(other.topics.iter().cloned());

@@ -117,7 +117,9 @@ impl CheckVerdict {
         let runs = || rows.iter().flat_map(|row| &row.runs).map(|(_, run)| run);
         let accepted: SortedSet<Waiver> = runs().flat_map(|run| run.doubts.accepted.clone()).collect();
         let unfinished = rows.iter().filter(|row| row.failed_run().is_some()).map(|row| row.failure.name);
-        let unfinished = unfinished.collect::<Vec<_>>().join(", ");
+        let mut unfinished = Vec::from_iter(unfinished);
+        unfinished.dedup();
+        let unfinished = unfinished.join(", ");
         let (status, reason) = if runs().any(|run| driver::process_failure(run).is_some()) {
             (CheckStatus::Error, format!("no result for {unfinished}"))
         } else if runs().any(|run| run.violations() > 0) {

@@ -4,25 +4,24 @@ use super::{
     differences::{self, CheckedSide, Difference},
     regressions,
 };
-use crate::verdict::shortfalls::harm;
+use crate::verdict::shortfalls::{harm, worst_amounts};
 use collections::SortedMap;
 use history::outcomes::OutcomeName;
 
 /// Describes what `old` has and `new` does not: the static weaknesses, and then the outcomes of runs. A change is a cure
 /// unless there is nothing.
 pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<String> {
-    let mut amounts: SortedMap<(OutcomeName, String), Vec<String>> = SortedMap::new();
+    let mut values: SortedMap<(OutcomeName, String), Vec<(&str, u64)>> = SortedMap::new();
     // What a change makes better is what its reversal would make worse.
     for reversal in differences::between(new, old).iter().filter(|reversal| is_removed(reversal, old, new)) {
         let Difference { row, scope, outcome, after, .. } = reversal;
-        let amount = format!("{} in {}", outcome.format(*after), old.rows[*row].failure.name);
-        amounts.entry((*outcome, old.plan.label(scope))).or_default().push(amount);
+        values.entry((*outcome, old.plan.label(scope))).or_default().push((old.rows[*row].failure.name, *after));
     }
 
     let mut sentences = regressions::cured(old.plan, new.plan);
-    for ((outcome, label), amounts) in amounts {
+    for ((outcome, label), values) in values {
         let whose = if label.is_empty() { String::new() } else { format!(" for {label}") };
-        sentences.push(format!("{}{whose}: {}.", harm(outcome), amounts.join(", ")));
+        sentences.push(format!("{}{whose}: {}.", harm(outcome), worst_amounts(outcome, &values).join(", ")));
     }
     sentences
 }

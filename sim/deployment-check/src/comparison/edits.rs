@@ -22,8 +22,9 @@ impl Line<'_> {
 fn lines(files: &[InputFile]) -> Vec<Line<'_>> {
     let mut lines = Vec::new();
     for file in files {
+        let comment_marks: &[char] = if file.path.ends_with(".properties") { &['#', '!'] } else { &['#'] };
         for (index, text) in file.text.lines().map(str::trim).enumerate() {
-            if !text.is_empty() && !text.starts_with('#') {
+            if !text.is_empty() && !text.starts_with(comment_marks) {
                 lines.push(Line { text, origin: Origin::at(&file.path, index + 1) });
             }
         }
@@ -48,6 +49,15 @@ fn surplus<'a>(files: &'a [InputFile], others: &[InputFile]) -> Vec<Line<'a>> {
     surplus
 }
 
+/// Returns whether a line is that of a change, or says the same. A property on which all nodes agree is listed once.
+fn accounts_for(change: &SettingChange, line: &Line<'_>, all: &[Line<'_>]) -> bool {
+    // A word such as `replicas` means something else in each resource.
+    let is_property = change.key.contains('.');
+    let has_value = change.after.as_ref().is_some_and(|value| line.text.contains(value.as_str()));
+    let has_key = || all.iter().any(|listed| listed.origin == change.origin && listed.key() == line.key());
+    change.origin == line.origin || (is_property && has_value && has_key())
+}
+
 /// Returns a sentence on the edits that none of the `changes` accounts for. It quotes no line, which may hold a secret.
 pub(super) fn unseen_edits(old: &[InputFile], new: &[InputFile], changes: &[SettingChange]) -> Option<String> {
     let mut added = surplus(new, old);
@@ -58,7 +68,8 @@ pub(super) fn unseen_edits(old: &[InputFile], new: &[InputFile], changes: &[Sett
     if !changes.is_empty() {
         // A new topic or node brings many lines that are no settings, so only a replaced value counts.
         added.retain(|line| removed.iter().any(|earlier| earlier.key() == line.key()));
-        added.retain(|line| changes.iter().all(|change| change.origin != line.origin));
+        let all = lines(new);
+        added.retain(|line| !changes.iter().any(|change| accounts_for(change, line, &all)));
     }
 
     let places = Vec::from_iter(added.iter().map(|line| line.origin.to_string()));
@@ -81,5 +92,22 @@ mod tests {
         };
         assert_eq!(edits("# More\nnum.partitions=2\nssl.key.password=a"), None);
         assert!(edits("num.partitions=2\nssl.key.password=b").unwrap().contains("at input:2, and"));
+    }
+
+    #[test]
+    fn same_edit_on_each_broker_is_one_listed_change() {
+        let compose = |partitions: i32| {
+            let service = |id: i32| {
+                format!(
+                    "  k{id}:\n    image: cp-kafka\n    environment:\n      KAFKA_BROKER_ID: {id}\n      \
+                     KAFKA_ZOOKEEPER_CONNECT: z:2181\n      KAFKA_NUM_PARTITIONS: {partitions}\n"
+                )
+            };
+            format!("services:\n{}", [1, 2, 3].map(service).concat())
+        };
+        let changes = SettingChange::between(&deployment_in(&compose(4)), &deployment_in(&compose(5)));
+        let file = |text: String| [InputFile { path: "input".into(), text, role: FileRole::Named }];
+        assert_eq!(changes.len(), 1);
+        assert_eq!(unseen_edits(&file(compose(4)), &file(compose(5)), &changes), None);
     }
 }

@@ -133,10 +133,11 @@ impl<'a> GateReport<'a> {
         }
         let unconfirmed = vec![self.table(&self.findings.unconfirmed, false)];
         let old_doubts = self.old_doubts.iter().map(|doubt| format!("{doubt}."));
-        let [changes, regressed] = static_sections(&self.change.settings, &self.verdict.weaknesses);
+        let [changes, assumed, regressed] = static_sections(self.change, &self.verdict.weaknesses);
 
         vec![
             changes.printed(),
+            assumed.printed(),
             regressed.printed(),
             Section::new("The rehearsal", rehearsal),
             Section::new("What gets worse in the runs", vec![self.table(&self.findings.worse, true)]),
@@ -174,10 +175,11 @@ impl<'a> GateReport<'a> {
     fn table(&self, differences: &[Difference], is_alarm: bool) -> Block {
         let name = |found: &Difference| self.new.rows[found.row].failure.name;
         let is_alike = |one: &&Difference, other: &&Difference| {
+            let has_same_values = are_close(one.outcome, one.before, other.before)
+                && are_close(one.outcome, Some(one.after), Some(other.after));
             name(one) == name(other)
                 && one.outcome == other.outcome
-                && are_close(one.outcome, one.before, other.before)
-                && are_close(one.outcome, Some(one.after), Some(other.after))
+                && (has_same_values || one.scope.has_same_names(&other.scope))
         };
 
         let mut rows = Vec::new();
@@ -232,10 +234,11 @@ impl<'a> GateReport<'a> {
     }
 }
 
-/// Returns the sections that need no run: the settings that change, and what that makes worse.
-pub(super) fn static_sections(changes: &[SettingChange], regressed: &[Weakness]) -> [Section; 2] {
+/// Returns the sections that need no run: the settings that change, the topic that stands in, and what gets worse.
+pub(super) fn static_sections(change: &ProposedChange<'_>, regressed: &[Weakness]) -> [Section; 3] {
     [
-        Section::new("What changes", vec![settings_table(changes)]),
+        Section::new("What changes", vec![settings_table(&change.settings)]),
+        Section::new("Assumed", vec![Block::Paragraph(change.new.layout.example_note().unwrap_or_default())]),
         Section::new("What gets worse without a run", vec![sections::weakness_list(regressed)]),
     ]
 }

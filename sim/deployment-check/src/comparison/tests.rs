@@ -158,7 +158,35 @@ fn old_doubt_blocks_if_change_edits_its_input() {
     let side = checked(&plan);
     let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
     let change = ProposedChange { edited: vec![Doubt::unnamed_library("")], ..unedited };
-    assert_eq!(GateReport::new(&change, &side, &side, &RunFindings::default()).verdict.status, Inconclusive);
+    let verdict = GateReport::new(&change, &side, &side, &RunFindings::default()).verdict;
+    assert_eq!(verdict.status, Inconclusive);
+    assert!(verdict.doubts.iter().any(|doubt| doubt.cause.contains("this change edits")));
+}
+
+#[test]
+fn comparison_explains_example_topic() {
+    let plan = plan_of(JAVA, &[""]);
+    let change = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let text = String::from_iter(gate_report::static_sections(&change, &[]).iter().map(|section| section.text()));
+    assert!(text.contains("orders stands for a topic with the cluster's defaults."), "{text}");
+}
+
+#[test]
+fn failure_that_runs_twice_for_same_topic_is_named_once() {
+    let old_plan = plan_of(JAVA, &["", "acks=1"]);
+    let new_plan = plan_of(JAVA, &["", "acks=all"]);
+    let [old, new] = [&old_plan, &new_plan].map(|plan| {
+        let mut side = checked(plan);
+        let mut twin = simulate(side.rows[1].failure.clone());
+        let outcomes = &mut twin.runs[0].1.outcomes;
+        outcomes.lost = outcomes.lost.map(|lost| 2 * lost);
+        side.rows.push(twin);
+        side
+    });
+    assert_eq!(cures::between(&old, &new), ["Acknowledged records are lost: 600 in isolated-leader."]);
+
+    let costs = report::table::cost_table(&old_plan, old.rows.iter().collect());
+    assert!(matches!(costs, report::page::Block::Table { rows, .. } if rows.len() == 2));
 }
 
 #[test]

@@ -44,6 +44,9 @@ impl ChangeDoubts {
             };
             if is_old && !is_edited && !findings.worse.iter().chain(&findings.unconfirmed).any(covers) {
                 doubts.old.push(doubt.clone());
+            } else if is_old && is_edited {
+                let cause = format!("{} (this change edits that input)", doubt.cause);
+                doubts.open.push(Doubt { cause, ..doubt.clone() });
             } else {
                 doubts.open.push(doubt.clone());
             }

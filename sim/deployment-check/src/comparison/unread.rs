@@ -165,6 +165,7 @@ mod tests {
             let with = |beside: &str| deployment(&[("c.yaml", text.as_str())], beside);
             let old = with("log.retention.hours=9");
             assert_eq!(edited(&old, &old), "");
+            assert_eq!(edited(&old, &with("# Node 1\n\nlog.retention.hours=9")), "");
             assert_eq!(edited(&old, &with("log.retention.hours=1")), id);
         }
     }

@@ -179,6 +179,36 @@ impl Layout {
         setting.and_then(|setting| setting.value.trim().parse().ok()).unwrap_or(1)
     }
 
+    /// Returns the version of Kafka as which the brokers behave.
+    pub fn kafka_version(&self) -> KafkaVersion {
+        self.product.kafka_version()
+    }
+
+    /// Returns whether a partition with so many replicas takes no write with `acks=all`, even if all are in sync.
+    pub fn rejects_writes(&self, replicas: usize, stated_min_isr: usize) -> bool {
+        // Since KAFKA-15583, the minimum is capped at the number of replicas.
+        stated_min_isr > replicas && self.kafka_version() < KafkaVersion::new(3, 7)
+    }
+
+    /// Returns the replication factor of a topic that states none.
+    pub fn default_replicas(&self) -> usize {
+        self.broker_count(DEFAULT_REPLICAS)
+    }
+
+    /// Returns the `min.insync.replicas` of a topic that states none.
+    pub fn default_min_isr(&self) -> usize {
+        self.broker_count(MIN_ISR)
+    }
+
+    fn broker_count(&self, key: &str) -> usize {
+        broker_setting(&self.deployment, key).and_then(|setting| setting.value.trim().parse().ok()).unwrap_or(1)
+    }
+
+    /// Explains the topic that stands in, if the input has none.
+    pub fn example_note(&self) -> Option<String> {
+        self.deployment.topics.iter().any(is_example).then(example_sentence)
+    }
+
     /// Returns whether a partition holds the state of Kafka or of Kafka Connect, and no application's records.
     pub(super) fn is_internal(&self, partition: &PlacedPartition) -> bool {
         protocol::topic_name::is_internal(&partition.topic) || self.topic_of(partition).is_of_connect
@@ -230,8 +260,7 @@ impl Layout {
 
             let setting = self.min_isr_setting(topic, state.leader.unwrap_or(state.replicas[0]));
             let stated = number(MIN_ISR, setting)?.unwrap_or(1) as usize;
-            // Since KAFKA-15583, the minimum is capped at the number of replicas.
-            if stated > replicas.len() && self.product.kafka_version() < KafkaVersion::new(3, 7) {
+            if self.rejects_writes(replicas.len(), stated) {
                 let what = format!(
                     "{} accepts no write with acks=all: it has {}, and {}.",
                     topic.name,
@@ -435,6 +464,10 @@ pub(super) fn is_example(topic: &Topic) -> bool {
     topic.name == EXAMPLE_TOPIC && topic.origin.file.is_empty()
 }
 
+fn example_sentence() -> String {
+    format!("{EXAMPLE_TOPIC} stands for a topic with the cluster's defaults.")
+}
+
 /// Returns `num.partitions`, if the brokers state a valid one.
 fn default_partitions(deployment: &Deployment) -> Option<i32> {
     broker_setting(deployment, broker_keys::NUM_PARTITIONS.name())?.value.trim().parse().ok()
@@ -461,8 +494,7 @@ fn add_topics(deployment: &mut Deployment, stated: StatedShape, assumptions: &mu
     if deployment.topics.iter().all(|topic| topic.is_of_connect || protocol::topic_name::is_internal(&topic.name)) {
         let partitions = stated.partitions.unwrap_or_else(|| example_partitions(deployment));
         deployment.topics.push(Topic { partitions: Some(assumed(partitions)), ..named(EXAMPLE_TOPIC) });
-        let sentence = format!("{EXAMPLE_TOPIC} stands for a topic with the cluster's defaults.");
-        assumptions.push(Assumption::unless(&["--replicas"], sentence));
+        assumptions.push(Assumption::unless(&["--replicas"], example_sentence()));
         if stated.partitions.is_none() && default_partitions(deployment).is_some_and(|count| count < partitions) {
             let sentence = "It has more partitions than num.partitions, so that every broker leads one.";
             assumptions.push(Assumption::unless(&["--partitions"], sentence));

@@ -254,12 +254,37 @@ fn one_broker_gets_whole_cure_at_once() {
     let weaknesses = plan(&deployment_in("services: { k: { image: apache/kafka } }")).weaknesses;
     let cures = String::from_iter(weaknesses.into_iter().map(|weakness| weakness.cure));
     for part in [
-        "Run three brokers, and set default.replication.factor=3 and min.insync.replicas=2.",
-        "offsets.topic.replication.factor=3",
+        "Run three brokers, and set default.replication.factor=3, offsets.topic.replication.factor=3 and min.insync",
         "transaction.state.log.replication.factor=3 and transaction.state.log.min.isr=2.",
     ] {
         assert!(cures.contains(part), "{cures}");
     }
+}
+
+#[test]
+fn each_cure_for_replication_leaves_no_weakness() {
+    for server in [
+        "default.replication.factor=1\noffsets.topic.replication.factor=1\nmin.insync.replicas=1",
+        "default.replication.factor=1\noffsets.topic.replication.factor=2\nmin.insync.replicas=1",
+        "default.replication.factor=2\nmin.insync.replicas=1",
+        "default.replication.factor=1\nmin.insync.replicas=1\nunclean.leader.election.enable=true",
+    ] {
+        let weaknesses = plan(&sound_deployment(server, &[])).weaknesses;
+        assert!(!weaknesses.is_empty(), "{server}");
+        for Weakness { cure, .. } in weaknesses {
+            let settings = cure.split(' ').filter(|word| word.contains('='));
+            let lines = Vec::from_iter(settings.map(|word| word.trim_end_matches([',', '.']))).join("\n");
+            assert_eq!(plan(&sound_deployment(&format!("{server}\n{lines}"), &[])).weaknesses, [], "{cure}");
+            assert!(cure.contains("Reassign the topics that exist to 3 replicas first."), "{cure}");
+        }
+    }
+}
+
+#[test]
+fn cure_for_minimum_of_brokers_names_topic_with_too_few_replicas() {
+    let deployment = sound_deployment("min.insync.replicas=1", &[("audit", "replicas: 3"), ("logs", "replicas: 2")]);
+    let cure = plan(&deployment).weaknesses.remove(0).cure;
+    assert!(cure.starts_with("Set a replication factor of 3 for logs and min.insync.replicas=2."), "{cure}");
 }
 
 #[test]

@@ -2,12 +2,12 @@
 
 use super::{
     FailureDomain, Layout, PlacedPartition, Survey,
-    layout::{MIN_ISR, UNCLEAN, replicas_key, source},
+    layout::{DEFAULT_REPLICAS, MIN_ISR, UNCLEAN, is_example, replicas_key, source},
     some_names,
     survey::effect_now,
     weakness_id,
 };
-use crate::model::Node;
+use crate::model::{Client, Node, Topic};
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use protocol::{
@@ -248,28 +248,77 @@ fn describe(layout: &Layout, zones: &Zones<'_>, flaw: Flaw, partitions: &[&Place
     Weakness::new(id, format!("{what}.{consequence}"), cure, &topics)
 }
 
-/// Names all that a partition lacks for three replicas of which two are required, so that one edit suffices.
+/// Names all that a partition lacks for three replicas of which two are required, and all that the others need then. So
+/// one edit suffices, and creates no weakness.
 fn cure_for_replication(layout: &Layout, partition: &PlacedPartition, min_isr_key: &str) -> String {
     let topic = layout.topic_of(partition);
-    let needs_replicas = partition.state.replicas.len() < 3;
-    let inherits = topic.replicas.is_none() && topic.placement.is_empty();
-    let mut settings = Vec::new();
-    if needs_replicas {
-        let (key, _) = replicas_key(topic);
-        settings.push(if inherits { format!("{key}=3") } else { "a replication factor of 3".to_owned() });
-    }
-    if layout.stated_min_isr(partition) != 2 {
+    let min_isr = layout.stated_min_isr(partition);
+    let has_minimum_of_brokers = |topic: &Topic| !topic.config.contains_key(MIN_ISR);
+    // The brokers' minimum also applies to the other topics, and to those that no input names.
+    let raises_all = min_isr < 2 && has_minimum_of_brokers(topic);
+    let is_concerned =
+        |other: &PlacedPartition| other == partition || (raises_all && has_minimum_of_brokers(layout.topic_of(other)));
+    let growing =
+        Vec::from_iter(layout.partitions.iter().filter(|one| one.state.replicas.len() < 3 && is_concerned(one)));
+
+    let mut settings = replica_settings(layout, &growing, raises_all);
+    let needs_replicas = !settings.is_empty();
+    settings.extend(settings_for_first_followers(layout, &growing));
+    if min_isr != 2 {
         settings.push(format!("{min_isr_key}=2"));
     }
 
     let start = if layout.deployment.brokers().count() < 3 { "Run three brokers, and set" } else { "Set" };
-    let is_example = inherits && topic.origin.file.is_empty() && !is_internal(&topic.name);
-    let remark = match (needs_replicas, is_example) {
-        (false, _) => "",
-        (true, true) => " If all your topics state their own, add their files or --replicas.",
-        (true, false) => " A topic that exists needs a reassignment.",
-    };
-    format!("{start} {}.{remark}", settings.join(" and "))
+    let last = settings.pop().unwrap_or_default();
+    let listed = if settings.is_empty() { last } else { format!("{} and {last}", settings.join(", ")) };
+    let mut cure = format!("{start} {listed}.");
+    if needs_replicas && min_isr < 2 {
+        cure += " Reassign the topics that exist to 3 replicas first.";
+    } else if needs_replicas {
+        cure += " A topic that exists needs a reassignment.";
+    }
+    if is_example(topic) && topic.replicas.is_none() && partition.state.replicas.len() < 3 {
+        cure += " If all your topics state their own replicas, add their files or --replicas.";
+    }
+    cure
+}
+
+/// Returns the settings that give three replicas to the `growing` partitions, and if asked to future topics.
+fn replica_settings(layout: &Layout, growing: &[&PlacedPartition], with_future_topics: bool) -> Vec<String> {
+    let mut keys: SortedSet<&str> = SortedSet::new();
+    let mut with_own_factor: SortedSet<String> = SortedSet::new();
+    for partition in growing {
+        let topic = layout.topic_of(partition);
+        if topic.replicas.is_none() && topic.placement.is_empty() {
+            keys.insert(replicas_key(topic).0);
+        } else {
+            with_own_factor.insert(topic.name.clone());
+        }
+    }
+    if with_future_topics && layout.default_replicas() < 3 {
+        keys.insert(DEFAULT_REPLICAS);
+    }
+
+    let mut settings = Vec::from_iter(keys.into_iter().map(|key| format!("{key}=3")));
+    if !with_own_factor.is_empty() {
+        settings.push(format!("a replication factor of 3 for {}", some_names(&with_own_factor)));
+    }
+    settings
+}
+
+/// Returns the settings without which a partition that gets its first followers can lose records in a failover.
+fn settings_for_first_followers(layout: &Layout, growing: &[&PlacedPartition]) -> Vec<String> {
+    let single = Vec::from_iter(growing.iter().filter(|one| one.state.replicas.len() == 1 && !layout.is_internal(one)));
+    let skips_followers =
+        |client: &Client| client.config.get("acks").is_some_and(|acks| matches!(acks.value.trim(), "0" | "1"));
+    let mut settings = Vec::new();
+    if single.iter().any(|partition| partition.allows_unclean_election) {
+        settings.push(format!("{UNCLEAN}=false"));
+    }
+    if !single.is_empty() && layout.deployment.clients.iter().any(skips_followers) {
+        settings.push("producer.acks=all".to_owned());
+    }
+    settings
 }
 
 fn cure_for_zones(layout: &Layout) -> &'static str {

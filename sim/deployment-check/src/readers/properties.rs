@@ -21,6 +21,14 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Settings, ScenarioError> {
     Ok(settings)
 }
 
+/// Returns what a file says, whatever its comments, its empty lines and the order of its keys.
+pub(super) fn canonical_text(file: &InputFile) -> String {
+    match parse(&file.path, &file.text) {
+        Ok(settings) => settings.iter().map(|(key, setting)| format!("{key}={}\n", setting.value)).collect(),
+        Err(_) => file.text.clone(),
+    }
+}
+
 pub(super) fn read(
     files: Vec<(&InputFile, Settings)>,
     context: &Context<'_>,

@@ -424,6 +424,18 @@ fn cluster_is_chosen_by_whole_path_when_another_ends_with_it() {
 }
 
 #[test]
+fn mounted_properties_that_image_may_not_read_are_an_input_and_no_second_cluster() {
+    let compose =
+        "services: { k: { image: apache/kafka, volumes: ['./a.properties:/etc/kafka/docker/server.properties'] } }";
+    let files = [("c.yaml", compose), ("a.properties", "node.id=7\nnum.partitions=2")];
+    let found = try_read(&files, FileRole::Found, &files, &ReadOptions::default()).unwrap();
+    assert_eq!(gap_ids(&found.deployment), ["mounted-file"]);
+
+    let named = try_read(&files[..1], FileRole::Named, &files, &ReadOptions::default()).unwrap();
+    assert_eq!(Vec::from_iter(named.files.iter().map(|file| file.path.as_str())), ["c.yaml", "a.properties"]);
+}
+
+#[test]
 fn mounted_properties_are_no_second_cluster() {
     let compose = "services: { k: { image: apache/kafka, volumes: ['./a:/mnt/shared/config'] } }";
     let files = [("c.yaml", compose), ("a/server.properties", "node.id=7\nnum.partitions=2")];

@@ -78,21 +78,23 @@ impl<'a> CostRow<'a> {
         }
 
         let mut rows = Vec::new();
-        for (scope, mut alike) in merge_alike(singles, Self::is_alike) {
+        for (scope, alike) in merge_alike(singles, Self::is_alike) {
             let worst = batch::worst(alike.iter().map(|row| row.worst));
-            rows.push((scope, Self { worst, ..alike.swap_remove(0) }));
+            let broken = alike.iter().flat_map(|row| row.broken.clone()).collect();
+            rows.push((scope, Self { worst, broken, first: alike[0].first }));
         }
         rows
     }
 
     fn is_alike(&self, other: &Self) -> bool {
         let mut shown = COLUMNS.into_iter().chain(self.further_outcomes());
+        let has_same_results = self.broken == other.broken
+            && self.further_outcomes() == other.further_outcomes()
+            && shown.all(|name| are_close(name, self.value(name), other.value(name)));
         self.first.failure.name == other.first.failure.name
             && title(self.first) == title(other.first)
             && remark(self.first) == remark(other.first)
-            && self.broken == other.broken
-            && self.further_outcomes() == other.further_outcomes()
-            && shown.all(|name| are_close(name, self.value(name), other.value(name)))
+            && (has_same_results || self.first.failure.scope.has_same_names(&other.first.failure.scope))
     }
 
     /// Returns the outcomes without a column that the row names.

@@ -151,16 +151,18 @@ impl Shortfall {
     /// Says in one sentence what has happened in which failures.
     fn evidence(&self, rows: &[CheckedFailure]) -> String {
         let outcome = self.key.outcome;
-        let mut amounts = Vec::new();
+        let mut values = Vec::new();
         let mut unending = Vec::new();
         for row in self.rows.iter().map(|index| &rows[*index]) {
             if outcome.is_time() && row.lasts_until_fault_ends(outcome) {
                 unending.push(row.failure.name);
             } else {
-                let amount = outcome.format(row.worst().get(outcome).unwrap_or_default());
-                amounts.push(format!("{amount} in {}", row.failure.name));
+                values.push((row.failure.name, row.worst().get(outcome).unwrap_or_default()));
             }
         }
+        unending.dedup();
+        values.retain(|(name, _)| !unending.contains(name));
+        let mut amounts = worst_amounts(outcome, &values);
         if !unending.is_empty() {
             amounts.push(format!("throughout {}", unending.join(", ")));
         }
@@ -191,6 +193,13 @@ impl Shortfall {
         let helpful: Vec<&ConfigChange> = advised.filter(helps).map(|trial| &trial.change).collect();
         helpful.iter().copied().min_by_key(|change| Reverse(helpful.iter().filter(|other| *other == change).count()))
     }
+}
+
+/// Words the worst value of an outcome in each failure, as in `25 in power-loss`. The values of a failure are adjacent.
+pub(crate) fn worst_amounts(outcome: OutcomeName, values: &[(&str, u64)]) -> Vec<String> {
+    let of_failures = values.chunk_by(|(one, _), (other, _)| one == other);
+    let worst = of_failures.filter_map(|of_failure| of_failure.iter().max());
+    worst.map(|(name, value)| format!("{} in {name}", outcome.format(*value))).collect()
 }
 
 /// Returns the producer's setting if it does not wait for the followers.
@@ -254,5 +263,11 @@ mod tests {
         assert!(explains(Failure::LagThenLostDisk, "logs"));
         assert!(!explains(Failure::LagThenLostDisk, "orders"));
         assert!(!explains(Failure::IsolatedLeader, "logs"));
+    }
+
+    #[test]
+    fn failure_is_named_once_with_its_worst_value() {
+        let values = [("power-loss", 31), ("power-loss", 25), ("lost-disk", 5)];
+        assert_eq!(worst_amounts(OutcomeName::Lost, &values), ["31 in power-loss", "5 in lost-disk"]);
     }
 }

@@ -4,10 +4,10 @@
 use super::{Setbacks, TopicValues, identity, partition_counts};
 use crate::{
     comparison::changes::SettingChange,
-    plan::{CheckPlan, some_names},
+    plan::{CheckPlan, FIRST_WITH_ELR, Layout, some_names},
 };
-use collections::SortedSet;
-use protocol::topic_name::is_internal;
+use collections::{SortedMap, SortedSet};
+use protocol::{topic_name::is_internal, wording::counted};
 
 /// The keys that a run does not take as properties, because they shape or identify its nodes, topics and clients.
 const SHAPING_KEYS: [&str; 12] = [
@@ -25,9 +25,12 @@ const SHAPING_KEYS: [&str; 12] = [
     "transactional.id",
 ];
 
+const ELR_FEATURE: &str = "eligible.leader.replicas.version";
+
 /// Returns sentences on what a comparison with the baseline `old` cannot judge.
 pub(in crate::comparison) fn cautions(old: &CheckPlan, new: &CheckPlan, changes: &[SettingChange]) -> Vec<String> {
-    let mut cautions = Vec::new();
+    let mut cautions = Vec::from_iter(reassignment(&old.layout, &new.layout));
+    cautions.extend(upgrade(&old.layout, &new.layout));
     if !identity::is_comparable(&old.layout.deployment, &new.layout.deployment) {
         cautions.push("The inputs are of different kinds. Check that each node keeps its id and its data.".into());
     }
@@ -58,6 +61,59 @@ pub(in crate::comparison) fn cautions(old: &CheckPlan, new: &CheckPlan, changes:
     cautions
 }
 
+/// How a change moves the replicas of a partition and its `min.insync.replicas`, each before and after.
+struct ReplicationShift {
+    replicas: [usize; 2],
+    min_isr: [usize; 2],
+}
+
+/// Says that the topics of a real cluster keep their replicas, although the runs create them with the new settings.
+fn reassignment(old: &Layout, new: &Layout) -> Option<String> {
+    // The defaults stand for the topics that no input names, such as those that code creates.
+    let mut shifts = vec![ReplicationShift {
+        replicas: [old.default_replicas(), new.default_replicas()],
+        min_isr: [old.default_min_isr(), new.default_min_isr()],
+    }];
+    let earlier: SortedMap<_, _> = old.partitions.iter().map(|one| ((&one.topic, one.index), one)).collect();
+    for after in new.partitions.iter().filter(|one| new.topic_of(one).placement.is_empty()) {
+        let Some(before) = earlier.get(&(&after.topic, after.index)) else { continue };
+        let replicas = [before.state.replicas.len(), after.state.replicas.len()];
+        if replicas[0] < replicas[1] {
+            shifts
+                .push(ReplicationShift { replicas, min_isr: [old.stated_min_isr(before), new.stated_min_isr(after)] });
+        }
+    }
+
+    let mut rejecting = None;
+    let mut without_spare = None;
+    for shift in shifts.iter().filter(|shift| shift.min_isr[0] < shift.min_isr[1]) {
+        let had = shift.replicas[0];
+        let required = shift.min_isr[1];
+        let topic = format!("one that keeps {} and gets min.insync.replicas={required}", counted(had, "replica"));
+        if new.rejects_writes(had, required) {
+            rejecting = Some(format!("{topic} rejects every write with acks=all"));
+        } else if (2..=required).contains(&had) {
+            without_spare = Some(format!("{topic} stops with any one broker"));
+        }
+    }
+
+    let grows = shifts.iter().any(|shift| shift.replicas[0] < shift.replicas[1]);
+    let reason = rejecting.or(without_spare).or(grows.then(|| "a higher replication factor alone adds none".into()))?;
+    Some(format!("Reassign existing topics to more replicas first, also those that code creates: {reason}."))
+}
+
+/// Kafka enables eligible leader replicas only in a new cluster, and Strimzi upgrades only `metadata.version`.
+fn upgrade(old: &Layout, new: &Layout) -> Option<String> {
+    let crosses = old.kafka_version() < FIRST_WITH_ELR && new.kafka_version() >= FIRST_WITH_ELR;
+    (crosses && !new.deployment.features.contains_key(ELR_FEATURE)).then(|| {
+        format!(
+            "The runs assume {ELR_FEATURE}=1, which a new version alone does not enable. Set it with \
+             kafka-features.sh, or the known risk of Kafka {} remains.",
+            old.kafka_version()
+        )
+    })
+}
+
 /// A file can be for both kinds of client, each of which ignores the keys of the other.
 fn is_used(plan: &CheckPlan, key: &str) -> bool {
     let mut workloads = plan.subjects.iter().flat_map(|subject| &subject.template.workloads);
@@ -80,4 +136,40 @@ fn of_topics(old: &CheckPlan, new: &CheckPlan) -> Setbacks {
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::{CheckOptions, tests::sound_deployment};
+
+    /// Returns the cautions between two sides, each with its version and its server properties.
+    fn text(old: (&str, &str), new: (&str, &str)) -> String {
+        let [old, new] = [old, new].map(|(version, server)| {
+            let options = CheckOptions { kafka: Some(version.parse().unwrap()), ..CheckOptions::default() };
+            CheckPlan::new(&sound_deployment(server, &[]), &options).unwrap()
+        });
+        cautions(&old, &new, &[]).join(" ")
+    }
+
+    #[test]
+    fn more_replicas_need_reassignment_first() {
+        for (version, server, reason) in [
+            ("3.6", "default.replication.factor=1\nmin.insync.replicas=1", "rejects every write"),
+            ("3.6", "offsets.topic.replication.factor=1\nmin.insync.replicas=1", "rejects every write"),
+            ("4.1", "default.replication.factor=2\nmin.insync.replicas=1", "stops with any one broker"),
+            ("4.1", "default.replication.factor=1\nmin.insync.replicas=1", "adds none"),
+        ] {
+            let text = text((version, server), (version, ""));
+            assert!(text.starts_with("Reassign existing topics") && text.contains(reason), "{server}: {text}");
+        }
+        assert_eq!(text(("3.6", "min.insync.replicas=1"), ("3.6", "")), "");
+    }
+
+    #[test]
+    fn upgrade_does_not_enable_eligible_leader_replicas() {
+        assert!(text(("4.0", ""), ("4.1", "")).contains(ELR_FEATURE));
+        assert_eq!(text(("3.9", ""), ("4.0", "")), "");
+        assert_eq!(text(("4.1", ""), ("4.2", "")), "");
+    }
 }

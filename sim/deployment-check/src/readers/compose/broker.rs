@@ -174,7 +174,7 @@ impl<'a> KafkaService<'a> {
                 cause: format!("the image is not known to read {path}, so the runs leave it out"),
                 remedy: format!("set its properties in 'environment', or {CHECK_RUNNING}"),
                 hides: vec![HiddenSetting::ServerProperties],
-                unread: file.into_iter().map(|file| file.text).collect(),
+                unread: file.iter().map(properties::canonical_text).collect(),
             });
         }
 
