@@ -132,7 +132,7 @@ impl<'a> BestChange<'a> {
             let (name, shift) = all.iter().min_by_key(|(_, shift)| Reverse(shift.size()))?;
             let mut failures = Vec::from_iter(all.iter().map(|(name, _)| **name));
             failures.dedup();
-            Some(LargestShift { shift: **shift, failure: **name, other_failures: failures.len() - 1 })
+            Some(LargestShift { shift: **shift, failure: name, other_failures: failures.len() - 1 })
         };
         let mut largest = Vec::from_iter(OutcomeName::ALL.into_iter().filter_map(of_outcome));
         largest.sort_by_key(|found| (!found.shift.outcome.is_harm(), !COLUMNS.contains(&found.shift.outcome)));
