@@ -32,6 +32,7 @@
 //! | End offset of a `.swap` segment | The base offset of the next segment | It replaces no other segment |
 //! | `.index` | The batch at the entry's position | The segment is scanned |
 //! | Last entry of `.timeindex` | Its batch, and the end of the segment | The larger timestamp counts |
+//! | Offset in an entry of `.timeindex` | The previous entry | A lookup starts at the lower one |
 //! | Name and length of a segment | Its batches, the next segment, the recovery point | The range is damaged |
 //! | `meta.properties` | The configuration and the metadata | No start, or the disk counts as new |
 //! | `.kafka_cleanshutdown` | The broker epoch in the metadata, the ends of the logs | The replicas leave the ISR |

@@ -374,9 +374,20 @@ impl Segment {
 
     /// Returns the file position from which to scan for `timestamp`.
     pub fn position_for_timestamp(&self, timestamp: WallMillis, from: Offset) -> u64 {
-        let entry = self.time_index.lookup(timestamp).unwrap_or(None);
-        let entry = entry.filter(|entry| self.contradicts(*entry).is_ok_and(|contradicts| !contradicts));
-        self.position_before(entry.map_or(self.base_offset, |entry| entry.offset).max(from))
+        self.position_before(self.offset_before_timestamp(timestamp).unwrap_or(self.base_offset).max(from))
+    }
+
+    /// Returns an offset below which all batches have lower timestamps, if the time index knows one.
+    ///
+    /// A corrupt entry may name a later batch with the same timestamp, which that batch does not reveal. So the result is
+    /// the lower offset of two entries.
+    fn offset_before_timestamp(&self, timestamp: WallMillis) -> Option<Offset> {
+        let entry = self.time_index.lookup(timestamp).ok()??;
+        if self.contradicts(entry).ok()? {
+            return None;
+        }
+        let previous = self.time_index.lookup(WallMillis(entry.timestamp.0.saturating_sub(1))).ok()??;
+        Some(previous.offset.min(entry.offset))
     }
 
     /// Returns a position from which a scan misses no batch at or above `offset`, even if the offset index is corrupt.

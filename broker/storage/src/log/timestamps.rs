@@ -11,6 +11,7 @@ use crate::{
     error::LogError,
     gap_index::GapIndex,
     segment::{Damage, HeaderIterator, Segment, corrupt},
+    time_index::TimestampOffset,
 };
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
@@ -60,6 +61,9 @@ type BatchPosition = (usize, u64);
 enum Target {
     /// The first record with this timestamp or a later one.
     AtLeast(WallMillis),
+    /// The first batch with the timestamp of a segment's largest one. It is at that offset, unless the time index was
+    /// corrupt and has named a later batch.
+    FirstBatchWith(TimestampOffset),
     /// The first record with the largest timestamp of the next batch.
     LargestOfBatch,
     /// The first batch with records that has the largest timestamp.
@@ -103,11 +107,15 @@ impl Log {
     pub fn max_timestamp_lookup(&self, bound: Offset) -> Result<TimestampLookup, LogError> {
         let segments = self.segments_reaching(WallMillis(0));
         // Among segments with the same largest timestamp, choose the earliest.
-        let indexed = match segments.iter().enumerate().rev().max_by_key(|(_, segment)| segment.largest.timestamp) {
-            Some((index, segment)) => segment.find(segment.largest.offset)?.map(|span| (index, span.position)),
-            None => None,
-        };
-        Ok(self.lookup(Target::LargestOfBatch, indexed.unwrap_or((segments.len(), 0)), &segments, bound))
+        let latest = segments.iter().enumerate().rev().max_by_key(|(_, segment)| segment.largest.timestamp);
+        if let Some((index, segment)) = latest
+            && segment.find(segment.largest.offset)?.is_some()
+        {
+            let position = segment.position_for_timestamp(segment.largest.timestamp, segment.base_offset);
+            let lookup = self.lookup(Target::FirstBatchWith(segment.largest), (index, position), &segments, bound);
+            return Ok(TimestampLookup { is_hint: position > 0, ..lookup });
+        }
+        Ok(self.lookup(Target::LargestOfBatch, (segments.len(), 0), &segments, bound))
     }
 
     fn segments_reaching(&self, timestamp: WallMillis) -> Vec<&Segment> {
@@ -199,6 +207,14 @@ impl TimestampLookup {
                         found => return Ok(ControlFlow::Break(found)),
                     }
                 }
+                Target::FirstBatchWith(largest)
+                    if header.max_timestamp >= largest.timestamp || header.last_offset() >= largest.offset =>
+                {
+                    self.target = Target::LargestOfBatch;
+                    self.next = (index, position);
+                    self.is_hint = false;
+                    break;
+                }
                 // A batch that compaction emptied keeps its timestamp, so a segment's largest one is only an upper
                 // bound.
                 Target::LargestOfBatch if header.record_count == 0 => {
@@ -221,7 +237,7 @@ impl TimestampLookup {
                 {
                     self.target = Target::Largest { best: Some((header.max_timestamp, (index, position))) };
                 }
-                Target::AtLeast(_) | Target::Largest { .. } => {}
+                Target::AtLeast(_) | Target::FirstBatchWith(_) | Target::Largest { .. } => {}
             }
         }
         Ok(ControlFlow::Continue(()))

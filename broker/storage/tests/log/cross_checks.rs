@@ -252,3 +252,25 @@ fn timestamp_lookup_skips_no_record_when_time_index_has_flipped_bit() {
         assert_eq!(found.map(|record| record.offset), Some(Offset(0)));
     });
 }
+
+#[test]
+fn timestamp_lookups_find_first_record_when_time_index_names_later_batch_with_same_timestamp() {
+    simulated(1, |disk, device| async move {
+        let config = || LogConfig { index_interval_bytes: 1, ..LogConfig::default() };
+        let mut log = create(&disk, config()).await;
+        for timestamp in [1000, 1000, 1024, 1024] {
+            leader_append(&mut log, plain_batch(1, timestamp), 0).expect("disk is healthy");
+        }
+        close(log).await;
+        // The offset of the second entry changes from 2 to 3.
+        flip(&device, &path(0, "timeindex"), 23 * 8);
+
+        let log = open(&disk, config(), RecoveryMode::Clean).await.expect("log should open");
+        let by_timestamp = log.timestamp_lookup(WallMillis(1024), Offset(4));
+        let largest = log.max_timestamp_lookup(Offset(4)).expect("disk is healthy");
+        for lookup in [by_timestamp, largest] {
+            let found = search(lookup).expect("disk is healthy");
+            assert_eq!(found.map(|record| record.offset), Some(Offset(2)));
+        }
+    });
+}
