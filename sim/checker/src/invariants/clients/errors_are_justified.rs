@@ -9,9 +9,10 @@
 //!
 //! A cause need only be possible, and some are broad. For example, corruption anywhere in the cluster justifies
 //! `CORRUPT_MESSAGE` in any response but that to Produce. A code that the table lists as an ordinary answer of an API
-//! needs no cause there.
+//! needs no cause there. No cause justifies one of the [`fatal`] errors.
 
 mod causes;
+mod fatal;
 mod table;
 
 use crate::event::{Entry, Exchange};
@@ -68,6 +69,12 @@ impl Check for ErrorsAreJustified {
                 }
                 continue;
             }
+            if let Some(library) = fatal::stopped_library(exchange.api.key, code) {
+                return Err(format!(
+                    "{exchange} got {code} for {entry}, which stops a client of {library} and never comes from Kafka"
+                ));
+            }
+
             let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
             match table::causes(code).iter().find(|cause| error.has(**cause)) {
                 Some(cause) => {
@@ -98,7 +105,8 @@ mod tests {
     use groups::record::Record;
     use metadata::{config::Properties, record::ConfigResource};
     use protocol::messages::{
-        GroupId, JoinGroupRequest, JoinGroupResponse, ProduceRequest, ProduceResponse,
+        GroupId, JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, ProduceRequest,
+        ProduceResponse, SyncGroupRequest, SyncGroupResponse,
         produce_request::{PartitionProduceData, TopicProduceData},
         produce_response::{PartitionProduceResponse, TopicProduceResponse},
         topic_name,
@@ -122,6 +130,27 @@ mod tests {
             leading().exchange(2, list_offsets(ErrorCode::UnknownServerError, 0)).verdict,
             "got UNKNOWN_SERVER_ERROR",
         );
+    }
+
+    #[test]
+    fn check_fails_when_error_stops_real_client_although_it_has_cause() {
+        let readers = || GroupId("readers".into());
+        // The offsets topic does not exist, which justifies every error of a coordinator.
+        let verdict = |exchanged| leading().exchange(1, exchanged).verdict;
+
+        let fetch = |code: ErrorCode| {
+            let request = OffsetFetchRequest::default().with_group_id(readers()).with_require_stable(true);
+            messages(7, &request, Some(OffsetFetchResponse::default().with_error_code(code.code())))
+        };
+        assert_eq!(verdict(fetch(ErrorCode::CoordinatorLoadInProgress)), Ok(()));
+        assert_violation(verdict(fetch(ErrorCode::CoordinatorNotAvailable)), "stops a client of librdkafka");
+
+        let sync = |code: ErrorCode| {
+            let request = SyncGroupRequest::default().with_group_id(readers()).with_member_id("a".into());
+            messages(3, &request, Some(SyncGroupResponse::default().with_error_code(code.code())))
+        };
+        assert_eq!(verdict(sync(ErrorCode::CoordinatorNotAvailable)), Ok(()));
+        assert_violation(verdict(sync(ErrorCode::CoordinatorLoadInProgress)), "stops a client of Java");
     }
 
     #[test]
