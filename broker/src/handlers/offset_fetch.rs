@@ -97,7 +97,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 Ok(fetched) => (fetched, ErrorCode::None),
                 // Versions without a group-level error code return the error for each partition.
                 Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
-                Err(error) if require_stable && is_unavailable(error) => {
+                Err(error) if require_stable && is_unserved(error) => {
                     let unserved = topics.into_iter().flatten().map(|(name, indexes)| unserved_topic(name, &indexes));
                     return context.respond(&response().with_error_code(error.code()).with_topics(unserved.collect()));
                 }
@@ -117,6 +117,11 @@ fn is_unavailable(error: ErrorCode) -> bool {
         error,
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress
     )
+}
+
+/// Returns whether [`error_for_client`] has reported that this broker cannot serve the group.
+fn is_unserved(error: ErrorCode) -> bool {
+    matches!(error, ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress)
 }
 
 /// Returns the code for an error of the coordinator: the client must ask again here, or else look up the coordinator.
@@ -171,7 +176,7 @@ async fn fetch_group(
     let result = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
     match fetched {
         Ok(fetched) => result.with_topics(fetched.into_iter().filter_map(topic).chain(unknown).collect()),
-        Err(error) if require_stable && is_unavailable(error) => {
+        Err(error) if require_stable && is_unserved(error) => {
             let unserved = group.topics.into_iter().flatten().map(unserved_topic_of_group);
             result.with_error_code(error.code()).with_topics(unserved.collect())
         }

@@ -156,8 +156,8 @@ pub const ALL: &[Mutant] = &[
     Mutant {
         name: "offset-fetch-is-not-retriable",
         source: "librdkafka's rd_kafka_handle_OffsetFetch",
-        about: "a coordinator that cannot commit fails an OffsetFetch with a code after which some clients give up",
-        expected: &["group_coordinator_matches_model"],
+        about: "a coordinator that cannot commit returns COORDINATOR_NOT_AVAILABLE and no partitions to an OffsetFetch",
+        expected: &["group_coordinator_matches_model", "errors_are_justified"],
         seeds_max: 500,
     },
     Mutant {
