@@ -335,6 +335,7 @@ impl<T> RecordAccumulator<T> {
         let Some(queue) = self.queues.get_mut(partition) else { return };
         let Some((sequences, reset)) = queue.pending_reset() else { return };
         let current = sequences.identity();
+        let may_be_overtaken = sequences.may_be_overtaken();
         if self.config.transactional {
             for batch in queue.take_waiting(|_| true) {
                 let message = Some("the sequence numbers cannot continue in this transaction".to_owned());
@@ -348,9 +349,11 @@ impl<T> RecordAccumulator<T> {
         }
         let Some(identity) = self.id_state.after_reset(current, reset) else { return };
         queue.sequences.as_mut().expect("a sequence reset is pending").complete_reset(identity);
-        // A batch that may have been appended cannot be retried with new sequences: that could duplicate it.
+        // A batch that may have been appended cannot be retried with new sequences: that could duplicate it. Nor
+        // can one that a later batch may have overtaken. The Java producer retries that until its delivery timeout.
         let topic_id = queue.topic_id;
-        let in_doubt = queue.take_waiting(|batch| batch.may_be_in(topic_id));
+        let in_doubt =
+            queue.take_waiting(|batch| batch.may_be_in(topic_id) || (may_be_overtaken && batch.stamp.is_some()));
         for slot in queue.slots.values_mut() {
             if let Slot::Waiting(batch) = slot {
                 batch.stamp = None;
@@ -358,7 +361,8 @@ impl<T> RecordAccumulator<T> {
         }
         for batch in in_doubt {
             let code = ErrorCode::OutOfOrderSequenceNumber;
-            let message = Some("sequence numbers were reset after this batch may have been appended".to_owned());
+            let message =
+                Some("sequence numbers were reset after this batch or a later one may have been appended".to_owned());
             self.finish_failed(batch, ClientError::Broker { code, message }, finished);
         }
     }

@@ -7,6 +7,9 @@ use std::time::Duration;
 pub struct SendRules {
     /// How the batches of one partition wait for each other.
     pub order: SendOrder,
+    /// Whether an idempotent producer sends further batches before a partition has acknowledged its first. A leader
+    /// that does not know the producer can then accept a later batch instead of the first, whose records fail.
+    pub pipelines_first_batch: bool,
     /// What a leader costs that is unknown, or accepts no connection.
     pub unreachable: UnreachableLeader,
     /// Whether a batch takes no more records after its linger time, even if it cannot be sent yet.

@@ -90,17 +90,30 @@ pub struct PartitionSequences {
     reset: Option<SequenceReset>,
     /// Whether the leader is known to check the next sequence number.
     is_checked: bool,
+    /// Whether several batches may be in flight even if it is not.
+    is_pipelined: bool,
 }
 
 impl PartitionSequences {
     /// Starts at sequence zero under `identity`.
     pub fn new(identity: ProducerIdAndEpoch) -> Self {
-        Self { identity, next: Sequence(0), stamped: 0, reset: None, is_checked: false }
+        Self { identity, next: Sequence(0), stamped: 0, reset: None, is_checked: false, is_pipelined: false }
     }
 
     /// Allows several batches in flight before the first acknowledgement, for a leader that requires sequence zero.
     pub fn with_checked_start(self, is_checked: bool) -> Self {
         Self { is_checked, ..self }
+    }
+
+    /// Allows them for any leader, at the risk that [`Self::may_be_overtaken`] reports.
+    pub fn with_pipelined_start(self, is_pipelined: bool) -> Self {
+        Self { is_pipelined, ..self }
+    }
+
+    /// Returns whether the leader may have accepted a batch without its predecessors. These must then not be retried
+    /// with new sequence numbers, which would put them behind it.
+    pub fn may_be_overtaken(&self) -> bool {
+        !self.is_checked && self.stamped > 1
     }
 
     /// Returns the producer id and epoch with which the partition's batches are sent.
@@ -116,11 +129,11 @@ impl PartitionSequences {
     /// Returns whether another batch may be stamped while `oldest` is the oldest unresolved batch.
     ///
     /// The leader detects duplicates only among the last `retained` batches of a producer, so the oldest batch must
-    /// stay in that window to be retried safely. Without a checked start, only one batch may be in flight until the
-    /// first acknowledgement: a leader without state for the producer id accepts any sequence number, so it could
-    /// reject the first batch, accept the second and break their order.
+    /// stay in that window to be retried safely. Without a checked or pipelined start, only one batch may be in flight
+    /// until the first acknowledgement: a leader without state for the producer id accepts any sequence number, so it
+    /// could reject the first batch, accept the second and break their order.
     pub fn has_capacity(&self, oldest: Option<SequenceStamp>, retained: u64) -> bool {
-        let window = if self.is_checked { retained } else { 1 };
+        let window = if self.is_checked || self.is_pipelined { retained } else { 1 };
         oldest.is_none_or(|oldest| self.stamped - oldest.ordinal < window)
     }
 
@@ -139,7 +152,8 @@ impl PartitionSequences {
 
     /// Records that the leader acknowledged the batch with `stamp`.
     pub fn acknowledged(&mut self, stamp: SequenceStamp) {
-        self.is_checked |= stamp.identity == self.identity;
+        // A later batch may have overtaken the first.
+        self.is_checked |= stamp.identity == self.identity && stamp.ordinal == 0;
     }
 
     /// Releases the sequence numbers of a batch that was definitely not appended. Returns false if it is not the newest
@@ -161,7 +175,7 @@ impl PartitionSequences {
     /// Completes the reset: restarts at sequence zero with `identity`.
     pub fn complete_reset(&mut self, identity: ProducerIdAndEpoch) {
         assert_ne!(identity, self.identity, "a sequence reset requires a new producer id or epoch");
-        *self = Self::new(identity);
+        *self = Self::new(identity).with_pipelined_start(self.is_pipelined);
     }
 }
 

@@ -212,6 +212,7 @@ impl<T> Queue<T> {
             let sequences = self.sequences.get_or_insert_with(|| {
                 PartitionSequences::new(identity.expect("the first batch waits for a producer id"))
                     .with_checked_start(id_state.is_start_checked)
+                    .with_pipelined_start(config.rules.pipelines_first_batch)
             });
             if batch.stamp.is_none() {
                 batch.stamp = Some(sequences.stamp(batch.record_count()));

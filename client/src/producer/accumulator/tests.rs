@@ -471,6 +471,18 @@ impl Model {
         }
     }
 
+    /// Returns a new producer that pipelines behind its first batch. The log has a record of another producer, so the
+    /// leader accepts any sequence number at first.
+    fn pipelining() -> Self {
+        let rules = SendRules { pipelines_first_batch: true, ..SendRules::default() };
+        let mut model = Self { fixture: Fixture::new(AccumulatorConfig { rules, ..config() }), ..Self::new() };
+        for event in [ModelEvent::Send, ModelEvent::Plan, ModelEvent::Respond(0)] {
+            model.apply(event);
+        }
+        model.fixture.batches.restart_sequences(identity(8), TransactionVersion::V1);
+        model
+    }
+
     /// Lets the leader process the oldest unprocessed request of a connection.
     fn append(&mut self, at: usize) {
         let at = at % self.connections.len();
@@ -572,8 +584,7 @@ impl Model {
 }
 
 /// Checks that the producer appends each record once and in order, and reports the correct outcomes.
-fn check_idempotence(events: Vec<ModelEvent>) {
-    let mut model = Model::new();
+fn check_idempotence(mut model: Model, events: Vec<ModelEvent>) {
     for event in events {
         model.apply(event);
         model.check();
@@ -592,29 +603,53 @@ fn check_idempotence(events: Vec<ModelEvent>) {
     assert!(model.fixture.batches.is_empty());
 }
 
-// The cases are split over four tests, each with a random seed of its own, so that they run in parallel.
+// The cases are split over several tests, each with a random seed of its own, so that they run in parallel.
 proptest! {
     #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
     #[test]
     fn idempotent_producer_appends_once_in_order_under_random_events_1(events in events()) {
-        check_idempotence(events);
+        check_idempotence(Model::new(), events);
     }
 
     #[test]
     fn idempotent_producer_appends_once_in_order_under_random_events_2(events in events()) {
-        check_idempotence(events);
+        check_idempotence(Model::new(), events);
     }
 
     #[test]
     fn idempotent_producer_appends_once_in_order_under_random_events_3(events in events()) {
-        check_idempotence(events);
+        check_idempotence(Model::new(), events);
     }
 
     #[test]
     fn idempotent_producer_appends_once_in_order_under_random_events_4(events in events()) {
-        check_idempotence(events);
+        check_idempotence(Model::new(), events);
     }
+
+    #[test]
+    fn pipelining_producer_appends_once_in_order_under_random_events(events in events()) {
+        check_idempotence(Model::pipelining(), events);
+    }
+}
+
+#[test]
+fn first_batch_fails_when_second_has_overtaken_it() {
+    let mut model = Model::pipelining();
+    model.apply(ModelEvent::Send);
+    model.apply(ModelEvent::Send);
+    model.apply(ModelEvent::Plan);
+    model.apply(ModelEvent::Reject(0, ErrorCode::NotEnoughReplicas));
+    model.apply(ModelEvent::Respond(0));
+
+    model.apply(ModelEvent::Advance(100));
+    model.apply(ModelEvent::Plan);
+    model.apply(ModelEvent::Respond(0));
+
+    model.apply(ModelEvent::Send);
+    model.apply(ModelEvent::Plan);
+    model.apply(ModelEvent::Respond(0));
+    assert_eq!(Vec::from_iter(model.outcomes.values()), ["at 0", "refused", "at 1", "at 2"]);
 }
 
 /// A batch is appended but repeatedly gets an error response. Later batches must not evict it from the leader's
