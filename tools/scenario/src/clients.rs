@@ -2,6 +2,9 @@
 //!
 //! Dependent defaults follow `ProducerConfig.postProcessAndValidateIdempotenceConfigs` and
 //! `KafkaProducer.configureDeliveryTimeout` of Kafka 4.
+//!
+//! With [`Defaults::Short`], the invariants' deadlines must hold for every library. All libraries then have the same
+//! defaults, and keep only some of their behaviours. A workload that names no library has none of them.
 
 mod handling;
 pub(crate) mod keys;
@@ -29,7 +32,7 @@ use client::{
 use protocol::compression::Compression;
 use std::time::Duration;
 
-/// The defaults that [`Defaults::Short`] changes.
+/// The defaults in which [`Defaults::Short`] differs from the Java clients.
 const SHORT: &[(&str, &str)] = &[
     ("auto.commit.interval.ms", "1000"),
     ("auto.offset.reset", "earliest"),
@@ -65,6 +68,7 @@ const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
     library: Library,
+    is_library_named: bool,
     role: ClientRole,
     /// The properties as they were written.
     properties: PropertyMap,
@@ -86,8 +90,14 @@ impl ClientOptions {
             }
         }
 
-        let is_short = defaults == Defaults::Short && library == Library::Java;
-        Self { library, role, properties: written.properties.clone(), stated, is_short }
+        Self {
+            library,
+            is_library_named: written.library.is_some(),
+            role,
+            properties: written.properties.clone(),
+            stated,
+            is_short: defaults == Defaults::Short,
+        }
     }
 
     /// Returns the value of a setting, stated or by default.
@@ -98,9 +108,12 @@ impl ClientOptions {
         if name == "acks" && self.has(Behaviour::IdempotenceSetsAcks) && self.is("enable.idempotence", "true") {
             return "all";
         }
-        match SHORT.iter().find(|(key, _)| self.is_short && *key == name) {
+        if !self.is_short {
+            return self.library.profile().default_of(name, self.role);
+        }
+        match SHORT.iter().find(|(key, _)| *key == name) {
             Some((_, value)) => value,
-            None => self.library.profile().default_of(name, self.role),
+            None => Library::Java.profile().default_of(name, self.role),
         }
     }
 
@@ -122,7 +135,17 @@ impl ClientOptions {
     }
 
     fn has(&self, behaviour: Behaviour) -> bool {
-        self.library.profile().behaviours.contains(&behaviour)
+        let applies = if self.is_short {
+            self.is_library_named && behaviour.suits_short_defaults()
+        } else {
+            behaviour != Behaviour::PipelinesFirstBatch
+        };
+        applies && self.library.profile().behaviours.contains(&behaviour)
+    }
+
+    /// Returns whether the properties of both translate to the same settings.
+    pub(crate) fn states_same_settings(&self, other: &Self) -> bool {
+        self.stated == other.stated
     }
 
     /// Returns whether the properties give a setting, named as in Java, a valid value.
@@ -214,6 +237,7 @@ impl ClientOptions {
         if !self.is_stated("delivery.timeout.ms") {
             delivery_timeout = delivery_timeout.max(linger + request_timeout);
         }
+        let has_replication_timeout = !self.is_short || self.is_stated("replication.timeout.ms");
         let replication_timeout = if self.has(Behaviour::HalvesReplicationTimeout) {
             request_timeout / 2
         } else {
@@ -229,7 +253,7 @@ impl ClientOptions {
             linger,
             delivery_timeout,
             request_timeout,
-            replication_timeout: (!self.is_short).then_some(replication_timeout),
+            replication_timeout: has_replication_timeout.then_some(replication_timeout),
             retries_max,
             retry_backoff: self.backoff("retry"),
             in_flight_max,
@@ -259,6 +283,7 @@ impl ClientOptions {
 
     fn send_rules(&self) -> SendRules {
         let mut rules = SendRules {
+            pipelines_first_batch: self.has(Behaviour::PipelinesFirstBatch),
             seals_after_linger: self.has(Behaviour::SealsAfterLinger),
             batch_records_max: self.limit("batch.records"),
             overlooks_closed_connection: self.has(Behaviour::OverlooksClosedConnection),
@@ -269,7 +294,7 @@ impl ClientOptions {
             rules.order = SendOrder::OneAtATime;
         } else if self.has(Behaviour::IndependentSends) {
             rules.order = SendOrder::Independent;
-        } else if self.has(Behaviour::RetriesInReverse) && !self.is_short {
+        } else if self.has(Behaviour::RetriesInReverse) {
             rules.order = SendOrder::LastFailedFirst;
         }
         if self.has(Behaviour::UnreachableLeaderCostsBatch) {

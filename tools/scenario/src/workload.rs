@@ -282,6 +282,19 @@ impl Workload {
         self.settings().library()
     }
 
+    /// Returns the same clients with another library, and with their Java properties in its keys. Returns `None` if the
+    /// library lacks this kind of client, or has no keys that state exactly the same settings.
+    pub fn with_library(&self, library: Library) -> Option<Self> {
+        let mut translated = self.clone();
+        let settings = translated.settings_mut()?;
+        settings.library = Some(library);
+        settings.properties = library.translate(&settings.properties, self.kind());
+
+        translated.check_library().ok()?;
+        let is_same = translated.options(Defaults::Short).states_same_settings(&self.options(Defaults::Short));
+        is_same.then_some(translated)
+    }
+
     /// Returns the options of the clients. The workload must be valid.
     pub fn options(&self, defaults: Defaults) -> ClientOptions {
         self.settings().options(self.kind(), defaults)

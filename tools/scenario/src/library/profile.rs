@@ -48,6 +48,9 @@ pub(crate) enum Behaviour {
     FailsWithoutLeader,
     /// A partition has one batch in flight.
     OneBatchAtATime,
+    /// With idempotence, further batches follow a partition's first before it is acknowledged. No calibration covers
+    /// this, so it applies only with the short defaults.
+    PipelinesFirstBatch,
     /// Without idempotence, batches that fail together are retried in reverse order.
     RetriesInReverse,
     /// With `acks=0`, the first write to a connection that the broker has closed is lost.
@@ -92,6 +95,23 @@ pub(crate) enum Behaviour {
     DeliversSingleRecords,
     /// Each partition has a handler of its own.
     ConcurrentPartitions,
+}
+
+impl Behaviour {
+    /// Returns whether it applies with the short defaults. These behaviours change the order or the timing of requests.
+    /// The others belong to a library's own settings, or make a client stall, give up or miss records whatever the
+    /// brokers do.
+    pub fn suits_short_defaults(self) -> bool {
+        matches!(
+            self,
+            Self::PipelinesFirstBatch
+                | Self::OneBatchAtATime
+                | Self::RetriesInReverse
+                | Self::NoPrefetch
+                | Self::FetchAlwaysBacksOff
+                | Self::CommitsInBackground
+        )
+    }
 }
 
 /// Names of keys. One that ends with `*` stands for all with that prefix.

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Defaults, FileContext, Scenario, Workload, advice::ConfigChange, load};
+use crate::{Defaults, FileContext, Scenario, Workload, WorkloadKind, advice::ConfigChange, load};
 
 fn scenario(library: &str, producer: &str, consumer: &str) -> Result<Scenario, String> {
     let mut text = "title = 't'\nduration = '30s'\ntopic = [{ name = 'a' }]\n".to_owned();
@@ -29,6 +29,40 @@ fn every_profile_is_valid_and_gives_each_key_one_class() {
             assert_eq!(library.key_names().filter(|other| *other == name).count(), 1, "{library}: {name}");
         }
     }
+}
+
+fn producers(library: Library) -> Workload {
+    Workload::new(WorkloadKind::Produce, "a").with_library(library).unwrap()
+}
+
+#[test]
+fn short_defaults_give_every_library_the_same_settings() {
+    let own = Workload::new(WorkloadKind::Produce, "a").options(Defaults::Short);
+    for library in Library::ALL {
+        let options = producers(library).options(Defaults::Short);
+        assert!(settings::all().all(|setting| options.text(setting.name) == own.text(setting.name)), "{library}");
+        assert_eq!(options.producer().request_timeout, own.producer().request_timeout, "{library}");
+    }
+}
+
+#[test]
+fn first_batch_is_pipelined_only_by_named_library_with_short_defaults() {
+    let pipelines = |workload: Workload, defaults| workload.options(defaults).producer().rules.pipelines_first_batch;
+    assert!(pipelines(producers(Library::Java), Defaults::Short));
+    assert!(pipelines(producers(Library::Librdkafka), Defaults::Short));
+    assert!(!pipelines(producers(Library::FranzGo), Defaults::Short));
+    assert!(!pipelines(producers(Library::Java), Defaults::Kafka));
+    assert!(!pipelines(Workload::new(WorkloadKind::Produce, "a"), Defaults::Short));
+}
+
+#[test]
+fn workload_takes_library_only_if_it_has_keys_for_its_settings() {
+    let mut workload = Workload::new(WorkloadKind::Produce, "a");
+    workload.settings_mut().unwrap().properties.set("delivery.timeout.ms", 500);
+    let translated = workload.with_library(Library::Librdkafka).unwrap();
+    assert_eq!(translated.settings().properties["message.timeout.ms"], "500");
+    assert_eq!(workload.with_library(Library::Sarama), None);
+    assert_eq!(Workload::new(WorkloadKind::Transact, "a").with_library(Library::Librdkafka), None);
 }
 
 #[test]

@@ -125,7 +125,7 @@ impl Workload {
     }
 
     /// Rejects a kind that the profile of the workload's library does not model.
-    fn check_library(&self) -> Result<(), InvalidValue> {
+    pub(super) fn check_library(&self) -> Result<(), InvalidValue> {
         let library = self.library();
         let has_all_kinds = matches!(library, Library::Java | Library::Spring);
         if has_all_kinds || matches!(self, Self::Produce(_) | Self::Consume(_) | Self::Group(_)) {
