@@ -17,6 +17,7 @@ mod configs;
 mod draws;
 mod features;
 mod given;
+mod libraries;
 mod senders;
 mod shares;
 mod tiering;
@@ -73,6 +74,7 @@ pub fn scenario(seed: u64) -> Scenario {
     let end_ms = millis(scenario.duration) - QUIET_MS;
     timeline::extend(draws, &actions::choose(draws, &scenario), count, end_ms, &mut scenario);
     tiering::add(draws, end_ms, &mut scenario);
+    libraries::add(draws, &mut scenario);
     scenario
 }
 
