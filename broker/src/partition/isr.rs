@@ -488,7 +488,8 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> bool {
-        follower.is_caught_up(leader_end, now, self.lag_max) && self.is_eligible(follower, brokers)
+        follower.is_caught_up(leader_end, now, self.lag_max)
+            && runtime::mutated!("hw-waits-for-stopped-follower", self.is_eligible(follower, brokers), true)
     }
 
     /// Returns whether the controller would accept the follower into the ISR: its broker is active, and it has fetched

@@ -497,7 +497,11 @@ impl PartitionState {
     /// unless the ISR is below the minimum size (`Partition.maybeIncrementLeaderHW`, KAFKA-15583).
     fn advance_high_watermark(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<Offset> {
         let progress = self.follower_progress()?;
-        if self.high_watermark >= self.log_end_offset {
+        if runtime::mutated!(
+            "hw-waits-for-first-append",
+            self.high_watermark >= self.log_end_offset,
+            self.high_watermark.max(progress.epoch_start()) >= self.log_end_offset
+        ) {
             return None;
         }
         let enough = progress.isr().len() >= self.effective_min_isr();

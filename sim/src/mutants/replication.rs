@@ -34,6 +34,7 @@ pub const ALL: &[Mutant] = &[
             "leader_is_complete",
             "acked_records_are_durable",
             "partitions_match_model",
+            "fetches_match_log",
         ],
         seeds_max: 1000,
     },
@@ -41,7 +42,7 @@ pub const ALL: &[Mutant] = &[
         name: "fenced-joins-isr",
         source: "KIP-841, KAFKA-13916",
         about: "a broker that is fenced or in controlled shutdown may join the ISR",
-        expected: &["fenced_broker_is_not_leader", "partitions_match_model"],
+        expected: &["fenced_broker_is_not_leader", "partitions_match_model", "fetches_match_log"],
         seeds_max: 1000,
     },
     Mutant {
@@ -145,6 +146,20 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "hw-waits-for-stopped-follower",
+        source: "Partition.shouldWaitForReplicaToJoinIsr",
+        about: "the high watermark waits for a follower that has left the ISR because its broker has shut down",
+        expected: &["fetches_match_log"],
+        seeds_max: 50,
+    },
+    Mutant {
+        name: "hw-waits-for-first-append",
+        source: "Partition.makeLeader",
+        about: "a new leader commits the records of earlier leader epochs only after an append of its own",
+        expected: &["fetches_match_log"],
+        seeds_max: 200,
+    },
+    Mutant {
         name: "checkpoint-without-clamp",
         source: "KAFKA-769, KAFKA-3003",
         about: "a restarted replica takes its high watermark from the checkpoint, even beyond its log end offset",
@@ -235,7 +250,7 @@ pub const ALL: &[Mutant] = &[
         name: "lag-limit-too-long",
         source: "Partition.maybeShrinkIsr",
         about: "a stalled follower stays in the ISR for five times replica.lag.time.max.ms",
-        expected: &["failures_are_detected"],
+        expected: &["failures_are_detected", "fetches_match_log"],
         seeds_max: 300,
     },
 ];

@@ -20,6 +20,7 @@ pub struct MinIsrHistory {
     lowest_configured: SortedMap<TopicId, usize>,
     /// The lowest replication factor that each partition has had.
     lowest_replica_count: SortedMap<TopicPartition, usize>,
+    highest_replica_count: SortedMap<TopicPartition, usize>,
 }
 
 impl MinIsrHistory {
@@ -39,6 +40,11 @@ impl MinIsrHistory {
         min_isr.min(self.lowest_replica_count.get(&tp).copied().unwrap_or(1))
     }
 
+    /// Returns the most replicas that a partition has had. No leader has ever needed a larger ISR.
+    pub fn highest_replica_count(&self, tp: TopicPartition) -> usize {
+        self.highest_replica_count.get(&tp).copied().unwrap_or(usize::MAX)
+    }
+
     pub(super) fn leader_reported(&mut self, tp: TopicPartition, min_isr: usize, image: &Image) {
         // The leader may not have seen a lower replication factor yet.
         let replicas = image.partition(tp).map_or(min_isr, |state| state.replicas.len());
@@ -55,6 +61,8 @@ impl MinIsrHistory {
             && let Some(state) = image.partition(tp)
         {
             self.cap(tp, state.replicas.len());
+            let highest = self.highest_replica_count.entry(tp).or_default();
+            *highest = (*highest).max(state.replicas.len());
         }
         if let Record::Config { resource, name, .. } = record
             && name == topic_keys::MIN_INSYNC_REPLICAS.name()

@@ -5,11 +5,13 @@
 //! - [`answers`] decides for each partition between an error, a diverging epoch, and a read up to some offset.
 //! - [`records`] compares the returned batches with the log, and with the limits on their size.
 //! - [`progress`] checks that the fetcher gets the records that exist, without needless waiting.
+//! - [`leaders`] checks that the high watermark, up to which consumers read, advances as the followers fetch.
 //!
 //! A response may have fewer batches than would fit, because a read ends with its segment. Which replica a consumer is sent
 //! to is left to `responses_match_cluster`.
 
 mod answers;
+mod leaders;
 mod progress;
 mod records;
 mod sessions;
@@ -24,6 +26,7 @@ use crate::{
 };
 use answers::{FetchAnswer, FetchOutcome, Fetcher};
 use broker_events::ReplicaEvent;
+use leaders::Leaders;
 use progress::FetchProgress;
 use protocol::{
     api::{self, ApiKey},
@@ -37,9 +40,10 @@ use storage::event::LogEvent;
 /// Judges every Fetch response.
 pub const INVARIANT: Invariant = Invariant {
     name: "fetches_match_log",
-    description: "a fetch returns the batches and the offsets of the replica's log, or the error that its position deserves",
+    description: "a fetch returns the batches and the offsets of the replica's log, or the error that its position \
+                  deserves, and a leader acts on the fetches of its followers",
     exempts: ExemptionScope::Nothing,
-    ..Invariant::model::<Fetches>(&[EventKind::Handler, EventKind::Replica, EventKind::Log])
+    ..Invariant::model::<Fetches>(&[EventKind::Handler, EventKind::Replica, EventKind::Fetch, EventKind::Log])
 };
 
 /// One partition of a fetch.
@@ -189,6 +193,7 @@ impl PendingFetch {
 struct Fetches {
     sessions: FetchSessions,
     progress: FetchProgress,
+    leaders: Leaders,
 }
 
 impl ReferenceModel for Fetches {
@@ -227,6 +232,7 @@ impl ReferenceModel for Fetches {
         cause: Option<(&ServedRequest, &mut PendingFetch)>,
     ) -> Result<(), String> {
         self.progress.observe(observed);
+        self.leaders.observe(ledger, observed)?;
         let Some((request, fetch)) = cause else { return Ok(()) };
         match observed.event {
             // A follower's own fetch has raised the high watermark. It may still get the earlier last stable offset.

@@ -2,6 +2,7 @@
 //!
 //! The high watermark and the leader epoch cache are those of the replica's events. Other invariants check them when they
 //! change: `high_watermark_is_covered`, `follower_high_watermark_is_committed` and `epoch_cache_matches_log`.
+//! `fetches_match_log` checks that a leader's high watermark does change when it must.
 
 use crate::ledger::{Batches, Ledger, PartitionTransaction, Replica};
 use protocol::{

@@ -1,0 +1,279 @@
+//! Pure. What a leader must do with the fetches of its followers. `high_watermark_is_covered` says what it must not do.
+//!
+//! Suppose that follower 2 has fetched offset 7, and follower 3 has shut down at offset 5 and left the ISR. The high
+//! watermark must be 7 at once. A leader that waited for follower 3 would lose nothing, and would miss no deadline, but
+//! each restart would stall its producers for `replica.lag.time.max.ms`.
+//!
+//! The high watermark is due when a leader begins its epoch, appends, learns of a new ISR, or gets a fetch at a new offset
+//! (`Partition.maybeIncrementLeaderHW`). It must reach the lowest log end offset of these replicas:
+//!
+//! - the leader and its maximal ISR;
+//! - each other follower that the leader's metadata allows into the ISR, and that may have caught up within
+//!   `replica.lag.time.max.ms`.
+//!
+//! The leader decides in the same step, so no fault excuses it. The check runs at its next such step or fetch.
+//!
+//! Nothing is due while the ISR is smaller than any `min.insync.replicas` that the topic has had, or if the topic has ever
+//! had `flush.messages`. Nor is it after a restore of the quorum, which takes back the metadata that a leader goes by.
+
+use crate::{
+    invariants::{AnyEvent, Ledger, ObservedEvent},
+    ledger::Replica,
+    time::{SECOND, SimTime, in_seconds},
+};
+use broker_events::ReplicaEvent;
+use collections::SortedMap;
+use metadata::config::{broker_keys, topic_keys};
+use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
+use storage::event::{AppendOrigin, LogEvent};
+
+/// What a leader knows of a follower from its last fetch.
+#[derive(Clone, Copy)]
+struct Follower {
+    broker_epoch: BrokerEpoch,
+    fetch_offset: Offset,
+    /// The leader's log end offset at that fetch.
+    leader_end_offset: Offset,
+    /// The last fetch at which it had what the leader had at the fetch before, or has now.
+    caught_up_at: SimTime,
+}
+
+/// An offset to which a leader had to advance its high watermark.
+#[derive(Clone, Copy)]
+struct DueOffset {
+    offset: Offset,
+    at: SimTime,
+    isr_size: usize,
+}
+
+/// One replica in one leader epoch.
+struct Leader {
+    broker: BrokerId,
+    tp: TopicPartition,
+    leader_epoch: LeaderEpoch,
+    log_end_offset: Offset,
+    high_watermark: Offset,
+    /// Those that have fetched in this leader epoch.
+    followers: SortedMap<BrokerId, Follower>,
+    /// When the epoch began, or the ISR last changed. Until then, a member may have been caught up without a fetch.
+    isr_changed_at: SimTime,
+    due: Option<DueOffset>,
+}
+
+/// The replicas that lead, or have led.
+#[derive(Default)]
+pub(super) struct Leaders(SortedMap<(BrokerId, TopicPartition), Leader>);
+
+impl Leaders {
+    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        let Some(tp) = observed.event.replica_partition() else { return Ok(()) };
+        if let AnyEvent::Replica(ReplicaEvent::BecameLeader {
+            leader_epoch,
+            leader_epoch_start_offset,
+            high_watermark,
+            ..
+        }) = observed.event
+        {
+            let leader = Leader {
+                broker,
+                tp,
+                leader_epoch: *leader_epoch,
+                log_end_offset: *leader_epoch_start_offset,
+                high_watermark: *high_watermark,
+                followers: SortedMap::new(),
+                isr_changed_at: ledger.now,
+                due: None,
+            };
+            self.0.insert((broker, tp), leader);
+        }
+
+        let Some(leader) = self.0.get_mut(&(broker, tp)) else { return Ok(()) };
+        let Some(replica) = ledger.nodes.replica(broker, tp) else { return Ok(()) };
+        if replica.leading != Some(leader.leader_epoch) || ledger.metadata.is_quorum_restored() {
+            return Ok(());
+        }
+        leader.observe(ledger, replica, observed.event).map_err(|what| format!("{tp}: leader {broker} {what}"))
+    }
+}
+
+impl Leader {
+    fn observe(&mut self, ledger: &Ledger, replica: &Replica, event: AnyEvent<'_>) -> Result<(), String> {
+        match event {
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { high_watermark, .. }) => {
+                self.high_watermark = *high_watermark;
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { .. }) => self.expect_high_watermark(ledger, replica),
+            AnyEvent::Log(LogEvent::Appended { last_offset, origin: AppendOrigin::Leader, .. }) => {
+                self.check_high_watermark(ledger, replica)?;
+                self.log_end_offset = last_offset.plus(1);
+                self.expect_high_watermark(ledger, replica);
+            }
+            AnyEvent::Replica(ReplicaEvent::IsrCommitted { .. }) => {
+                self.check_high_watermark(ledger, replica)?;
+                self.isr_changed_at = ledger.now;
+                self.expect_high_watermark(ledger, replica);
+            }
+            AnyEvent::Replica(ReplicaEvent::FollowerFetched { follower, broker_epoch, fetch_offset, .. }) => {
+                self.check_high_watermark(ledger, replica)?;
+                let has_moved = self.record_fetch(*follower, *broker_epoch, *fetch_offset, ledger.now);
+                if has_moved {
+                    self.expect_high_watermark(ledger, replica);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether the fetch is at another offset than the follower's previous one.
+    fn record_fetch(&mut self, id: BrokerId, broker_epoch: BrokerEpoch, fetch_offset: Offset, now: SimTime) -> bool {
+        let leader_end_offset = self.log_end_offset;
+        let previous = self.followers.get(&id).copied();
+        let caught_up_at = if fetch_offset >= previous.map_or(leader_end_offset, |it| it.leader_end_offset) {
+            now
+        } else {
+            previous.map_or(SimTime::START, |previous| previous.caught_up_at)
+        };
+        self.followers.insert(id, Follower { broker_epoch, fetch_offset, leader_end_offset, caught_up_at });
+        previous.is_none_or(|previous| previous.fetch_offset != fetch_offset)
+    }
+
+    /// Returns whether the leader's metadata allows a follower into the ISR (KIP-841, KIP-858, KIP-903).
+    fn is_eligible(&self, ledger: &Ledger, id: BrokerId, broker_epoch: BrokerEpoch) -> bool {
+        let image = ledger.metadata.published_by(self.broker);
+        image.is_active(id)
+            && image.broker(id).is_some_and(|registered| registered.epoch == broker_epoch)
+            && image.partition(self.tp).is_none_or(|state| image.is_online(state, id))
+    }
+
+    /// Returns whether the leader may wait for a follower outside the ISR (`Partition.shouldWaitForReplicaToJoinIsr`).
+    fn may_be_joining(&self, ledger: &Ledger, id: BrokerId, follower: &Follower) -> bool {
+        if !self.is_eligible(ledger, id, follower.broker_epoch) {
+            return false;
+        }
+        let (_, lag_max) = ledger.setup.property_range(broker_keys::REPLICA_LAG_TIME_MAX_MS);
+        let caught_up_at = follower.caught_up_at.max(self.isr_changed_at);
+        ledger.now <= caught_up_at + lag_max + SECOND || !ledger.clocks.are_exact()
+    }
+
+    fn expect_high_watermark(&mut self, ledger: &Ledger, replica: &Replica) {
+        let mut offset = self.log_end_offset;
+        for member in replica.maximal_isr.iter().filter(|member| **member != self.broker) {
+            let reached = self.followers.get(member).map_or(Offset::UNKNOWN, |follower| follower.fetch_offset);
+            offset = offset.min(reached);
+        }
+        for (id, follower) in self.followers.iter() {
+            if follower.fetch_offset < offset && self.may_be_joining(ledger, *id, follower) {
+                offset = follower.fetch_offset;
+            }
+        }
+        if offset > self.high_watermark {
+            self.due = Some(DueOffset { offset, at: ledger.now, isr_size: replica.isr.len() });
+        }
+    }
+
+    fn check_high_watermark(&mut self, ledger: &Ledger, replica: &Replica) -> Result<(), String> {
+        // An append of several batches reports them all before the high watermark moves.
+        let Some(due) = self.due.take_if(|due| due.at < ledger.now) else { return Ok(()) };
+        let high_watermark = self.high_watermark.max(replica.log_start_offset);
+        if high_watermark >= due.offset || self.may_hold_back(ledger, due.isr_size) {
+            return Ok(());
+        }
+        Err(format!(
+            "has kept its high watermark at {high_watermark}, although all replicas that it may wait for had reached \
+             {} at {:.3} s",
+            due.offset,
+            in_seconds(due.at.since_start())
+        ))
+    }
+
+    /// Returns whether a config may forbid the commit of records that an ISR of this size has. This is slow.
+    fn may_hold_back(&self, ledger: &Ledger, isr_size: usize) -> bool {
+        // The configs of a deleted topic are gone.
+        if ledger.metadata.is_topic_deleted(self.tp) {
+            return true;
+        }
+        let configs = ledger.configs();
+        let configured = configs.all_topic_values(self.tp.topic_id, topic_keys::MIN_INSYNC_REPLICAS).into_iter().max();
+        let min_isr = configured.unwrap_or(1).min(ledger.min_isr.highest_replica_count(self.tp));
+        // The response to an AlterPartition request brings the controller's value.
+        if isr_size < min_isr.max(ledger.replication().effective_min_isr(self.tp)) {
+            return true;
+        }
+
+        let never = topic_keys::FLUSH_MESSAGES.default_value();
+        configs.all_topic_values(self.tp.topic_id, topic_keys::FLUSH_MESSAGES).into_iter().any(|count| count < never)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::INVARIANT, *};
+    use crate::invariants::fixture::{Fixture, assert_violation, orders, register, set};
+    use metadata::record::ConfigResource;
+    use protocol::ids::PartitionEpoch;
+
+    /// A follower fetches with the broker epoch of its first registration.
+    fn fetch(fixture: Fixture, follower: i32, offset: i64) -> Fixture {
+        let fetched = ReplicaEvent::FollowerFetched {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            follower: BrokerId(follower),
+            broker_epoch: BrokerEpoch(i64::from(follower) - 1),
+            fetch_offset: Offset(offset),
+        };
+        fixture.replica(1, fetched)
+    }
+
+    fn commit_isr(fixture: Fixture, isr: &[i32]) -> Fixture {
+        let committed = ReplicaEvent::IsrCommitted {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(1),
+            isr: set(isr),
+        };
+        fixture.replica(1, committed)
+    }
+
+    /// Broker 1 has one record, which follower 2 has and follower 3 lacks.
+    fn replicating() -> Fixture {
+        let leading = Fixture::new(INVARIANT).cluster().publish_metadata(1).lead(1, 0, 0);
+        fetch(fetch(leading.append(1, 0, 0, 9, AppendOrigin::Leader), 3, 0), 2, 1)
+    }
+
+    /// Returns the verdict after one more fetch, at which the check runs.
+    fn verdict(fixture: Fixture) -> Result<(), String> {
+        fetch(fixture, 2, 1).verdict
+    }
+
+    #[test]
+    fn high_watermark_must_advance_once_whole_isr_has_record() {
+        let replicated = || fetch(replicating(), 3, 1);
+        assert_eq!(verdict(replicating()), Ok(()));
+        assert_eq!(verdict(replicated().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3])), Ok(()));
+        assert_violation(verdict(replicated()), "has kept its high watermark at 0");
+    }
+
+    #[test]
+    fn leader_waits_for_follower_outside_isr_only_while_it_may_be_joining() {
+        assert_eq!(verdict(commit_isr(replicating(), &[1, 2])), Ok(()));
+
+        let restarted = replicating().record(register(3)).publish_metadata(1);
+        assert_violation(verdict(commit_isr(restarted, &[1, 2])), "had reached 1");
+
+        let silent = commit_isr(replicating(), &[1, 2]).wait(60).append(1, 1, 0, 9, AppendOrigin::Leader);
+        assert_violation(verdict(silent), "had reached 1");
+    }
+
+    #[test]
+    fn high_watermark_is_not_due_below_min_isr_or_with_forced_flushes() {
+        let configured = |name: &str, value: &str| {
+            let fixture = replicating().configure(ConfigResource::Topic("orders".into()), name, Some(value));
+            verdict(commit_isr(fixture.record(register(3)).publish_metadata(1), &[1, 2]))
+        };
+        assert_violation(configured("min.insync.replicas", "2"), "had reached 1");
+        assert_eq!(configured("min.insync.replicas", "3"), Ok(()));
+        assert_eq!(configured("flush.messages", "1"), Ok(()));
+    }
+}
