@@ -401,7 +401,11 @@ impl FollowerProgress {
         };
         let joins = |follower: &&Follower| {
             !self.isr.contains(&follower.broker_id)
-                && has_enough(follower.log_end_offset())
+                && runtime::mutated!(
+                    "isr-join-needs-new-record",
+                    has_enough(follower.log_end_offset()),
+                    has_enough(follower.log_end_offset()) && follower.log_end_offset() > self.epoch_start
+                )
                 && self.has_fetched_recently(follower, now)
                 && self.is_eligible(follower, brokers)
         };

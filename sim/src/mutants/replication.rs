@@ -17,6 +17,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "isr-join-needs-new-record",
+        source: "Partition.isFollowerInSync",
+        about: "a follower joins the ISR only once it has a record of the current leader epoch",
+        expected: &["fetches_match_log"],
+        seeds_max: 50,
+    },
+    Mutant {
         name: "isr-join-on-stale-fetch",
         source: "Partition.maybeExpandIsr",
         about: "a follower that stopped fetching rejoins the ISR on its old fetch offset while the high watermark \

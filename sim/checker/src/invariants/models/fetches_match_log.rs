@@ -5,7 +5,8 @@
 //! - [`answers`] decides for each partition between an error, a diverging epoch, and a read up to some offset.
 //! - [`records`] compares the returned batches with the log, and with the limits on their size.
 //! - [`progress`] checks that the fetcher gets the records that exist, without needless waiting.
-//! - [`leaders`] checks that the high watermark, up to which consumers read, advances as the followers fetch.
+//! - [`leaders`] checks that the high watermark, up to which consumers read, advances as the followers fetch, and
+//!   that a follower which has caught up is proposed for the ISR.
 //!
 //! A response may have fewer batches than would fit, because a read ends with its segment. Which replica a consumer is sent
 //! to is left to `responses_match_cluster`.

@@ -15,6 +15,10 @@
 //!
 //! Nothing is due while the ISR is smaller than any `min.insync.replicas` that the topic has had, or if the topic has ever
 //! had `flush.messages`. Nor is it after a restore of the quorum, which takes back the metadata that a leader goes by.
+//!
+//! A leader must also propose to add an allowed follower that fetches at the end of the log (`Partition.maybeExpandIsr`).
+//! It may back off for a moment, so the check fails only if it ignores such fetches for a second. No event shows a
+//! rejection. So this is not required after a proposal until the ISR changes, nor for a follower that was proposed in vain.
 
 use crate::{
     invariants::{AnyEvent, Ledger, ObservedEvent},
@@ -22,7 +26,7 @@ use crate::{
     time::{SECOND, SimTime, in_seconds},
 };
 use broker_events::ReplicaEvent;
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use metadata::config::{broker_keys, topic_keys};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::{AppendOrigin, LogEvent};
@@ -58,6 +62,13 @@ struct Leader {
     /// When the epoch began, or the ISR last changed. Until then, a member may have been caught up without a fetch.
     isr_changed_at: SimTime,
     due: Option<DueOffset>,
+
+    /// Whether it has proposed an ISR since the last change.
+    is_proposing: bool,
+    /// The followers that it has proposed, and that have not been in the ISR since.
+    proposed: SortedSet<BrokerId>,
+    /// The first and the last fetch that have called for a proposal, since the last proposal or change.
+    joinable: SortedMap<BrokerId, (SimTime, SimTime)>,
 }
 
 /// The replicas that lead, or have led.
@@ -84,6 +95,9 @@ impl Leaders {
                 followers: SortedMap::new(),
                 isr_changed_at: ledger.now,
                 due: None,
+                is_proposing: false,
+                proposed: SortedSet::new(),
+                joinable: SortedMap::new(),
             };
             self.0.insert((broker, tp), leader);
         }
@@ -109,9 +123,17 @@ impl Leader {
                 self.log_end_offset = last_offset.plus(1);
                 self.expect_high_watermark(ledger, replica);
             }
-            AnyEvent::Replica(ReplicaEvent::IsrCommitted { .. }) => {
+            AnyEvent::Replica(ReplicaEvent::IsrProposed { isr, proposed, .. }) => {
+                self.is_proposing = true;
+                self.proposed.extend(proposed.iter().copied().filter(|id| !isr.contains(id)));
+                self.joinable.clear();
+            }
+            AnyEvent::Replica(ReplicaEvent::IsrCommitted { isr, .. }) => {
                 self.check_high_watermark(ledger, replica)?;
                 self.isr_changed_at = ledger.now;
+                self.is_proposing = false;
+                self.proposed.retain(|id| !isr.contains(id));
+                self.joinable.clear();
                 self.expect_high_watermark(ledger, replica);
             }
             AnyEvent::Replica(ReplicaEvent::FollowerFetched { follower, broker_epoch, fetch_offset, .. }) => {
@@ -120,6 +142,8 @@ impl Leader {
                 if has_moved {
                     self.expect_high_watermark(ledger, replica);
                 }
+                self.check_expansion(*follower)?;
+                self.expect_expansion(ledger, replica, *follower);
             }
             _ => {}
         }
@@ -186,6 +210,27 @@ impl Leader {
             due.offset,
             in_seconds(due.at.since_start())
         ))
+    }
+
+    fn expect_expansion(&mut self, ledger: &Ledger, replica: &Replica, id: BrokerId) {
+        if replica.isr.contains(&id) || self.is_proposing || self.proposed.contains(&id) {
+            return;
+        }
+        let follower = *self.followers.get(&id).expect("the follower has just fetched");
+        if follower.fetch_offset == self.log_end_offset && self.is_eligible(ledger, id, follower.broker_epoch) {
+            let (_, last_at) = self.joinable.entry(id).or_insert((ledger.now, ledger.now));
+            *last_at = ledger.now;
+        }
+    }
+
+    fn check_expansion(&self, id: BrokerId) -> Result<(), String> {
+        match self.joinable.get(&id) {
+            Some(&(first_at, last_at)) if last_at > first_at + SECOND => Err(format!(
+                "has not proposed follower {id} for the ISR, although that has fetched at the end of the log for {:.1} s",
+                in_seconds(last_at - first_at)
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Returns whether a config may forbid the commit of records that an ISR of this size has. This is slow.
@@ -275,5 +320,23 @@ mod tests {
         assert_violation(configured("min.insync.replicas", "2"), "had reached 1");
         assert_eq!(configured("min.insync.replicas", "3"), Ok(()));
         assert_eq!(configured("flush.messages", "1"), Ok(()));
+    }
+
+    #[test]
+    fn follower_at_log_end_must_be_proposed_for_isr() {
+        let shrunk = || commit_isr(replicating(), &[1, 2]).high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+        let keep_fetching =
+            |fixture: Fixture, offset| (0..3).fold(fixture, |fixture, _| fetch(fixture.wait(1), 3, offset)).verdict;
+        assert_violation(keep_fetching(shrunk(), 1), "has not proposed follower 3");
+        assert_eq!(keep_fetching(shrunk(), 0), Ok(()));
+        assert_eq!(keep_fetching(shrunk().record(register(3)).publish_metadata(1), 1), Ok(()));
+
+        let proposed = ReplicaEvent::IsrProposed {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            isr: set(&[1, 2]),
+            proposed: set(&[1, 2, 3]),
+        };
+        assert_eq!(keep_fetching(fetch(shrunk(), 3, 1).replica(1, proposed), 1), Ok(()));
     }
 }
