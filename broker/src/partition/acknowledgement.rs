@@ -108,7 +108,7 @@ impl CommitStatus {
     /// Returns the result of a produce with acks=all whose records are below `end`, or `None` while it must wait
     /// (`Partition.checkEnoughReplicasReachOffset`).
     pub fn result_for(self, end: Offset) -> Option<Result<(), AckError>> {
-        if self.high_watermark < end {
+        if mutated!("ack-waits-for-next-record", self.high_watermark < end, self.high_watermark <= end) {
             return None;
         }
         if !self.has_enough_replicas {

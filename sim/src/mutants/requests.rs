@@ -53,6 +53,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 200,
     },
     Mutant {
+        name: "ack-waits-for-next-record",
+        source: "Partition.checkEnoughReplicasReachOffset",
+        about: "a batch with acks=all is acknowledged only when a later record is committed too",
+        expected: &["delayed_produces_complete"],
+        seeds_max: 10,
+    },
+    Mutant {
         name: "reads-past-hw",
         source: "smoke",
         about: "a consumer receives records above the high watermark",

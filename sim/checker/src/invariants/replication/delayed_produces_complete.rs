@@ -4,6 +4,9 @@
 //! A broker is exempt in two cases: its process exited, which ends the request; or its process is paused, and then it
 //! must respond as soon as it resumes. No other fault exempts it, because a timeout needs neither a disk nor another
 //! node.
+//!
+//! The leader must also acknowledge a waiting batch in the step in which its high watermark passes that batch. The same
+//! holds for the waits of coordinators.
 
 use crate::event::{ClusterEvent, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
@@ -25,7 +28,8 @@ type Wait = (SimTime, BrokerId, TopicPartition, Offset, u64);
 /// Tracks delayed produce requests and checks their deadlines.
 pub const INVARIANT: Invariant = Invariant {
     name: "delayed_produces_complete",
-    description: "a produce request that waits for the ISR gets a response by its timeout",
+    description: "a produce request that waits for the ISR gets a response when its batch is committed, or by its \
+                  timeout",
     exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::ALL_BUT_HANDLER,
     ..Invariant::stateful::<DelayedProducesComplete>(&[EventKind::Replica, EventKind::Simulator])
@@ -35,6 +39,8 @@ pub const INVARIANT: Invariant = Invariant {
 struct DelayedProducesComplete {
     waiting: SortedSet<Wait>,
     serial: u64,
+    /// The required offsets of the waits that began before their commit, and have no acknowledgement yet.
+    unacknowledged: SortedSet<(BrokerId, TopicPartition, Offset)>,
     /// The paused nodes, by fault id.
     paused: SortedMap<u32, Vec<i32>>,
 }
@@ -46,6 +52,41 @@ impl DelayedProducesComplete {
 
     fn forget(&mut self, node: i32) {
         self.waiting.retain(|(_, broker, ..)| broker.0 != node);
+    }
+
+    fn follow_acknowledgements(&mut self, ledger: &Ledger, broker: BrokerId, event: &ReplicaEvent) {
+        match event {
+            ReplicaEvent::ProduceDelayed { partition, required, .. }
+                if ledger.nodes.replica(broker, *partition).is_some_and(|it| it.high_watermark < *required) =>
+            {
+                self.unacknowledged.insert((broker, *partition, *required));
+            }
+            ReplicaEvent::ProduceDelayEnded { partition, required } => {
+                self.unacknowledged.remove(&(broker, *partition, *required));
+            }
+            ReplicaEvent::Acknowledged { partition, last_offset, .. } => {
+                self.unacknowledged.remove(&(broker, *partition, last_offset.plus(1)));
+            }
+            // The earlier waits have failed if the replica has stepped down meanwhile.
+            ReplicaEvent::BecameLeader { partition, .. } => {
+                self.unacknowledged.retain(|(leader, tp, _)| (*leader, *tp) != (broker, *partition));
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks that the leader's last advance of the high watermark has left no committed batch waiting.
+    fn check_acknowledged(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Result<(), String> {
+        let Some(replica) = ledger.nodes.replica(broker, tp).filter(|it| it.leading.is_some()) else { return Ok(()) };
+        let committed = (broker, tp, Offset::UNKNOWN)..(broker, tp, replica.high_watermark.plus(1));
+        match self.unacknowledged.range(committed).next() {
+            Some((_, _, required)) => Err(format!(
+                "{tp}: leader {broker} has the high watermark {}, but has not acknowledged the batch that ends before \
+                 {required}",
+                replica.high_watermark
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Handles the end of a pause: deadlines that passed during the pause move to now, plus `SLACK`.
@@ -60,7 +101,15 @@ impl DelayedProducesComplete {
 }
 
 impl Check for DelayedProducesComplete {
-    fn precheck(&mut self, _ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Replica(
+            ReplicaEvent::HighWatermark { partition, leading: true, .. }
+            | ReplicaEvent::ProduceDelayEnded { partition, .. },
+        ) = observed.event
+        {
+            self.check_acknowledged(ledger, observed.broker, *partition)?;
+        }
+
         let mut overdue = self.waiting.iter().take_while(|(due, ..)| observed.at > *due);
         match overdue.find(|(_, broker, ..)| !self.is_paused(*broker)) {
             Some((_, broker, partition, required, _)) => Err(format!(
@@ -71,8 +120,11 @@ impl Check for DelayedProducesComplete {
         }
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
+        if let AnyEvent::Replica(event) = observed.event {
+            self.follow_acknowledgements(ledger, broker, event);
+        }
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::ProduceDelayed { partition, required, within_ms }) => {
                 self.serial += 1;
@@ -104,7 +156,30 @@ impl Check for DelayedProducesComplete {
 mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, assert_violation, orders};
+    use protocol::ids::LeaderEpoch;
     use scenario::fault::FaultKind;
+
+    #[test]
+    fn check_fails_when_committed_batch_goes_on_waiting() {
+        let after_commit = |high_watermark| {
+            let waits = ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
+            let fixture = Fixture::new(INVARIANT).timed_log(&[0; 4], 2).replica(1, waits);
+            fixture.high_watermark(1, 0, high_watermark, &[1, 2, 3], &[1, 2, 3])
+        };
+        let waited = || ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) };
+        let acknowledged = ReplicaEvent::Acknowledged {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            base_offset: Offset(3),
+            last_offset: Offset(3),
+            acks: -1,
+            high_watermark: Offset(4),
+            duplicate: false,
+        };
+        assert_eq!(after_commit(3).replica(1, waited()).verdict, Ok(()));
+        assert_eq!(after_commit(4).replica(1, acknowledged).replica(1, waited()).verdict, Ok(()));
+        assert_violation(after_commit(4).replica(1, waited()).verdict, "has not acknowledged the batch");
+    }
 
     #[test]
     fn check_fails_when_delayed_produce_outlives_its_timeout() {
