@@ -199,12 +199,15 @@ fn unequal_links(_: &KeyedRng, scenario: &mut Scenario) {
 /// Adds a producer without idempotence. With a short delivery timeout, it also sees rejected records.
 fn weak_producer(draws: &KeyedRng, scenario: &mut Scenario) {
     let mut producer = new_producer(scenario, ORDERS);
+    // A partition is idle only if all its producers are.
     producer.silence = first_producers(scenario).silence;
+    producer.waits = draws.chance("waits", 0, 20);
+
     let properties = &mut producer.settings.properties;
     properties.set("enable.idempotence", false);
-    match draws.weighted("acks", &[(1, "0"), (3, "1"), (3, "all")]) {
-        "all" => properties.set("delivery.timeout.ms", draws.log_between("gives-up", 0, 500, 5_000)),
-        acks => properties.set("acks", acks),
+    properties.set("acks", draws.weighted("acks", &[(1, "0"), (3, "1"), (3, "all")]));
+    if draws.chance("impatient", 0, 60) {
+        properties.set("delivery.timeout.ms", draws.log_between("gives-up", 0, 500, 5_000));
     }
     scenario.workloads.push(Workload::Produce(producer));
 }

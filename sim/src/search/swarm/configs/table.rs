@@ -266,6 +266,8 @@ pub(super) const GROUP_LIMITS: [(&str, u64); 2] =
 
 /// The keys of producers and consumers. No backoff is longer than Java's default.
 pub(super) const CLIENT: &[Row] = &[
+    // It comes first, because it bounds the request timeout. It is above every `linger.ms`.
+    between("delivery.timeout.ms", 1_000, 8_000),
     between("request.timeout.ms", 1_000, 8_000),
     between("socket.connection.setup.timeout.ms", 1_000, 10_000),
     between("reconnect.backoff.max.ms", 100, 1_000),

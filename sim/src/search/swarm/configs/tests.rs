@@ -280,6 +280,18 @@ fn drawn_timeouts_have_every_order_that_a_cluster_allows() {
 }
 
 #[test]
+fn swarm_gives_short_delivery_timeouts_with_and_without_idempotence() {
+    let mut drawn = SortedSet::new();
+    for workload in SCENARIOS.iter().flat_map(|scenario| &scenario.workloads) {
+        let producer = workload.options(Defaults::Short).producer();
+        if workload.kind().produces() && producer.delivery_timeout < Duration::from_secs(10) {
+            drawn.insert((producer.idempotent, workload.is_transactional()));
+        }
+    }
+    assert_eq!(Vec::from_iter(drawn), [(false, false), (true, false), (true, true)]);
+}
+
+#[test]
 fn batch_size_is_lowered_only_when_linger_would_overfill_segment() {
     let mut topic = TopicSpec::new("orders", 1);
     topic.properties.set("segment.bytes", 520);
