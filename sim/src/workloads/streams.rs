@@ -316,7 +316,8 @@ impl Process<'_> {
         let mut candidates = thread.owned.active.clone();
         candidates.push(TaskIds::default().with_subtopology_id("0".into()).with_partitions(vec![0]));
         let tasks = pick(&candidates);
-        (self.application.input_of(&tasks.subtopology_id), pick(&tasks.partitions))
+        let inputs = self.application.inputs_of(self.topology_epoch, &tasks.subtopology_id);
+        (pick(&inputs), pick(&tasks.partitions))
     }
 
     /// Commits an offset as with `exactly_once_v2`, or ends the transaction.
