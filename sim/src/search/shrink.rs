@@ -264,6 +264,10 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
     });
     with(&|one| {
         one.cluster.brokers = one.cluster.brokers.min(3);
+        for topic in one.topics.iter_mut().filter(|topic| topic.replicas > Some(3) && base.stress) {
+            topic.replicas = Some(3);
+            topic.min_insync_replicas = topic.min_insync_replicas.map(|count| count.min(2));
+        }
         if one.cluster.combined && one.cluster.brokers < base.cluster.brokers {
             one.cluster.controllers = one.cluster.controllers.min(3);
         }

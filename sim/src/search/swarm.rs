@@ -82,15 +82,12 @@ pub fn scenario(seed: u64) -> Scenario {
 fn base(draws: &KeyedRng) -> Scenario {
     let seed = draws.seed;
     let brokers: i32 = draws.weighted("brokers", &[(1, 1), (2, 2), (22, 3), (3, 4), (2, 5)]);
-    let (controllers, combined) = draws
-        .weighted("controllers", &[(8, (3, true)), (2, (1, true)), (10, (1, false)), (4, (3, false)), (1, (5, false))]);
-    // With the less common values, the leader may be the only in-sync replica, or every replica is required.
-    let (replicas, min_isr) =
-        draws.weighted("replicas", &[(12, (3, 2)), (3, (2, 1)), (2, (2, 2)), (2, (3, 1)), (1, (3, 3)), (1, (1, 1))]);
+    let (controllers, combined) = draw_quorum(draws, brokers);
+    let replicas = brokers.min(draws.weighted("replicas", &[(1, 1), (5, 2), (12, 3), (2, 4), (1, 5)]));
     let delay_us = draws.log_between("delay", 0, 200, 20_000);
     let mut cluster = ClusterSpec {
         brokers,
-        controllers: if combined && brokers < controllers { 1 } else { controllers },
+        controllers,
         combined,
         defaults: Defaults::Short,
         delay_us: (delay_us / 10, delay_us),
@@ -102,8 +99,8 @@ fn base(draws: &KeyedRng) -> Scenario {
         cluster.properties.set("min.insync.replicas", 2);
     }
     let topic = TopicSpec {
-        replicas: Some(brokers.min(replicas) as i16),
-        min_insync_replicas: Some(brokers.min(min_isr)),
+        replicas: Some(replicas as i16),
+        min_insync_replicas: Some(draw_min_isr(draws, replicas)),
         ..TopicSpec::new(ORDERS, draws.between("partitions", 0, 1, 3) as i32)
     };
     let mut producers = ProduceWorkload::new(ORDERS);
@@ -122,6 +119,25 @@ fn base(draws: &KeyedRng) -> Scenario {
         workloads: vec![Workload::Produce(producers)],
         ..Scenario::default()
     }
+}
+
+/// Returns the number of controllers, and whether they run on brokers. Four show how a majority is rounded. Two would
+/// be no quorum once either has lost its disk.
+fn draw_quorum(draws: &KeyedRng, brokers: i32) -> (i32, bool) {
+    let controllers = draws.weighted("controllers", &[(24, 1), (23, 3), (2, 4), (1, 5)]);
+    let is_combined = draws.chance("combined", 0, if controllers == 1 { 17 } else { 65 });
+    if is_combined && brokers < 3 {
+        return (1, true);
+    }
+    (controllers, is_combined && controllers <= brokers)
+}
+
+/// Usually a partition can spare one replica. Otherwise the leader alone may suffice, or every replica be required.
+fn draw_min_isr(draws: &KeyedRng, replicas: i32) -> i32 {
+    if draws.chance("usual-min-isr", 0, 65) {
+        return (replicas - 1).max(1);
+    }
+    draws.between("min-isr", 0, 1, replicas as u64) as i32
 }
 
 fn millis(span: TimeSpan) -> u64 {
