@@ -366,9 +366,9 @@ fn flush(draws: &KeyedRng, scenario: &mut Scenario) {
     add_consumers(scenario, 1);
 }
 
-/// Gives each broker two disks. A move between them may be hardly faster than the producers.
+/// Gives each broker several disks. A move between them may be hardly faster than the producers.
 fn log_directories(draws: &KeyedRng, scenario: &mut Scenario) {
-    scenario.cluster.log_directories = 2;
+    scenario.cluster.log_directories = draws.weighted("count", &[(3, 2), (1, 3)]);
     if draws.chance("throttled", 0, 50) {
         let share = records_per_s(scenario) * RECORD_BYTES / scenario.topics[0].partitions as u64;
         let properties = &mut scenario.cluster.properties;
