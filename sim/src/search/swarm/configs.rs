@@ -31,6 +31,8 @@ enum Values {
     /// Log-uniform, including both ends.
     Between(u64, u64),
     OneOf(&'static [&'static str]),
+    /// A value with a structure, from a generator of its own.
+    Drawn(fn(&KeyedRng) -> String),
 }
 
 /// A config key that the search draws.
@@ -55,6 +57,7 @@ impl Row {
         match self.values {
             Values::Between(least, most) => draws.log_between(&key, 0, least, most).to_string(),
             Values::OneOf(all) => (*draws.pick(&key, 0, all)).to_owned(),
+            Values::Drawn(draw) => draw(&draws.fork(&key, 0)),
         }
     }
 

@@ -41,6 +41,16 @@ impl KeyedRng {
         (value.round() as u64).clamp(least, most)
     }
 
+    /// Returns a decimal fraction such as `0.05`. Its percentage is log-uniform between the bounds, which are below 100.
+    pub fn fraction(&self, key: &str, least_percent: u64, most_percent: u64) -> String {
+        format!("0.{:02}", self.log_between(key, 0, least_percent, most_percent))
+    }
+
+    /// Returns which of two things to use. At least one is `true`.
+    pub fn either_or_both(&self, key: &str) -> (bool, bool) {
+        self.weighted(key, &[(2, (true, false)), (2, (false, true)), (1, (true, true))])
+    }
+
     /// Returns an element of a list that is not empty.
     pub fn pick<'a, T>(&self, key: &str, ordinal: u64, among: &'a [T]) -> &'a T {
         &among[self.draw(key, ordinal) as usize % among.len()]

@@ -50,7 +50,9 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("inspect", 12, (Groups, 25), |_, it| add_internal(it, Inspect, ORDERS).rate_per_s = 4),
     ("minimal", 12, (Groups, 25), |_, it| add_internal(it, Minimal, ORDERS).clients = 2),
     ("describe", 10, (Quorum, 25), |_, it| add_internal(it, Describe, ORDERS).rate_per_s = 3),
-    ("small-segments", 20, (Storage, 90), |_, it| it.topics[0].properties.set("segment.bytes", 768)),
+    ("small-segments", 20, (Storage, 90), |draws, it| {
+        it.topics[0].properties.set("segment.bytes", draws.log_between("bytes", 0, 512, 1_280))
+    }),
     ("compaction", 15, (Storage, 55), compaction),
     ("retention", 6, (Storage, 35), retention),
     ("flush", 6, (Storage, 18), flush),
@@ -342,10 +344,10 @@ fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
     let properties =
         &mut scenario.topics[of_transactions.filter(|_| draws.chance("other", 0, 50)).unwrap_or(0)].properties;
     properties.set("cleanup.policy", "compact");
-    properties.set("min.cleanable.dirty.ratio", "0.01");
+    properties.set("min.cleanable.dirty.ratio", draws.fraction("dirty-ratio", 1, 20));
     properties.set("segment.bytes", draws.log_between("segment", 0, 512, 1_536));
     properties.set("delete.retention.ms", draws.log_between("delete-retention", 0, least, most));
-    properties.set("file.delete.delay.ms", 1_000);
+    properties.set("file.delete.delay.ms", draws.log_between("delete-delay", 0, 50, 2_000));
 }
 
 fn retention(draws: &KeyedRng, scenario: &mut Scenario) {
@@ -356,13 +358,20 @@ fn retention(draws: &KeyedRng, scenario: &mut Scenario) {
             draws.log_between("is", 0, 1_000, 8_000),
         );
         properties.set("segment.bytes", draws.log_between("segment", 0, 512, 2_048));
-        properties.set("file.delete.delay.ms", 1_000);
+        properties.set("file.delete.delay.ms", draws.log_between("delete-delay", 0, 50, 2_000));
     }
 }
 
+/// Flushes each record before it is visible, or flushes often, or both.
 fn flush(draws: &KeyedRng, scenario: &mut Scenario) {
-    let (key, value) = draws.pick("limit", 0, &[("flush.messages", 1), ("flush.ms", 300)]);
-    scenario.topics[0].properties.set(key, value);
+    let properties = &mut scenario.topics[0].properties;
+    let (by_count, by_time) = draws.either_or_both("limits");
+    if by_count {
+        properties.set("flush.messages", 1);
+    }
+    if by_time {
+        properties.set("flush.ms", draws.log_between("interval", 0, 100, 1_000));
+    }
     add_consumers(scenario, 1);
 }
 

@@ -48,6 +48,12 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
+/// Draws a value of `share.auto.offset.reset`.
+pub fn draw_offset_reset(draws: &KeyedRng) -> String {
+    let by_duration = format!("by_duration:PT{}S", draws.log_between("reset-age", 0, 1, 10));
+    draws.pick("reset", 0, &["earliest", "latest", by_duration.as_str()]).to_string()
+}
+
 fn add_group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
     let has_dead_letters = draws.chance("dead-letters", 0, 40);
     if has_dead_letters && scenario.topic(DEAD_LETTERS).is_none() {
@@ -86,7 +92,7 @@ fn add_group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
         .properties
         .set("share.acquire.mode", draws.pick("acquire", 0, &["batch_optimized", "record_limit"]));
     let configs = &mut members.group_properties;
-    configs.set("share.auto.offset.reset", draws.pick("reset", 0, &["earliest", "latest", "by_duration:PT2S"]));
+    configs.set("share.auto.offset.reset", draw_offset_reset(draws));
     if reads_committed {
         configs.set("share.isolation.level", "read_committed");
     }

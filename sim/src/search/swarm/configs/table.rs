@@ -2,8 +2,8 @@
 //!
 //! A range ends where a healthy cluster would stop making progress, or where a run would become much more expensive.
 
-use super::{Row, Values};
-use crate::search::swarm::shares::DEAD_LETTERS;
+use super::{KeyedRng, Row, Values};
+use crate::search::swarm::shares::{DEAD_LETTERS, draw_offset_reset};
 use metadata::config::{BrokerKey, broker_keys};
 use scenario::{Budget, InternalKind, Scenario, WorkloadKind};
 use std::time::Duration;
@@ -21,6 +21,10 @@ const fn between(name: &'static str, least: u64, most: u64) -> Row {
 
 const fn one_of(name: &'static str, values: &'static [&'static str]) -> Row {
     Row { values: Values::OneOf(values), ..between(name, 0, 0) }
+}
+
+const fn drawn(name: &'static str, draw: fn(&KeyedRng) -> String) -> Row {
+    Row { values: Values::Drawn(draw), ..between(name, 0, 0) }
 }
 
 impl Row {
@@ -95,8 +99,18 @@ fn has_frequent_group_heartbeats(scenario: &Scenario) -> bool {
     scenario.cluster.longest(broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS) <= Duration::from_millis(700)
 }
 
+/// Draws all replicas, or a few pairs of a partition and a broker. These need not exist.
+fn throttled_replicas(draws: &KeyedRng) -> String {
+    if draws.chance("all", 0, 35) {
+        return "*".into();
+    }
+    let all = (0..2).flat_map(|partition| (1..=4).map(move |broker| format!("{partition}:{broker}")));
+    let mut pairs = draws.shuffled("order", all);
+    pairs.truncate(draws.between("count", 0, 1, 6) as usize);
+    pairs.join(",")
+}
+
 const ON_OR_OFF: &[&str] = &["true", "false"];
-const THROTTLED_REPLICAS: &[&str] = &["*", "0:1,0:2", "0:3,1:3"];
 const OFF: &[&str] = &["false"];
 
 /// The order of timeouts that a cluster needs: the first times the factor is at most the second, on any two nodes.
@@ -140,7 +154,7 @@ pub(super) const SERVER: &[Row] = &[
     between("gregor.log.background.flush.interval.ms", 300, 30_000).always(),
     between("log.cleaner.backoff.ms", 200, 15_000),
     between("log.cleaner.dedupe.buffer.size", 512, 65_536),
-    one_of("log.cleaner.io.buffer.load.factor", &["0.5", "0.75"]),
+    drawn("log.cleaner.io.buffer.load.factor", |draws| draws.fraction("factor", 50, 90)),
     between("log.cleaner.io.buffer.size", 256, 65_536),
     one_of("log.cleaner.enable", OFF),
     between("log.stray.retention.ms", 5_000, 60_000),
@@ -198,7 +212,7 @@ pub(super) const TOPIC: &[Row] = &[
     between("index.interval.bytes", 1, 4_096),
     between("segment.index.bytes", 256, 4_096),
     between("segment.ms", 3_000, 60_000),
-    one_of("min.cleanable.dirty.ratio", &["0.01", "0.3", "0.8"]),
+    drawn("min.cleanable.dirty.ratio", |draws| draws.fraction("ratio", 1, 90)),
     between("min.compaction.lag.ms", 1, 5_000),
     between("max.compaction.lag.ms", 5_000, 30_000),
     one_of("message.timestamp.type", &["LogAppendTime"]).fixed(),
@@ -216,8 +230,8 @@ pub(super) const CHANGED_TOPIC: &[Row] = &[
     between("min.insync.replicas", 1, 3).often(),
     one_of("unclean.leader.election.enable", ON_OR_OFF).often().only_if(may_lose_records),
     one_of("unclean.recovery.strategy", &["None", "Balanced", "Aggressive"]).often().only_if(may_lose_records),
-    one_of("follower.replication.throttled.replicas", THROTTLED_REPLICAS),
-    one_of("leader.replication.throttled.replicas", THROTTLED_REPLICAS),
+    drawn("follower.replication.throttled.replicas", throttled_replicas),
+    drawn("leader.replication.throttled.replicas", throttled_replicas),
     one_of("errors.deadletterqueue.group.enable", ON_OR_OFF).only_if(has_dead_letters),
 ];
 
@@ -235,7 +249,7 @@ pub(super) const CHANGED_SERVER: &[Row] = &[
 pub(super) const CHANGED_GROUP: &[Row] = &[
     between("consumer.session.timeout.ms", 2_100, 4_000).often().only_if(has_frequent_group_heartbeats),
     between("consumer.heartbeat.interval.ms", 200, 650),
-    one_of("share.auto.offset.reset", &["earliest", "latest", "by_duration:PT2S"]),
+    drawn("share.auto.offset.reset", draw_offset_reset),
     one_of("share.isolation.level", &["read_committed", "read_uncommitted"]),
     one_of("errors.deadletterqueue.copy.record.enable", ON_OR_OFF).only_if(has_dead_letters),
     one_of("errors.deadletterqueue.topic.name", &[DEAD_LETTERS]).only_if(has_dead_letters),
