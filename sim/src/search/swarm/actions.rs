@@ -5,7 +5,7 @@
 
 use super::{
     Focus, KeyedRng,
-    configs::changes,
+    configs::{changes, may_be_compacted},
     features::records_per_s,
     senders::{self, UsedApi},
     transactions::INITIAL_VERSION,
@@ -159,9 +159,10 @@ fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {
         (Grow, if scenario.first_group().is_some() { 6 } else { 1 }, true),
         (Throttle, 2, true),
         (SetMinIsr, 4, true),
-        (SetCleanupPolicy, 4, is_compacted),
+        (SetCleanupPolicy, 4, is_compacted || may_be_compacted(scenario)),
         (SetConfig, 12, true),
-        (DeleteRecords, 6, !is_compacted),
+        // A topic that is only compacted refuses it.
+        (DeleteRecords, if is_compacted { 3 } else { 6 }, true),
         // A broker that is unregistered leaves the ELR, as if it had lost its disk.
         (Unregister, 3, may_lose_data),
         (Finalize, 60, [VERSION_LIMIT, INITIAL_VERSION].iter().any(|key| cluster.properties.contains_key(*key))),
@@ -207,7 +208,9 @@ impl OperationKind {
                 AdminOperation::Throttle(name, (!is_rare).then(|| draws.log_between("to", 0, 256, 8_192)))
             }
             Self::SetMinIsr => set("min.insync.replicas", draws.between("to", 0, 1, replicas).to_string()),
-            Self::SetCleanupPolicy => set("cleanup.policy", if is_rare { "compact" } else { "delete" }.into()),
+            Self::SetCleanupPolicy => {
+                set("cleanup.policy", draws.pick("policy", 0, &["delete", "compact", "compact,delete"]).to_string())
+            }
             Self::SetConfig => changes::draw(draws, scenario, &changes::ALL_SCOPES, at_ms),
             Self::DeleteRecords => AdminOperation::Delete(tp, (!is_rare).then_some(offset)),
             Self::ResetShareGroup => AdminOperation::ResetShareGroup(share_group(), tp, offset),

@@ -15,6 +15,7 @@ use super::KeyedRng;
 use metadata::config::{BrokerKey, keys, topic_keys};
 use scenario::{ClusterSpec, Defaults, InternalKind, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind};
 use std::time::Duration;
+pub use table::may_be_compacted;
 use table::{CLIENT, GROUP_LIMITS, ORDER, SERVER, SHARE_GROUP, TOPIC};
 
 /// The percentage of all keys that a seed sets. With few, it stays close to the configuration that is known to work.

@@ -5,7 +5,6 @@ use super::{
     Focus::{self, *},
     KeyedRng, ORDERS, RECORD_BYTES, millis, shares, transactions,
 };
-use metadata::config::topic_keys;
 use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{
     ClientSettings, ConsumeWorkload, DeliverySemantics, GroupWorkload,
@@ -53,6 +52,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("small-segments", 20, (Storage, 90), |draws, it| {
         it.topics[0].properties.set("segment.bytes", draws.log_between("bytes", 0, 512, 1_280))
     }),
+    ("keys", 10, (Storage, 30), add_keys),
     ("compaction", 15, (Storage, 55), compaction),
     ("retention", 6, (Storage, 35), retention),
     ("flush", 6, (Storage, 18), flush),
@@ -331,18 +331,29 @@ fn commit(draws: &KeyedRng, scenario: &mut Scenario) {
     clients.rate_per_s = 2;
 }
 
-/// Compacts the first topic, or the one that only transactions write. Its tombstones and markers may expire within a
-/// second, unless a producer without idempotence hides which record of a key is the last.
-fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
+/// Gives all records keys, so that an operator can also start to compact a log that has never been compacted.
+fn add_keys(draws: &KeyedRng, scenario: &mut Scenario) {
     let keys = draws.log_between("keys", 0, 2, 6 * records_per_s(scenario)) as u32;
     for workload in &mut scenario.workloads {
         workload.set_keys(Some(keys));
     }
+}
+
+/// Returns the configs of the first topic, or of the one that only transactions write. The batches of the others may
+/// exceed a small segment.
+fn draw_topic_with_small_batches<'a>(draws: &KeyedRng, scenario: &'a mut Scenario) -> &'a mut PropertyMap {
+    let of_transactions = scenario.topics.iter().position(|topic| topic.name == transactions::PAYMENTS);
+    let index = of_transactions.filter(|_| draws.chance("other", 0, 50)).unwrap_or(0);
+    &mut scenario.topics[index].properties
+}
+
+/// Compacts a topic. Its tombstones and markers may expire within a second, unless a producer without idempotence hides
+/// which record of a key is the last.
+fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
+    add_keys(draws, scenario);
     let is_weak = scenario.workloads.iter().any(|load| load.settings().properties.contains_key("enable.idempotence"));
     let (least, most) = if is_weak { (15_000, 60_000) } else { (50, 10_000) };
-    let of_transactions = scenario.topics.iter().position(|topic| topic.name == transactions::PAYMENTS);
-    let properties =
-        &mut scenario.topics[of_transactions.filter(|_| draws.chance("other", 0, 50)).unwrap_or(0)].properties;
+    let properties = draw_topic_with_small_batches(draws, scenario);
     properties.set("cleanup.policy", "compact");
     properties.set("min.cleanable.dirty.ratio", draws.fraction("dirty-ratio", 1, 20));
     properties.set("segment.bytes", draws.log_between("segment", 0, 512, 1_536));
@@ -350,16 +361,22 @@ fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
     properties.set("file.delete.delay.ms", draws.log_between("delete-delay", 0, 50, 2_000));
 }
 
+/// Limits a topic's age, its size or both. A topic that is only compacted must ignore the limits.
 fn retention(draws: &KeyedRng, scenario: &mut Scenario) {
-    let properties = &mut scenario.topics[0].properties;
-    if !properties.contains_key(topic_keys::CLEANUP_POLICY.name()) {
-        properties.set(
-            draws.pick::<&str>("limit", 0, &["retention.ms", "retention.bytes"]),
-            draws.log_between("is", 0, 1_000, 8_000),
-        );
-        properties.set("segment.bytes", draws.log_between("segment", 0, 512, 2_048));
-        properties.set("file.delete.delay.ms", draws.log_between("delete-delay", 0, 50, 2_000));
+    let properties = draw_topic_with_small_batches(draws, scenario);
+    if properties.contains_key("cleanup.policy") && draws.chance("deletes", 0, 50) {
+        properties.set("cleanup.policy", "compact,delete");
     }
+
+    let (by_age, by_size) = draws.either_or_both("limits");
+    if by_age {
+        properties.set("retention.ms", draws.log_between("age", 0, 1_000, 8_000));
+    }
+    if by_size {
+        properties.set("retention.bytes", draws.log_between("size", 0, 1_000, 8_000));
+    }
+    properties.set("segment.bytes", draws.log_between("segment", 0, 512, 2_048));
+    properties.set("file.delete.delay.ms", draws.log_between("delete-delay", 0, 50, 2_000));
 }
 
 /// Flushes each record before it is visible, or flushes often, or both.

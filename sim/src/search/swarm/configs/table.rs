@@ -64,7 +64,8 @@ fn has_small_batches(scenario: &Scenario) -> bool {
     allows_small_segments(scenario) && scenario.workloads.iter().all(is_small)
 }
 
-fn may_be_compacted(scenario: &Scenario) -> bool {
+/// Returns whether an operator may start to compact any topic.
+pub fn may_be_compacted(scenario: &Scenario) -> bool {
     has_only_keyed_records(scenario) && !scenario.has_tiered_topic()
 }
 
