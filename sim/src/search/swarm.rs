@@ -74,6 +74,7 @@ pub fn scenario(seed: u64) -> Scenario {
     let end_ms = millis(scenario.duration) - QUIET_MS;
     timeline::extend(draws, &actions::choose(draws, &scenario), count, end_ms, &mut scenario);
     tiering::add(draws, end_ms, &mut scenario);
+    transactions::draw_isolation_levels(draws, &mut scenario);
     libraries::add(draws, &mut scenario);
     scenario
 }

@@ -40,11 +40,7 @@ pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
         scenario.final_idle_time = scenario.final_idle_time.max(TimeSpan::millis(IDLE_MS));
     }
 
-    let reads_committed = scenario.has_transactions();
-    let reader = add_internal(scenario, InternalKind::Reread, ORDERS);
-    if reads_committed {
-        reader.settings.properties.set("isolation.level", "read_committed");
-    }
+    add_internal(scenario, InternalKind::Reread, ORDERS);
 
     for nth in 0..draws.between("faults", 0, 0, 3) {
         let kind = *draws.pick("fault", nth, &FAULTS);

@@ -37,14 +37,6 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         scenario.topics[scenario.topics.len() - 1].name.clone()
     };
     scenario.workloads.push(Workload::new(draws.weighted("reader", &[(4, Consume), (1, Internal(Reread))]), &topic));
-    for (nth, workload) in (0..).zip(&mut scenario.workloads) {
-        if matches!(workload.kind(), Consume | Internal(Reread) | Group)
-            && draws.chance("read-committed", nth, 85)
-            && let Some(settings) = workload.settings_mut()
-        {
-            settings.properties.set("isolation.level", "read_committed");
-        }
-    }
     if draws.chance("zombies", 0, 50) {
         add_zombies(&draws.fork("zombies", 1), scenario);
     }
@@ -59,6 +51,21 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
+/// Lets most readers see only committed records. Call it when the scenario has all its workloads.
+pub fn draw_isolation_levels(draws: &KeyedRng, scenario: &mut Scenario) {
+    if !scenario.has_transactions() {
+        return;
+    }
+    for (nth, workload) in (0..).zip(&mut scenario.workloads) {
+        if matches!(workload.kind(), Consume | Internal(Reread) | Group)
+            && draws.chance("read-committed", nth, 85)
+            && let Some(settings) = workload.settings_mut()
+        {
+            settings.properties.set("isolation.level", "read_committed");
+        }
+    }
+}
+
 /// Returns the shortest timeout or expiration with which most transactions still commit: the time for six records.
 fn limit_ms_min(scenario: &Scenario) -> u64 {
     (6_000 / u64::from(base_rate(scenario))).max(1_000)
@@ -68,7 +75,6 @@ fn add_transact(draws: &KeyedRng, scenario: &mut Scenario) {
     add_topic(scenario, PAYMENTS, draws.between("partitions", 0, 1, 2) as i32);
     let recreated = scenario.internal_workloads(Recreate).next().map(|load| load.topic.clone());
     let mut writers = draw_transact(draws, scenario);
-    writers.transactions.offsets_percent = draws.weighted("offsets", &[(2, 0), (3, 40)]);
     writers.transactions.topics.extend(recreated.filter(|_| draws.chance("writes-recreated", 0, 50)));
     scenario.workloads.push(Workload::Transact(writers));
 
@@ -86,11 +92,14 @@ fn draw_transact(draws: &KeyedRng, scenario: &Scenario) -> TransactWorkload {
     writers.traffic.rate_per_s = base_rate(scenario);
     writers.settings = draw_settings(draws, scenario);
     writers.transactions = draw_transactions(draws, PAYMENTS);
+    if draws.chance("commits-offsets", 0, 60) {
+        writers.transactions.offsets_percent = draws.between("offsets", 0, 10, 70) as u32;
+    }
     writers
 }
 
 fn add_pipeline(draws: &KeyedRng, scenario: &mut Scenario) {
-    add_topic(scenario, INVOICES, 1);
+    add_topic(scenario, INVOICES, draws.between("output-partitions", 0, 1, 2) as i32);
     let own_draws = &draws.fork("pipeline", 0);
     let mut pipeline = PipelineWorkload::new(ORDERS);
     pipeline.clients = draw_clients(own_draws);
@@ -124,7 +133,11 @@ fn draw_transactions(draws: &KeyedRng, output: &str) -> TransactionSpec {
         topics: vec![output.to_owned()],
         protocol: draws.weighted("protocol", &[(2, TransactionProtocol::Automatic), (1, TransactionProtocol::V1)]),
         abort_percent: draws.between("aborts", 0, 5, 40) as u32,
-        pause_percent: draws.weighted("pauses", &[(2, 0), (1, 3), (1, 10)]),
+        pause_percent: if draws.chance("pauses", 0, 50) {
+            draws.log_between("pause-share", 0, 2, 15) as u32
+        } else {
+            0
+        },
         ..TransactionSpec::default()
     }
 }
