@@ -134,16 +134,18 @@ pub fn add_topic(scenario: &mut Scenario, name: &str, partitions: i32) {
     scenario.topics.push(TopicSpec { name: name.into(), partitions, properties, ..scenario.topics[0].clone() });
 }
 
-/// Chooses eager rebalances, cooperative ones (KIP-429), the consumer protocol (KIP-848), or a mix of the last two.
-/// Returns whether it is the mix.
+/// Chooses the classic protocol with any assignor, the consumer protocol (KIP-848), or a mix of the two. Returns whether
+/// it is the mix.
 pub fn draw_rebalance_protocol(draws: &KeyedRng, settings: &mut ClientSettings) -> bool {
-    let choice = draws.draw("rebalance-protocol", 0) % 6;
-    match choice {
-        0 => {}
-        1 | 2 => settings.properties.set("group.protocol", "consumer"),
-        _ => settings.properties.set("partition.assignment.strategy", "cooperative-sticky"),
+    let (has_classic, has_consumer) =
+        draws.weighted("rebalance-protocol", &[(1, (true, false)), (1, (false, true)), (1, (true, true))]);
+    if has_classic {
+        let assignor = draws.weighted("assignor", &[(1, "range"), (1, "roundrobin"), (3, "cooperative-sticky")]);
+        settings.properties.set("partition.assignment.strategy", assignor);
+    } else {
+        settings.properties.set("group.protocol", "consumer");
     }
-    choice > 3
+    has_classic && has_consumer
 }
 
 /// Returns the most records that all clients together write in a second.
@@ -269,18 +271,22 @@ fn batch_limits(draws: &KeyedRng, scenario: &mut Scenario) {
 }
 
 fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
-    scenario.topics[0].partitions = draws.between("partitions", 0, 1, 6) as i32;
+    let subscribed = scenario.topics.iter_mut().find(|it| it.name == topic).expect("the topic was added");
+    subscribed.partitions = draws.between("partitions", 0, 1, 6) as i32;
     let mut members = GroupWorkload::new(topic);
     members.clients = draws.between("members", 0, 1, 4) as i32;
-    members.churn = true;
     members.pattern = draws.chance("pattern", 0, 25).then(|| format!("{}.*", &topic[..topic.len() / 2]));
     if draws.chance("at-most-once", 0, 20) {
         members.delivers = DeliverySemantics::AtMostOnce;
     }
     members.mixed_protocols = draw_rebalance_protocol(draws, &mut members.settings);
+    // Only new members change a group's protocol. Only with churn does a static member enforce the rebalance that it
+    // may have missed (KIP-814).
+    let has_statics = draws.chance("static", 0, 30);
+    members.churn = members.mixed_protocols || has_statics || draws.chance("churn", 0, 70);
     scenario.workloads.push(Workload::Group(members.clone()));
 
-    if draws.chance("static", 0, 30) {
+    if has_statics {
         let mut statics = GroupWorkload { clients: 2, ..members };
         statics.settings.properties.set("group.instance.id", "instance");
         scenario.workloads.push(Workload::Group(statics));
