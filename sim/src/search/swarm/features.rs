@@ -286,10 +286,25 @@ fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
     members.churn = members.mixed_protocols || has_statics || draws.chance("churn", 0, 70);
     scenario.workloads.push(Workload::Group(members.clone()));
 
+    if draws.chance("second-topic", 0, 25) {
+        add_second_subscription(&draws.fork("second-topic", 1), scenario, &members);
+    }
     if has_statics {
         let mut statics = GroupWorkload { clients: 2, ..members };
         statics.settings.properties.set("group.instance.id", "instance");
         scenario.workloads.push(Workload::Group(statics));
+    }
+}
+
+/// Gives a group another topic to assign, which has no records. The members' pattern matches it, or else further members
+/// subscribe to it alone.
+fn add_second_subscription(draws: &KeyedRng, scenario: &mut Scenario, members: &GroupWorkload) {
+    let topic = format!("{}-idle", members.topic);
+    add_topic(scenario, &topic, draws.between("partitions", 0, 1, 3) as i32);
+    if members.pattern.is_none() {
+        let mut others = GroupWorkload { topic, clients: draws.between("members", 0, 1, 2) as i32, ..members.clone() };
+        others.settings.properties.set("group.id", members.group());
+        scenario.workloads.push(Workload::Group(others));
     }
 }
 
