@@ -182,6 +182,12 @@ mod tests {
     }
 
     #[test]
+    fn swarm_reassigns_partitions_of_coordinators() {
+        let mut steps = (0..5_000).flat_map(|seed| scenario(seed).timeline);
+        assert!(steps.any(|step| step.to_string().starts_with("reassign __consumer_offsets-")));
+    }
+
+    #[test]
     fn different_seeds_generate_different_scenarios() {
         let files: SortedSet<String> =
             (0..100).map(|seed| scenario(seed).to_toml().replace(&format!("{seed:x}"), "")).collect();

@@ -12,11 +12,15 @@ use super::{
 };
 use crate::world::faults;
 use client::PartitionName;
-use metadata::config::{keys::ConfigScope, topic_keys};
+use metadata::config::{broker_keys, keys::ConfigScope, topic_keys};
 use metadata::image::{METADATA_VERSION, METADATA_VERSION_RANGE};
-use protocol::ids::{BrokerId, Offset, PartitionIndex};
+use protocol::{
+    ids::{BrokerId, Offset, PartitionIndex},
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
+    transaction::TRANSACTION_STATE_TOPIC,
+};
 use scenario::{
-    AdminOperation, Budget, InternalKind, Scenario, VERSION_LIMIT,
+    AdminOperation, Budget, InternalKind, Scenario, TopicSpec, VERSION_LIMIT,
     fault::{FaultKind, Prerequisite, TargetKind},
 };
 
@@ -25,6 +29,8 @@ pub const FAILOVERS: [FaultKind; 5] =
     [FaultKind::Kill, FaultKind::PowerLoss, FaultKind::Pause, FaultKind::Restart, FaultKind::Isolate];
 /// The percentage of timelines that have only operations, so that nothing excuses an error.
 const FAULTLESS_PERCENT: u64 = 8;
+/// The percentage of seeds whose operator moves the replicas and leaders of any topic, instead of the first.
+const ANY_TOPIC_PERCENT: u64 = 35;
 
 /// How much more a fault weighs if it concerns the focus of its seed.
 const FOCUS_FACTOR: u64 = 4;
@@ -175,16 +181,43 @@ fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {
 
 /// Draws a partition of the first topic. Mostly it is the first one, so that the steps meet.
 pub fn draw_partition(draws: &KeyedRng, scenario: &Scenario) -> PartitionName {
-    let topic = &scenario.topics[0];
+    draw_partition_of(draws, &scenario.topics[0])
+}
+
+fn draw_partition_of(draws: &KeyedRng, topic: &TopicSpec) -> PartitionName {
     let count = if draws.chance("any-partition", 0, 30) { topic.partitions } else { 1 };
     PartitionName::new(&topic.name, PartitionIndex((draws.draw("partition", 0) % count as u64) as i32))
+}
+
+/// Draws the topic whose replicas and leaders an operator moves, which may be that of a coordinator. All steps of a seed
+/// get the same one, so that they meet.
+fn draw_moved_topic(scenario: &Scenario) -> TopicSpec {
+    let of_seed = KeyedRng { seed: scenario.seeds_or_default()[0] };
+    if !of_seed.chance("moves-any-topic", 0, ANY_TOPIC_PERCENT) {
+        return scenario.topics[0].clone();
+    }
+
+    let mut topics = scenario.topics.clone();
+    for (name, partitions, is_used) in [
+        (OFFSETS_TOPIC, broker_keys::OFFSETS_TOPIC_NUM_PARTITIONS, scenario.first_group().is_some()),
+        (TRANSACTION_STATE_TOPIC, broker_keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS, scenario.has_transactions()),
+        (SHARE_STATE_TOPIC, broker_keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS, scenario.has_share_groups()),
+    ] {
+        if is_used {
+            topics.push(TopicSpec::new(name, scenario.cluster.longest(partitions)));
+        }
+    }
+    of_seed.pick("moved-topic", 0, &topics).clone()
 }
 
 impl OperationKind {
     /// Draws an operation for the time `at_ms`.
     pub fn draw(self, draws: &KeyedRng, scenario: &Scenario, at_ms: u64) -> AdminOperation {
-        let tp = draw_partition(draws, scenario);
-        let topic = &scenario.topics[0];
+        let topic = &match self {
+            Self::Reassign | Self::Elect | Self::Move => draw_moved_topic(scenario),
+            _ => scenario.topics[0].clone(),
+        };
+        let tp = draw_partition_of(draws, topic);
         let name = topic.name.clone();
         let replicas = scenario.replicas(topic) as u64;
         let brokers = draws.shuffled("brokers", (1..=scenario.cluster.brokers).map(BrokerId));
@@ -202,7 +235,7 @@ impl OperationKind {
             Self::Elect => AdminOperation::Elect(tp),
             Self::ElectUncleanly => AdminOperation::ElectUncleanly(tp),
             Self::Move => AdminOperation::Move(tp, brokers[0]),
-            Self::Grow if is_rare => AdminOperation::Grow(protocol::topic_name::OFFSETS_TOPIC.into(), 5),
+            Self::Grow if is_rare => AdminOperation::Grow(OFFSETS_TOPIC.into(), 5),
             Self::Grow => AdminOperation::Grow(name, topic.partitions + draws.between("by", 0, 1, 3) as i32),
             Self::Throttle => {
                 AdminOperation::Throttle(name, (!is_rare).then(|| draws.log_between("to", 0, 256, 8_192)))
