@@ -17,7 +17,8 @@ const LOCAL_RETENTION: (u64, u64) = (50, 500);
 const IDLE_MS: u64 = 35_000;
 
 pub(super) fn add(draws: &KeyedRng, end_ms: u64, scenario: &mut Scenario) {
-    let percent = if Focus::of(scenario) == Focus::Storage { 30 } else { 8 };
+    // The store is another copy of the log, so elections matter to it as much as disks do.
+    let percent = if matches!(Focus::of(scenario), Focus::Storage | Focus::Replication) { 20 } else { 5 };
     if !draws.chance("tiered", 0, percent) || !allows_tiering(scenario) {
         return;
     }
@@ -84,12 +85,21 @@ fn configure_cluster(draws: &KeyedRng, properties: &mut PropertyMap) {
         .set("remote.log.manager.fetch.max.bytes.per.second", draws.log_between("fetch-rate", 0, 4 << 20, 1 << 30));
     properties.set("remote.log.reader.threads", draws.between("downloads", 0, 2, 10));
     properties.set("follower.fetch.last.tiered.offset.enable", draws.chance("last-tiered", 0, 40));
-    properties.set("log.retention.check.interval.ms", 1_000);
 }
 
 fn configure_topic(draws: &KeyedRng, properties: &mut PropertyMap) {
-    let limit = *draws.pick("limit", 0, &["local.retention.ms", "local.retention.bytes"]);
-    properties.set(limit, draws.log_between("local", 0, LOCAL_RETENTION.0, LOCAL_RETENTION.1));
+    let (least, most) = LOCAL_RETENTION;
+    let (by_age, by_size) = draws.either_or_both("limits");
+    if by_age {
+        properties.set("local.retention.ms", draws.log_between("local-age", 0, least, most));
+    }
+    if by_size {
+        properties.set("local.retention.bytes", draws.log_between("local-size", 0, least, most));
+    }
+    // Only after an unclean election can a leader's log disagree with the store.
+    if draws.chance("unclean-elections", 0, 30) {
+        properties.set("unclean.leader.election.enable", true);
+    }
     if !properties.contains_key("segment.ms") {
         properties.set("segment.ms", draws.log_between("segment", 0, 300, 2_000));
     }
