@@ -132,7 +132,7 @@ impl PlainFile {
     }
 
     fn workload(&self, kind: &str, has_keys: bool) -> String {
-        let draws = &self.draws;
+        let draws = &self.draws.fork(kind, 3);
         let is_kip_848 = kind == "group" && draws.chance("group-protocol", 0, 30);
         let properties = self.properties(kind, &["group.protocol = 'consumer'"][..usize::from(is_kip_848)]);
         let mut text = format!("[[workload]]\nkind = '{kind}'\ntopic = 'orders'\nproperties = {{ {properties} }}\n");
@@ -180,7 +180,8 @@ impl PlainFile {
                 }
                 3 => {
                     let api = if kinds[0] == "transact" && draws.chance("api", nth, 60) { "EndTxn" } else { "Produce" };
-                    format!("fault = 'late-requests', node = 'client 1', api = '{api}', delay = '3s'")
+                    let delay_ms = draws.log_between("lateness", nth, 500, 8_000);
+                    format!("fault = 'late-requests', node = 'client 1', api = '{api}', delay = '{delay_ms}ms'")
                 }
                 _ => {
                     let fault = *draws.pick("fault", nth, &NODE_FAULTS);
