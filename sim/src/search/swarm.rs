@@ -4,6 +4,9 @@
 //! starts from one topic with a producer, adds a few `features`, draws the `configs`, and chooses a few `actions`: kinds
 //! of faults and of admin operations. The `timeline` repeats these at random times and on random nodes. No part
 //! describes a sequence of events. Longer sequences come from the `variation` of built-in scenarios.
+//!
+//! One draw may make another value likelier. It rules a value out only if the protocol or a check requires that, and a
+//! comment then says why: a bug may need just that combination.
 
 use crate::world::faults;
 pub use draws::KeyedRng;
