@@ -72,6 +72,7 @@ pub fn scenario(seed: u64) -> Scenario {
     }
     let mut scenario = base(draws);
     features::add(draws, &mut scenario);
+    features::spread_internal_requests(&mut scenario);
     configs::add(draws, &mut scenario);
     let count = draws.between("steps", 0, 4, 14);
     let end_ms = millis(scenario.duration) - QUIET_MS;

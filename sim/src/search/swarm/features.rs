@@ -2,6 +2,7 @@
 //! brokers. Each is off in most seeds, and takes values that are extreme enough to matter within seconds.
 
 use super::{
+    DURATION_MS,
     Focus::{self, *},
     KeyedRng, ORDERS, RECORD_BYTES, millis, shares, transactions,
 };
@@ -159,6 +160,20 @@ pub fn records_per_s(scenario: &Scenario) -> u64 {
 fn long(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.duration = TimeSpan::millis(millis(scenario.duration) * draws.log_between("factor", 0, 5, 30));
     first_producers_mut(scenario).traffic.rate_per_s = 1;
+}
+
+/// Slows the internal clients of a long run, which then send as much as in two ordinary ones. A run costs by its
+/// requests more than by its length, and several checks read a group's whole history for each.
+pub fn spread_internal_requests(scenario: &mut Scenario) {
+    let stretch = millis(scenario.duration).div_ceil(2 * DURATION_MS.1) as u32;
+    for workload in &mut scenario.workloads {
+        // The rate of `quotas` is that of the other clients.
+        if let Workload::Internal(internal) = workload
+            && internal.kind != Quotas
+        {
+            internal.rate_per_s = internal.rate_per_s.div_ceil(stretch);
+        }
+    }
 }
 
 /// Makes the controllers take a snapshot after every few records.

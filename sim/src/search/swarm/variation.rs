@@ -18,6 +18,8 @@ use std::time::Duration;
 const EXCLUDED: [&str; 3] = ["regressions/", "outcomes/", "incidents/"];
 /// The maximum number of random steps that are added to a variation.
 const ADDED_MAX: u64 = 3;
+/// The most records or requests of one workload, unless half of its original rate gives more.
+const RECORDS_MAX: u64 = 1_000;
 
 /// Returns the name and the text of the scenario that the seed varies.
 fn original(draws: &KeyedRng) -> (&'static str, &'static str) {
@@ -45,6 +47,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
     };
     let mut workloads = base.workloads;
     for (nth, workload) in workloads.iter_mut().enumerate() {
+        let affordable = RECORDS_MAX * 1_000 / (workload.clients() as u64 * millis(base.duration));
         let rate_per_s = match workload {
             Workload::Produce(producers) => &mut producers.traffic.rate_per_s,
             Workload::Transact(producers) => &mut producers.traffic.rate_per_s,
@@ -52,7 +55,8 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
             _ => continue,
         };
         let rate = u64::from(*rate_per_s);
-        *rate_per_s = draws.log_between("varied-rate", nth as u64, rate.div_ceil(2), rate * 2) as u32;
+        let least = rate.div_ceil(2);
+        *rate_per_s = draws.log_between("varied-rate", nth as u64, least, affordable.clamp(least, rate * 2)) as u32;
     }
     let mut varied = Scenario {
         title: format!("swarm variation of {name} with seed {:x}", draws.seed),
