@@ -16,7 +16,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{JoinGroupRequest, JoinGroupResponse, StrBytes, join_group_response::JoinGroupResponseMember},
 };
-use runtime::rand;
+use runtime::{mutated, rand};
 use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ fn to_join_request(context: &RequestContext, request: &JoinGroupRequest) -> Join
             .collect(),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
-        member_id_required: context.api_version >= MEMBER_ID_REQUIRED_SINCE,
+        member_id_required: mutated!("join-needs-no-member-id", context.api_version >= MEMBER_ID_REQUIRED_SINCE, false),
         may_skip_assignment: context.api_version >= SKIP_ASSIGNMENT_SINCE,
     }
 }

@@ -147,6 +147,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 500,
     },
     Mutant {
+        name: "join-needs-no-member-id",
+        source: "KIP-394",
+        about: "a coordinator admits a new member at its first JoinGroup, so each lost response leaves a member behind",
+        expected: &["group_coordinator_matches_model"],
+        seeds_max: 20,
+    },
+    Mutant {
         name: "deposed-coordinator-serves-offsets",
         source: "KIP-447",
         about: "a group coordinator returns stable offsets without proof that it has no successor",

@@ -25,6 +25,9 @@ use protocol::{
     },
 };
 
+/// The first version of JoinGroup in which a new member must ask for its id first (KIP-394).
+const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
+
 /// Each member of a classic group that a broker has had in a record, with the generation and its assignment. A follower's
 /// SyncGroup gets its assignment from the leader's request, so none of its own polls need see that record.
 #[derive(Default)]
@@ -45,6 +48,14 @@ pub(super) fn check_join(decision: Decision<'_>) -> Result<(), String> {
     let joined = Identity { member: response.member_id.as_str(), ..sender };
     let group = decision.group();
     let after = &decision.poll.after;
+
+    let is_new_dynamic_member = sender.member.is_empty() && sender.instance.is_none();
+    let needs_id = is_new_dynamic_member && decision.served.version() >= MEMBER_ID_REQUIRED_SINCE;
+    match ErrorCode::from_wire(response.error_code) {
+        ErrorCode::None if needs_id => return Err("returned NONE instead of MEMBER_ID_REQUIRED".to_owned()),
+        ErrorCode::MemberIdRequired if !needs_id => return Err(sender.blame("needlessly returned MEMBER_ID_REQUIRED")),
+        _ => {}
+    }
 
     if after.protocol() == Protocol::Share || !group.streams.members.is_empty() {
         return decision.check_code(response.error_code, &[ErrorCode::InconsistentGroupProtocol]).map(drop);

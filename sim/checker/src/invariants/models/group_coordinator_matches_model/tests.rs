@@ -340,6 +340,22 @@ fn timeout_of_classic_member_cannot_be_undone() {
 }
 
 #[test]
+fn join_needs_member_id_exactly_if_new_dynamic_member_can_ask_for_one() {
+    let verdict = |version, instance: Option<&'static str>, error: ErrorCode| {
+        let request = JoinGroupRequest::default().with_group_id(readers());
+        let request = request.with_group_instance_id(instance.map(Into::into));
+        let response = JoinGroupResponse::default().with_member_id("a".into()).with_generation_id(1);
+        group(vec![]).serve(1, messages(version, &request, Some(response.with_error_code(error.code())))).verdict
+    };
+    assert_eq!(verdict(5, None, ErrorCode::MemberIdRequired), Ok(()));
+    assert_violation(verdict(5, None, OK), "instead of MEMBER_ID_REQUIRED");
+    for (version, instance) in [(3, None), (5, Some("first"))] {
+        assert_eq!(verdict(version, instance, OK), Ok(()));
+        assert_violation(verdict(version, instance, ErrorCode::MemberIdRequired), "needlessly returned");
+    }
+}
+
+#[test]
 fn sync_records_what_leader_has_assigned_to_members_of_its_generation() {
     let synced = |records| {
         let request = JoinGroupRequest::default().with_group_id(readers()).with_member_id("a".into());
