@@ -154,6 +154,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 20,
     },
     Mutant {
+        name: "full-group-admits-one-more",
+        source: "GroupMetadataManager.throwIfConsumerGroupIsFull",
+        about: "a consumer group admits one member more than group.consumer.max.size",
+        expected: &["group_coordinator_matches_model"],
+        seeds_max: 1,
+    },
+    Mutant {
         name: "deposed-coordinator-serves-offsets",
         source: "KIP-447",
         about: "a group coordinator returns stable offsets without proof that it has no successor",

@@ -252,7 +252,10 @@ impl ConsumerGroup {
             return self.leave(request, context.topics);
         }
         let size_max = context.config.size_max;
-        if state.members().len() >= size_max && !state.members().contains_key(&request.member) {
+        let size = state.members().len();
+        if instrumentation::mutated!("full-group-admits-one-more", size >= size_max, size > size_max)
+            && !state.members().contains_key(&request.member)
+        {
             return Err(HeartbeatError::GroupMaxSizeReached { size_max });
         }
         let member = if request.member.is_empty() { context.random.to_string().into() } else { request.member.clone() };

@@ -213,6 +213,7 @@ impl<'a> Decision<'a> {
     }
 
     fn check(self, assignments: &LoggedAssignments) -> Result<(), String> {
+        members::check_size(self)?;
         match self.served.head.api_key {
             api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT => offsets::check_commit(self),
             api::OFFSET_FETCH => offsets::check_fetch(self),

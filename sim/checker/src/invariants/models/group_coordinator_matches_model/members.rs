@@ -16,7 +16,7 @@ use groups::{
     ids::{MemberEpoch, MemberId},
     record::{ClassicGroupValue, MemberState, MemberValue},
 };
-use metadata::image::Image;
+use metadata::{config::broker_keys, image::Image};
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -256,6 +256,27 @@ fn check_remaining(decision: Decision<'_>, removed: &[&str], added: Option<&str>
     let after = &decision.poll.after;
     let remaining = after.consumer.members.keys().chain(after.classic.members.keys());
     require_equal("left the members", remaining.map(|member| &**member).collect(), expected)
+}
+
+/// Checks that a request has not made a consumer, share or streams group larger than its limit
+/// (`throwIfConsumerGroupIsFull`). An upgrade keeps all members of the classic group.
+pub(super) fn check_size(decision: Decision<'_>) -> Result<(), String> {
+    let before = decision.group();
+    let after = &decision.poll.after;
+    let (size_before, size, key) = match before.protocol() {
+        Protocol::Classic => return Ok(()),
+        Protocol::Consumer => {
+            (before.consumer.members.len(), after.consumer.members.len(), broker_keys::GROUP_CONSUMER_MAX_SIZE)
+        }
+        Protocol::Share => (before.share.members.len(), after.share.members.len(), broker_keys::GROUP_SHARE_MAX_SIZE),
+        Protocol::Streams => {
+            (before.streams.members.len(), after.streams.members.len(), broker_keys::GROUP_STREAMS_MAX_SIZE)
+        }
+    };
+    if size > size_before && size > decision.ledger.configs().broker_value(decision.served.node, key) {
+        return Err(format!("admitted member number {size} instead of returning GROUP_MAX_SIZE_REACHED"));
+    }
+    Ok(())
 }
 
 /// Checks a ConsumerGroupHeartbeat (`getOrMaybeCreateConsumerGroup`, `consumerGroupHeartbeat`, `consumerGroupLeave`).

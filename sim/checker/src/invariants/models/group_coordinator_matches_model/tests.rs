@@ -397,6 +397,24 @@ fn consumer_heartbeat_is_fenced_stored_and_answered_from_log() {
 }
 
 #[test]
+fn full_group_must_refuse_new_member() {
+    let verdict = |size_max: &str| {
+        let mut fixture = consumer();
+        let properties = metadata::config::Properties::new().with("group.consumer.max.size", size_max).unwrap();
+        fixture.ledger.setup.node_properties.insert(protocol::ids::BrokerId(1), properties);
+
+        // The join takes effect, although its commit times out.
+        let error = ErrorCode::CoordinatorNotAvailable.code();
+        let response = ConsumerGroupHeartbeatResponse::default().with_error_code(error);
+        let join = messages(1, &heartbeat(0).with_member_id("b".into()), Some(response));
+        let member = Record::Member { group: "readers".into(), member: "b".into(), value: Some(subscriber()) };
+        serve(fixture, join, vec![member]).verdict
+    };
+    assert_eq!(verdict("2"), Ok(()));
+    assert_violation(verdict("1"), "admitted member number 2");
+}
+
+#[test]
 fn share_heartbeat_stores_member_and_its_previous_epoch() {
     let joins = |records: Vec<ShareRecord>| {
         let request = ShareGroupHeartbeatRequest::default().with_group_id(readers()).with_member_id("a".into());
