@@ -133,7 +133,11 @@ fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> E
     let coordinator = coordinator_of(&services.metadata.image(), group.as_str());
     let is_elsewhere = coordinator.is_some_and(|coordinator| coordinator != local);
     // A broker that is cut off does not learn of its successor (`GroupCoordinatorService.handleOffsetFetchException`).
-    let has_controller = services.lifecycle.has_controller_within(services.server_config.session_timeout);
+    let has_controller = mutated!(
+        "cut-off-coordinator-keeps-clients",
+        services.lifecycle.has_controller_within(services.server_config.session_timeout),
+        true
+    );
     let may_be_fenced = mutated!("unserved-fetch-is-always-redirected", !has_controller, true);
     if is_elsewhere || may_be_fenced { ErrorCode::NotCoordinator } else { ErrorCode::CoordinatorLoadInProgress }
 }

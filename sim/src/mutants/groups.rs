@@ -182,6 +182,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 3000,
     },
     Mutant {
+        name: "cut-off-coordinator-keeps-clients",
+        source: "GroupCoordinatorService.handleOffsetFetchException",
+        about: "a coordinator that has lost the controller makes its clients repeat an OffsetFetch there",
+        expected: &["group_coordinator_matches_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "unserved-fetch-has-no-offset",
         source: "librdkafka's rd_kafka_assignment_apply_offsets",
         about: "a broker that cannot serve a group lists its partitions with offset -1, so librdkafka may reset",

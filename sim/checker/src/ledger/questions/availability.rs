@@ -1,7 +1,10 @@
 //! Pure. Since when has a partition, or the quorum, been able to serve? The deadlines of the liveness invariants count
 //! from these times, and an error after them needs another cause.
 
-use crate::{ledger::Ledger, time::SimTime};
+use crate::{
+    ledger::Ledger,
+    time::{SECOND, SimTime},
+};
 use metadata::{config::broker_keys, image::Image, record::LeaderRecoveryState};
 use protocol::ids::{BrokerId, TopicPartition};
 
@@ -26,6 +29,17 @@ impl<'a> Availability<'a> {
         let reachable_since = health.undisturbed_since(&nodes).max(health.injects_until).max(active_since);
         let session_timeout = health.timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS);
         reachable_since >= from.saturating_sub(session_timeout) || self.ledger.setup.has_heavy_load
+    }
+
+    /// Returns whether a running broker is cut off from all controllers, and had been for longer than its session timeout
+    /// at the time `at`. One that is a controller itself may still answer its own heartbeats.
+    pub fn surely_lacks_controller(self, broker: BrokerId, at: SimTime) -> bool {
+        let health = &self.ledger.health;
+        let silent_since = health.silent_since(broker);
+        silent_since < at
+            && health.running_since(broker) <= silent_since
+            && !health.voters.contains(&broker)
+            && silent_since + health.timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS) + SECOND < at
     }
 
     /// Returns whether a partition has a coordinator that its leader has not loaded in the current leader epoch.

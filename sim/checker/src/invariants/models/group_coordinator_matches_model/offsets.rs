@@ -165,7 +165,7 @@ fn fetched<'a>(group: &'a Group, topic: &str, index: i32, require_stable: bool) 
 
 /// Checks the response for a group of an OffsetFetch that the broker has not served. Its code must be `NOT_COORDINATOR`
 /// if the broker's metadata names another coordinator, and else `COORDINATOR_LOAD_IN_PROGRESS`. A broker that has lost
-/// the controller returns the former, but no event shows when it notices that, so both pass while it may have.
+/// the controller must return the former. No event shows when it notices that, so both pass while it only may have.
 pub(super) fn check_unserved_fetch(decision: Decision<'_>, polls: &[Poll]) -> Result<(), String> {
     // `check_fetch` reports a response that lacks the group.
     let Ok(Some(fetch)) = Fetch::new(decision) else { return Ok(()) };
@@ -175,10 +175,12 @@ pub(super) fn check_unserved_fetch(decision: Decision<'_>, polls: &[Poll]) -> Re
     }
 
     let Decision { ledger, served, group_id, .. } = decision;
+    let is_cut_off = ledger.availability().surely_lacks_controller(served.node, served.received_at);
     let expected = |poll: &Poll| {
         let topic = poll.image.topic_by_name(OFFSETS_TOPIC);
         let state = topic.and_then(|topic| topic.partition(partition_for(group_id, topic.partition_count())));
         match state.and_then(|state| state.leader) {
+            _ if is_cut_off => ErrorCode::NotCoordinator,
             Some(leader) if leader != served.node => ErrorCode::NotCoordinator,
             Some(_) | None => ErrorCode::CoordinatorLoadInProgress,
         }

@@ -278,6 +278,24 @@ fn unserved_fetch_is_redirected_only_if_another_broker_may_be_coordinator() {
 }
 
 #[test]
+fn unserved_fetch_must_be_redirected_by_broker_that_is_cut_off() {
+    let verdict = |error: ErrorCode| {
+        let isolated = crate::event::ClusterEvent::FaultBegan {
+            id: 1,
+            kind: scenario::fault::FaultKind::Isolate,
+            what: String::new(),
+            impairs: crate::event::Impairment::Cut(vec![1], Vec::new()),
+        };
+        let mut fixture = unloaded().inject(isolated);
+        fixture.ledger.health.voters = crate::invariants::fixture::set(&[4]);
+        let request = OffsetFetchRequest::default().with_group_id(readers()).with_topics(None);
+        judge_unserved(fixture, 1, &request, OffsetFetchResponse::default().with_error_code(error.code()))
+    };
+    assert_eq!(verdict(ErrorCode::NotCoordinator), Ok(()));
+    assert_violation(verdict(ErrorCode::CoordinatorLoadInProgress), "instead of NOT_COORDINATOR");
+}
+
+#[test]
 fn unserved_fetch_makes_librdkafka_ask_again_for_each_partition_only_if_stable() {
     let verdict = |is_stable: bool, offset: Option<i64>| {
         let topic = offset_fetch_request::OffsetFetchRequestTopic::default().with_name(topic_name("orders"));
