@@ -129,4 +129,11 @@ pub(super) const ALL: &[Mutant] = &[
         expected: &["share_offsets_are_exact"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "share-member-outlives-session",
+        source: "KIP-932",
+        about: "a member of a share group that sends no more heartbeats stays in it for a hundred session timeouts",
+        expected: &["background_work_is_done"],
+        seeds_max: 1000,
+    },
 ];

@@ -150,7 +150,12 @@ impl GroupShard {
             && let Some(Group::Share(group)) = self.groups.get_mut(&id)
         {
             (group.session_timeout, group.is_refreshed) = (session_timeout, true);
-            group.timers.start(&member, now, session_timeout, None);
+            group.timers.start(
+                &member,
+                now,
+                instrumentation::mutated!("share-member-outlives-session", session_timeout, session_timeout * 100),
+                None,
+            );
             self.schedule(&id);
         }
     }

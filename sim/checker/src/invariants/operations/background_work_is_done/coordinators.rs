@@ -1,5 +1,5 @@
 //! Pure. The state that coordinators must drop, so that their topics stay small: idle transactional ids, the offsets of
-//! empty groups, those groups themselves, the silent members of streams groups, and the records of
+//! empty groups, those groups themselves, the silent members of share and streams groups, and the records of
 //! `__share_group_state` that a snapshot has replaced. They must also end the delay of a streams group's assignment.
 
 use super::{DueWork, config_span};
@@ -8,13 +8,13 @@ use crate::ledger::{ServedRequest, is_in_progress};
 use crate::time::SimTime;
 use broker_events::ShareEvent;
 use collections::{SortedMap, SortedSet};
-use groups::record::{CommittedOffset, Record};
+use groups::record::{CommittedOffset, Record, ShareRecord};
 use metadata::config::{BrokerKey, broker_keys, group_keys};
 use protocol::{
     ids::{BrokerId, Offset, TopicPartition},
     messages::{
-        ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, StreamsGroupHeartbeatRequest,
-        SyncGroupRequest,
+        ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, ShareGroupHeartbeatRequest,
+        StreamsGroupHeartbeatRequest, SyncGroupRequest,
     },
     share::SharePartitionKey,
 };
@@ -28,6 +28,16 @@ pub(super) struct CoordinatorLogs {
     members: SortedMap<String, MemberActivity>,
     /// For each streams group, when a broker last served a heartbeat of each member.
     streams_heartbeats: SortedMap<String, SortedMap<String, SimTime>>,
+    share_groups: SortedMap<String, ShareSessions>,
+}
+
+/// The sessions of a share group's members.
+#[derive(Default)]
+struct ShareSessions {
+    /// The longest session timeout that the group has had at a heartbeat.
+    timeout: Duration,
+    /// When a broker last served a heartbeat of each member.
+    heartbeats: SortedMap<String, SimTime>,
 }
 
 /// What the requests of a group's members say about how long it may have any.
@@ -55,6 +65,7 @@ impl CoordinatorLogs {
             && let Some(served) = ledger.requests.running()
         {
             self.follow_member(ledger, served);
+            self.follow_share_member(ledger, served);
         }
         if let AnyEvent::Share(ShareEvent::Written { partition, records, .. }) = observed.event {
             self.share_keys.entry(*partition).or_default().extend(records.iter().map(|record| record.key.clone()));
@@ -95,6 +106,34 @@ impl CoordinatorLogs {
         members.rebalance_timeout = members.rebalance_timeout.max(rebalance_timeout);
     }
 
+    fn follow_share_member(&mut self, ledger: &Ledger, served: &ServedRequest) {
+        let Some(heartbeat) = served.request::<ShareGroupHeartbeatRequest>() else { return };
+        let id = heartbeat.group_id.as_str();
+        let configs = &ledger.metadata.image_of(served.node).configs;
+        let own = configs.of_group(id, group_keys::SHARE_SESSION_TIMEOUT_MS).unwrap_or_default();
+
+        let sessions = self.share_groups.entry(id.to_owned()).or_default();
+        sessions.timeout = sessions.timeout.max(own);
+        sessions.heartbeats.insert(heartbeat.member_id.as_str().to_owned(), ledger.now);
+    }
+
+    /// Lists the removal of each member of a share group, which a heartbeat defers.
+    fn list_share_groups(&self, ledger: &Ledger, due: &mut DueWork) {
+        for (id, sessions) in &self.share_groups {
+            let Some(tp) = ledger.groups.partition_for(id) else { continue };
+            let timeout = sessions.timeout.max(longest(ledger, broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS));
+            for member in share_members(ledger, id) {
+                let work = CoordinatorWork {
+                    what: "removed a silent member of a share group",
+                    position: sessions.heartbeats.get(member).map_or(0, |at| at.as_nanos() as i64),
+                    warm_up: Duration::ZERO,
+                    timeout,
+                };
+                add(ledger, tp, work, due);
+            }
+        }
+    }
+
     /// Lists the pending assignment of each streams group, and the removal of each member, which a heartbeat defers.
     fn list_streams_groups(&self, ledger: &Ledger, due: &mut DueWork) {
         for (id, heartbeats) in &self.streams_heartbeats {
@@ -130,6 +169,7 @@ impl CoordinatorLogs {
         }
         if ledger.clocks.are_exact() && !ledger.setup.has_service() {
             list_transactional_ids(ledger, due);
+            self.list_share_groups(ledger, due);
             self.list_streams_groups(ledger, due);
             // A pending offset keeps its group.
             if !ledger.contents().has_transactions_in_progress() {
@@ -238,6 +278,21 @@ fn stored_offsets<'a>(ledger: &'a Ledger, group: &'a str) -> Vec<&'a CommittedOf
     latest.into_values().flatten().collect()
 }
 
+fn share_members<'a>(ledger: &'a Ledger, group: &'a str) -> SortedSet<&'a str> {
+    let mut members = SortedSet::new();
+    for (_, record) in ledger.groups.membership(group) {
+        if let Record::Share { record: ShareRecord::Member(member, value), .. } = record {
+            let member: &str = member;
+            if value.is_some() {
+                members.insert(member);
+            } else {
+                members.remove(&member);
+            }
+        }
+    }
+    members
+}
+
 fn is_stored(ledger: &Ledger, group: &str) -> bool {
     matches!(ledger.groups.classic(group).next_back(), Some((_, Some(_))))
         || matches!(ledger.groups.epochs(group).next_back(), Some((_, Some(_))))
@@ -276,6 +331,29 @@ mod tests {
         let joined = || leading().serve(1, heartbeat.clone()).groups(0, 0, vec![streams::thread("a")]);
         assert_eq!(idle(joined(), 40), Ok(()));
         assert_violation(idle(joined(), 120), "has not removed a silent member");
+    }
+
+    #[test]
+    fn check_fails_when_silent_member_stays_in_share_group() {
+        let member = |value| Record::Share { group: "readers".into(), record: ShareRecord::Member("a".into(), value) };
+        let value = groups::record::MemberValue {
+            instance: None,
+            rack: None,
+            client_id: String::new(),
+            client_host: String::new(),
+            topics: vec!["orders".into()],
+            regex: None,
+            rebalance_timeout_ms: -1,
+            assignor: None,
+            classic: None,
+        };
+        let request = ShareGroupHeartbeatRequest::default().with_group_id(GroupId("readers".into()));
+        let heartbeat = messages(1, &request.with_member_id("a".into()), None);
+        let joined = || leading().serve(1, heartbeat.clone()).groups(0, 0, vec![member(Some(value.clone()))]);
+
+        assert_eq!(idle(joined(), 40), Ok(()));
+        assert_eq!(idle(joined().groups(1, 0, vec![member(None)]), 120), Ok(()));
+        assert_violation(idle(joined(), 120), "has not removed a silent member of a share group");
     }
 
     #[test]
