@@ -79,10 +79,23 @@ pub(crate) fn unusable(what: String) -> RunFailure {
     RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what, ..RunFailure::default() }
 }
 
+/// How the reason begins if a service breaks its promise without faults: by a loss, or in another way.
+const LOSES_WITHOUT_FAULT: &str = "it loses records without any fault";
+const FAILS_WITHOUT_FAULT: &str = "it fails without any fault";
+
+/// Returns a clause about the service, if [`blame_baseline`] has found that it breaks its promise without faults.
+pub fn describe_baseline_failure(outcome: &RunOutcome) -> Option<String> {
+    let what = &outcome.failure.as_ref()?.what;
+    let is_blamed = what.starts_with(LOSES_WITHOUT_FAULT) || what.starts_with(FAILS_WITHOUT_FAULT);
+    is_blamed.then(|| what.replacen("it", "the service", 1))
+}
+
 /// Turns the failure of a run without faults into the reason why the service cannot be tested.
 pub fn blame_baseline(outcome: &mut RunOutcome) {
     if let Some(failure) = outcome.failure.as_mut().filter(|failure| failure.kind == FailureKind::Service) {
-        let what = format!("it fails without any fault: {}", failure.what);
+        let is_loss = failure.name == oracle::Breach::Lost.name();
+        let reason = if is_loss { LOSES_WITHOUT_FAULT } else { FAILS_WITHOUT_FAULT };
+        let what = format!("{reason}: {}", failure.what);
         *failure = RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what, ..failure.clone() };
     }
 }

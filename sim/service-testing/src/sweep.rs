@@ -311,10 +311,19 @@ impl Search<'_> {
         let folder = self.folder_of(run);
         let options =
             ProcessOptions { folder: Some(&folder), records: self.options.keep_runs, ..ProcessOptions::default() };
-        self.show_round(run);
+        self.show_round(run, "");
 
         let started_at = time::now();
-        let on_status = |status: RunStatus| self.enter_passed(run, &status.earlier_rounds);
+        let mut shown = (0, String::new());
+        let on_status = |status: RunStatus| {
+            self.enter_passed(run, &status.earlier_rounds);
+            // Runs that overlap share the line, which shows the latest change.
+            let current = (status.earlier_rounds.len(), status.activity);
+            if current != shown {
+                self.show_round(run, &current.1);
+                shown = current;
+            }
+        };
         let done = self.runner.follow(&scenario, options, on_status).await?;
         if let Some(summary) = &done.outcome.service {
             self.enter_passed(run, &summary.earlier_rounds);
@@ -322,10 +331,12 @@ impl Search<'_> {
         Ok((run, self.report.borrow().last_round(run, done, started_at.elapsed())))
     }
 
-    fn show_round(&self, run: usize) {
+    fn show_round(&self, run: usize, activity: &str) {
         let RunUnderWay { plans, passed } = &self.report.borrow().unfinished[&run];
         let place = if plans.len() > 1 { format!(", {} of {}", passed.len() + 1, plans.len()) } else { String::new() };
-        self.notify(SearchEvent::Doing(&format!("run {run}{place}: {}", plans[passed.len()].name)));
+        let separator = if activity.is_empty() { "" } else { "; " };
+        let faults = &plans[passed.len()].name;
+        self.notify(SearchEvent::Doing(&format!("run {run}{place}: {faults}{separator}{activity}")));
     }
 
     /// Enters those of the rounds that a run has passed which are new.
@@ -336,7 +347,6 @@ impl Search<'_> {
             if let Some(round) = self.report.borrow().rounds.last().filter(|round| round.stage.is_some()) {
                 self.notify(SearchEvent::Finished(round));
             }
-            self.show_round(run);
         }
     }
 
@@ -407,9 +417,11 @@ impl Search<'_> {
         self.notify(SearchEvent::Doing(&format!("run {run}: {faults}")));
 
         let started_at = time::now();
+        let label =
+            if plan.is_some() { format!("run {run}: {faults};") } else { format!("run {run}, without faults:") };
         let on_status = |status: RunStatus| {
             if !status.activity.is_empty() {
-                self.notify(SearchEvent::Doing(&format!("run {run}, without faults: {}", status.activity)));
+                self.notify(SearchEvent::Doing(&format!("{label} {}", status.activity)));
             }
         };
         let done = self.runner.follow(&scenario, options, on_status).await?;

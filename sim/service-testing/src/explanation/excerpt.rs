@@ -15,7 +15,7 @@ const LINE_CHARS_MAX: usize = 300;
 
 /// Returns the excerpt, unless the process has printed nothing.
 pub fn output_paragraph(heading: String, output: &str) -> Option<Paragraph> {
-    let printed: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
+    let printed: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty() && !is_stack_frame(line)).collect();
     if printed.iter().all(|line| line.starts_with(START_MARK) || line.starts_with(FAULT_MARK)) {
         return None;
     }
@@ -39,6 +39,13 @@ pub fn output_paragraph(heading: String, output: &str) -> Option<Paragraph> {
     Some(Paragraph { kind: ParagraphKind::Output, heading, lines, is_verbatim: true })
 }
 
+/// Returns whether a line is a frame in a stack trace of Java or Node.js. Those would crowd out the message.
+fn is_stack_frame(line: &str) -> bool {
+    let text = line.trim_start();
+    let counts_frames = text.starts_with("... ") && (text.ends_with(" more") || text.ends_with(" frames omitted"));
+    text.len() < line.len() && (text.starts_with("at ") || counts_frames)
+}
+
 fn printable(line: &str) -> String {
     let is_invalid_in_xml = |symbol: char| symbol.is_control() || ['\u{fffe}', '\u{ffff}'].contains(&symbol);
     line.replace(is_invalid_in_xml, " ").chars().take(LINE_CHARS_MAX).collect()
@@ -54,5 +61,12 @@ mod tests {
         let lines = output_paragraph(String::new(), &output).unwrap().lines;
         assert_eq!(lines[1], "insert failed");
         assert_eq!(lines[11..], ["--- 88 lines left out ---", "ok", "ok", "ok"]);
+    }
+
+    #[test]
+    fn excerpt_has_message_of_exception_and_not_its_frames() {
+        let frames = "\tat a.B.run(B.java:1)\n".repeat(20);
+        let output = format!("duplicate key\n{frames}\t... 50 common frames omitted\nat offset 3\n");
+        assert_eq!(output_paragraph(String::new(), &output).unwrap().lines, ["duplicate key", "at offset 3"]);
     }
 }

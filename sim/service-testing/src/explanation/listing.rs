@@ -1,9 +1,10 @@
 //! Pure. Lists the requests and faults that have decided the fate of one record.
 
 use super::{Evidence, calls::describe_call, listed};
-use crate::journal::{Entry, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process};
+use crate::journal::{Call, Entry, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process};
 use collections::SortedSet;
 use protocol::{api, error_code::ErrorCode, share::AcknowledgeType};
+use scenario::Peer;
 
 /// How many lines are shown from the start of a long listing, and from its end.
 const HEAD_LINES: usize = 12;
@@ -118,11 +119,22 @@ impl Evidence<'_> {
                 let committed = other.map_or(String::new(), |other| format!(", although {other} is committed"));
                 (None, format!("fetches {tp} from offset {offset}{committed}"))
             }
-            EntryKind::Call(call) => (None, describe_call(call)),
+            EntryKind::Call(call) => {
+                (None, describe_call(call) + self.describe_response_time(call).as_deref().unwrap_or(""))
+            }
             EntryKind::Exchange(exchange) => (None, self.describe_exchange(exchange, id)),
         };
         let actor = actor.map_or_else(|| format!("service {}", entry.process.instance), str::to_owned);
         format!("{actor:<9}  {text}")
+    }
+
+    /// Says when the service has responded to an input, because the line has the time of the request.
+    fn describe_response_time(&self, call: &Call) -> Option<String> {
+        let has_response = call.api.peer == Peer::Http && call.stage == ExchangeStage::Delivered;
+        let submission = self.journal.submissions.get(call.ids.first()?)?;
+        // The first input is repeated until the service accepts it.
+        let is_last_attempt = submission.is_acknowledged == call.error.is_none();
+        (has_response && is_last_attempt).then(|| format!(" (response at {:.3} s)", self.seconds(submission.ended_at)))
     }
 
     fn describe_exchange(&self, exchange: &Exchange, id: Option<&str>) -> String {

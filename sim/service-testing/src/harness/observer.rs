@@ -118,6 +118,7 @@ fn failed(kind: FailureKind, name: &str, Problem { what, output, diagnosis, .. }
 
 /// Starts the service, and waits until it reads its input.
 async fn start(shared: &Shared) -> Result<(), Problem> {
+    shared.note_awaited("it to start");
     if !shared.service.setup.is_empty()
         && let Err((why, output)) = shared.run_tool("setup", &shared.service.setup, String::new()).await
     {
@@ -157,6 +158,9 @@ async fn lead(shared: &Shared, cluster: &Cluster, round: u32) -> ServiceResult {
         } else {
             ServiceProgress::Busy
         });
+        let window = shared.scenario.expect.settles_within.map(|limit| limit.0);
+        let has_passed_all = shared.state.lock().journal.has_passed_all();
+        shared.note_wait_of_round(window.filter(|_| has_passed_all));
         shared.pause().await;
     }
     settle(shared, cluster).await
@@ -167,6 +171,7 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
     let began_at = now();
     let mut earlier = None;
     let mut due = QUIET_MIN;
+    let mut last_needed = None;
     let mut active_at = shared.state.lock().journal.active_at;
     loop {
         // A service may make progress for ever by making up records.
@@ -178,6 +183,7 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
             due = QUIET_MIN;
         }
         if !has_stalled && quiet.is_none_or(|quiet| quiet < due) {
+            shared.note_wait_of_round(last_needed);
             shared.pause().await;
             continue;
         }
@@ -212,6 +218,7 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
                 is_at_rest && !observation.is_partial && now() <= deadline,
             );
         }
+        last_needed = needed;
         due = needed.unwrap_or(Duration::MAX).min(quiet.unwrap_or_default() * 3 / 2 + REREAD_INTERVAL);
     }
 }

@@ -143,6 +143,7 @@ pub async fn probe(shared: &Shared) -> bool {
         (id, state.journal.grace)
     });
 
+    shared.note_awaited("it to process one more input");
     // After a restart, a service may count as started before it works.
     let deadline = now() + grace + SETTLES_WITHIN.max(scenario.expect.settles_within.unwrap_or_default().0);
     while now() < deadline && !shared.state.lock().journal.is_unacknowledged(&id) {

@@ -16,7 +16,7 @@ const FINISHED_AFTER: Duration = Duration::from_secs(2);
 /// How far a run has got.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunStatus {
-    /// What the service has done so far, in a few words. Only a run without faults has this.
+    /// In a few words, what the run waits for, or in a run without faults what the service has done so far.
     pub activity: String,
     /// The rounds before the current one.
     pub earlier_rounds: Vec<PassedRound>,
@@ -42,6 +42,29 @@ pub async fn follow_activity(shared: Arc<Shared>) {
 }
 
 impl Shared {
+    /// Reports what a run with faults waits for.
+    pub(super) fn note_awaited(&self, what: &str) {
+        let activity = format!("waiting for {what}");
+        let mut state = self.state.lock();
+        if !self.scenario.timeline.is_empty() && activity != state.status.activity {
+            state.change_status(|status| status.activity = activity);
+        }
+    }
+
+    /// Reports what keeps a round from ending. `quiet_needed` is how long the service must do nothing, if known.
+    pub(super) fn note_wait_of_round(&self, quiet_needed: Option<Duration>) {
+        let (is_in_outage, is_caught_up) = {
+            let state = self.state.lock();
+            (now() < state.journal.outage_ends_at, state.journal.is_caught_up(now()))
+        };
+        match quiet_needed.filter(|needed| *needed >= FINISHED_AFTER) {
+            _ if is_in_outage => self.note_awaited("the outage to end"),
+            _ if !is_caught_up => self.note_awaited("it to be ready and take its input"),
+            Some(needed) => self.note_awaited(&format!("{} s of quiet (--settles-within)", needed.as_secs())),
+            None => self.note_awaited("its outputs and commits"),
+        }
+    }
+
     fn note_activity(&self) {
         let mut state = self.state.lock();
         let activity = if state.is_set_up { self.describe_activity(&state) } else { "setting up".into() };

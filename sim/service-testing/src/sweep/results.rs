@@ -230,6 +230,8 @@ pub struct ServiceSearchReport {
     seeds: usize,
     /// How long the runs without faults have taken.
     pub(super) baseline_time: Duration,
+    /// How long a round with a fault is expected to take, on average.
+    round_time: Duration,
     /// The APIs whose requests get faults.
     pub apis: Vec<String>,
     /// How long a run waits for a late output.
@@ -260,6 +262,8 @@ impl ServiceSearchReport {
         let kind = |plan: &Plan| Some((plan.kind.clone()?, (plan.stage, plan.may_not_fire)));
         self.kinds = enumerated.iter().filter_map(kind).collect();
         let required = enumerated.iter().filter(|plan| plan.kind.is_some());
+        let planned_time: Duration = required.clone().map(|plan| plan.time).sum();
+        self.round_time = planned_time.checked_div(required.clone().count() as u32).unwrap_or_default();
         let apis = required.filter_map(|plan| plan.scenario.timeline[0].api.as_ref());
         let apis = apis.filter(|api| !matches!(api, StepApi::Call(calls) if calls.operation.is_empty()));
         self.apis = apis.map(StepApi::to_string).collect::<SortedSet<_>>().into_iter().collect();
@@ -268,7 +272,15 @@ impl ServiceSearchReport {
         let is_alone = planner.base.service().is_some_and(|service| service.clients == 1);
         let sees_no_state = planner.base.service().is_some_and(|it| it.check.is_empty() && it.effects.is_empty());
         let has_no_proxy = planner.base.service().is_some_and(|service| service.databases.is_empty());
+        let is_spared = |name: &str| planner.profile.apis.contains(name) && !self.apis.iter().any(|api| api == name);
+        let spares_consumer = is_spared("Fetch") || is_spared("ShareFetch");
+        let spares_cluster = enumerated.iter().all(|plan| plan.stage != Stage::Cluster);
         let left_out = [
+            (
+                spares_consumer,
+                "faults at the fetches and commits of its consumer, whose topic is not the input (a second search, \
+                 with --input-topic)",
+            ),
             (has_no_proxy && !sees_no_state, "faults of a database server (--database)"),
             (
                 planner.profile.calls.iter().any(|call| call.effect == CallEffect::Unknown),
@@ -292,6 +304,10 @@ impl ServiceSearchReport {
                 "faults at commits, of which there were none for 70 s (--settles-within, if they are rarer)",
             ),
             (planner.base.cluster.brokers < 3, "faults of the cluster, which need three brokers"),
+            (
+                planner.base.cluster.brokers >= 3 && spares_cluster,
+                "single faults of the cluster, which strike only at requests for an --input-topic or an --output-topic",
+            ),
             (
                 sees_no_state,
                 "a look at state outside Kafka, where a redelivered input may count twice (--check or --effects)",
@@ -432,13 +448,13 @@ impl ServiceSearchReport {
         all
     }
 
-    /// Says which time limit would leave room for this many further rounds, at the pace of those that have finished.
+    /// Says which time limit would leave room for this many further rounds, at the pace of those that have finished,
+    /// or else at the planned one.
     fn advise_limit(&self, took: Duration, further_rounds: usize) -> String {
         let finished = self.rounds.iter().filter(|round| round.stage.is_some()).count();
-        let Some(pace) = took.saturating_sub(self.baseline_time).checked_div(finished as u32) else {
-            return "raise --for, or remove it".into();
-        };
-        let needed = took + pace * LATER_ROUNDS_FACTOR * further_rounds as u32;
+        let measured = took.saturating_sub(self.baseline_time).checked_div(finished as u32);
+        let pace = measured.map_or(self.round_time, |pace| pace * LATER_ROUNDS_FACTOR);
+        let needed = took + pace * further_rounds as u32;
         format!("raise --for to about {}m, or remove it", needed.as_secs() / 60 + 1)
     }
 
@@ -584,6 +600,15 @@ mod tests {
         assert_eq!(
             report.problems(SearchEnding::TimeLimit, Duration::from_secs(120)),
             ["1 kind of fault was not tried, such as 'late': raise --for to about 4m, or remove it"]
+        );
+    }
+
+    #[test]
+    fn search_estimates_its_time_from_its_plans_when_no_fault_has_finished() {
+        let report = ServiceSearchReport { round_time: Duration::from_secs(100), ..report(&[]) };
+        assert_eq!(
+            report.problems(SearchEnding::TimeLimit, Duration::from_secs(240)),
+            ["2 kinds of fault were not tried, such as 'kill': raise --for to about 8m, or remove it"]
         );
     }
 

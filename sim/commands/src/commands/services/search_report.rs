@@ -9,7 +9,7 @@ use cli::output::CliError;
 use collections::{SortedMap, SortedSet};
 use protocol::wording::{counted_as, uncapitalized};
 use service_testing::{
-    jobs::{filtered_inputs, is_unusable},
+    jobs::{describe_baseline_failure, filtered_inputs, is_unusable},
     place,
     search::Stage,
     sweep::results::{SearchEnding, SearchedRound, ServiceSearchReport, StageCoverage},
@@ -54,15 +54,20 @@ pub fn explanation(round: &SearchedRound) -> String {
     let mut text = format!("\n{} in run {}: {}\n", results::run_status(outcome), round.run, round.name);
     text += &results::wrap(&results::verdict(outcome), "");
     text += &results::service_explanation(outcome.service.as_ref(), "");
-    if let Some(path) = &round.folder {
-        let report = path.join(folder::REPORT);
-        let quoted = results::quoted(&path.to_string_lossy());
-        text += &format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
-        if !round.is_pending() {
-            text += &format!("shrink: gregor sim shrink {quoted}\n");
-        }
-        text += &format!("rerun:  gregor sim run {quoted} --repeat 5\n");
+    text += &next_steps(round);
+    text
+}
+
+/// Returns the lines with the report and the commands for the run directory of a round, if it has one.
+fn next_steps(round: &SearchedRound) -> String {
+    let Some(path) = &round.folder else { return String::new() };
+    let report = path.join(folder::REPORT);
+    let quoted = results::quoted(&path.to_string_lossy());
+    let mut text = format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
+    if round.stage.is_some() && !round.is_pending() {
+        text += &format!("shrink: gregor sim shrink {quoted}\n");
     }
+    text += &format!("rerun:  gregor sim run {quoted} --repeat 5\n");
     text
 }
 
@@ -127,8 +132,11 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
         left_out.push(format!("{count} of requests that it did not send again, such as '{first}'"));
     }
     let all = [
-        (true, format!("The service uses {}.", search.apis.join(", "))),
-        (true, format!("An output may follow its commit by {} s (--settles-within).", search.window.as_secs_f64())),
+        (true, format!("The search has faults for {}.", search.apis.join(", "))),
+        (
+            true,
+            format!("A run waits at least {} s for a missing output (--settles-within).", search.window.as_secs_f64()),
+        ),
         (inconclusive > 0, format!("Inconclusive: {}.", counted(inconclusive, "fault"))),
         (search.cut_off() > 0, format!("Cut off: {}.", counted(search.cut_off(), "run"))),
         (!left_out.is_empty(), format!("Not tried: {}.", left_out.join("; "))),
@@ -201,8 +209,10 @@ pub fn finish(
     document["rates"] = repeated.collect();
     if let Some(round) = search.rounds.iter().find(|round| is_unusable(&round.done.outcome)) {
         batch.print_result("", &document)?;
-        let details = results::service_explanation(round.done.outcome.service.as_ref(), "");
-        let message = format!("{}\n{details}", uncapitalized(&round.done.outcome.verdict()).trim_end_matches('.'));
+        let outcome = &round.done.outcome;
+        let reason = describe_baseline_failure(outcome).unwrap_or_else(|| uncapitalized(&outcome.verdict()));
+        let details = results::service_explanation(outcome.service.as_ref(), "");
+        let message = format!("{}\n{details}{}", reason.trim_end_matches('.'), next_steps(round));
         return Err(CliError::usage(message.trim_end()));
     }
     if let Some(paragraph) = search.first_output.take() {
