@@ -293,7 +293,7 @@ def test_misconfigured_store_is_reported_and_costs_no_record(cluster, minio, mon
     mistakes = [
         (minio.url, "wrong", "check AWS_ACCESS_KEY_ID"),
         (minio.url.replace("records", "other"), SECRET, "the bucket does not exist"),
-        (minio.url.replace("prefix", "other"), SECRET, "has no manifest"),
+        (minio.url.replace("prefix", "other"), SECRET, "is not the cluster's object store"),
     ]
     for url, secret, message in mistakes:
         restart(url, secret)
