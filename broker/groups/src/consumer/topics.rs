@@ -54,6 +54,9 @@ pub(crate) fn existing<'a>(
     names.into_iter().filter_map(|name| Some((name.clone(), topics.topic(name)?))).collect()
 }
 
+/// A value that [`metadata_hash`] never returns, so the next heartbeat of a group that has it computes an assignment.
+pub(super) const METADATA_HASH_UNKNOWN: i64 = -1;
+
 /// Hashes the topic metadata that an assignment depends on; returns zero if there are no topics.
 ///
 /// Like the result of `Utils.computeGroupHash`, the hash is only compared with earlier results, so it need not match
@@ -70,7 +73,9 @@ pub(crate) fn metadata_hash(topics: &SortedMap<TopicName, TopicSpec>) -> i64 {
         hasher.write(topic.id.0.as_bytes());
         hasher.write(&(topic.partitions as u64).to_be_bytes());
     }
-    let hash = hasher.finish();
-    // Zero is reserved for the empty set of topics.
-    if hash == 0 { 1 } else { i64::from_be_bytes(hash.to_be_bytes()) }
+    match i64::from_be_bytes(hasher.finish().to_be_bytes()) {
+        // Zero is reserved for the empty set of topics.
+        0 | METADATA_HASH_UNKNOWN => 1,
+        hash => hash,
+    }
 }

@@ -1,6 +1,6 @@
 //! Pure. Online upgrade: converts a non-empty classic group to a consumer group (`ConsumerGroup.fromClassicGroup`).
 
-use super::topics::Topics;
+use super::topics::{METADATA_HASH_UNKNOWN, Topics};
 use crate::embedded;
 use crate::ids::{Generation, GroupEpoch, GroupId, MemberEpoch};
 use crate::migration::ConvertedMember;
@@ -22,7 +22,7 @@ const DUPLICATE_PARTITION: &str = "a partition is assigned to several members";
 /// member epochs equal the generation (`ConsumerGroup.fromClassicGroup`, `createConsumerGroupRecords`).
 ///
 /// The coordinator cannot know which topics the leader saw, or whether a rebalance left some unassigned. The metadata
-/// hash is therefore zero, so the heartbeat that triggered the upgrade computes a new target assignment. Kafka relies
+/// hash is therefore unknown, so the heartbeat that triggered the upgrade computes a new target assignment. Kafka relies
 /// on that heartbeat to change a subscription, which does not happen when a static member replaces itself.
 ///
 /// During a rebalance the assignments may already be cleared while members still own partitions. A partition that a
@@ -74,7 +74,7 @@ pub(crate) fn upgrade_records(
         currents.push(Record::CurrentAssignment { group, member, value: Some(current(generation, assigned)) });
     }
     let epoch = GroupEpoch(generation.0);
-    let value = Some(ConsumerGroupValue { epoch, metadata_hash: 0, empty_since: None });
+    let value = Some(ConsumerGroupValue { epoch, metadata_hash: METADATA_HASH_UNKNOWN, empty_since: None });
     let mut records = values;
     records.push(Record::ConsumerGroup { group: group.clone(), value });
     records.extend(targets);

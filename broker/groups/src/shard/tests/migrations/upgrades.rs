@@ -64,6 +64,17 @@ fn upgrade_by_static_replacement_keeps_instance_ids_and_assignments() {
 }
 
 #[test]
+fn upgrade_computes_new_assignment_when_no_subscribed_topic_exists() {
+    let mut fixture = MigrationFixture::new();
+    let protocols = vec![("range".into(), subscription(1, &["missing"], &[1]))];
+    fixture.join(as_instance(JoinRequest { protocols, ..join_request("", &[]) }, "i1"));
+    fixture.advance(0);
+    let topics = Some(vec![TopicName::from("missing")]);
+    let request = HeartbeatRequest { instance: Some("i1".into()), topics, ..heartbeat("one", 0) };
+    assert_eq!(fixture.send(&request), Ok((2, Some(orders(&[])))));
+}
+
+#[test]
 fn upgrade_during_rebalance_computes_new_assignment() {
     let mut fixture = MigrationFixture::new();
     let first = fixture.join(as_instance(join_request("", &[]), "i1"));
