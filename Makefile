@@ -12,6 +12,8 @@ GREGOR = target/debug/gregor
 # `cluster` and `interop` run the development build, or with RELEASE=1 the optimised server.
 OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
+# With PGO=1, `release` and the targets that need it build a profile-guided server.
+PROFILE_GUIDED = $(filter-out 0,$(PGO))
 # Every development target selects the same packages and features, so that all of them share one build.
 DEVELOPMENT = --workspace
 # This package depends on all others, so selecting it as well gives any package the features of that build.
@@ -174,7 +176,7 @@ check-alerts: ## Check the Prometheus alerting rules and run their tests; needs 
 
 check-workflows: ## Check the workflows and the scripts of a release; needs actionlint and shellcheck
 	actionlint .github/workflows/*.yml sim/deployment-check/src/init/workflow.yml
-	shellcheck $(addprefix packaging/,archive cache-key check check-path gate install packages sha256 strip version) \
+	shellcheck $(addprefix packaging/,archive cache-key check check-path gate install packages pgo sha256 strip version) \
 		.cargo/rustc testkit/build testkit/node/bin/gregor sim/with-mutants $(CHART_FILES)/*.sh
 
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
@@ -203,8 +205,8 @@ soak: release ## Look for lost records and leaks under transactions, churn and k
 
 ##@ Releases
 
-release: ## Build the fully optimised server for production, without the simulator, at target/gregor
-	$(CARGO) build --release
+release: ## Build the fully optimised server for production, without the simulator, at target/gregor; PGO=1
+	$(if $(PROFILE_GUIDED),CARGO='$(CARGO)' packaging/pgo,$(CARGO) build --release)
 	packaging/strip target/release/gregor target/gregor
 
 # Without a dynamic linker getrandom cannot look up the C library's function, and would need /dev/urandom.

@@ -3,12 +3,12 @@
 
 use crate::{
     admin::Admin,
-    target::{SetupArgs, Target},
+    target::{Program, SetupArgs, Target},
     tls::TlsSetup,
     usage, waiting,
     wire::Connection,
 };
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use nix::{
     sys::signal::{self, Signal},
     unistd::Pid,
@@ -29,6 +29,8 @@ pub type NodeId = i32;
 
 /// The interval between the lines that explain a long wait.
 const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval between two looks at a node that is shutting down.
+const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The nodes of one target.
 pub struct Cluster {
@@ -38,6 +40,8 @@ pub struct Cluster {
     directory: TempDir,
     tls: Option<TlsSetup>,
     wait_timeout: Duration,
+    /// Whether [`Self::stop`] shuts the nodes down instead of killing them.
+    has_clean_shutdown: bool,
 }
 
 struct Node {
@@ -60,6 +64,21 @@ impl Node {
         process.kill()?;
         process.wait()?;
         Ok(())
+    }
+
+    /// Fails unless the process, if there is one, exits with 0 before the deadline.
+    fn wait_for_exit(&self, deadline: Instant) -> Result<()> {
+        let mut process = self.process();
+        let Some(process) = process.as_mut() else { return Ok(()) };
+        let log = self.log.display();
+        loop {
+            if let Some(status) = process.try_wait()? {
+                ensure!(status.success(), "the shutdown of a node ended with {status}: see {log}");
+                return Ok(());
+            }
+            ensure!(Instant::now() < deadline, "timed out waiting for the shutdown of a node: see {log}");
+            waiting::sleep(EXIT_CHECK_INTERVAL)?;
+        }
     }
 }
 
@@ -142,7 +161,8 @@ impl Cluster {
         }
 
         let wait_timeout = Duration::from_secs(setup.timeout);
-        let cluster = Self { target: target.clone(), nodes, directory, tls, wait_timeout };
+        let has_clean_shutdown = setup.clean_shutdown && matches!(target.program, Program::Gregor(_));
+        let cluster = Self { target: target.clone(), nodes, directory, tls, wait_timeout, has_clean_shutdown };
         cluster.ids().try_for_each(|id| cluster.start_node(id))?;
         cluster.ids().try_for_each(|node| Admin { cluster: &cluster, node }.wait_for_brokers())?;
         Ok(cluster)
@@ -282,6 +302,20 @@ impl Cluster {
             }
             waiting::sleep((waited / 50).max(Duration::from_millis(5)))?;
         }
+    }
+
+    /// Ends the nodes and deletes their data. With `--clean-shutdown`, fails unless each running node shuts down.
+    pub fn stop(self) -> Result<()> {
+        if !self.has_clean_shutdown {
+            return Ok(());
+        }
+
+        self.check_running()?;
+        for pid in self.pids() {
+            signal::kill(Pid::from_raw(pid as i32), Signal::SIGTERM)?;
+        }
+        let deadline = Instant::now() + self.wait_timeout;
+        self.nodes.iter().try_for_each(|node| node.wait_for_exit(deadline))
     }
 
     /// Kills the nodes but keeps their data, and returns its directory.

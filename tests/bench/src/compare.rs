@@ -197,14 +197,20 @@ impl<'a> Runner<'a> {
             }
         }
 
-        let mut clusters: Vec<Cluster> = contenders.into_iter().map(|contender| contender.cluster).collect();
-        clusters.retain(|cluster| self.args.has_idle_case(&cluster.target, nodes));
-        if !clusters.is_empty()
-            && let Err(error) = self.measure_idle(&clusters)
+        let mut idle_clusters = Vec::new();
+        for Contender { cluster, .. } in contenders {
+            if self.args.has_idle_case(&cluster.target, nodes) {
+                idle_clusters.push(cluster);
+            } else {
+                cluster.stop()?;
+            }
+        }
+        if !idle_clusters.is_empty()
+            && let Err(error) = self.measure_idle(&idle_clusters)
         {
             self.comparison.failures.record("`idle`", &error)?;
         }
-        Ok(())
+        idle_clusters.into_iter().try_for_each(Cluster::stop)
     }
 
     fn start_warm(&mut self, nodes: usize, warm_up_limit: Duration) -> Result<Vec<Contender<'a>>> {

@@ -183,6 +183,7 @@ impl PartitionsArgs {
         say(&format!("killing node {controller}, the active controller"));
         let controller_failover_seconds = fail_over(&cluster, controller, &topics)?;
         say("deleting the data");
+        cluster.stop()?;
         Ok(Costs {
             target: target.name.clone(),
             partitions,

@@ -112,7 +112,7 @@ impl SoakArgs {
         if !has_passed {
             bail!("the soak failed: the nodes' data is in {}", cluster.keep_data().display());
         }
-        Ok(())
+        cluster.stop()
     }
 
     fn run_rounds(&self, cluster: &Cluster, clients: &Clients<'_>, results: &mut SoakResults) -> Result<()> {

@@ -32,6 +32,9 @@ pub struct SetupArgs {
     /// The longest time to wait for one step of a cluster, such as the creation of a topic
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     pub timeout: u64,
+    /// Stop gregor's nodes with SIGTERM instead of SIGKILL at the end, so that an instrumented build writes its profile
+    #[arg(long)]
+    pub clean_shutdown: bool,
 }
 
 fn parse_property(text: &str) -> Result<String, &'static str> {
