@@ -256,8 +256,17 @@ impl Leader {
 mod tests {
     use super::{super::INVARIANT, *};
     use crate::invariants::fixture::{Fixture, assert_violation, orders, register, set};
-    use metadata::record::ConfigResource;
+    use metadata::record::{ConfigResource, Record};
     use protocol::ids::PartitionEpoch;
+
+    /// Returns the registration of a broker's next process, which gets a new broker epoch.
+    fn restart(id: i32) -> Record {
+        let mut record = register(id);
+        if let Record::RegisterBroker { incarnation_id, .. } = &mut record {
+            incarnation_id.0 = uuid::Uuid::from_u128(100);
+        }
+        record
+    }
 
     /// A follower fetches with the broker epoch of its first registration.
     fn fetch(fixture: Fixture, follower: i32, offset: i64) -> Fixture {
@@ -304,7 +313,7 @@ mod tests {
     fn leader_waits_for_follower_outside_isr_only_while_it_may_be_joining() {
         assert_eq!(verdict(commit_isr(replicating(), &[1, 2])), Ok(()));
 
-        let restarted = replicating().record(register(3)).publish_metadata(1);
+        let restarted = replicating().record(restart(3)).publish_metadata(1);
         assert_violation(verdict(commit_isr(restarted, &[1, 2])), "had reached 1");
 
         let silent = commit_isr(replicating(), &[1, 2]).wait(60).append(1, 1, 0, 9, AppendOrigin::Leader);
@@ -315,7 +324,7 @@ mod tests {
     fn high_watermark_is_not_due_below_min_isr_or_with_forced_flushes() {
         let configured = |name: &str, value: &str| {
             let fixture = replicating().configure(ConfigResource::Topic("orders".into()), name, Some(value));
-            verdict(commit_isr(fixture.record(register(3)).publish_metadata(1), &[1, 2]))
+            verdict(commit_isr(fixture.record(restart(3)).publish_metadata(1), &[1, 2]))
         };
         assert_violation(configured("min.insync.replicas", "2"), "had reached 1");
         assert_eq!(configured("min.insync.replicas", "3"), Ok(()));
@@ -329,7 +338,7 @@ mod tests {
             |fixture: Fixture, offset| (0..3).fold(fixture, |fixture, _| fetch(fixture.wait(1), 3, offset)).verdict;
         assert_violation(keep_fetching(shrunk(), 1), "has not proposed follower 3");
         assert_eq!(keep_fetching(shrunk(), 0), Ok(()));
-        assert_eq!(keep_fetching(shrunk().record(register(3)).publish_metadata(1), 1), Ok(()));
+        assert_eq!(keep_fetching(shrunk().record(restart(3)).publish_metadata(1), 1), Ok(()));
 
         let proposed = ReplicaEvent::IsrProposed {
             partition: orders(),
