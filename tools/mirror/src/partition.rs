@@ -109,7 +109,8 @@ pub(crate) enum NextStep {
     FindStart,
     /// It fills the mirror up to this offset.
     LeadIn(Offset),
-    /// It deletes the lead-in and all before it. The leader has done so already, unless it has changed.
+    /// It deletes the lead-in and all before it. The leader may have done so already, but only the response to DeleteRecords
+    /// shows that the new start is durable, and that the followers have it.
     DeleteLeadIn,
     Copy,
 }
@@ -178,7 +179,9 @@ impl PartitionCopy {
             self.step = NextStep::Copy;
         } else if offsets.is_empty() {
             self.resume_at(MirrorEnd::without_batch(offsets.end));
-            self.step = if offsets.end == Offset::ZERO { NextStep::FindStart } else { NextStep::Copy };
+            // The log may end with a lead-in that only this leader has deleted. Its successor would serve that to consumers,
+            // and once records follow it, no copier would notice.
+            self.step = if offsets.end == Offset::ZERO { NextStep::FindStart } else { NextStep::DeleteLeadIn };
         } else {
             self.step = NextStep::ReadLastBatch(offsets.end);
         }
@@ -210,6 +213,12 @@ impl PartitionCopy {
             Offset::ZERO => NextStep::Copy,
             _ => NextStep::DeleteLeadIn,
         };
+    }
+
+    /// Notes that DeleteRecords has made the mirror start at its end.
+    pub fn on_lead_in_deleted(&mut self) {
+        self.status.offsets = Some(self.end.offset..self.end.offset);
+        self.step = NextStep::Copy;
     }
 
     /// Decides whether the mirror follows the source's log start offset, which has passed its end.
@@ -460,9 +469,23 @@ mod tests {
         copy.on_appended(&conversion::lead_in(Offset(10), Offset(25)), Offset(0)..Offset(25));
         assert_eq!(copy.step, NextStep::DeleteLeadIn);
 
-        let mut copy = new_copy();
-        copy.on_offsets_found(Offset(25)..Offset(25));
-        assert_eq!((copy.step, copy.end.offset), (NextStep::Copy, Offset(25)));
+        copy.on_lead_in_deleted();
+        assert_eq!((copy.step, copy.status.offsets), (NextStep::Copy, Some(Offset(25)..Offset(25))));
+    }
+
+    #[test]
+    fn copy_deletes_lead_in_although_leader_starts_after_it() {
+        let mut without_response = restarted(7, 0);
+        without_response.on_overtaken(Offset(25), HOUR, HOUR, false).unwrap();
+        without_response.fail(Obstacle::Waiting(String::new()), MonotonicMillis(0));
+
+        for mut copy in [new_copy(), without_response] {
+            copy.on_offsets_found(Offset(25)..Offset(25));
+            assert_eq!((copy.step, copy.end.offset), (NextStep::DeleteLeadIn, Offset(25)));
+
+            copy.on_lead_in_deleted();
+            assert_eq!((copy.step, copy.position.offset), (NextStep::Copy, Offset(25)));
+        }
     }
 
     #[test]

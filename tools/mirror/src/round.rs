@@ -228,7 +228,7 @@ impl CopyContext {
         for copy in copies {
             let name = copy.name_in(Target);
             match results.as_ref().and_then(|results| results[&name].as_ref()) {
-                Ok(_) => copy.on_offsets_found(copy.end.offset..copy.end.offset),
+                Ok(_) => copy.on_lead_in_deleted(),
                 // Only compaction removes anything from this topic.
                 Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
                     copy.step = NextStep::Copy;
