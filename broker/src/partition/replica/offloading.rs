@@ -157,6 +157,8 @@ impl Offloader {
         if self.claim.is_none() {
             return listed;
         }
+        // In each round, because the election may not have finished yet, and the controller may reject the report.
+        self.lock()?.report_recovery();
 
         let mut uploaded = Vec::new();
         let copied = self.copy_due_segments(&placement, &mut uploaded).await;

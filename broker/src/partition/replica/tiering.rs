@@ -10,6 +10,7 @@ use super::Replica;
 use crate::clock::wall_now;
 use crate::event::TierEvent;
 use crate::partition::changes::Job;
+use crate::partition::context::QueuedIsrProposal;
 use crate::partition::rejection::DeleteRecordsError;
 use crate::partition::remote_session::{LoadedTier, RemoteSession, RemoteSessionId};
 use crate::partition::state::ReplicaRole;
@@ -195,6 +196,19 @@ impl Replica {
             && std::mem::take(&mut session.holds_election)
         {
             self.resume_election();
+        }
+    }
+
+    /// Ends the recovery of a partition with one replica, whose leader has claimed the manifest. Its later elections then
+    /// do not wait for the object store.
+    pub(super) fn report_recovery(&mut self) {
+        let image = self.context.image.get();
+        let recovery_state = image.partition(self.id).map(|partition| partition.leader_recovery_state);
+        if recovery_state == Some(LeaderRecoveryState::Recovering)
+            && let Some(proposal) = self.state.propose_recovered()
+        {
+            // The send fails only if the receiver has already stopped.
+            let _ = self.context.proposals.send(QueuedIsrProposal { partition: self.id, proposal });
         }
     }
 

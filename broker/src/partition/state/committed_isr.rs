@@ -60,4 +60,16 @@ impl PartitionState {
         (!progress.is_in_flight() && staying != *progress.isr())
             .then(|| progress.propose(self.leader_epoch, self.partition_epoch, staying))
     }
+
+    /// Proposes the unchanged ISR if this leader has no follower. Each proposal tells the controller that the leader has
+    /// recovered from an unclean election (KIP-704), and one with followers does so when the first of them joins.
+    pub fn propose_recovered(&mut self) -> Option<IsrProposal> {
+        let ReplicaRole::Leader(progress) = &mut self.role else { return None };
+        if progress.is_in_flight() || self.replicas.len() > 1 {
+            return None;
+        }
+
+        let isr = progress.isr().clone();
+        Some(progress.propose(self.leader_epoch, self.partition_epoch, isr))
+    }
 }

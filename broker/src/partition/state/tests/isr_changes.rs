@@ -39,6 +39,20 @@ fn leader_proposes_nothing_while_proposal_is_in_flight() {
 }
 
 #[test]
+fn leader_proposes_unchanged_isr_to_end_recovery_only_without_followers() {
+    assert_eq!(alone_in_isr().state.propose_recovered(), None);
+
+    let mut elected = replica(&[1], 0, 0).metadata(1, 1, 5, &[1]);
+    assert_eq!(elected.state.propose_recovered(), None);
+
+    let mut leader = elected.durable(1);
+    leader.proposal = leader.state.propose_recovered();
+    assert_eq!(proposed(&leader), "1");
+    assert_eq!(leader.state.propose_recovered(), None);
+    assert!(!progress(&leader.committed(6)).is_in_flight());
+}
+
+#[test]
 fn isr_expansion_resumes_when_backoff_ends() {
     let Fixture { mut state, now, cluster, .. } = alone_in_isr().fetched(2, 0).ineligible().metadata(1, 1, 6, &[1]);
     assert!(state.propose_expansion(now.plus(99), &cluster).is_none());
