@@ -1,4 +1,4 @@
-"""gregor and confluent-kafka-python's serializers read each other's records. docs/schema-records.md describes it."""
+"""gregor and confluent-kafka-python's serializers read each other's records. docs/schemas.md describes it."""
 
 import base64
 import http.server

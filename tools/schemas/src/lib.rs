@@ -1,5 +1,5 @@
 //! Pure. Avro, Protobuf and JSON Schema as Confluent's schema registry and serializers use them: parsing, identity,
-//! compatibility, and records in the wire format to and from JSON. `docs/schema-compatibility.md` has the rules.
+//! compatibility, and records in the wire format to and from JSON. `docs/schema-reference.md` has the rules.
 //!
 //! Schemas and records come from clients, so every operation runs on a budget of steps and of depth. A reference is
 //! resolved only among the texts that the caller passes.
