@@ -1,4 +1,4 @@
-//! The log lines and the counters of fencings, elections and ISR changes (`docs/logs.md`).
+//! The log lines and the counters of fencings, elections and ISR changes (`docs/monitoring.md`).
 //!
 //! Only the active controller writes them, so the cluster has each line once, and it does so after the commit. Unclean
 //! elections are the exception: they are written before it, so that a failure of this controller cannot hide them.

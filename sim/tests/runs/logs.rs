@@ -1,4 +1,4 @@
-//! Tests that the nodes' logs name the cause of each ordinary fault, and are quiet without one (`docs/logs.md`).
+//! Tests that the nodes' logs name the cause of each ordinary fault, and are quiet without one (`docs/monitoring.md`).
 //!
 //! `tools/gregor/tests/cluster/logs.rs` has what needs a real process: a pause, the metrics and `gregor doctor`.
 
