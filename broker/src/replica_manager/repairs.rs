@@ -1,5 +1,5 @@
 //! Runs the repair of each replica that asks for one: a move within its own log directory ([`super::moving`]), and the
-//! handover of its leadership. `docs/repair.md` has the steps of a repair.
+//! handover of its leadership. `docs/failures.md` has the operator's view.
 
 use super::ReplicaManager;
 use super::peers::Peers;

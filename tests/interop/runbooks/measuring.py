@@ -93,7 +93,7 @@ def sync_segments(cluster):
 
 
 def attend_to_damage(cluster):
-    """Does what docs/repair.md asks of an operator. Returns whether no log is damaged."""
+    """Does what docs/failures.md asks of an operator. Returns whether no log is damaged."""
     repair = [cluster.system.program, "topic", "-b", cluster.bootstrap, "repair", "--all"]
     damaged = json.loads(run(*repair, "-o", "json"))
     if any(replica["status"] == "NoIntactCopy" for replica in damaged):

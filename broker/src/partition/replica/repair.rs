@@ -1,5 +1,5 @@
 //! A replica's side of the repair of its log: whether it needs one, where the damage is, and the verified reads from
-//! which it and the other replicas rebuild their logs. `docs/repair.md` has the steps of a repair. The design is
+//! which it and the other replicas rebuild their logs. `docs/failures.md` has the operator's view. The design is
 //! protocol-aware recovery (Alagappan et al., FAST 2018).
 
 use super::removed_segments::OtherCopy;

@@ -2,7 +2,7 @@
 //!
 //! Verification covers each batch's CRC. The fields outside the CRC, the base offset and the leader epoch, are checked
 //! against the neighbouring batches, the gap index and the leader epoch cache. Data that this process wrote recently is
-//! not verified. Kafka sends what it reads, and leaves the check to the receiver. `docs/repair.md`
+//! not verified. Kafka sends what it reads, and leaves the check to the receiver. `docs/failures.md`
 //! describes how the broker handles corruption.
 
 use super::Log;

@@ -1,4 +1,4 @@
-//! Damaged logs: what the brokers report of them in DescribeLogDirs, and what an operator can do (`docs/repair.md`).
+//! Damaged logs: what the brokers report of them in DescribeLogDirs, and what an operator can do (`docs/failures.md`).
 //!
 //! A broker reports only the damage that it has met, and a broker of Apache Kafka reports none.
 

@@ -36,7 +36,7 @@ struct TransactionsEnd {
 
 /// Returns whether the next step of a transaction needs a partition that accepts no writes, because its leader has
 /// the last copy of a batch and that copy is corrupt: the followers cannot get past it, logs are read-only, or its
-/// coordinator cannot load it (`docs/repair.md`).
+/// coordinator cannot load it (`docs/failures.md`).
 fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
     // A decided transaction needs a marker in each of its partitions.
     if let Some(stored) = ledger.transactions.get(id)

@@ -1,5 +1,5 @@
 //! `gregor topic repair`: shows the damaged replicas of a topic, and gives up the records that none of them has intact.
-//! The brokers repair all other damage on their own (`docs/repair.md`).
+//! The brokers repair all other damage on their own (`docs/failures.md`).
 
 use crate::{
     health::REPORT_TIMEOUT,
