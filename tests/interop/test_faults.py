@@ -1,4 +1,4 @@
-"""librdkafka and the Java client observe each fault of the control API as docs/testing-services.md promises."""
+"""librdkafka and the Java client observe each fault of the control API as docs/service-reference.md promises."""
 
 import re
 import socket
@@ -13,11 +13,11 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 pytestmark = pytest.mark.faults
-GUIDE = Path(__file__).resolve().parents[2] / "docs/testing-services.md"
-#: The guide's table of errors: for each fault, what librdkafka and the Java client report.
+REFERENCE = Path(__file__).resolve().parents[2] / "docs/service-reference.md"
+#: The reference's table of errors: for each fault, what librdkafka and the Java client report.
 PROMISED = {
     fault: {"librdkafka": librdkafka, "java": java}
-    for fault, librdkafka, java in re.findall(r"^\| `([\w-]+)`[^|]*\| `(\w+)` \| `(\w+)` \|$", GUIDE.read_text(), re.M)
+    for fault, librdkafka, java in re.findall(r"^\| `([\w-]+)`[^|\n]*\| `(\w+)` \| `(\w+)` \|$", REFERENCE.read_text(), re.M)
 }
 IDEMPOTENT = ["enable.idempotence=true", "delivery.timeout.ms=60000"]
 NO_RETRIES = ["enable.idempotence=false", "retries=0"]

@@ -473,8 +473,7 @@ def snippets(document, *languages):
 
 
 @pytest.mark.parametrize(
-    "document", [GUIDE, ROOT / "docs/from-testcontainers.md", TESTKIT / "python/README.md", TESTKIT / "java/README.md"],
-    ids=["guide", "move", "python", "java"],
+    "document", [GUIDE, TESTKIT / "python/README.md", TESTKIT / "java/README.md"], ids=["guide", "python", "java"]
 )
 def test_snippets_are_parts_of_examples(document):
     files = [file for pattern in ["*.py", "*.java", "pom.xml"] for file in TESTKIT.glob(f"*/example/**/{pattern}")]
@@ -493,7 +492,9 @@ def test_guide_commands_print_what_guide_shows(gregor, work):
     example = PythonExample(gregor, work)
     example.environment["PATH"] = f"{work}/venv/bin:{os.environ['PATH']}"
     for script in snippets(GUIDE, "sh"):
-        example.run("bash", "-ec", script)
+        # The example has no container.
+        if "docker compose" not in script:
+            example.run("bash", "-ec", script)
     lines = "".join(snippets(GUIDE, "console")).splitlines()
     script = "\n".join(line.removeprefix("$ ") for line in lines if line.startswith("$ "))
     printed = example.run("gregor", "test", "-n", 3, "--", "bash", "-eo", "pipefail", "-c", script)
