@@ -65,6 +65,8 @@ mod security;
 mod share_groups;
 #[path = "cluster/supervision.rs"]
 mod supervision;
+#[path = "cluster/terminal.rs"]
+mod terminal;
 #[path = "cluster/transactions.rs"]
 mod transactions;
 #[path = "cluster/tutorial.rs"]
