@@ -84,14 +84,14 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "outcomes": outcomes(scenario, outcome),
         "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),
         "omitted_steps": outcome.omission_sentences(), "caveats": outcome.caveat_sentences(),
-        "doubts": outcome.doubts.open.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "open_questions": outcome.doubts.open.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "is_inconclusive": outcome.is_inconclusive(),
         "explanation": outcome.service.as_ref().map(|service| &service.explanation),
         "records": {
             "acknowledged": times(&records.acknowledged), "consumed": times(&records.consumed),
         },
         "delays": { "writes": series(writes, 1_000), "reads": series(reads, 1_000), "lag": series(lag, 1) },
-        "affected": affected, "fates": outcome.fates,
+        "affected": affected, "accounting": outcome.fates,
         "timeline": timeline(scenario, &outcome.recorded, micros(outcome.setup_seconds)),
     })
 }

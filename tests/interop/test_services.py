@@ -265,7 +265,7 @@ def test_share_consumer_decides_the_fate_of_a_failed_write(sim, reaction, has_de
     """)
     passes = fate in ("processed", "dead_lettered")
     stdout, _ = sim.run("run", "share.toml", "--seeds", 1, "-o", "json", exits=(0 if passes else FAILED,))
-    assert json.loads(stdout)["results"][0]["fates"]["reads"]["fates"] == {fate: 4}
+    assert json.loads(stdout)["results"][0]["accounting"]["reads"]["counts"] == {fate: 4}
 
 
 @pytest.mark.parametrize(

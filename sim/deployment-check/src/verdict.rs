@@ -82,6 +82,7 @@ pub(crate) struct CheckVerdict {
     /// The static weaknesses, and then those that runs have shown.
     pub weaknesses: Vec<Weakness>,
     /// The open doubts, one for each id and value.
+    #[serde(rename = "open_questions")]
     pub doubts: Vec<Doubt>,
     /// The waivers that have removed a doubt.
     pub accepted: SortedSet<Waiver>,

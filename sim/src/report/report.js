@@ -102,7 +102,7 @@ function renderVerdict() {
       ["What happened", sentence(failure.what)],
     );
   }
-  rows.push(...run.doubts.map((doubt) => ["Doubt", `${doubt}.`]));
+  rows.push(...run.open_questions.map((question) => ["Open question", `${question}.`]));
   if (mutant) {
     const name = element("span", "muted", ` Mutant ${mutant.name}`);
     rows.push(["Injected bug", sentence(mutant.about ?? "not described in this build"), name]);
@@ -147,8 +147,8 @@ function renderLegend() {
   }
 }
 
-function fatesRow([name, { total, fates }]) {
-  const parts = Object.entries(fates).map(([fate, count]) => `${count} ${fate.replace("_", " ")}`);
+function accountingRow([name, { total, counts }]) {
+  const parts = Object.entries(counts).map(([result, count]) => `${count} ${result.replace("_", " ")}`);
   return total && [capitalized(name), `${total} = ${parts.join(" + ")}`];
 }
 
@@ -156,7 +156,7 @@ function renderDetails() {
   const others = findings.filter((finding) => !headFindings.includes(finding));
   addRows(byId("details"), [
     ...others.map((finding) => findingRow(capitalized(finding.outcome.replaceAll("_", " ")), finding)),
-    ...Object.entries(run.fates ?? {}).map(fatesRow),
+    ...Object.entries(run.accounting ?? {}).map(accountingRow),
     ...run.caveats.map((caveat) => ["Caveat", caveat]),
     ...run.omitted_steps.map((step) => ["Omitted step", step]),
     ["Replay", element("code", "", `gregor sim replay ${run.token}`)],

@@ -51,7 +51,7 @@ pub struct RunSummary {
     /// The causes of the outcomes that are not zero.
     pub findings: Vec<Finding>,
     /// The reasons why Kafka might do worse.
-    #[serde(default)]
+    #[serde(default, rename = "questions")]
     pub doubts: RunDoubts,
     /// What else limits the result.
     #[serde(default)]

@@ -36,7 +36,7 @@ pub enum RecordRemoval {
 macro_rules! outcomes {
     ($($(#[$doc:meta])* $key:ident: $name:ident $field:ident $is_time:tt,)*) => {
         /// The outcomes of one run. A value is `None` if the run lacks the clients to measure it, or ended too early.
-        /// `docs/scenarios.md` defines them.
+        /// `docs/scenario-outcomes.md` defines them.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         pub struct Outcomes {
             $($(#[$doc])* pub $field: Option<u64>,)*

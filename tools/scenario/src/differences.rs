@@ -151,33 +151,6 @@ impl Scenario {
     }
 }
 
-const INTRODUCTION: &str = "\
-# Differences from Kafka in a scenario
-
-A [scenario](scenarios.md) runs gregor's brokers, which handle some situations differently from Apache Kafka on purpose.
-`defaults = \"kafka\"`, the default of a scenario file, selects Kafka's behaviour where gregor has it. Where it does not, a
-run that the difference concerns says so. A *doubt* makes the run [inconclusive](inconclusive.md) if the scenario limits one
-of its outcomes, and a *note* never does. *Availability* stands for outages, latencies, `lag`, `failed` and `acknowledged`.
-
-[Scenarios on Apache Kafka](kafka-comparison.md) compares predictions with measurements, and
-[Compatibility](interop.md#responses-compared-with-kafkas) has the differences between single responses. `make bless`
-generates this page.
-
-| Situation | gregor | Kafka | `defaults = \"kafka\"` |
-|---|---|---|---|
-";
-
-const KEYS_INTRODUCTION: &str = "
-## Properties that a run does not model
-
-These properties of servers, topics and groups raise a doubt, whose id is the key. So do the keys of other products, such
-as `confluent.placement.constraints`. The other keys of Kafka either apply to a run, or concern addresses, credentials,
-metrics and housekeeping.
-
-| Property | A doubt if | About |
-|---|---|---|
-";
-
 /// Names outcomes for the page.
 pub(crate) fn list_outcomes(outcomes: &[OutcomeName]) -> String {
     if outcomes == OutcomeName::ALL {
@@ -201,7 +174,7 @@ impl Treatment {
             }
             Keeps(key) => format!("Keeps the default of `{key}`, with which a run does not differ."),
             Kinder { id, when, outcomes, .. } => {
-                format!("**The doubt `{id}`** about {}{}.", list_outcomes(outcomes), only_if(when))
+                format!("**The open question `{id}`** about {}{}.", list_outcomes(outcomes), only_if(when))
             }
             Harsher(when) => format!("A note{}.", only_if(when)),
             Varies { when, outcomes } => {
@@ -211,14 +184,19 @@ impl Treatment {
     }
 }
 
-/// Returns the page of the differences, in Markdown.
-pub fn page() -> String {
+/// Returns the table of the differences, in Markdown.
+pub fn situations_table() -> String {
     let row = |Difference { subject, gregor, kafka, treatment }: &Difference| {
         let treatment = treatment.describe();
         format!("| {}{} | {gregor} | {kafka} | {treatment} |\n", subject[..1].to_uppercase(), &subject[1..])
     };
     let rows: String = ALL.iter().map(row).collect();
-    format!("{INTRODUCTION}{rows}{KEYS_INTRODUCTION}{}", server_keys::rows())
+    format!("| Situation | gregor | Kafka | `defaults = \"kafka\"` |\n|---|---|---|---|\n{rows}")
+}
+
+/// Returns the table of the properties that a run does not model, in Markdown.
+pub fn properties_table() -> String {
+    format!("| Property | An open question if | About |\n|---|---|---|\n{}", server_keys::rows())
 }
 
 #[cfg(test)]

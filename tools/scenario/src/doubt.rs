@@ -1,5 +1,6 @@
 //! Pure. The reasons why Kafka might do worse than a run did. A run that meets its expectations is `ok` only if no such
-//! doubt concerns one of them, and otherwise `INCONCLUSIVE`.
+//! doubt concerns one of them, and otherwise `INCONCLUSIVE`. Output, files and guides call a doubt an *open question*,
+//! and a waiver an *accepted* one.
 //!
 //! | Source | Example | Decided in |
 //! |---|---|---|
@@ -50,7 +51,7 @@ const OUTAGE_MIN_MS: u64 = 100;
 
 /// A reason why Kafka might do worse than a run did. It displays as one line, with the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table that gregor has written")]
 pub struct Doubt {
     /// The name by which a [`Waiver`] refers to it: a property, or a word such as `full-disk`.
     pub id: String,
@@ -126,16 +127,16 @@ impl fmt::Display for Doubt {
     }
 }
 
-/// A doubt that you have looked into, and that no longer makes a run inconclusive.
+/// An open question that you have looked into, and that no longer makes a run inconclusive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename = "AcceptedQuestion", expecting = "a table with an id and a reason")]
 pub struct Waiver {
-    /// The id of the doubt, which an inconclusive run prints.
+    /// The id of the question, which an inconclusive run prints.
     pub id: String,
-    /// The value of the doubt, in quotes, if it has one. When the value changes, the waiver no longer applies.
+    /// The value that the run prints with the id, if any, in quotes. When it changes, the question is open again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub value: String,
-    /// Why the result holds all the same. Each run that needs the waiver repeats this.
+    /// Why the result holds all the same. Each run that raises the question repeats this.
     pub reason: String,
 }
 
@@ -147,7 +148,7 @@ impl Waiver {
 
     pub(crate) fn check(&self) -> Result<(), InvalidValue> {
         if !self.reason.contains(char::is_alphanumeric) {
-            let message = format!("the waiver of '{}' has no reason: write why the result holds", self.id);
+            let message = format!("the accepted question '{}' has no reason: write why the result holds", self.id);
             return Err(InvalidValue::at(&["reason"], message));
         }
         Ok(())

@@ -132,12 +132,12 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-internal" = true))]
     pub generated: Option<Generated>,
-    /// The doubts that do not make a run inconclusive, each as `{ id = "..", value = "..", reason = ".." }`.
+    /// The open questions that you accept, each as `{ id = "..", value = "..", reason = ".." }`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accept: Vec<doubt::Waiver>,
-    /// The simulator writes this when it saves a run. It has the doubts about the inputs that the saved scenario no
-    /// longer contains, so that a replay has the same verdict.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// The simulator writes this when it saves a scenario. It has the open questions about the inputs that the saved
+    /// scenario no longer contains, so that its runs have the same verdict.
+    #[serde(default, rename = "open_questions", skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<serde_json::Value>")]
     #[schemars(extend("x-internal" = true))]
     pub doubts: Vec<doubt::Doubt>,

@@ -37,7 +37,7 @@ const TABLES: [(&str, &str); 10] = [
     ("[workload.quotas]", "ClientQuotas"),
     ("[[timeline]]", "TimelineStep"),
     ("[expect]", "Expect"),
-    ("[[accept]]", "Waiver"),
+    ("[[accept]]", "AcceptedQuestion"),
     ("[generated]", "Generated"),
     ("copied_from", "CopiedProperties"),
 ];
@@ -218,18 +218,6 @@ fn write_tables(page: &mut String, internal: bool) -> std::fmt::Result {
     Ok(())
 }
 
-fn write_reference(page: &mut String) -> std::fmt::Result {
-    write_tables(page, false)?;
-    writeln!(
-        page,
-        "\n## Client properties\n\nA run uses these keys of each [library](client-libraries.md), with these defaults."
-    )?;
-    for library in Library::ALL {
-        write_library_keys(page, library)?;
-    }
-    Ok(())
-}
-
 fn write_library_keys(page: &mut String, library: Library) -> std::fmt::Result {
     let profile = library.profile();
     writeln!(page, "\n### {}\n", library.title())?;
@@ -246,17 +234,23 @@ fn write_library_keys(page: &mut String, library: Library) -> std::fmt::Result {
     }
     writeln!(page, "- Not modelled: `{}`.", Vec::from_iter(profile.unmodelled.keys().cloned()).join("`, `"))?;
     let capacity = Vec::from_iter(profile.capacity.names()).join("`, `");
-    writeln!(page, "- Not modelled, with a doubt only about latency and lag: `{capacity}`.")
+    writeln!(page, "- Not modelled, and can affect only latency and lag: `{capacity}`.")
 }
 
-/// Returns the reference page for users, in Markdown.
-pub fn reference() -> String {
-    let mut page = "# Scenario reference\n\nThe keys and faults of a scenario file. [Scenarios](scenarios.md) explains \
-                    how to use them. Those that exist to test\ngregor itself are on [another page](scenario-internals.md). \
-                    `make bless` generates both, and\n[the JSON Schema](scenario.schema.json).\n"
-        .to_owned();
-    write_reference(&mut page).expect("writing to a string does not fail");
-    page
+/// Returns the sections of the reference with the keys and the faults for users, in Markdown.
+pub fn keys_and_faults() -> String {
+    let mut text = String::new();
+    write_tables(&mut text, false).expect("writing to a string does not fail");
+    text
+}
+
+/// Returns the sections of the reference with the keys of each client library, in Markdown.
+pub fn client_properties() -> String {
+    let mut text = String::new();
+    for library in Library::ALL {
+        write_library_keys(&mut text, library).expect("writing to a string does not fail");
+    }
+    text
 }
 
 const INTERNALS_INTRODUCTION: &str = r#"# Scenario internals

@@ -214,8 +214,9 @@ fn messages_and_reference_show_no_internal_word() {
     let kind = Scenario::parse("workload = [{ kind = 'xyzzy' }]").unwrap_err().message;
     assert!(kind.ends_with("write one of produce, consume, group, share, transact, pipeline, service"), "{kind}");
     assert!(errors[0].contains("seeds") && errors[1].contains("power-loss"), "{errors:?}");
+    let reference = schema::keys_and_faults() + &schema::client_properties();
     for word in ["stress", "header-flip", "reread", "slowdown"] {
-        assert!(!errors.concat().contains(word) && !schema::reference().contains(word), "{word}");
+        assert!(!errors.concat().contains(word) && !reference.contains(word), "{word}");
         assert!(schema::internals().contains(word) && schema::json().contains(word), "{word}");
     }
 }

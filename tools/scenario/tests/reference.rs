@@ -4,7 +4,16 @@
 
 use gregor_scenario::{FileContext, Variant, differences, load, schema};
 use history::outcomes::OutcomeName;
-use std::{env, fs, path::Path};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+const START: &str = "<!-- `make bless` generates the text from here to the next comment. -->\n";
+const END: &str = "<!-- The generated text ends here. -->\n";
+
+/// Names of types that users should not have to learn. They read "open question" and "accepted question" instead.
+const INTERNAL_TERMS: [&str; 2] = ["doubt", "waiver"];
 
 const INCIDENTS: &str = "\
 # Incidents
@@ -63,16 +72,40 @@ fn incidents_page() -> String {
     })
 }
 
+fn path_in_docs(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name)
+}
+
+/// Returns a page that is partly written by hand, with these texts between its pairs of comments.
+fn with_generated_parts(name: &str, parts: &[String]) -> String {
+    let page = fs::read_to_string(path_in_docs(name)).expect("the page is readable");
+    let mut renewed = String::new();
+    let mut rest = page.as_str();
+    for part in parts {
+        let (before, from_start) = rest.split_once(START).expect("a comment marks the start of each generated part");
+        let (_, after) = from_start.split_once(END).expect("a comment marks the end of each generated part");
+        renewed += &format!("{before}{START}\n{}\n\n{END}", part.trim());
+        rest = after;
+    }
+    renewed + rest
+}
+
 #[test]
 fn schema_and_reference_match_scenario_types() {
+    let reference = [schema::keys_and_faults(), schema::client_properties()];
+    let tables = [differences::situations_table(), differences::properties_table()];
     for (name, text) in [
         ("scenario.schema.json", schema::json()),
-        ("scenario-reference.md", schema::reference()),
+        ("scenario-reference.md", with_generated_parts("scenario-reference.md", &reference)),
         ("scenario-internals.md", schema::internals()),
-        ("differences.md", differences::page()),
+        ("differences.md", with_generated_parts("differences.md", &tables)),
         ("incidents.md", incidents_page()),
     ] {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
+        for term in INTERNAL_TERMS {
+            assert!(!text.to_lowercase().contains(term), "docs/{name} would have the internal term '{term}'");
+        }
+
+        let path = path_in_docs(name);
         if env::var_os("GREGOR_BLESS").is_some() {
             fs::write(&path, &text).expect("the file is writable");
         }

@@ -162,12 +162,12 @@ impl FinishedRun<'_> {
             "violations": outcome.violations(),
             "faults_injected": outcome.faults_injected(),
             "outcomes": outcome.outcomes,
-            "fates": outcome.fates,
+            "accounting": outcome.fates,
             "verdict": self.verdict(),
             "missed": outcome.missed,
             "findings": outcome.findings,
             "advice": advice::to_json(&self.trials),
-            "doubts": outcome.doubts,
+            "questions": outcome.doubts,
             "caveats": outcome.caveat_sentences(),
             "omitted_steps": outcome.omission_sentences(),
             "withheld_faults": outcome.withheld_faults,
@@ -620,9 +620,11 @@ pub(super) mod tests {
         let selected = selected();
         let report = BatchReport::new(BatchCommand::Run, &selected, vec![doubted(1, None), result(2, None)]);
         for text in [report.text(), report.markdown()] {
-            assert!(text.contains("0 failed, 1 inconclusive") && text.contains("Doubt: cause: remedy."), "{text}");
+            assert!(text.contains("0 failed, 1 inconclusive"), "{text}");
+            assert!(text.contains("Open question: cause: remedy."), "{text}");
         }
         assert_eq!(report.document()["results"][0]["passed"], false);
+        assert_eq!(report.document()["results"][0]["questions"]["open"][0]["id"], "id");
         assert!(crate::commands::junit::xml(&report).contains("errors=\"1\""));
         assert_eq!(crate::commands::batch::exit_code(&report.runs), 7);
 
@@ -632,7 +634,7 @@ pub(super) mod tests {
             vec![doubted(1, None), doubted(2, Some(FailureKind::Expectation))],
         );
         assert_eq!(report.runs[1].status(), results::FAIL);
-        assert!(!report.runs[1].explanation().concat().contains("Doubt"));
+        assert!(!report.runs[1].explanation().concat().contains("Open question"));
         assert_eq!(crate::commands::batch::exit_code(&report.runs), 1);
     }
 

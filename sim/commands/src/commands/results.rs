@@ -32,7 +32,7 @@ pub fn doubt_paragraphs(failure: Option<&RunFailure>, doubts: &RunDoubts) -> Vec
     if failure.is_some() {
         return Vec::new();
     }
-    doubts.open.iter().map(|doubt| format!("Doubt: {doubt}.")).collect()
+    doubts.open.iter().map(|doubt| format!("Open question: {doubt}.")).collect()
 }
 
 /// Returns what a run with this failure does, as a predicate: `misses the expectation for 'lost'`.

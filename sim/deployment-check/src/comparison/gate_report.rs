@@ -228,7 +228,7 @@ impl<'a> GateReport<'a> {
             "cured": self.findings.cured,
             "prices": Vec::from_iter(self.findings.prices.iter().map(entry)),
             "unconfirmed": Vec::from_iter(self.findings.unconfirmed.iter().map(entry)),
-            "old_doubts": self.old_doubts,
+            "old_questions": self.old_doubts,
             "all_weaknesses": self.weaknesses,
         })
     }

@@ -36,8 +36,8 @@ pub(super) fn example() -> StarterScenario {
 pub(super) fn from_scenario(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
     let mut starter = render(scenario, notes);
     if !scenario.doubts.is_empty() {
-        let tables =
-            toml::to_string(&SortedMap::from([("doubts", &scenario.doubts)])).expect("doubts serialize to TOML");
+        let document = SortedMap::from([("open_questions", &scenario.doubts)]);
+        let tables = toml::to_string(&document).expect("doubts serialize to TOML");
         starter.text += &format!("\n# Settings of your cluster that can make a run inconclusive.\n{tables}");
     }
     starter

@@ -66,6 +66,7 @@ pub struct Tally {
     /// How many there are.
     pub total: u64,
     /// How many have each fate.
+    #[serde(rename = "counts")]
     pub fates: SortedMap<Fate, u64>,
 }
 
@@ -113,7 +114,7 @@ impl Fates {
         {
             let sum: u64 = tally.fates.values().sum();
             if sum != tally.total {
-                return Err(format!("{} {name} have {sum} fates: {:?}", tally.total, tally.fates));
+                return Err(format!("{} {name} have {sum} results: {:?}", tally.total, tally.fates));
             }
         }
         Ok(())

@@ -328,7 +328,7 @@ fn only_reader_that_starts_at_the_end_owes_nothing_from_before_it_joined() {
 fn fates_do_not_add_up_without_evidence() {
     let check = |history: History| history.final_read(0, &[0]).fates.unwrap().check();
     assert_eq!(check(History::default().write(&[None])), Ok(()));
-    assert!(check(History::default().send(0, 0, None)).unwrap_err().starts_with("1 sends have 0 fates"));
+    assert!(check(History::default().send(0, 0, None)).unwrap_err().starts_with("1 sends have 0 results"));
     assert!(check(History::default().write(&[None]).acknowledge(1, 0)).unwrap_err().starts_with("1 sends have 2"));
     assert!(check(History::default().start(2, true).write(&[None])).unwrap_err().starts_with("1 reads have 0"));
 }

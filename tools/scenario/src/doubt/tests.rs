@@ -53,6 +53,7 @@ fn waiver_needs_reason_and_ends_when_value_changes() {
     let waiver = load_with("", "num.io.threads=2").unwrap().doubts[0].waiver();
     let lines = format!("expect.lag = 0\naccept = [{waiver}]");
     assert!(load_with(&lines, "").unwrap_err().contains("has no reason"));
+    assert!(load_with("accept = ['dns']", "").unwrap_err().contains("expected a table with an id and a reason"));
 
     let lines = lines.replace("...", "measured");
     assert_eq!(open(&lines, "num.io.threads=2", &run), "");
