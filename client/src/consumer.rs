@@ -40,7 +40,7 @@ pub use membership::options::{
 };
 pub use membership::{ConsumerGroupMetadata, Generation, GroupError, MemberId};
 pub use options::{ConsumerOptions, IsolationLevel};
-pub use positions::{FetchPosition, OffsetResetStrategy, PositionError, PositionRules};
+pub use positions::{FetchPosition, FetchStall, OffsetResetStrategy, PositionError, PositionRules};
 
 use crate::ClientError;
 use crate::cluster::{Cluster, Leader};
@@ -276,6 +276,12 @@ impl Consumer {
     /// Returns the position of the next record, or `None` before it is resolved or after a position error.
     pub fn position(&self, partition: &PartitionName) -> Option<FetchPosition> {
         self.shared.state.lock().positions.position(partition)
+    }
+
+    /// Returns the partitions whose fetches get errors, or none of the records that the broker has, sorted. The consumer
+    /// retries them, and a poll does not report them.
+    pub fn stalls(&self) -> Vec<(PartitionName, FetchStall)> {
+        self.shared.state.lock().positions.stalls().map(|(tp, stall)| (tp.clone(), stall)).collect()
     }
 
     /// Returns up to `max_poll_records` records. If none are buffered, waits for the first ones until the timeout.

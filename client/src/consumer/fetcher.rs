@@ -175,18 +175,27 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
             tracing::debug!(%broker, %error, "fetch request failed");
             SortedMap::new()
         });
+        // A partition also gets nothing when the others have filled the response, or when the client is throttled.
+        let is_empty = |data: &PartitionData| data.records.as_ref().is_none_or(Bytes::is_empty);
+        let has_room = throttled_until.is_none() && results.values().all(|(_, data)| is_empty(data));
         for (request, position) in requests {
             let data = results.remove(&request.tp);
             let outcome = data.map(|data| read_partition(&shared, &request, position, data));
             let code = match outcome {
                 Some(FetchResult::Records(buffered)) => {
+                    state.positions.on_served_fetch(&request.tp, request.token);
                     if state.positions.is_current(&request.tp, request.token) {
                         state.fetch_buffer.push_back(*buffered);
                     }
                     shared.backoff_ms(state, broker, false);
                     continue;
                 }
-                Some(FetchResult::Empty) => {
+                Some(FetchResult::Empty { is_at_end }) => {
+                    if is_at_end {
+                        state.positions.on_served_fetch(&request.tp, request.token);
+                    } else if has_room {
+                        state.positions.on_unserved_fetch(&request.tp, request.token, None, now());
+                    }
                     state.positions.on_empty_fetch(&request.tp, request.token);
                     shared.backoff_ms(state, broker, false);
                     continue;
@@ -202,7 +211,10 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
                     state.positions.on_divergence(&request.tp, request.token, (leader_epoch, offset));
                     continue;
                 }
-                Some(FetchResult::Failed(code)) => Some(code),
+                Some(FetchResult::Failed(code)) => {
+                    state.positions.on_unserved_fetch(&request.tp, request.token, Some(code), now());
+                    Some(code)
+                }
                 None => None,
             };
             sometimes!(request.replica.follower().is_some(), "consumer fell back from a follower to the leader");
@@ -229,7 +241,9 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
 /// The fetch result of one partition.
 enum FetchResult {
     Records(Box<BufferedFetch>),
-    Empty,
+    Empty {
+        is_at_end: bool,
+    },
     /// The leader named this preferred read replica.
     Redirected(BrokerId),
     Diverged(LeaderEpoch, Offset),
@@ -345,7 +359,12 @@ fn read_partition(
     }
     let bytes: Bytes = data.records.unwrap_or_default();
     if bytes.is_empty() {
-        return BrokerId::from_wire(data.preferred_read_replica.0).map_or(FetchResult::Empty, FetchResult::Redirected);
+        let end = match shared.options.isolation_level {
+            IsolationLevel::ReadUncommitted => data.high_watermark,
+            IsolationLevel::ReadCommitted => data.last_stable_offset,
+        };
+        let empty = FetchResult::Empty { is_at_end: position.offset.0 >= end };
+        return BrokerId::from_wire(data.preferred_read_replica.0).map_or(empty, FetchResult::Redirected);
     }
     let aborted = data.aborted_transactions.unwrap_or_default();
     let aborted = aborted.iter().map(|aborted| (aborted.producer_id.into(), Offset(aborted.first_offset))).collect();

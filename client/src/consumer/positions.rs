@@ -6,8 +6,10 @@
 
 mod partition_state;
 mod read_replica;
+mod stall;
 
 pub use read_replica::ReadReplica;
+pub use stall::FetchStall;
 
 use crate::PartitionName;
 use crate::cluster::Leader;
@@ -294,6 +296,7 @@ impl SubscriptionState {
             fetched_from: None,
             read_replica: ReadReplica::Leader,
             rejected: None,
+            stall: None,
             former,
         };
         self.partitions.insert(tp.clone(), tracked);

@@ -1,6 +1,6 @@
 //! Pure. The fetch state of one assigned partition, and the request that it needs next.
 
-use super::{FetchPosition, FetchToken, OffsetResetStrategy, ReadReplica, RequestKind};
+use super::{FetchPosition, FetchStall, FetchToken, OffsetResetStrategy, ReadReplica, RequestKind};
 use crate::cluster::Leader;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, TopicId};
@@ -51,6 +51,8 @@ pub(super) struct PartitionState {
     pub read_replica: ReadReplica,
     /// The position that the leader of `requested_in` rejected as out of range, until its reset completes.
     pub rejected: Option<FetchPosition>,
+    /// The fetches that were not served, since the last one that was.
+    pub stall: Option<FetchStall>,
     /// `state` and `validated_in` under earlier topic ids. An id can return if stale metadata had replaced it.
     pub former: SortedMap<TopicId, (State, LeaderEpoch)>,
 }

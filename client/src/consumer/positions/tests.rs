@@ -74,6 +74,30 @@ fn consuming() -> Fixture {
 }
 
 #[test]
+fn stall_lasts_until_fetch_is_served_or_application_seeks() {
+    let mut fixture = consuming();
+    let token = fixture.requested(RequestKind::Fetch(at(10, Some(4))));
+    let positions = &mut fixture.positions;
+    let stall = |positions: &SubscriptionState| {
+        positions.stalls().next().map(|(_, stall)| (stall.offset, stall.error, stall.duration.as_secs()))
+    };
+    let error = Some(ErrorCode::KafkaStorageError);
+
+    positions.on_unserved_fetch(&partition(0), token, error, NOW);
+    positions.on_unserved_fetch(&partition(0), token, None, NOW.plus(6_000));
+    assert_eq!(stall(positions), Some((Offset(10), error, 6)));
+
+    positions.on_served_fetch(&partition(0), token);
+    assert_eq!(stall(positions), None);
+    positions.on_unserved_fetch(&partition(0), token, None, NOW.plus(9_000));
+    assert_eq!(stall(positions), Some((Offset(10), None, 0)));
+
+    positions.seek(&partition(0), at(20, None));
+    positions.on_unserved_fetch(&partition(0), token, error, NOW.plus(9_000));
+    assert_eq!(stall(positions), None);
+}
+
+#[test]
 fn new_partition_starts_by_reset_strategy() {
     consuming();
     let mut fixture = Fixture::new(Some(OffsetResetStrategy::Latest));
