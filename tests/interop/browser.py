@@ -79,6 +79,19 @@ class Console:
         if fields.get("from") != "live":
             expect(self.page.locator("#results")).to_have_attribute("data-state", "done")
 
+    def next_page(self):
+        """Follows the link to the next page of records, and waits for the end of its search."""
+        with self.page.expect_navigation():
+            self.link("Next page")
+        expect(self.page.locator("#results")).to_have_attribute("data-state", "done")
+
+    def copy(self, name):
+        """Presses the button with this name, and returns what it has put into the clipboard."""
+        self.page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+        self.page.evaluate("navigator.clipboard.writeText('')")
+        self.button(name)
+        return self.page.evaluate("navigator.clipboard.readText()")
+
     def download(self, name, directory):
         with self.page.expect_download() as started:
             self.page.get_by_role("link", name=name).click()

@@ -136,7 +136,9 @@ def drive_topics(console, bootstrap):
     expect(console.dialog).to_contain_text("INVALID_CONFIG")
     console.fill(value=7_200_000)
     console.confirm("gregor config set segment.ms=7200000 --topic=orders", "Changed segment.ms")
-    expect(console.row("segment.ms")).to_contain_text("7200000")
+    expect(console.row("segment.ms")).to_contain_text("7200000 2 hours")
+    expect(console.row("retention.ms").filter(has_text="this topic")).to_contain_text("-1 no limit")
+    expect(console.row("max.message.bytes")).to_contain_text(re.compile(r"2000000 1\.9\sMiB"))
     console.audit("configuration")
 
     console.link("Messages")
@@ -398,7 +400,98 @@ def test_console_shows_empty_large_binary_and_corrupt_records(start, visit, work
     expect(console.records.locator("pre:visible")).to_contain_text("xneedle")
     console.button("Hex")
     expect(console.records.locator("pre:visible")).to_contain_text("And 983,040 more bytes")
+    expect(console.main.get_by_role("button", name="Copy the value")).to_have_count(0)
     assert console.download("Download", work).read_bytes() == large
+
+
+def payments(count):
+    """Returns records with compact JSON, of which each tenth has failed."""
+    records = []
+    for number in range(count):
+        status = "FAILED" if number % 10 == 0 else "PAID"
+        value = {"id": number, "status": status, "payer": {"name": "Müller"}, "items": [{"sku": HOSTILE}, {"sku": "lamp"}]}
+        text = json.dumps(value, separators=(",", ":"))
+        records.append({"key": f"P-{number}", "value": text, "partition": number % 3, "headers": {"trace-id": str(number)}})
+    return records
+
+
+def test_console_finds_filters_and_copies_json(start, visit, work):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "payments", "-p", 3)
+    records = payments(300)
+    produce(cluster.bootstrap, "payments", [*records, {"value": "no JSON", "partition": 1}, {"key": "P-1", "partition": 1}])
+    consume = lambda *options: cluster("consume", "payments", "--from-beginning", "--exit", *options).splitlines()
+    console = visit(cluster.url + "/messages?topic=payments")
+
+    console.search(filter='.headers["trace-id"] == 70')
+    console.records.locator("summary").click()
+    shown = console.copy("Copy the value")
+    assert shown == json.dumps(json.loads(records[70]["value"]), indent=2)
+    assert console.copy("Copy the key") == "P-70"
+    assert [console.copy("Copy record")] == consume("--filter", '.key == "P-70"', "-o", "json")
+
+    # One line of the opened record, several of them, and a name that the record has with an escape.
+    lines = shown.splitlines()
+    for text, count in (lines[2], 30), (" ".join(lines[1:5]), 1), ('"FAILED", "payer": { "name": "Müller"', 30):
+        console.search(filter="", text=text)
+        expect(console.records.locator("mark")).to_have_count(count)
+        assert len(consume("--grep", text)) == count
+
+    condition = '.value.status == "FAILED" and .value.id >= 250 and .value.items[].sku == "lamp"'
+    columns = [".value.id", ".value.payer.name", ".value.items[].sku", ".value.missing"]
+    console.search(**{"from": "oldest", "partition": 1, "text": "", "filter": condition, "columns": ", ".join(columns)})
+    expect(console.page.locator(".record-heading .cells > *")).to_have_text(columns)
+    expect(console.records.locator(".key")).to_have_text(["P-250", "P-280"])
+    expect(console.records.first.locator(".cells > *")).to_have_text(["250", "Müller", f"{HOSTILE}, lamp", "null"])
+    console.audit("columns")
+    command = console.copy("Copy the command").replace("gregor", str(cluster.gregor), 1)
+    assert run("bash", "-c", command).splitlines() == [records[250]["value"], records[280]["value"]]
+    assert len(console.download("Export as JSON lines", work).read_text().splitlines()) == 2
+    console.search(filter=".value.status == null", columns="")
+    expect(console.records.locator(".value")).to_have_text(["no JSON", "null"])
+
+    for fields, advice in [
+        ({"filter": '.status == "FAILED"'}, "Invalid filter: write .value.status instead of .status"),
+        ({"filter": "def f: f; f"}, "only jq's paths, comparisons and tests are supported"),
+        ({"filter": "(" * 500}, "it is too long"),
+        ({"filter": "", "columns": "env"}, "Invalid column: unknown word 'env'"),
+    ]:
+        console.fill(**fields)
+        console.button("Show")
+        expect(console.main).to_contain_text(advice)
+    refused = subprocess.run([cluster.gregor, "consume", "payments", "--filter", ".key = 1"], capture_output=True, text=True)
+    assert (refused.returncode, refused.stderr) == (2, "gregor: invalid filter: write `==` to compare\n")
+
+
+def test_console_lists_each_record_on_exactly_one_page(start, visit):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "payments", "-p", 3, "--config", "retention.ms=-1")
+    # The timestamps are out of order in each partition.
+    times = (1_700_000_000_000 + number * 7919 % 150 for number in range(150))
+    produce(cluster.bootstrap, "payments", [record | {"timestamp": at} for record, at in zip(payments(150), times)])
+    console = visit(cluster.url + "/messages?topic=payments")
+    keys = console.records.locator(".key")
+
+    for origin, condition, expected in [
+        ("newest", "", range(150)),
+        ("oldest", "", range(150)),
+        ("newest", '.value.status == "PAID"', [number for number in range(150) if number % 10]),
+    ]:
+        console.search(**{"from": origin, "filter": condition})
+        listed = keys.all_text_contents()
+        for _ in range(2):
+            console.next_page()
+            listed += keys.all_text_contents()
+        assert sorted(listed) == sorted(f"P-{number}" for number in expected)
+        expect(console.main.get_by_role("link", name="Next page")).to_have_count(0)
+
+    console.link("First page")
+    expect(keys).to_have_text(listed[:50])
+    console.audit("pages")
+    # New records do not shift the next page.
+    produce(cluster.bootstrap, "payments", payments(9))
+    console.next_page()
+    expect(keys).to_have_text(listed[50:100])
 
 
 def test_console_follows_new_partitions_and_warns_of_offset_beyond_log(start, visit):

@@ -112,6 +112,8 @@ def test_commands_and_python_read_each_others_records(shop):
     for topic in FORMATS:
         found = json.loads(shop.consume(topic, "--grep", '"cents":1042', "-o", "json").stdout)
         assert (found["key"], found["value"]) == (order(2), order(1042))
+        for search in ["--grep", '"cents": 1042'], ["--filter", ".key.price.cents > 1 and .value.price.cents < 1043"]:
+            assert json.loads(shop.consume(topic, *search).stdout) == order(1042)
         assert shop.consume(topic, "--raw").stdout.startswith("\0")
 
         key, value = f"{found['key_schema_id']}{MESSAGE[topic]}", f"{topic}-value{MESSAGE[topic]}"
@@ -191,7 +193,9 @@ def test_console_shows_finds_and_produces_each_format(shop, visit):
     console = visit(shop.local.url)
     for topic, name in FORMATS.items():
         console.section("Messages")
-        console.search(topic=topic, text='"cents":1042')
+        console.search(topic=topic, filter=".value.price.cents > 1041", columns=".value.item, .key.price.cents")
+        expect(console.records.locator(".cells > *")).to_have_text(["lamp", "3", "lamp", "2"])
+        console.search(filter="", columns="", text='"price": { "cents": 1042')
         expect(console.records).to_have_count(1)
         console.records.locator("summary").click()
         expect(console.records.locator("[data-pane=JSON]").last).to_have_text(json.dumps(order(1042), indent=2))
@@ -279,6 +283,8 @@ def test_console_registers_compares_and_deletes_schemas(start, visit):
     console.section("Messages")
     console.search(topic="events")
     expect(console.records).to_contain_text("1970-01-01 00:00:00.001")
+    console.search(text='"at": "1970-01-01 00:00:00.001"')
+    expect(console.records.locator("mark")).to_have_text('"at":"1970-01-01 00:00:00.001"')
     console.records.locator("summary").click()
     expect(console.records.locator("pre:visible")).to_contain_text("1970-01-01 00:00:00.001")
     console.audit("schema-times")

@@ -237,13 +237,20 @@ def test_clients_read_offloaded_records_through_faults(cluster, minio, require, 
         eventually("the preferred leader", lambda: orders.describe()["leader"] == first)
 
     with check("an outage delays neither writes nor local reads, and is reported"):
+        consume = [cluster.gregor, "consume", "orders", "-b", cluster.bootstrap]
+        # This waits until the new leader knows its earliest offset, and downloads no record.
+        run(*consume, "--exit")
         minio.kill()
+        command = ["timeout", "120", *consume, "--from-beginning", "-n", "1"]
+        consumer = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         since = orders.written
         orders.write(3)
         orders.assert_librdkafka_reads(since, offset=end)
         eventually("the doctor's line", lambda: "tiered storage of orders-0" in doctor(cluster))
         assert SECRET not in doctor(cluster)
+        assert any(line.startswith("gregor: waiting: cannot read orders-0 at offset 0: ") for line in consumer.stderr)
         minio.start()
+        assert consumer.communicate()[0] == "0\n"
         orders.await_offloaded()
         assert_all_clients_read(orders, downloads)
 

@@ -1,99 +1,75 @@
-//! The search in records, and the JSON form of what it finds.
+//! The search in records, by a text or by their fields, and the JSON form of what it finds.
 
+mod expression;
+mod fields;
+mod jq;
 mod json;
+mod json_node;
+mod text_search;
 
+pub use fields::{FieldColumn, FieldFilter};
 pub use json::write_json;
+pub use text_search::TextSearch;
 
-use client::RecordHeader;
-use memchr::memmem::Finder;
-use regex::bytes::{Regex, RegexBuilder};
-use std::ops::Range;
+use crate::schema_registry::{DecodedRecord, RecordDecoder, RecordPart, UndecodedRecords};
 
-/// The most memory that a compiled regular expression may take. At worst, the time for each byte grows with it.
-const REGEX_BYTES_MAX: usize = 32 << 10;
-
-/// Selects the records that have a text in their key, their value, or the key or the value of a header.
+/// Selects the records that have a text, whose fields meet a condition, or both.
 #[derive(Clone, Debug)]
 pub struct RecordFilter {
-    pattern: Pattern,
-    is_regex: bool,
-}
-
-#[derive(Clone, Debug)]
-enum Pattern {
-    Exact(Box<Finder<'static>>),
-    Regex(Regex),
+    text: Option<TextSearch>,
+    fields: Option<FieldFilter>,
 }
 
 impl RecordFilter {
-    /// Compiles a search for `text`. The classes of a regular expression, such as `\w`, are those of ASCII, and `.` is
-    /// any byte.
-    ///
-    /// # Errors
-    /// One line that says why the regular expression is invalid.
-    pub fn new(text: &str, is_regex: bool, ignores_case: bool) -> Result<Self, String> {
-        if !is_regex && !ignores_case {
-            return Ok(Self { pattern: Pattern::Exact(Box::new(Finder::new(text).into_owned())), is_regex });
+    /// Returns `None` if there is nothing to filter by.
+    pub fn new(text: Option<TextSearch>, fields: Option<FieldFilter>) -> Option<Self> {
+        (text.is_some() || fields.is_some()).then_some(Self { text, fields })
+    }
+
+    /// Returns the text that a record must have in its key, its value, or the key or the value of a header.
+    pub fn text(&self) -> Option<&TextSearch> {
+        self.text.as_ref()
+    }
+
+    /// Returns whether a record that `decoder` has decoded is known to match. If that depends on a part that cannot be
+    /// decoded, the record is counted in `undecoded`.
+    pub fn matches(
+        &self,
+        record: &DecodedRecord<'_>,
+        decoder: &mut RecordDecoder,
+        undecoded: &mut UndecodedRecords,
+    ) -> bool {
+        let by_text = self.text.as_ref().map_or(Some(true), |text| has_text(record, text, decoder));
+        if by_text == Some(false) {
+            return false;
         }
-        let pattern = if is_regex { text.to_owned() } else { regex::escape(text) };
-        let mut builder = RegexBuilder::new(&pattern);
-        builder.unicode(!is_regex).dot_matches_new_line(true);
-        let built = builder.case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
-        built.map(|regex| Self { pattern: Pattern::Regex(regex), is_regex }).map_err(|error| {
-            let message = error.to_string();
-            let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            format!("invalid regular expression '{text}': {reason}")
-        })
-    }
 
-    /// Returns the position of the first match in `bytes`.
-    pub fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
-        match &self.pattern {
-            Pattern::Exact(finder) => finder.find(bytes).map(|start| start..start + finder.needle().len()),
-            Pattern::Regex(regex) => regex.find(bytes).map(|found| found.range()),
+        let by_fields = self.fields.as_ref().map_or(Some(true), |fields| fields.matches(record));
+        match (by_text, by_fields) {
+            (Some(true), Some(true)) => true,
+            (_, Some(false)) => false,
+            _ => {
+                undecoded.add(record);
+                false
+            }
         }
-    }
-
-    /// Returns whether a record with these parts matches. A null part matches nothing.
-    pub fn matches(&self, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> bool {
-        let has = |part: Option<&[u8]>| part.is_some_and(|bytes| self.find(bytes).is_some());
-        has(value) || has(key) || headers.iter().any(|it| has(Some(it.key.as_bytes())) || has(it.value.as_deref()))
-    }
-
-    /// Returns whether the search is for a plain text. A record can then match only if the bytes of its whole batch
-    /// do, whereas an anchor of a regular expression refers to one part of one record.
-    pub fn is_literal(&self) -> bool {
-        !self.is_regex
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn filter_searches_each_part_of_record_separately() {
-        let headers = [RecordHeader { key: "trace".into(), value: Some("T.9".into()) }];
-        let matches = |text, is_regex, ignores_case| {
-            RecordFilter::new(text, is_regex, ignores_case).unwrap().matches(Some(b"key"), Some(b"\xffA-1"), &headers)
-        };
-        assert!(["ke", "A-1", "trace", "T.9"].into_iter().all(|text| matches(text, false, false)));
-        assert!(!matches("a-1", false, false) && matches("a-1", false, true) && !matches("k.y", false, true));
-        assert!(matches("^.A-1", true, false));
-        assert!(matches("^k.y$", true, false) && !matches("key.*A", true, false));
+/// Returns `None` if the text may be in a part that cannot be decoded.
+fn has_text(record: &DecodedRecord<'_>, text: &TextSearch, decoder: &mut RecordDecoder) -> Option<bool> {
+    let parts = [RecordPart::Key, RecordPart::Value];
+    let [key, value] = parts.map(|part| record.shown(part));
+    if text.matches(key.as_deref(), value.as_deref(), &record.stored.headers) {
+        return Some(true);
     }
 
-    #[test]
-    fn regular_expression_is_refused_only_when_it_is_large() {
-        assert!(RecordFilter::new(r"\w{40}-é.*\d{8}\b", true, true).is_ok());
-        assert!(RecordFilter::new("[a-h][a-p]{2000}", true, false).is_err());
+    // The console shows Avro's times as text. That takes a second decoding, so it is done only where it can match.
+    if text.mentions_time() {
+        let [key, value] = parts.map(|part| decoder.with_times(record, part));
+        if text.matches(key.as_deref(), value.as_deref(), &[]) {
+            return Some(true);
+        }
     }
-
-    #[test]
-    fn invalid_regular_expression_is_reported_in_one_line() {
-        assert_eq!(
-            RecordFilter::new("(a", true, false).unwrap_err(),
-            "invalid regular expression '(a': unclosed group"
-        );
-    }
+    record.failure().is_none().then_some(false)
 }

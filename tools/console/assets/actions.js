@@ -2,6 +2,7 @@
 
 const dialog = document.getElementById("dialog");
 const TOAST_MS = 8000;
+const COPIED_MS = 1500;
 const PREVIEW_DELAY_MS = 200;
 // The actions in progress, which a double click must not repeat.
 const running = new Set();
@@ -110,14 +111,18 @@ dialog.addEventListener("submit", async (event) => {
   showResult(result);
 });
 
-document.addEventListener("click", async ({ target }) => {
+async function copyText(button, text) {
+  button.label ??= button.textContent;
+  await navigator.clipboard.writeText(text);
+  button.textContent = "Copied";
+  setTimeout(() => (button.textContent = button.label), COPIED_MS);
+}
+
+document.addEventListener("click", ({ target }) => {
   const button = target.closest("button");
   const { dialog: address, run, copy, close } = button?.dataset ?? {};
   if (address) openDialog(address);
   if (run) runInBackground(run);
   if (close !== undefined) dialog.close();
-  if (copy === undefined) return;
-  await navigator.clipboard.writeText(copy);
-  button.textContent = "Copied";
-  setTimeout(() => (button.textContent = "Copy"), 1500);
+  if (copy !== undefined) copyText(button, copy);
 });

@@ -42,13 +42,22 @@ function startSearch() {
     if (event.notices !== shownNotices) notices.replaceChildren(fragment((shownNotices = event.notices)));
     if (!event.done) return;
     end("done", event.status);
-    if (part("#more")) part("#more").hidden = !event.full;
+    if (event.more) showPager(results, event.next);
     if (part("#looser")) part("#looser").hidden = list.childElementCount > 0;
   };
   events.onerror = () => end("failed", `The connection to the console was lost. ${status.textContent}`);
   part("#stop").onclick = () => end("stopped", `Stopped: ${found}`);
   list.addEventListener("toggle", ({ target }) => loadDetails(target), true);
-  list.addEventListener("click", ({ target }) => target.dataset.view && showView(target));
+  list.addEventListener("click", ({ target }) => {
+    if (target.dataset.view) showView(target);
+    if (target.matches("[data-copy-view]")) copyText(target, visiblePane(target).textContent);
+  });
+}
+
+// Offers the records after this page. There is no address for the next page if it would be too long.
+function showPager(results, address) {
+  if (address) results.querySelector("#next").href = address;
+  results.querySelectorAll(address ? "#next, #more" : "#no-next, #more").forEach((link) => (link.hidden = false));
 }
 
 async function loadDetails(record) {
@@ -56,8 +65,12 @@ async function loadDetails(record) {
   if (record.open) details.replaceChildren(fragment((await call(details.dataset.load)).html));
 }
 
+const visiblePane = (button) => button.closest(".viewer").querySelector("[data-pane]:not([hidden])");
+
 function showView(button) {
   const [viewer, { view }] = [button.closest(".viewer"), button.dataset];
   viewer.querySelectorAll("[data-view]").forEach((other) => (other.ariaPressed = String(other === button)));
   viewer.querySelectorAll("[data-pane]").forEach((pane) => (pane.hidden = pane.dataset.pane !== view));
+  // A view that omits bytes ends with a note, and must not be copied as if it were whole.
+  viewer.querySelector("[data-copy-view]").hidden = visiblePane(button).childElementCount > 0;
 }

@@ -4,6 +4,7 @@
 
 pub(crate) mod acls;
 pub(crate) mod broker;
+mod config_value;
 pub(crate) mod format;
 pub(crate) mod groups;
 mod highlight;

@@ -8,11 +8,13 @@
 mod export;
 mod isolation;
 mod notices;
+mod paging;
 mod query;
 mod ranking;
 
 pub(crate) use export::{Chunks, write_lines};
 pub(crate) use isolation::isolated;
+pub(crate) use paging::PageStart;
 pub(crate) use query::{LIMITS, ScanStart, SearchQuery};
 pub(crate) use ranking::{Rank, Ranking};
 
@@ -23,7 +25,7 @@ use crate::{
 };
 use administration::{
     health::ProbePlan,
-    records::RecordFilter,
+    records::{RecordFilter, TextSearch},
     schema_registry::{RecordDecoder, may_have_schema},
 };
 use bytes::{Buf, Bytes};
@@ -117,6 +119,8 @@ pub(crate) struct Scan {
     fetched: VecDeque<(usize, Bytes)>,
     /// The number of offsets to read at the start.
     total: f64,
+    /// Where a scan that reads backwards has started in each partition.
+    pub(crate) ends: Vec<(PartitionName, Offset)>,
     /// Whether the last batch belongs to a transaction.
     pub(crate) is_transactional: bool,
     /// The number of rounds of fetches.
@@ -152,17 +156,13 @@ impl Scan {
                 }
                 (Ok(_), Ok(None), _) => continue,
             };
-            let window = match start {
-                ScanStart::Newest => (end - query.limit as i64).max(first)..end,
-                ScanStart::Oldest | ScanStart::Time(_) => first..end,
-                ScanStart::Offset(Offset(offset)) if offset < 0 => end.saturating_add(offset).max(first)..end,
-                ScanStart::Offset(Offset(offset)) => offset.max(first)..end,
-                ScanStart::Live => end..i64::MAX,
-            };
+            let window = first_window(query, &tp, first..end);
             let floor = if start == ScanStart::Newest { first } else { window.start };
             cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
         }
         let total = cursors.iter().map(|cursor| cursor.remaining() as f64).sum();
+        let backwards = cursors.iter().filter(|_| start == ScanStart::Newest);
+        let ends = backwards.map(|cursor| (cursor.tp.clone(), Offset(cursor.window.end))).collect();
         let filter = query.filter.clone();
         let fetched = VecDeque::new();
         let registry = (!query.is_raw).then(|| monitor.options().registry.clone());
@@ -178,6 +178,7 @@ impl Scan {
             yielded_at: time::now(),
             fetched,
             total,
+            ends,
             is_transactional: false,
             round: 0,
             records: 0,
@@ -240,13 +241,18 @@ impl Scan {
         let mut found = Vec::new();
         for record in decoded {
             let record = consumer_record(&tp, &header, record);
-            let undecoded = &mut self.notices.undecoded;
-            if self.filter.as_ref().is_none_or(|filter| self.decoder.decode(&record).matches(filter, undecoded)) {
+            if self.matches(&record) {
                 found.push(record);
             }
             self.allow_cancellation().await;
         }
         Some((index, found))
+    }
+
+    fn matches(&mut self, record: &ConsumerRecord) -> bool {
+        let Some(filter) = &self.filter else { return true };
+        let decoded = self.decoder.decode(record);
+        filter.matches(&decoded, &mut self.decoder, &mut self.notices.undecoded)
     }
 
     /// Returns the wanted records of a batch, or none if the batch as a whole cannot match.
@@ -259,7 +265,7 @@ impl Scan {
         let count = overlap.min(header.record_count.into()).max(0).unsigned_abs();
         self.records += count;
         self.bytes += batch.len() as u64 * count / u64::from(header.record_count.unsigned_abs()).max(1);
-        if self.filter.as_ref().is_some_and(|filter| cannot_match(filter, header, batch)) {
+        if self.filter.as_ref().and_then(RecordFilter::text).is_some_and(|text| cannot_match(text, header, batch)) {
             return Ok(Vec::new());
         }
         let mut decoded = records(batch, BATCH_BYTES_MAX)?;
@@ -371,8 +377,12 @@ impl Scan {
             }
             let cursor = &mut self.cursors[index];
             if bytes.is_empty() && self.start != ScanStart::Live && (has_room || high_watermark <= cursor.next) {
-                // The high watermark of a new leader is behind for a moment.
-                self.fail(index, "the log has become shorter since the search began", true);
+                // The high watermark of a new leader is behind for a moment, and offloaded records take time to load.
+                let reason = match high_watermark <= cursor.next {
+                    true => "the log has become shorter since the search began",
+                    false => "the leader has more records, but does not return them",
+                };
+                self.fail(index, reason, true);
                 continue;
             }
             cursor.failing_since = None;
@@ -404,13 +414,30 @@ impl Scan {
     }
 }
 
+/// Returns the offsets of a partition that are read first. `log` starts at the query's time, if it has one.
+fn first_window(query: &SearchQuery, tp: &PartitionName, log: Range<i64>) -> Range<i64> {
+    match (query.start, query.page.last_listed(tp)) {
+        (ScanStart::Live, _) => log.end..i64::MAX,
+        (ScanStart::Newest, last) => {
+            let end = last.map_or(log.end, |last| last.0.min(log.end));
+            // One more record shows that there is a next page.
+            (end - query.limit as i64 - 1).max(log.start)..end
+        }
+        (_, Some(last)) => (last.0 + 1).max(log.start)..log.end,
+        (ScanStart::Oldest | ScanStart::Time(_), None) => log,
+        (ScanStart::Offset(Offset(offset)), None) => {
+            let start = if offset < 0 { log.end.saturating_add(offset) } else { offset };
+            start.max(log.start)..log.end
+        }
+    }
+}
+
 /// Searches a batch as a whole, which is faster than to decode its records. A schema can hide a text.
-fn cannot_match(filter: &RecordFilter, header: &BatchHeader, batch: &[u8]) -> bool {
+fn cannot_match(text: &TextSearch, header: &BatchHeader, batch: &[u8]) -> bool {
     let lacks_text = |bytes: &[u8]| {
-        filter.find(bytes).is_none()
-            && RecordViews::new(header, bytes).all(|it| it.is_ok_and(|it| !may_have_schema(&it)))
+        text.find(bytes).is_none() && RecordViews::new(header, bytes).all(|it| it.is_ok_and(|it| !may_have_schema(&it)))
     };
-    match header.compression().filter(|_| filter.is_literal()) {
+    match header.compression().filter(|_| text.is_literal()) {
         Some(Compression::None) => lacks_text(&batch[HEADER_BYTES..]),
         Some(codec) => decompress(codec, &batch[HEADER_BYTES..], BATCH_BYTES_MAX).is_ok_and(|it| lacks_text(&it)),
         None => false,

@@ -1,7 +1,6 @@
 //! Reads keys and values with a schema as JSON, and accounts for those that cannot be read.
 
 use super::{RecordPart, RegistryClient, RegistryError, RegistryLocation, SchemaId, framing::FramedPart, json_text};
-use crate::records::RecordFilter;
 use client::{Bytes, ConsumerRecord};
 use collections::SortedMap;
 use protocol::{record_batch::RecordView, wording::counted};
@@ -70,17 +69,6 @@ impl DecodedRecord<'_> {
             Decoding::Plain | Decoding::Json { .. } => None,
         })
     }
-
-    /// Returns whether the record is known to match. If that cannot be decided, it is counted in `undecoded`.
-    pub fn matches(&self, filter: &RecordFilter, undecoded: &mut UndecodedRecords) -> bool {
-        let [key, value] = PARTS.map(|part| self.shown(part));
-        let matches = filter.matches(key.as_deref(), value.as_deref(), &self.stored.headers);
-        if !matches && let Some(failure) = self.failure() {
-            undecoded.count += 1;
-            undecoded.first.get_or_insert(failure);
-        }
-        matches
-    }
 }
 
 /// The records that a search has left out, although they might match if they could be decoded.
@@ -91,6 +79,13 @@ pub struct UndecodedRecords {
 }
 
 impl UndecodedRecords {
+    pub(crate) fn add(&mut self, record: &DecodedRecord<'_>) {
+        self.count += 1;
+        if self.first.is_none() {
+            self.first = record.failure();
+        }
+    }
+
     /// Returns one line about them, if there are any.
     pub fn notice(&self) -> Option<String> {
         let first = self.first.as_ref()?;
@@ -221,6 +216,7 @@ impl RecordDecoder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::records::{FieldFilter, RecordFilter, TextSearch};
     use client::{Offset, PartitionIndex, TimestampType, TopicId, WallMillis};
     use protocol::ids::LeaderEpoch;
 
@@ -243,14 +239,54 @@ mod tests {
     fn search_finds_decoded_number_and_counts_each_record_that_it_cannot_decide() {
         let mut decoder = RecordDecoder::new(Some(RegistryLocation::Unknown), None);
         decoder.cache.insert(SchemaId::Number(1), Ok(Schema::parse(Format::Avro, r#""int""#, &[]).unwrap()));
-        let filter = RecordFilter::new("64", false, false).unwrap();
+        let filter = RecordFilter::new(Some(TextSearch::new("64", false, false).unwrap()), None).unwrap();
         let mut undecoded = UndecodedRecords::default();
-        let mut matches = |value| (decoder.decode(&record(value)).matches(&filter, &mut undecoded), undecoded.count);
+        let mut matches = |value| {
+            let stored = record(value);
+            let decoded = decoder.decode(&stored);
+            (filter.matches(&decoded, &mut decoder, &mut undecoded), undecoded.count)
+        };
         assert_eq!(matches(b"\0\0\0\0\x01\x80\x01"), (true, 0));
         assert_eq!(matches(b"\0\0\0\0\x01\x02"), (false, 0));
         assert_eq!(matches(b"\0\0\0\0\x0264"), (true, 0));
         assert_eq!(matches(b"\0\0\0\0\x02\x80\x01"), (false, 1));
         assert_eq!(matches(b"\0\0\0\0\x01\x80"), (false, 2));
         assert!(undecoded.notice().unwrap().contains("the value at offset 5 of orders-0: no schema registry is known"));
+    }
+
+    /// Returns whether a record matches, and the number of records that the filter could not decide.
+    fn search(value: &'static [u8], text: Option<&str>, fields: Option<&str>) -> (bool, usize) {
+        let schema = r#"{"type": "record", "name": "Event", "fields": [
+            {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}
+        ]}"#;
+        let mut decoder = RecordDecoder::new(Some(RegistryLocation::Unknown), None);
+        decoder.cache.insert(SchemaId::Number(1), Ok(Schema::parse(Format::Avro, schema, &[]).unwrap()));
+        let text = text.map(|text| TextSearch::new(text, false, false).unwrap());
+        let fields = fields.map(|code| FieldFilter::parse(code).unwrap());
+        let filter = RecordFilter::new(text, fields).unwrap();
+
+        let stored = record(value);
+        let decoded = decoder.decode(&stored);
+        let mut undecoded = UndecodedRecords::default();
+        (filter.matches(&decoded, &mut decoder, &mut undecoded), undecoded.count)
+    }
+
+    #[test]
+    fn search_finds_time_as_number_and_as_console_shows_it() {
+        let event = b"\0\0\0\0\x01\x02";
+        assert_eq!(search(event, Some(r#""at": 1"#), None), (true, 0));
+        assert_eq!(search(event, Some(r#""at": "1970-01-01 00:00:00.001""#), None), (true, 0));
+        assert_eq!(search(event, Some("1970-01-02"), None), (false, 0));
+        assert_eq!(search(event, Some("1970-01-01"), Some(".value.at == 1")), (true, 0));
+        assert_eq!(search(event, Some("1970-01-01"), Some(".value.at == 2")), (false, 0));
+    }
+
+    #[test]
+    fn filter_counts_record_only_if_it_depends_on_part_that_cannot_be_decoded() {
+        let unknown = b"\0\0\0\0\x02\x02";
+        assert_eq!(search(unknown, None, Some(".value.at != 1")), (false, 1));
+        assert_eq!(search(unknown, None, Some(".offset == 5")), (true, 0));
+        assert_eq!(search(unknown, Some("lamp"), Some(".offset == 5")), (false, 1));
+        assert_eq!(search(unknown, Some("lamp"), Some(".offset == 6")), (false, 0));
     }
 }

@@ -44,12 +44,16 @@ pub(super) fn of_text(mut json: &[u8]) -> serde_json::Result<Vec<u8>> {
     }
 }
 
+/// Returns a JSON object or array without the white space around it, or `None` for any other bytes.
+pub(crate) fn json_container(bytes: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(bytes).ok()?.trim();
+    let is_container = text.starts_with(['{', '[']) && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
+    is_container.then_some(text)
+}
+
 /// Indents a JSON object or array. It copies the tokens, because parsing would round numbers and drop repeated keys.
 pub fn indent_json(bytes: &[u8]) -> Option<String> {
-    let text = str::from_utf8(bytes).ok()?.trim();
-    if !text.starts_with(['{', '[']) || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
-        return None;
-    }
+    let text = json_container(bytes)?;
     let mut out = String::new();
     let mut depth = 0;
     let mut is_quoted = false;

@@ -2,6 +2,7 @@
 
 mod printer;
 mod share_group;
+mod stalls;
 
 use super::BootstrapArgs;
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     registry_options::RegistryOption,
     session::{Access, Activity, Dependency, PendingWork, Session},
 };
-use administration::records::RecordFilter;
+use administration::records::{FieldFilter, RecordFilter, TextSearch};
 use client::{
     PartitionName,
     admin::GroupType,
@@ -25,6 +26,7 @@ use collections::{SortedMap, SortedSet};
 use printer::RecordPrinter;
 use protocol::ids::{Offset, PartitionIndex, WallMillis};
 use runtime::task::{self, block_on_real};
+use stalls::StallReporter;
 use std::{
     io::IsTerminal,
     process::ExitCode,
@@ -47,7 +49,7 @@ type Offsets = SortedMap<PartitionName, Offset>;
 /// Consume a topic and print its records
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer\n  gregor consume jobs --share-group workers"
+    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --from-beginning --exit --filter '.value.status == \"FAILED\"'\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer\n  gregor consume jobs --share-group workers"
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -67,11 +69,11 @@ pub struct ConsumeArgs {
     ///
     /// A new group reads only the records that follow its first fetch, unless it has share.auto.offset.reset=earliest.
     #[arg(long, value_name = "GROUP")]
-    #[arg(conflicts_with_all = ["group", "protocol", "partition", "exit", "from_offset", "from_time", "grep"])]
+    #[arg(conflicts_with_all = ["group", "protocol", "partition", "exit", "from_offset", "from_time", "grep", "filter"])]
     share_group: Option<String>,
     /// What to report to the share group for each printed record
     #[arg(long, value_enum, default_value = "accept", requires = "share_group")]
-    #[arg(conflicts_with_all = ["group", "partition", "exit", "from_offset", "from_time", "grep"])]
+    #[arg(conflicts_with_all = ["group", "partition", "exit", "from_offset", "from_time", "grep", "filter"])]
     acknowledge: share_group::AcknowledgeArg,
     /// Start at the earliest offset instead of the latest; in a group, only for partitions without a committed offset
     #[arg(long)]
@@ -89,6 +91,8 @@ pub struct ConsumeArgs {
     #[arg(long, value_enum, default_value = "read_uncommitted")]
     isolation: IsolationArg,
     /// Print only the records that have this text in their key, their value or a header
+    ///
+    /// A piece of JSON, such as '"status": "FAILED"', is found with any white space between its tokens.
     #[arg(long, value_name = "TEXT", conflicts_with = "group", allow_hyphen_values = true)]
     grep: Option<String>,
     /// Read the text of --grep as a regular expression
@@ -97,6 +101,12 @@ pub struct ConsumeArgs {
     /// Ignore the case of the text of --grep
     #[arg(long, short, requires = "grep")]
     ignore_case: bool,
+    /// Print only the records whose fields meet this condition in jq's language: '.value.status == "FAILED"'
+    ///
+    /// A record has .key, .value, .headers, .topic, .partition, .offset and .timestamp. A condition can use paths,
+    /// comparisons, and, or, not, select, any, all, has, length, contains, startswith, endswith and test.
+    #[arg(long, value_name = "CONDITION", conflicts_with = "group", allow_hyphen_values = true)]
+    filter: Option<String>,
     /// Exit after printing this many records
     #[arg(long, short = 'n', value_name = "COUNT")]
     max_records: Option<u64>,
@@ -219,8 +229,7 @@ impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
         self.check_share_options()?;
-        let filter = self.grep.as_ref().map(|text| RecordFilter::new(text, self.regex, self.ignore_case));
-        let filter = filter.transpose().map_err(CliError::usage)?;
+        let filter = self.record_filter().map_err(CliError::usage)?;
         let result = block_on_real(async {
             let session = self.bootstrap.connect().await?;
             let partition = self.partition.map(PartitionIndex);
@@ -235,6 +244,12 @@ impl ConsumeArgs {
             Err(failure) if failure.code != BROKEN_PIPE => Err(failure),
             _ => Ok(ExitCode::SUCCESS),
         }
+    }
+
+    fn record_filter(&self) -> Result<Option<RecordFilter>, String> {
+        let text = self.grep.as_deref().map(|text| TextSearch::new(text, self.regex, self.ignore_case)).transpose()?;
+        let fields = self.filter.as_deref().map(FieldFilter::parse).transpose()?;
+        Ok(RecordFilter::new(text, fields))
     }
 
     fn dependency(&self) -> Dependency {
@@ -295,6 +310,7 @@ impl ConsumeArgs {
         let mut is_member = Condition::new(&member.joining);
         let mut is_served = Condition::new(fetching);
         let mut committer = OffsetCommitter::default();
+        let mut stalls = StallReporter::default();
         while remaining > 0 {
             let records = consumer.poll(POLL_TIMEOUT).await?;
             is_member.set(member.is_assigned.load(Ordering::Relaxed));
@@ -302,6 +318,7 @@ impl ConsumeArgs {
             let (printed, unprinted) = records.split_at(remaining.min(records.len() as u64) as usize);
             remaining -= printer.print(printed, remaining)?;
             committer.commit(consumer, printed, unprinted).await;
+            stalls.check(session, consumer).await;
         }
         Ok(())
     }
@@ -323,10 +340,13 @@ impl ConsumeArgs {
             // The leaders have just listed their offsets.
             is_served.set(true);
             let mut started = SortedSet::new();
+            let mut stalls = StallReporter::default();
             while remaining > 0 && !(self.exit && ends.is_empty()) {
                 let mut records = Box::pin(poll_and_reset(&consumer, session.timeout)).await?;
-                // With --exit, offsets remain to be read, so the consumer is never merely idle.
-                is_served.set(!records.is_empty() || !self.exit && can_fetch(session, &consumer));
+                let has_stall = stalls.check(session, &consumer).await;
+                // With --exit, offsets remain to be read, so the consumer is never merely idle. A stall has its own report.
+                let needs_no_report = has_stall || !self.exit;
+                is_served.set(!records.is_empty() || needs_no_report && can_fetch(session, &consumer));
                 if let Some(time) = self.from_time {
                     // A partition may get older records before its first one of that time.
                     records.retain(|record| {

@@ -31,7 +31,7 @@ impl Session {
     }
 
     /// Returns why a leader of the topic cannot use the object store, if one says so.
-    pub(super) async fn store_failure(&self, topic: &str) -> Option<String> {
+    pub async fn store_failure(&self, topic: &str) -> Option<String> {
         let names = [topic.to_owned()];
         let described = time::timeout(TIMEOUT, Box::pin(self.admin.describe_topics(&names))).await.ok()?.ok()?;
         let (name, description) = described.into_iter().next()?;

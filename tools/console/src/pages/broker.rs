@@ -2,6 +2,7 @@
 
 use super::{
     Visit,
+    config_value::config_value,
     listing::Listing,
     widgets::{self, table},
 };
@@ -70,7 +71,7 @@ fn row(entry: &DescribeConfigsResourceResult) -> Markup {
             td.name {
                 @match entry.value.as_deref() {
                     _ if entry.is_sensitive => span.muted { "hidden" },
-                    Some(value) => code { (value) },
+                    Some(value) => (config_value(entry.name.as_str(), value)),
                     None => span.muted { "not set" },
                 }
             }

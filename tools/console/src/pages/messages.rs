@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     parameters::{Parameters, url},
-    search::{Chunks, LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated, write_lines},
+    search::{Chunks, LIMITS, PageStart, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated, write_lines},
 };
 use axum::{
     body::Body,
@@ -30,6 +30,8 @@ const EVENT_INTERVAL: Duration = Duration::from_millis(150);
 /// The most topics that the page suggests: in its field, and while it has no topic.
 const SUGGESTIONS_MAX: usize = 2_000;
 const LARGEST_MAX: usize = 15;
+const FILTER_EXAMPLE: &str = r#".value.status == "FAILED" and .value.total > 100"#;
+const COLUMNS_EXAMPLE: &str = ".value.status, .value.total";
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {
     let given = &visit.given;
@@ -48,7 +50,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
         div.stack data-keep {
             @if !given.has("refresh") {
                 section.card { (form(&visit)) }
-                @if topic.is_empty() && !given.has("text") && !given.has("from") {
+                @if topic.is_empty() && !given.has("text") && !given.has("filter") && !given.has("from") {
                     (largest_topics(&visit))
                 } @else {
                     @match SearchQuery::parse(given, &visit.cluster) {
@@ -107,6 +109,14 @@ fn form(visit: &Visit) -> Markup {
                 }
                 label.check { input type="checkbox" name="regex" checked[given.has("regex")]; "Regex" }
                 label.check { input type="checkbox" name="raw" checked[given.has("raw")]; "Ignore schemas" }
+            }
+            div.expressions {
+                (field("Filter on fields (jq)", html! {
+                    input name="filter" value=(given.text("filter")) placeholder=(FILTER_EXAMPLE) spellcheck="false";
+                }))
+                (field("Fields as columns", html! {
+                    input name="columns" value=(given.text("columns")) placeholder=(COLUMNS_EXAMPLE) spellcheck="false";
+                }))
                 button.primary type="submit" { "Show" }
             }
         }
@@ -135,7 +145,6 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
     let given = &visit.given;
     let is_live = query.start == ScanStart::Live;
     let events = given.url("/messages/stream", &[]);
-    let more = LIMITS.into_iter().find(|limit| *limit > query.limit).filter(|_| !is_live);
     html! {
         section.card #results data-search=(events) data-limit=(query.limit) data-live[is_live] {
             div.search-bar {
@@ -148,16 +157,14 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
             }
             div #search-notices .banner aria-live="polite" {}
             div.record-heading aria-hidden="true" {
-                span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
-            }
-            div #records {}
-            @if let Some(limit) = more {
-                p.omitted #more hidden {
-                    a.button href=(given.url("/messages", &[("limit", &limit.to_string())])) {
-                        "Show up to " (number(limit))
-                    }
+                span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" }
+                span.cells {
+                    @if query.columns.is_empty() { span { "Value" } }
+                    @for column in &query.columns { span title=(column.title) { (column.title) } }
                 }
             }
+            div #records {}
+            @if !is_live { (pager(given, query)) }
             @if let Some(address) = looser_search(given) {
                 p.omitted #looser hidden {
                     a href=(address) { "Search again, ignoring case and the spaces around the text" }
@@ -166,6 +173,25 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
             p.note { "Records of open and aborted transactions are marked. An export has them without a mark." }
             @if let Some(text) = query.command(given, &visit.console.options) {
                 (widgets::command(&text))
+            }
+        }
+    }
+}
+
+/// Returns the links to other pages of records. The script shows those that apply once the search has ended.
+fn pager(given: &Parameters, query: &SearchQuery) -> Markup {
+    let larger = LIMITS.into_iter().find(|limit| *limit > query.limit);
+    html! {
+        nav.pager aria-label="Pages" {
+            @if !query.page.is_first() { a.button href=(given.url("/messages", &[("after", "")])) { "First page" } }
+            a.button #next hidden { "Next page" }
+            @if let Some(limit) = larger {
+                a.button #more hidden href=(given.url("/messages", &[("limit", &limit.to_string())])) {
+                    "Show up to " (number(limit))
+                }
+            }
+            span #no-next hidden {
+                "There are more records, but in too many partitions for a next page. Choose a partition, or export them."
             }
         }
     }
@@ -218,7 +244,7 @@ pub(crate) async fn stream(visit: Visit) -> Response {
 
 async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     let started_at = time::now();
-    let mut ranking = Ranking::new(query);
+    let mut ranking = Ranking::new(query.start, query.limit);
     let mut scan = Box::pin(Scan::open(visit.console.monitor.clone(), query)).await;
     let mut sent_at = started_at;
     let mut is_first = true;
@@ -234,8 +260,10 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
             continue;
         }
         let hits: Vec<(Rank, String)> = ranking.take_new();
+        let next_address = if next.is_none() { next_page(&visit.given, query, &scan, &ranking) } else { None };
         let data = json!({
-            "hits": hits, "progress": scan.progress(), "done": next.is_none(), "full": ranking.is_full(),
+            "hits": hits, "progress": scan.progress(), "done": next.is_none(),
+            "more": ranking.has_more(), "next": next_address,
             "status": status(query, &scan, ranking.count(), next.is_none().then(|| started_at.elapsed())),
             "found": found(query, &scan, ranking.count()),
             "notices": html! { @for notice in scan.notices.lines() { div.notice.bad { (notice) } } }.0,
@@ -246,6 +274,18 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
         sent_at = time::now();
         is_first = false;
     }
+}
+
+/// Returns the address of the next page, unless there is none or it would be too long.
+fn next_page(given: &Parameters, query: &SearchQuery, scan: &Scan, ranking: &Ranking<String>) -> Option<String> {
+    if !ranking.has_more() {
+        return None;
+    }
+
+    // The ends keep new records off the next page, also in the partitions that this one does not list.
+    let with_ends = query.page.text_after(scan.ends.iter().cloned().chain(ranking.listed()));
+    let after = with_ends.or_else(|| query.page.text_after(ranking.listed()))?;
+    Some(given.url("/messages", &[("after", &after)]))
 }
 
 /// Says what a search has found so far. The page keeps this when the user stops the search.
@@ -263,7 +303,11 @@ fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>
     let records = counted(count, "record");
     let is_full = count >= query.limit;
     let found = found(query, scan, count);
-    let end = if query.start == ScanStart::Newest { "newest" } else { "first" };
+    let end = match query.start {
+        _ if !query.page.is_first() => "next",
+        ScanStart::Newest => "newest",
+        _ => "first",
+    };
     match (query.start, &query.filter, took) {
         (ScanStart::Live, ..) => format!("Live: {found}"),
         (_, None, None) => format!("Reading: {found}"),
@@ -275,12 +319,13 @@ fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>
     }
 }
 
-/// Exports every record that matches, in the order of each partition.
+/// Exports the records of all pages, in the order of each partition.
 pub(crate) async fn export(visit: Visit) -> Response {
     let (mut query, permit) = match admit(&visit) {
         Ok(admitted) => admitted,
         Err(reason) => return (StatusCode::UNPROCESSABLE_ENTITY, reason).into_response(),
     };
+    query.page = PageStart::default();
     if matches!(query.start, ScanStart::Newest | ScanStart::Live) {
         query.start = ScanStart::Oldest;
     }

@@ -11,7 +11,7 @@ use crate::{
     search::{Scan, ScanStart, SearchQuery, isolated},
 };
 use administration::{
-    records::RecordFilter,
+    records::{self, FieldColumn, RecordFilter, TextSearch},
     schema_registry::{DecodedRecord, Decoding, RecordDecoder, RecordPart, indent_json},
 };
 use axum::{
@@ -21,7 +21,7 @@ use axum::{
 use client::{Bytes, ConsumerRecord, Offset, TimestampType};
 use maud::{Markup, html};
 use runtime::time;
-use std::fmt::Write;
+use std::{fmt::Write, io::Cursor};
 
 /// The bytes of a key or a value that a line shows, and how many of them precede a match.
 const EXCERPT_BYTES: usize = 200;
@@ -30,9 +30,10 @@ const CONTEXT_BYTES: usize = 40;
 const TEXT_BYTES_MAX: usize = 2 << 20;
 const HEX_BYTES_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 100;
+/// The most JSON of a record that has a button to copy it.
+const COPY_BYTES_MAX: usize = 2 << 20;
 
-/// Returns the record's line, which opens to its details. A search shows the text that it has matched, so its times are
-/// numbers.
+/// Returns the record's line, which opens to its details.
 pub(super) fn summary(
     record: &ConsumerRecord,
     decoder: &mut RecordDecoder,
@@ -43,29 +44,57 @@ pub(super) fn summary(
     let partition = record.partition.to_string();
     let offset = record.offset.to_string();
     let address = url("/record", &[("topic", &record.topic), ("partition", &partition), ("offset", &offset)]);
-    let mut part = |part: RecordPart| {
-        let with_times = if query.filter.is_none() { decoder.with_times(&decoded, part) } else { None };
-        let shown = with_times.map(Bytes::from).or_else(|| decoded.shown(part));
-        html! {
-            @if let Decoding::Failed(_) = decoded.part(part).1 { (badge(Tone::Warning, "Not decoded")) " " }
-            (excerpt(shown.as_ref(), query.filter.as_ref()))
-        }
+    let search = query.filter.as_ref().and_then(RecordFilter::text);
+    let marks = html! {
+        @if is_transactional { (super::outcomes::mark(record)) }
+        (warning(&decoded, RecordPart::Value))
     };
+    let key = part_excerpt(&decoded, RecordPart::Key, decoder, search);
     html! {
         details.record {
             summary {
                 span.time { (timestamp(record)) }
                 span.place { (record.topic) "-" (partition) }
                 span.offset.number { (offset) }
-                span.key { (part(RecordPart::Key)) }
-                span.value {
-                    @if is_transactional { (super::outcomes::mark(record)) }
-                    (part(RecordPart::Value))
+                span.key { (warning(&decoded, RecordPart::Key)) (key) }
+                @if query.columns.is_empty() {
+                    span.value { (marks) (part_excerpt(&decoded, RecordPart::Value, decoder, search)) }
+                } @else {
+                    span.value.cells {
+                        @for (index, column) in query.columns.iter().enumerate() {
+                            span data-column=(column.title) {
+                                @if index == 0 { (marks) }
+                                (cell(&decoded, column, search))
+                            }
+                        }
+                    }
                 }
             }
             div.record-details data-load={ (address) @if query.is_raw { "&raw=on" } } { "Loading…" }
         }
     }
+}
+
+fn warning(decoded: &DecodedRecord<'_>, part: RecordPart) -> Markup {
+    html! { @if let Decoding::Failed(_) = decoded.part(part).1 { (badge(Tone::Warning, "Not decoded")) " " } }
+}
+
+/// Shows a key or a value with its times as text, unless that would hide what the search has found.
+fn part_excerpt(
+    decoded: &DecodedRecord<'_>,
+    part: RecordPart,
+    decoder: &mut RecordDecoder,
+    search: Option<&TextSearch>,
+) -> Markup {
+    let has_match = |bytes: &Bytes| search.is_some_and(|search| search.find(bytes).is_some());
+    let plain = decoded.shown(part);
+    let with_times = decoder.with_times(decoded, part).map(Bytes::from);
+    let with_times = with_times.filter(|bytes| has_match(bytes) || !plain.as_ref().is_some_and(has_match));
+    excerpt(with_times.or(plain).as_ref(), search)
+}
+
+fn cell(decoded: &DecodedRecord<'_>, column: &FieldColumn, search: Option<&TextSearch>) -> Markup {
+    excerpt(column.cell(decoded, EXCERPT_BYTES).map(Bytes::from).as_ref(), search)
 }
 
 fn timestamp(record: &ConsumerRecord) -> String {
@@ -83,9 +112,9 @@ fn is_text(bytes: &[u8]) -> bool {
 }
 
 /// Shows the start of a key or a value, or the part around its first match.
-fn excerpt(part: Option<&Bytes>, filter: Option<&RecordFilter>) -> Markup {
+fn excerpt(part: Option<&Bytes>, search: Option<&TextSearch>) -> Markup {
     let Some(bytes) = part else { return html! { i { "null" } } };
-    let found = filter.and_then(|filter| filter.find(bytes)).filter(|found| !found.is_empty());
+    let found = search.and_then(|search| search.find(bytes)).filter(|found| !found.is_empty());
     let head = &bytes[..bytes.len().min(EXCERPT_BYTES)];
     let text = |range: std::ops::Range<usize>| String::from_utf8_lossy(&bytes[range]);
     html! {
@@ -163,11 +192,14 @@ fn describe(decoded: &DecodedRecord<'_>, decoder: &mut RecordDecoder, download: 
         }
     };
     html! {
-        p.note {
-            a href=(link) { (record.topic) "-" (partition) " at offset " (offset) }
-            @if record.timestamp_type == TimestampType::CreateTime { " · created " } @else { " · appended " }
-            (timestamp(record))
-            " · leader epoch " (record.leader_epoch)
+        div.record-bar {
+            p.note {
+                a href=(link) { (record.topic) "-" (partition) " at offset " (offset) }
+                @if record.timestamp_type == TimestampType::CreateTime { " · created " } @else { " · appended " }
+                (timestamp(record))
+                " · leader epoch " (record.leader_epoch)
+            }
+            @if let Some(line) = json_line(decoded) { button.small type="button" data-copy=(line) { "Copy record" } }
         }
         (viewer("Key", decoded.part(RecordPart::Key), key_with_times, None))
         (viewer("Value", decoded.part(RecordPart::Value), value_with_times, Some(download)))
@@ -176,6 +208,14 @@ fn describe(decoded: &DecodedRecord<'_>, decoder: &mut RecordDecoder, download: 
             (widgets::omitted(record.headers.len(), HEADERS_MAX, "header"))
         }
     }
+}
+
+/// Returns the record as an export has it, unless that is too large.
+fn json_line(decoded: &DecodedRecord<'_>) -> Option<String> {
+    let mut out = Cursor::new(vec![0_u8; COPY_BYTES_MAX].into_boxed_slice());
+    records::write_json(decoded, None, &mut out).ok()?;
+    let written = &out.get_ref()[..out.position() as usize];
+    Some(String::from_utf8_lossy(written).trim_end().to_owned())
 }
 
 fn header_value(value: Option<&Bytes>) -> Markup {
@@ -231,6 +271,8 @@ fn viewer(
         views.insert(0, json_view("With times", &json));
     }
     let first = if is_readable { views[0].0 } else { "Hex" };
+    let is_partial = views.iter().any(|(name, _, omitted)| *name == first && *omitted > 0);
+    let copy_label = format!("Copy the {}", title.to_lowercase());
     html! {
         div.viewer {
             div.viewer-bar {
@@ -244,6 +286,7 @@ fn viewer(
                         button.small type="button" data-view=(name) aria-pressed=(*name == first) { (name) }
                     }
                 }
+                button.small type="button" data-copy-view hidden[is_partial] aria-label=(copy_label) { "Copy" }
                 @if let Some(address) = download { a.button.small href=(address) download { "Download" } }
             }
             @if let Decoding::Failed(why) = decoding { (widgets::error(&format!("not decoded: {why}"))) }
@@ -281,8 +324,8 @@ mod tests {
     #[test]
     fn excerpt_escapes_text_and_marks_match_far_from_start() {
         let value = Bytes::from("x".repeat(500) + "<b>needle</b>");
-        let filter = RecordFilter::new("needle", false, false).unwrap();
-        let markup = excerpt(Some(&value), Some(&filter)).0;
+        let search = TextSearch::new("needle", false, false).unwrap();
+        let markup = excerpt(Some(&value), Some(&search)).0;
         assert!(markup.starts_with("…x") && markup.ends_with("&lt;b&gt;<mark>needle</mark>&lt;/b&gt;"), "{markup}");
     }
 }

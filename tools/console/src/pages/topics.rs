@@ -2,6 +2,7 @@
 
 use super::{
     Visit,
+    config_value::config_value,
     format::{self, counted, known, number},
     groups::group_url,
     listing::Listing,
@@ -267,7 +268,7 @@ fn config_row(visit: &Visit, topic: &str, entry: &DescribeConfigsResourceResult)
     html! {
         tr.overridden[entry.config_source == TOPIC_SOURCE] {
             td.name { code { (key) } }
-            td.name { @if entry.is_sensitive { "hidden" } @else { code { (value) } } }
+            td.name { @if entry.is_sensitive { "hidden" } @else { (config_value(key, value)) } }
             td.optional {
                 @match entry.config_source {
                     TOPIC_SOURCE => "this topic",

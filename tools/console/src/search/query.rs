@@ -1,7 +1,11 @@
 //! What the form of the Messages page asks for.
 
+use super::PageStart;
 use crate::{ConsoleOptions, parameters::Parameters, shell, snapshot::ClusterSnapshot};
-use administration::{records::RecordFilter, times};
+use administration::{
+    records::{FieldColumn, FieldFilter, RecordFilter, TextSearch},
+    times,
+};
 use client::{Offset, PartitionIndex, PartitionName, WallMillis};
 
 /// The numbers of records that a page can show.
@@ -47,7 +51,11 @@ pub(crate) struct SearchQuery {
     /// The partitions of the scope, ordered by topic and index.
     pub(crate) partitions: Vec<PartitionName>,
     pub(crate) start: ScanStart,
+    /// What the previous pages have listed.
+    pub(crate) page: PageStart,
     pub(crate) filter: Option<RecordFilter>,
+    /// What the list shows in the place of the value.
+    pub(crate) columns: Vec<FieldColumn>,
     /// Whether records with a schema stay as they are stored.
     pub(crate) is_raw: bool,
     /// The number of records to show.
@@ -76,22 +84,23 @@ impl SearchQuery {
             "time" => ScanStart::Time(times::parse(given.text("time"))?),
             other => return Err(format!("invalid start '{other}': write newest, oldest, offset, time or live")),
         };
-        let filter = given
-            .has("text")
-            .then(|| RecordFilter::new(given.text("text"), given.has("regex"), given.has("ignore-case")));
+        let page = PageStart::parse(given.text("after"))?;
+        let filter = parse_filter(given)?;
+        let columns = FieldColumn::parse_list(given.text("columns"))?;
         let limit = given.number("limit")?.unwrap_or(LIMITS[0]).clamp(1, LIMITS[LIMITS.len() - 1]);
-        Ok(Self { scope, partitions, start, filter: filter.transpose()?, is_raw: given.has("raw"), limit })
+        Ok(Self { scope, partitions, start, page, filter, columns, is_raw: given.has("raw"), limit })
     }
 
     /// Returns the command that prints the same records, from oldest to newest. It reads only one topic.
     pub(crate) fn command(&self, given: &Parameters, console: &ConsoleOptions) -> Option<String> {
+        let is_tail = self.start == ScanStart::Newest && self.filter.is_none() && self.page.is_first();
         let mut options: Vec<String> = given
             .has("partition")
             .then(|| format!("--partition={}", given.text("partition").trim()))
             .into_iter()
             .collect();
         options.extend(match self.start {
-            ScanStart::Newest if self.filter.is_none() => Some(format!("--from-offset=-{}", self.limit)),
+            ScanStart::Newest if is_tail => Some(format!("--from-offset=-{}", self.limit)),
             ScanStart::Newest | ScanStart::Oldest => Some("--from-beginning".to_owned()),
             ScanStart::Offset(offset) => Some(format!("--from-offset={offset}")),
             ScanStart::Time(_) => Some(format!("--from-time={}", given.text("time").trim())),
@@ -100,15 +109,30 @@ impl SearchQuery {
         if self.start != ScanStart::Live {
             options.push("--exit".to_owned());
         }
-        if self.filter.is_some() {
+        if given.has("text") {
             options.extend(["--grep".to_owned(), given.text("text").to_owned()]);
             options.extend(["regex", "ignore-case"].into_iter().filter(|it| given.has(it)).map(|it| format!("--{it}")));
         }
+        if let Some(code) = condition(given) {
+            options.extend(["--filter".to_owned(), code.to_owned()]);
+        }
         options.extend(if self.is_raw { Some("--raw".to_owned()) } else { console.registry_argument() });
         let options: Vec<&str> = options.iter().map(String::as_str).collect();
-        let is_per_partition = self.start == ScanStart::Newest && self.filter.is_none() && self.partitions.len() > 1;
+        let is_per_partition = is_tail && self.partitions.len() > 1;
         let remark = if is_per_partition { format!(" # {} of each partition", self.limit) } else { String::new() };
         let topic = Some(&self.scope.topic).filter(|topic| !topic.is_empty())?;
         Some(shell::command("consume", topic, &options, &console.command_arguments) + &remark)
     }
+}
+
+/// Returns the filter on fields, unless it is blank.
+fn condition(given: &Parameters) -> Option<&str> {
+    Some(given.text("filter").trim()).filter(|code| !code.is_empty())
+}
+
+fn parse_filter(given: &Parameters) -> Result<Option<RecordFilter>, String> {
+    let search = || TextSearch::new(given.text("text"), given.has("regex"), given.has("ignore-case"));
+    let text = given.has("text").then(search).transpose()?;
+    let fields = condition(given).map(FieldFilter::parse).transpose()?;
+    Ok(RecordFilter::new(text, fields))
 }

@@ -48,7 +48,7 @@ impl<'a> RecordPrinter<'a> {
             }
             let record = self.decoder.decode(record);
             self.warn(&record);
-            if self.filter.is_none_or(|filter| record.matches(filter, &mut self.undecoded)) {
+            if self.filter.is_none_or(|filter| filter.matches(&record, &mut self.decoder, &mut self.undecoded)) {
                 self.write(&record, None).map_err(stdout_error)?;
                 printed += 1;
             }

@@ -1,0 +1,370 @@
+//! Pure. Reads a filter or a column in jq's language, and refuses what [`Expression`] cannot evaluate in bounded time
+//! and memory: definitions, loops, variables, arithmetic, and new arrays and objects.
+//!
+//! The parser is that of jaq. Its interpreter and its standard library are not used, so nothing can read a file or the
+//! environment. An error is a clause that says what to write instead.
+
+use super::{expression::Expression, text_search::TextSearch};
+use jaq_core::{
+    load::{
+        Lexer, Parser,
+        lex::{Expect, StrPart, Tok, Token},
+        parse::{BinaryOp, Term},
+        span,
+    },
+    ops::Cmp,
+    path::Part,
+};
+
+/// The lexer recurses for each bracket, and the parser at most for each token. These limits protect the stack.
+const BRACKETS_MAX: usize = 32;
+const TOKENS_MAX: usize = 100;
+const RECORD_FIELDS: [&str; 7] = ["key", "value", "headers", "topic", "partition", "offset", "timestamp"];
+const EXAMPLE: &str = r#"write a field such as `.value.status`, or a condition such as `.value.status == "FAILED"`"#;
+/// The name of each function, and a call of it.
+const FUNCTIONS: [(&str, &str); 10] = [
+    ("contains", r#".value.note | contains("late")"#),
+    ("startswith", r#".key | startswith("eu-")"#),
+    ("endswith", r#".key | endswith("-7")"#),
+    ("test", r#".key | test("^a-[0-9]+$"; "i")"#),
+    ("has", r#".value | has("error")"#),
+    ("length", ".value.items | length"),
+    ("any", ".value.items | any(.count > 1)"),
+    ("all", ".value.items | all(.count > 1)"),
+    ("not", ".value.paid | not"),
+    ("select", "select(.value.paid)"),
+];
+
+/// An expression whose input is a record.
+#[derive(Clone, Debug)]
+pub(super) struct Program {
+    pub(super) expression: Expression,
+    /// The fields of the record that it reads.
+    pub(super) record_fields: Vec<String>,
+}
+
+pub(super) fn compile(code: &str) -> Result<Program, String> {
+    let tokens = lex(code)?;
+    let term = Parser::new(&tokens).parse(|parser| parser.term()).map_err(|errors| {
+        let found = errors.first().and_then(|(_, found)| *found);
+        unexpected(found.map_or("", |token| token.0))
+    })?;
+
+    let mut compiler = Compiler::default();
+    let expression = compiler.term(&term, true)?;
+    Ok(Program { expression, record_fields: compiler.record_fields })
+}
+
+/// Splits a list at the commas that are outside brackets and strings.
+pub(super) fn split_list(code: &str) -> Result<Vec<&str>, String> {
+    let mut items = Vec::new();
+    let mut start = 0;
+    for token in lex(code)? {
+        if token.0 == "," {
+            let comma = span(code, token.0);
+            items.push(code[start..comma.start].trim());
+            start = comma.end;
+        }
+    }
+    items.push(code[start..].trim());
+    items.retain(|item| !item.is_empty());
+    Ok(items)
+}
+
+fn lex(code: &str) -> Result<Vec<Token<&str>>, String> {
+    if code.matches(['(', '[', '{']).count() > BRACKETS_MAX {
+        return Err(format!("it is too long: write at most {BRACKETS_MAX} pairs of brackets"));
+    }
+
+    let tokens = Lexer::new(code).lex().map_err(|errors| match errors.first() {
+        Some((Expect::Escape, _)) => r"write `\\` for a backslash in a string".to_owned(),
+        Some((expected @ Expect::Delim(_), "")) => format!("write the {}", expected.as_str()),
+        other => unexpected(other.map_or("", |(_, rest)| *rest)),
+    })?;
+    if tokens.iter().map(token_count).sum::<usize>() > TOKENS_MAX {
+        return Err(format!("it is too long: write at most {TOKENS_MAX} words and symbols"));
+    }
+    Ok(tokens)
+}
+
+fn token_count(token: &Token<&str>) -> usize {
+    let mut count = 1;
+    if let Tok::Block(inner) = &token.1 {
+        count += inner.iter().map(token_count).sum::<usize>();
+    }
+    if let Tok::Str(parts) = &token.1 {
+        for part in parts {
+            if let StrPart::Term(inner) = part {
+                count += token_count(inner);
+            }
+        }
+    }
+    count
+}
+
+/// Describes a syntax error at the start of `rest`.
+fn unexpected(rest: &str) -> String {
+    match rest.split_whitespace().next() {
+        None => format!("it ends too early: {EXAMPLE}"),
+        Some(word) if word.starts_with("&&") => "write `and` instead of `&&`".to_owned(),
+        Some(word) if word.starts_with("||") => "write `or` instead of `||`".to_owned(),
+        Some(word) if word.starts_with('\'') => "write a string in double quotes".to_owned(),
+        Some(word) => format!("unexpected '{word}': {EXAMPLE}"),
+    }
+}
+
+/// In its methods, `on_record` says whether the input of a term is the whole record.
+#[derive(Default)]
+struct Compiler {
+    record_fields: Vec<String>,
+}
+
+impl Compiler {
+    fn term(&mut self, term: &Term<&str>, on_record: bool) -> Result<Expression, String> {
+        if let Some(number) = number(term) {
+            return Ok(Expression::Json(number));
+        }
+        if let Some(text) = string(term) {
+            return Ok(Expression::Text(text));
+        }
+        match term {
+            Term::Id if on_record => Err(EXAMPLE.to_owned()),
+            Term::Id => Ok(Expression::Input),
+            Term::Path(base, path) => {
+                let mut expression = match **base {
+                    Term::Id => Expression::Input,
+                    _ => self.term(base, on_record)?,
+                };
+                for (part, _) in &path.0 {
+                    let step = step(part)?;
+                    if on_record && expression.yields_input() {
+                        self.read_record(&step)?;
+                    }
+                    expression = pipe(expression, step);
+                }
+                Ok(expression)
+            }
+            // Nothing fails, so `?` has no effect.
+            Term::TryCatch(inner, None) => self.term(inner, on_record),
+            Term::BinOp(left, operator, right) => self.operation(left, operator, right, on_record),
+            Term::Call(name, arguments) => self.call(name, arguments, on_record),
+            Term::Arr(_) | Term::Obj(_) => {
+                Err("arrays and objects cannot be written: compare their fields, or their `length`".to_owned())
+            }
+            _ => Err(format!("only jq's paths, comparisons and tests are supported: {EXAMPLE}")),
+        }
+    }
+
+    /// Checks the first step of a path into the record. One that a record lacks would silently select nothing.
+    fn read_record(&mut self, step: &Expression) -> Result<(), String> {
+        let Expression::Field(name) = step else { return Err(EXAMPLE.to_owned()) };
+        if !RECORD_FIELDS.contains(&name.as_str()) {
+            let name = name.escape_debug();
+            let fields = RECORD_FIELDS.join(", ");
+            return Err(format!("write `.value.{name}` instead of `.{name}`: a record has the fields {fields}"));
+        }
+        self.record_fields.push(name.clone());
+        Ok(())
+    }
+
+    fn operation(
+        &mut self,
+        left: &Term<&str>,
+        operator: &BinaryOp<&str>,
+        right: &Term<&str>,
+        on_record: bool,
+    ) -> Result<Expression, String> {
+        match operator {
+            BinaryOp::Pipe(None) => self.chain(left, right, on_record),
+            BinaryOp::And => Ok(Expression::And(self.boxed(left, on_record)?, self.boxed(right, on_record)?)),
+            BinaryOp::Or => Ok(Expression::Or(self.boxed(left, on_record)?, self.boxed(right, on_record)?)),
+            BinaryOp::Cmp(operator) => {
+                comparison(self.boxed(left, on_record)?, *operator, self.boxed(right, on_record)?)
+            }
+            BinaryOp::Assign => Err("write `==` to compare".to_owned()),
+            BinaryOp::Comma => Err("write `and` or `or` instead of a comma".to_owned()),
+            BinaryOp::Math(_) => {
+                Err(r#"arithmetic is not supported: write a name with a hyphen as `.headers["trace-id"]`"#.to_owned())
+            }
+            _ => Err(format!("only jq's paths, comparisons and tests are supported: {EXAMPLE}")),
+        }
+    }
+
+    fn boxed(&mut self, term: &Term<&str>, on_record: bool) -> Result<Box<Expression>, String> {
+        self.term(term, on_record).map(Box::new)
+    }
+
+    /// Compiles `first | second`.
+    fn chain(&mut self, first: &Term<&str>, second: &Term<&str>, on_record: bool) -> Result<Expression, String> {
+        let first = self.term(first, on_record)?;
+        let second = self.term(second, on_record && first.yields_input())?;
+        Ok(pipe(first, second))
+    }
+
+    fn call(&mut self, name: &str, arguments: &[Term<&str>], on_record: bool) -> Result<Expression, String> {
+        let text = |term: &Term<&str>| string(term).ok_or_else(|| misused(name));
+        Ok(match (name, arguments) {
+            ("true" | "false" | "null", []) => Expression::Json(name.to_owned()),
+            ("select", [condition]) => Expression::Select(self.boxed(condition, on_record)?),
+            ("any" | "all", [values, condition]) => quantified(name, self.chain(values, condition, on_record)?),
+            // The other functions make no sense for the record as a whole.
+            _ if on_record => return Err(misused(name)),
+            ("any" | "all", [condition]) => quantified(name, pipe(Expression::Each, self.term(condition, false)?)),
+            ("not", []) => Expression::Not,
+            ("length", []) => Expression::Length,
+            ("has", [field]) => Expression::Has(text(field)?),
+            ("contains", [part]) => Expression::Contains(text(part)?),
+            ("startswith", [part]) => Expression::StartsWith(text(part)?),
+            ("endswith", [part]) => Expression::EndsWith(text(part)?),
+            ("test", [pattern]) => Expression::Test(TextSearch::new(&text(pattern)?, true, false)?),
+            ("test", [pattern, flags]) if text(flags)? == "i" => {
+                Expression::Test(TextSearch::new(&text(pattern)?, true, true)?)
+            }
+            _ => return Err(misused(name)),
+        })
+    }
+}
+
+/// Says how to call a function, or what else a word that is none may have been meant as.
+fn misused(name: &str) -> String {
+    if let Some((_, example)) = FUNCTIONS.iter().find(|(function, _)| *function == name) {
+        return format!("write {name} as in `{example}`");
+    }
+    if RECORD_FIELDS.contains(&name) {
+        return format!("write `.{name}` instead of `{name}`");
+    }
+    let functions = FUNCTIONS.map(|(function, _)| function).join(", ");
+    format!("unknown word '{name}': write a field as `.value.{name}`, a string as `\"{name}\"`, or one of {functions}")
+}
+
+fn step(part: &Part<Term<&str>>) -> Result<Expression, String> {
+    let step = match part {
+        Part::Range(None, None) => Some(Expression::Each),
+        Part::Range(..) => None,
+        Part::Index(index) => match string(index) {
+            Some(name) => Some(Expression::Field(name)),
+            None => number(index).and_then(|digits| digits.parse().ok()).map(Expression::Element),
+        },
+    };
+    step.ok_or_else(|| r#"write `[0]` for one element, `[]` for each, or `["name"]` for a field"#.to_owned())
+}
+
+fn number(term: &Term<&str>) -> Option<String> {
+    match term {
+        Term::Num(digits) => Some((*digits).to_owned()),
+        Term::Neg(inner) => match **inner {
+            Term::Num(digits) => Some(format!("-{digits}")),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Returns a string without interpolation.
+fn string(term: &Term<&str>) -> Option<String> {
+    let Term::Str(None, parts) = term else { return None };
+    let mut text = String::new();
+    for part in parts {
+        match part {
+            StrPart::Str(plain) => text.push_str(plain),
+            StrPart::Char(symbol) => text.push(*symbol),
+            StrPart::Term(_) => return None,
+        }
+    }
+    Some(text)
+}
+
+fn pipe(first: Expression, second: Expression) -> Expression {
+    Expression::Pipe(Box::new(first), Box::new(second))
+}
+
+fn quantified(name: &str, values: Expression) -> Expression {
+    if name == "any" { Expression::Any(Box::new(values)) } else { Expression::All(Box::new(values)) }
+}
+
+fn comparison(left: Box<Expression>, operator: Cmp, right: Box<Expression>) -> Result<Expression, String> {
+    if !right.yields_several() {
+        return Ok(Expression::Compare(left, operator, right));
+    }
+    if left.yields_several() {
+        return Err("write `[]` on only one side of a comparison, as in `.value.items[] | .paid < .total`".to_owned());
+    }
+
+    let mirrored = match operator {
+        Cmp::Lt => Cmp::Gt,
+        Cmp::Le => Cmp::Ge,
+        Cmp::Gt => Cmp::Lt,
+        Cmp::Ge => Cmp::Le,
+        Cmp::Eq | Cmp::Ne => operator,
+    };
+    Ok(Expression::Compare(right, mirrored, left))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn assert_refused(code: &str, advice: &str) {
+        let error = compile(code).unwrap_err();
+        assert!(error.contains(advice) && !error.contains('\n'), "{code}: {error}");
+    }
+
+    #[test]
+    fn mistake_gets_one_line_with_what_to_write() {
+        for (code, advice) in [
+            (r#".status == "FAILED""#, "write `.value.status` instead of `.status`"),
+            ("select(.key) | .status", "write `.value.status` instead of `.status`"),
+            ("value.status", "write `.value` instead of `value`"),
+            (".value.status == FAILED", r#"a string as `"FAILED"`"#),
+            (".value.status == 'FAILED'", "write a string in double quotes"),
+            (r#".value.status = "FAILED""#, "write `==` to compare"),
+            (r#""status": "FAILED""#, "unexpected ':': write a field such as"),
+            ("(.key &&\n.value)", "write `and` instead of `&&`"),
+            (".key || .value", "write `or` instead of `||`"),
+            (".headers.trace-id", r#"`.headers["trace-id"]`"#),
+            (".value.total >", "it ends too early"),
+            (r#".key == "a"#, "write the closing quote"),
+            (r#".key | test("\d")"#, r"write `\\` for a backslash"),
+            (r#".key | test("(")"#, "unclosed group"),
+            (r#"contains("a")"#, "write contains as in `.value.note | contains("),
+            (".value.items == []", "their `length`"),
+            (".value.items[1:]", "write `[0]` for one element"),
+            (".", "write a field such as"),
+        ] {
+            assert_refused(code, advice);
+        }
+    }
+
+    #[test]
+    fn program_cannot_loop_grow_or_read_its_environment() {
+        for code in ["def f: f; f", "reduce .value[] as $x (0; .)", "..", "$ENV", ".value as $x | $x", r#""\(.key)""#] {
+            assert_refused(code, "only jq's paths, comparisons and tests are supported");
+        }
+        for code in ["env", "input", "halt", "range(1e18)", "repeat(.)", "recurse", "@base64"] {
+            assert_refused(&format!(".value | {code}"), "unknown word");
+        }
+        assert_refused(r#"include "a"; .key"#, "unexpected");
+        assert_refused(r#""a" * 1e12"#, "arithmetic is not supported");
+        assert_refused(".key | (., .) | (., .)", "instead of a comma");
+        assert_refused(".value[] == .value[]", "on only one side");
+        assert_refused(r#".key | test("[a-h][a-p]{2000}")"#, "invalid regular expression");
+    }
+
+    #[test]
+    fn deep_nesting_does_not_overflow_stack() {
+        for opening in ["(", "[", "{a:", "\"\\(", "- ", "try ", "if ", ".key | "] {
+            for depth in [BRACKETS_MAX, TOKENS_MAX - 1, 100_000] {
+                assert!(compile(&opening.repeat(depth)).is_err(), "{depth} times {opening}");
+            }
+        }
+        assert!(compile(&format!("{}.key{}", "(".repeat(BRACKETS_MAX), ")".repeat(BRACKETS_MAX))).is_ok());
+    }
+
+    #[test]
+    fn example_of_each_function_compiles() {
+        for (_, example) in FUNCTIONS {
+            assert_eq!(compile(example).err(), None, "{example}");
+        }
+    }
+}
