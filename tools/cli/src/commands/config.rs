@@ -15,6 +15,7 @@ use metadata::config::{
 use protocol::ids::BrokerId;
 use serde_json::{Value, json};
 use std::{path::PathBuf, process::ExitCode};
+use supervisor::KafkaInstallation;
 
 /// Show and change topic, broker and group configuration, and inspect a node's properties
 #[derive(clap::Args)]
@@ -86,6 +87,9 @@ enum Command {
         /// Also fetch the dynamic configs from the running node
         #[arg(long)]
         dynamic: bool,
+        /// Also print what each key means
+        #[arg(long, short)]
+        verbose: bool,
     },
 }
 
@@ -139,7 +143,7 @@ impl ConfigArgs {
             Command::Delete { keys, target } => {
                 change(target, keys.into_iter().map(|key| (key, AlterConfigOp::Delete)).collect())?;
             }
-            Command::Preview { config, overrides, all, ignored, dynamic } => {
+            Command::Preview { config, overrides, all, ignored, dynamic, verbose } => {
                 let properties = server::load(Some(&config), &overrides)?;
                 let dynamic_configs = match dynamic {
                     true => {
@@ -149,7 +153,7 @@ impl ConfigArgs {
                 };
                 warn_about_unused(&properties);
                 let rows = if ignored { ignored_rows(&properties) } else { rows(&properties, &dynamic_configs, all) };
-                output::print_rows(self.output, &["KEY", "VALUE", "ORIGIN"], &rows)?;
+                print_preview(format, rows, verbose)?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -283,7 +287,7 @@ fn reject_misspelt_keys(changes: &AlterConfigOps) -> Result<(), CliError> {
 
 /// Returns the broker key that `name` misspells, or whose name it is for a topic.
 fn intended_broker_key(name: &str) -> Option<String> {
-    if keys::find(ConfigScope::Broker, name).is_some() || keys::find_for_listener(name).is_some() {
+    if broker_key(name).is_some() {
         return None;
     }
     if let Some((listener, key)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) {
@@ -309,24 +313,30 @@ async fn dynamic_configs(session: &Session, properties: &Properties) -> Result<S
     Ok(entries.into_iter().filter_map(dynamic).collect())
 }
 
-/// Returns a row for each key that is set, and with `all` also for every other broker key that is not internal.
+/// Returns a row for each key that is set, and with `all` also for every other broker key. That includes those
+/// that DescribeConfigs leaves out as internal, such as `super.users` and most of gregor's own.
 fn rows(properties: &Properties, dynamic_configs: &SortedMap<String, String>, all: bool) -> Vec<Vec<String>> {
     let configured = properties.iter().map(|(name, _)| name).chain(dynamic_configs.keys().map(String::as_str));
     let mut names: SortedSet<&str> = configured.collect();
     if all {
-        names.extend(keys::all(ConfigScope::Broker).filter(|key| !key.internal).map(|key| key.name));
+        names.extend(keys::all(ConfigScope::Broker).map(|key| key.name));
     }
     names.into_iter().map(|name| row(properties, dynamic_configs, name)).collect()
 }
 
+/// Looks up a broker key by its own name, or by the name that sets it for one listener.
+fn broker_key(name: &str) -> Option<&'static ConfigKey> {
+    keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name))
+}
+
 fn row(properties: &Properties, dynamic_configs: &SortedMap<String, String>, name: &str) -> Vec<String> {
-    let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
+    let key = broker_key(name);
     // As in Kafka, an unknown key counts as sensitive: it may be a misspelt password, or belong to a plug-in.
     let show = |value: &str| if key.is_none_or(ConfigKey::is_sensitive) { HIDDEN } else { value }.to_owned();
     let (value, origin) = match (dynamic_configs.get(name), properties.get(name)) {
         (Some(value), _) => (show(value), "dynamic".to_owned()),
         (None, Some(property)) => (show(property.as_written()), origin(property.origin).to_owned()),
-        (None, None) => (key.and_then(|key| key.default).unwrap_or_default().to_owned(), default_origin(key)),
+        (None, None) => (key.and_then(|key| key.default).unwrap_or_default().to_owned(), default_origin(name)),
     };
     vec![name.to_owned(), value, origin]
 }
@@ -340,16 +350,30 @@ fn origin(origin: PropertyOrigin) -> &'static str {
     }
 }
 
-fn default_origin(key: Option<&ConfigKey>) -> String {
-    match key.and_then(ConfigKey::kafka_default) {
+fn default_origin(name: &str) -> String {
+    match broker_key(name).and_then(ConfigKey::kafka_default) {
         Some(kafka_default) => format!("gregor's default (Kafka's: {kafka_default})"),
-        None => "Kafka's default".to_owned(),
+        None if KafkaInstallation::knows(name) => "Kafka's default".to_owned(),
+        None => "gregor's default (Kafka has no such key)".to_owned(),
     }
 }
 
 /// Returns a row for each key that is set but has no effect.
 fn ignored_rows(properties: &Properties) -> Vec<Vec<String>> {
     properties.without_effect().into_iter().map(|key| row(properties, &SortedMap::new(), key.name)).collect()
+}
+
+/// Prints rows of [`row`], and with `verbose` also the description of each key.
+fn print_preview(format: OutputFormat, mut rows: Vec<Vec<String>>, verbose: bool) -> Result<(), CliError> {
+    let mut headings = vec!["KEY", "VALUE", "ORIGIN"];
+    if verbose {
+        headings.push("DESCRIPTION");
+        for row in &mut rows {
+            let description = broker_key(&row[0]).map_or("", |key| key.documentation);
+            row.push(description.to_owned());
+        }
+    }
+    output::print_rows(format, &headings, &rows)
 }
 
 #[cfg(test)]

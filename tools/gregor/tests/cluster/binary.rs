@@ -154,10 +154,25 @@ fn config_preview_prints_value_and_origin_of_each_key() {
     assert_eq!(origin_of("log.retention.hours"), "2 file");
     assert_eq!(origin_of("broker.session.timeout.ms"), "3000 gregor's default (Kafka's: 9000)");
     assert_eq!(origin_of("num.io.threads"), "8 Kafka's default");
+    assert_eq!(origin_of("allow.everyone.if.no.acl.found"), "false Kafka's default");
+    assert_eq!(origin_of("gregor.log.format"), "text gregor's default (Kafka has no such key)");
+    assert_eq!(origin_of("gregor.remote.log.copy.disable"), "false gregor's default (Kafka has no such key)");
+    assert_eq!(origin_of("unclean.recovery.strategy"), "Balanced gregor's default (Kafka has no such key)");
     assert_eq!(origin_of("ssl.key.password"), "[hidden] file");
     assert_eq!(origin_of("listener.name.a.ssl.keystore.key"), "[hidden] file");
     let only_given = text(&config_preview(&file, &[], &[]).stdout);
     assert!(only_given.contains("num.partitions") && !only_given.contains("num.io.threads"), "{only_given}");
+}
+
+#[test]
+fn config_preview_describes_keys_when_verbose() {
+    let folder = TestDir::new();
+    let file = properties_file(&folder, "gregor.log.format=json\n");
+    let description = "The format of the server log";
+    let verbose = text(&config_preview(&file, &["--verbose"], &[]).stdout);
+    assert!(verbose.lines().any(|line| line.contains("gregor.log.format") && line.contains(description)), "{verbose}");
+    let plain = text(&config_preview(&file, &[], &[]).stdout);
+    assert!(plain.contains("gregor.log.format") && !plain.contains(description), "{plain}");
 }
 
 #[test]
