@@ -2,6 +2,7 @@
 
 mod conventions;
 mod examples;
+mod reference;
 
 use crate::Simulator;
 use clap::Command;

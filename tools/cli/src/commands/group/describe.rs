@@ -33,7 +33,7 @@ use std::time::Duration;
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --overview\n  gregor \
-         group describe billing --members -o json\n\n  Export the committed offsets for reset-offsets \
+         group describe billing --members -o json\n  # Export the committed offsets for reset-offsets \
          --from-file:\n  gregor group describe billing -o json | jq -r '.[] | select(.current_offset) | [.topic, \
          .partition, .current_offset] | @csv'"
 )]
