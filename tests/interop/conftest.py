@@ -1,4 +1,4 @@
-"""The fixtures of the interop tests. docs/interop.md describes how to run them."""
+"""The fixtures of the interop tests. README.md describes how to run them."""
 
 import contextlib
 import fcntl

@@ -1,7 +1,7 @@
 //! Pure. What a transaction coordinator does with one request in one state (KIP-98, KIP-360, KIP-890, and Kafka's
 //! `TransactionCoordinator` and `TransactionMetadata`).
 //!
-//! A comment that starts with "Kafka" marks a difference that `docs/transactions.md` explains.
+//! A comment that starts with "Kafka" marks a deliberate difference from Kafka.
 
 use ErrorCode::{ConcurrentTransactions, InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState};
 use TransactionResult::{Abort, Commit};
