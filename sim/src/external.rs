@@ -21,7 +21,6 @@ pub struct ServiceSummary {
     /// The explanation of the failure, followed by what the service has printed.
     pub explanation: Vec<Paragraph>,
     /// What the explanation has in common with those of the same mistake in other runs. It is empty without one.
-    #[serde(default)]
     pub cause_key: String,
     /// The input that the service had neither finished nor lost at the end, as a clause. The run is then inconclusive.
     pub pending: Option<String>,
@@ -43,7 +42,6 @@ pub struct ServiceSummary {
     /// The time that the simulation has lost against the wall clock, in seconds.
     pub lag_seconds: f64,
     /// Whether the fault of the last round has struck.
-    #[serde(default)]
     pub fault_status: FaultStatus,
     /// The rounds before the last that was played. The service has passed them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -187,10 +185,8 @@ pub struct ServiceProfile {
     /// How long its records are locked, if it reads its input in a share group.
     pub lock_ms: Option<u64>,
     /// How long it has taken to start, in milliseconds.
-    #[serde(default)]
     pub start_ms: u64,
     /// How long it has then taken for its input, in milliseconds.
-    #[serde(default)]
     pub work_ms: u64,
     /// Each kind of request outside Kafka.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -213,7 +209,6 @@ pub struct CallProfile {
     /// The number of each input that was in several requests, and in how many.
     pub repeated: Vec<(u32, u64)>,
     /// Whether the service has made them only before it began to work on its input, as a migration does.
-    #[serde(default)]
     pub is_of_start: bool,
 }
 

@@ -355,27 +355,18 @@ fn check_value_size(value: String) -> Result<String, ApiError> {
     Err((ErrorCode::InvalidConfig, why))
 }
 
-/// Sets the cluster-wide `min.insync.replicas` to this controller's value if it is not set, and deletes per-broker
-/// values. A leader that used a lower value than the controllers could acknowledge records that no other replica has,
-/// and then be replaced (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`).
+/// Sets the cluster-wide `min.insync.replicas` of a new cluster to this controller's value. A leader that used a lower
+/// value than the controllers could acknowledge records that no other replica has, and then be replaced
+/// (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`).
 pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
-    let name = MIN_INSYNC_REPLICAS.to_owned();
     let image = draft.image();
     let all = ConfigResource::Broker(None);
-    let mut records = Vec::new();
     if runtime::mutated!("uneven-min-isr", image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none(), false) {
         let own =
             broker_value(&ConfigLayers::for_broker(image, draft.properties(), None), broker_keys::MIN_INSYNC_REPLICAS);
         let value = Some(own.to_string());
-        records.push(Record::Config { resource: all, name: name.clone(), value });
+        draft.push(Record::Config { resource: all, name: MIN_INSYNC_REPLICAS.to_owned(), value });
     }
-    for (resource, configs) in image.configs.iter() {
-        if matches!(resource, ConfigResource::Broker(Some(_))) && configs.contains_key(MIN_INSYNC_REPLICAS) {
-            records.push(Record::Config { resource: resource.clone(), name: name.clone(), value: None });
-        }
-    }
-    partitions::update_elrs_before(draft, &ConfigResource::Broker(None), &records);
-    records.into_iter().for_each(|record| draft.push(record));
 }
 
 /// Rejects a per-broker `min.insync.replicas` and the removal of the cluster-wide one. The ELR requires that all nodes

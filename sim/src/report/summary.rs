@@ -30,13 +30,10 @@ pub struct RunSummary {
     /// The digest of the source code that ran.
     pub code_version: String,
     /// The Git commit of that code. It is empty if it is unknown, or if the code had uncommitted changes.
-    #[serde(default)]
     pub commit: String,
     /// The target for which the code was compiled, such as `aarch64-apple-darwin`.
-    #[serde(default)]
     pub target: String,
     /// The compiler, such as `rustc 1.95.0`.
-    #[serde(default)]
     pub compiler: String,
     /// The [`digest`] of the copy of the scenario in the run's directory.
     pub scenario_digest: String,
@@ -51,10 +48,9 @@ pub struct RunSummary {
     /// The causes of the outcomes that are not zero.
     pub findings: Vec<Finding>,
     /// The reasons why Kafka might do worse.
-    #[serde(default, rename = "questions")]
+    #[serde(rename = "questions")]
     pub doubts: RunDoubts,
     /// What else limits the result.
-    #[serde(default)]
     pub caveats: Vec<String>,
     /// The number of events in the trace.
     pub events: u64,

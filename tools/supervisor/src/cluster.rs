@@ -72,22 +72,17 @@ pub struct LocalCluster {
     /// The brokers, followed by the dedicated controllers.
     pub nodes: Vec<LocalNode>,
     /// The security of the client listeners, and without a proxy of the inter-broker listeners.
-    #[serde(default)]
     security: SecurityFlags,
     /// `None` for free ports.
-    #[serde(default)]
     base_port: Option<u16>,
     /// The port that the control API prefers.
-    #[serde(default)]
     pub(crate) control_port: u16,
     /// A second address of the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) external: Option<ExternalListener>,
     /// Whether the cluster lasts for one test run.
-    #[serde(default)]
     pub is_temporary: bool,
     /// The directory that the paths in the nodes' properties lead into.
-    #[serde(default)]
     folder: PathBuf,
     #[serde(skip)]
     kafka: Option<KafkaInstallation>,

@@ -21,8 +21,7 @@ use std::fmt;
 pub const METADATA_VERSION_MIN: i16 = 33;
 /// The feature with which a broker registers if it has an object store. It is never finalized.
 ///
-/// All brokers must have it while a topic is tiered. Another one could not serve the offloaded records, and a build without
-/// tiered storage would tell consumers that they are deleted.
+/// All brokers must have it while a topic is tiered. Another one could not serve the offloaded records.
 pub const BROKER_FEATURE: &str = "gregor.remote.storage";
 
 const GENERATION: TopicKey<i32> = topic_keys::GREGOR_REMOTE_STORAGE_GENERATION;
@@ -286,8 +285,8 @@ impl TieringRules<'_> {
         }
         if let Some((id, _)) = self.image.brokers().find(|(_, broker)| !broker.features.contains_key(BROKER_FEATURE)) {
             return conflict(format!(
-                "Broker {id} has no tiered storage: restart it with this version of gregor and \
-                 remote.log.storage.system.enable=true, or unregister it"
+                "Broker {id} has no tiered storage: restart it with remote.log.storage.system.enable=true, \
+                 or unregister it"
             ));
         }
         if topic_name::is_internal(self.topic) {

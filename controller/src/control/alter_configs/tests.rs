@@ -349,35 +349,6 @@ fn byte_limit_is_charged_only_for_changed_configs() {
     assert_eq!(remaining_bytes, 0);
 }
 
-/// Sets or deletes `min.insync.replicas` without validation, as in the metadata of an earlier release.
-fn force_min_isr(fixture: &mut Fixture, broker_id: Option<BrokerId>, value: Option<&str>) {
-    let name = MIN_INSYNC_REPLICAS.to_owned();
-    let value = value.map(str::to_owned);
-    let offset = fixture.image.offset();
-    let record = Record::Config { resource: ConfigResource::Broker(broker_id), name, value };
-    metadata::delta::apply(&mut fixture.image, offset, &record);
-}
-
-#[test]
-fn bootstrap_deletes_only_per_broker_min_isr() {
-    let mut fixture = fixture();
-    change(&mut fixture, vec![resource(BROKER, "1", &[("log.retention.ms", SET, Some("7"))])]);
-    force_min_isr(&mut fixture, Some(BrokerId(2)), Some("1"));
-    fixture.fail_over(&[]);
-    let resource = ConfigResource::Broker(Some(BrokerId(2)));
-    assert_eq!(fixture.records, [Record::Config { resource, name: MIN_INSYNC_REPLICAS.to_owned(), value: None }]);
-}
-
-#[test]
-fn bootstrap_clears_elr_before_it_sets_lower_cluster_min_isr() {
-    let mut fixture = Fixture::with_brokers(&[(MIN_INSYNC_REPLICAS, "2")], 2);
-    fixture.topic("orders", &[&[1, 2]], &[]);
-    fixture.fence(2);
-    force_min_isr(&mut fixture, None, None);
-    fixture.fail_over(&[(MIN_INSYNC_REPLICAS, "1")]);
-    assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["PartitionChange", "Config"]);
-}
-
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
 /// Returns a cluster whose only broker has an object store.

@@ -43,10 +43,8 @@ pub struct LocalNode {
     /// The value of `node.id`.
     pub id: i32,
     /// The value of `process.roles`.
-    #[serde(default)]
     pub roles: ProcessRoles,
     /// The value of `broker.rack`.
-    #[serde(default)]
     pub rack: Option<String>,
     /// The number of log directories, if there is more than one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,13 +56,11 @@ pub struct LocalNode {
     /// The port of the controller listener; 0 for a node that is only a broker.
     pub controller_port: u16,
     /// The HTTP port for metrics and health checks.
-    #[serde(default)]
     pub http_port: u16,
     /// The proxy's port on the external listener, if the cluster has one and the node is a broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_port: Option<u16>,
     /// The offset of the listening ports from the advertised ports, on which the proxy listens; 0 without a proxy.
-    #[serde(default)]
     pub behind: u16,
 }
 

@@ -230,10 +230,3 @@ fn property_is_rejected_when_it_is_managed_mistyped_or_invalid() {
     assert!(error("num.partition", "3").ends_with("did you mean 'num.partitions'?"));
     assert!(error("num.partitions", "many").contains("num.partitions"));
 }
-
-#[test]
-fn node_defaults_to_combined_when_state_file_has_no_roles() {
-    let node = r#"{"id":1,"kafka_port":9092,"replication_port":9091,"controller_port":9093}"#;
-    let node: LocalNode = serde_json::from_str(node).unwrap();
-    assert!(node.is_broker() && node.is_controller());
-}
