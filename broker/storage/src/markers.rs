@@ -84,3 +84,32 @@ impl Marker {
         remove_if_present(disk, &self.path(directory))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The names are all that is stored, so later versions must understand them.
+    #[test]
+    fn markers_keep_their_names() {
+        let state = CompactionState {
+            compacted_below: Offset(40),
+            expiry: Expiry { below: Offset(30), id: 0xab },
+            leader_epoch: Some(LeaderEpoch(2)),
+            clean_below: Offset(20),
+            source_id: Some(0xcd),
+        };
+        for (name, marker) in [
+            ("compacted", Marker::Compacted),
+            ("40-30-ab-2-20-cd.compaction", Marker::Compaction(state)),
+            ("0-0-0--0-.compaction", Marker::Compaction(CompactionState::default())),
+            ("placeholder", Marker::Placeholder),
+            ("truncated", Marker::Truncated(Offset::ZERO)),
+            ("7.truncated", Marker::Truncated(Offset(7))),
+            ("unrecovered", Marker::Unrecovered),
+        ] {
+            assert_eq!(Marker::parse(name), Some(marker));
+            assert_eq!(marker.name(), name);
+        }
+    }
+}

@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from uuid import UUID
 
-import kafka.errors
-
 DEFINITIONS = Path(__file__).resolve().parents[3] / "base/protocol/messages"
 NUMBERS = {"bool": ">?", "int8": ">b", "int16": ">h", "uint16": ">H", "int32": ">i", "int64": ">q", "float64": ">d"}
 NO_UUID = UUID(int=0)
@@ -34,6 +32,9 @@ ERROR_NAMES = {
 
 def error_name(code):
     """Returns the name of an error code, or its number as text."""
+    # `tools/gregor/tests/data/create` uses the rest of this module without any installed package.
+    import kafka.errors
+
     error = kafka.errors.for_code(code)
     return ERROR_NAMES.get(code, str(code) if error.message == "UNKNOWN" else error.message)
 

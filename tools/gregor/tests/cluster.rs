@@ -55,6 +55,8 @@ mod mutation;
 mod process;
 #[path = "cluster/replica_tools.rs"]
 mod replica_tools;
+#[path = "cluster/restores.rs"]
+mod restores;
 #[path = "cluster/scenarios.rs"]
 mod scenarios;
 #[path = "cluster/schema_registry.rs"]

@@ -93,7 +93,7 @@ impl<'a> Terminal<'a> {
         (status.code(), without_waiting(&output))
     }
 
-    /// Runs the commands of a page, whose path is relative to `docs`.
+    /// Runs the commands of a page, whose path is absolute or relative to `docs`.
     pub(super) fn follow_page(&self, page: &str) {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
         let text = fs::read_to_string(docs.join(page)).expect("the page is readable");
