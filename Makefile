@@ -9,7 +9,7 @@ CARGO ?= cargo
 # The recipes look for the programs here, wherever the user's settings put the output of other projects.
 export CARGO_TARGET_DIR = $(CURDIR)/target
 GREGOR = target/debug/gregor
-# `cluster` and `interop` run the development build, or with RELEASE=1 the optimised server.
+# `cluster`, `interop` and `upgrade-test` run the development build, or with RELEASE=1 the optimised server.
 OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 # Every development target selects the same packages and features, so that all of them share one build.
@@ -118,8 +118,9 @@ interop: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run real 
 calibrate: build ## Measure scenarios on Apache Kafka with real clients, and store the outcomes; ONLY=random/
 	tests/calibration/run $(ARGS) $(ONLY)
 
-upgrade-test: release ## Upgrade a cluster under load, and roll it back; FROM=commit starts from an earlier build
-	tests/interop/upgrade
+# Without an old build the script refuses, so nothing needs to be built.
+upgrade-test: $(if $(OLD)$(FROM),server) ## Roll a cluster under load from another build to this one, and back; OLD=program or FROM=commit
+	@NEW=$(SERVER) tests/interop/upgrade
 
 ##@ Searching for bugs with the simulator
 
