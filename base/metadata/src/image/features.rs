@@ -10,8 +10,8 @@ use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The levels of [`METADATA_VERSION`] that this build supports, as a broker or a controller. The numbers are Kafka's,
 /// so that its tools can name them (30 is 4.3-IV0, 33 is 4.4-IV2). [`crate::record`] lists the records that each level
-/// adds. A node also refuses a log that has been upgraded but still has records of a level below the minimum, so raise
-/// the minimum only past levels that no release has written.
+/// adds. A node also refuses a log that has been upgraded but still has records of a level below the minimum, so the
+/// minimum must stay: version 0.1.0 can write that level.
 pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 30, max: 33 };
 /// The feature whose level is 1 if the controller quorum is dynamic (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
