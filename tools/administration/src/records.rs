@@ -5,6 +5,7 @@ mod fields;
 mod jq;
 mod json;
 mod json_node;
+mod string_pattern;
 mod text_search;
 
 pub use fields::{FieldColumn, FieldFilter};

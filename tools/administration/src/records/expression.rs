@@ -8,12 +8,12 @@
 //! - Nothing fails. A field of a value that is no object is null, and `[]` of a scalar yields nothing.
 //! - Compared with a number, a string of digits is a number: that is how a Protobuf `int64`, an Avro decimal, a header
 //!   and a plain key appear. Other values of different types have no order, so `null < 5` is false.
-//! - Arrays and objects have no order either, and are equal if their texts are.
+//! - Booleans, arrays and objects have no order either.
 //! - The functions for strings read any value but null as its JSON.
 
-use super::{json_node::JsonNode, text_search::TextSearch};
+use super::{json_node::JsonNode, string_pattern::StringPattern};
 use jaq_core::ops::Cmp;
-use std::{borrow::Cow, cmp::Ordering};
+use std::{borrow::Cow, cell::OnceCell, cmp::Ordering};
 
 /// A part of a jq program, which turns its input into any number of values.
 #[derive(Clone, Debug)]
@@ -25,6 +25,8 @@ pub(super) enum Expression {
     Text(String),
     Field(String),
     Element(isize),
+    /// A field or an element with `?`, which yields nothing where jq would fail without it.
+    Optional(Box<Self>),
     /// `[]`
     Each,
     Length,
@@ -33,7 +35,7 @@ pub(super) enum Expression {
     Contains(String),
     StartsWith(String),
     EndsWith(String),
-    Test(TextSearch),
+    Test(StringPattern),
     Select(Box<Self>),
     /// Whether one of the values is true, and whether all are.
     Any(Box<Self>),
@@ -43,6 +45,8 @@ pub(super) enum Expression {
     Compare(Box<Self>, Cmp, Box<Self>),
     And(Box<Self>, Box<Self>),
     Or(Box<Self>, Box<Self>),
+    /// `//`: the true values of the left side, or if it has none, all of the right side.
+    Alternative(Box<Self>, Box<Self>),
 }
 
 impl Expression {
@@ -54,6 +58,12 @@ impl Expression {
             Self::Text(text) => emit(JsonNode::Text(text.as_bytes())),
             Self::Field(name) => emit(input.field(name).unwrap_or(JsonNode::NULL)),
             Self::Element(index) => emit(input.element(*index).unwrap_or(JsonNode::NULL)),
+            Self::Optional(step) => {
+                let fits = if matches!(**step, Self::Field(_)) { input.is_object() } else { input.is_array() };
+                if fits || input.is_null() {
+                    step.run(input, emit);
+                }
+            }
             Self::Each => input.children().for_each(emit),
             Self::Length => emit(length(input)),
             Self::Not => emit(JsonNode::boolean(!input.is_true())),
@@ -61,7 +71,7 @@ impl Expression {
             Self::Contains(part) => emit(test_text(input, |text| text.contains(part.as_str()))),
             Self::StartsWith(part) => emit(test_text(input, |text| text.starts_with(part.as_str()))),
             Self::EndsWith(part) => emit(test_text(input, |text| text.ends_with(part.as_str()))),
-            Self::Test(search) => emit(test_text(input, |text| search.find(text.as_bytes()).is_some())),
+            Self::Test(pattern) => emit(test_text(input, |text| pattern.is_match(text))),
             Self::Select(condition) => {
                 if condition.truths(input).has_true {
                     emit(input);
@@ -84,6 +94,18 @@ impl Expression {
                 let second = if first.has_false { right.truths(input) } else { Truths::default() };
                 Truths { has_true: first.has_true || second.has_true, has_false: second.has_false }.emit(emit);
             }
+            Self::Alternative(left, right) => {
+                let mut has_true = false;
+                left.run(input, &mut |value| {
+                    if value.is_true() {
+                        has_true = true;
+                        emit(value);
+                    }
+                });
+                if !has_true {
+                    right.run(input, emit);
+                }
+            }
         }
     }
 
@@ -103,7 +125,8 @@ impl Expression {
             Self::Pipe(left, right)
             | Self::Compare(left, _, right)
             | Self::And(left, right)
-            | Self::Or(left, right) => left.yields_several() || right.yields_several(),
+            | Self::Or(left, right)
+            | Self::Alternative(left, right) => left.yields_several() || right.yields_several(),
             _ => false,
         }
     }
@@ -112,8 +135,22 @@ impl Expression {
     pub(super) fn yields_input(&self) -> bool {
         match self {
             Self::Input | Self::Select(_) => true,
-            Self::Pipe(first, second) => first.yields_input() && second.yields_input(),
+            Self::Pipe(left, right) | Self::Alternative(left, right) => left.yields_input() && right.yields_input(),
             _ => false,
+        }
+    }
+
+    /// Returns the first thing that it does with its input.
+    pub(super) fn first_step(&self) -> &Self {
+        match self {
+            Self::Pipe(left, right) if matches!(**left, Self::Input) => right.first_step(),
+            Self::Pipe(left, _)
+            | Self::Compare(left, ..)
+            | Self::And(left, _)
+            | Self::Or(left, _)
+            | Self::Alternative(left, _) => left.first_step(),
+            Self::Optional(inner) | Self::Any(inner) | Self::All(inner) => inner.first_step(),
+            _ => self,
         }
     }
 }
@@ -136,9 +173,14 @@ impl Truths {
     }
 }
 
-fn length<'a>(value: JsonNode<'_>) -> JsonNode<'a> {
-    let count = if value.is_string() { value.text().chars().count() } else { value.children().count() };
-    JsonNode::Integer(count as i64)
+/// As in jq, the length of a number is its absolute value.
+fn length(value: JsonNode<'_>) -> JsonNode<'_> {
+    match value {
+        JsonNode::Integer(number) => JsonNode::Integer(number.saturating_abs()),
+        JsonNode::Json(json) if value.is_number() => JsonNode::Json(json.trim_start_matches('-')),
+        _ if value.is_string() => JsonNode::Integer(value.text().chars().count() as i64),
+        _ => JsonNode::Integer(value.children().count() as i64),
+    }
 }
 
 fn test_text<'a>(value: JsonNode<'_>, test: impl FnOnce(&str) -> bool) -> JsonNode<'a> {
@@ -147,12 +189,12 @@ fn test_text<'a>(value: JsonNode<'_>, test: impl FnOnce(&str) -> bool) -> JsonNo
 
 /// One side of a comparison, decoded once.
 struct Operand<'a> {
-    is_number: bool,
-    is_string: bool,
+    value: JsonNode<'a>,
     text: Cow<'a, str>,
     /// An id can have more digits than a float keeps.
     integer: Option<i128>,
     float: Option<f64>,
+    digest: OnceCell<u64>,
 }
 
 impl<'a> Operand<'a> {
@@ -160,7 +202,15 @@ impl<'a> Operand<'a> {
         let text = value.text();
         let integer = text.parse::<i128>().ok();
         let float = text.parse::<f64>().ok().filter(|number| number.is_finite());
-        Self { is_number: value.is_number(), is_string: value.is_string(), text, integer, float }
+        Self { value, text, integer, float, digest: OnceCell::new() }
+    }
+
+    fn is_container(&self) -> bool {
+        self.value.is_array() || self.value.is_object()
+    }
+
+    fn digest(&self) -> u64 {
+        *self.digest.get_or_init(|| self.value.digest())
     }
 
     fn holds(&self, operator: Cmp, other: &Operand<'_>) -> bool {
@@ -171,7 +221,10 @@ impl<'a> Operand<'a> {
     }
 
     fn order(&self, other: &Operand<'_>) -> Option<Ordering> {
-        if self.is_number || other.is_number {
+        if self.is_container() && other.is_container() {
+            return (self.digest() == other.digest()).then_some(Ordering::Equal);
+        }
+        if self.value.is_number() || other.value.is_number() {
             return match (self.integer, other.integer) {
                 (Some(left), Some(right)) => Some(left.cmp(&right)),
                 _ => self.float?.partial_cmp(&other.float?),
@@ -179,7 +232,7 @@ impl<'a> Operand<'a> {
         }
 
         let order = self.text.as_bytes().cmp(other.text.as_bytes());
-        match (self.is_string, other.is_string) {
+        match (self.value.is_string(), other.value.is_string()) {
             (true, true) => Some(order),
             (false, false) if order.is_eq() => Some(order),
             _ => None,

@@ -166,6 +166,14 @@ mod tests {
             (r#".value.status | test("^fail")"#, false),
             (r#".value.status | test("^fail"; "i")"#, true),
             (r#".key == "17" and .headers["trace-id"] == "T\"9" and .topic == "orders""#, true),
+            (r#".value.name | test("^M.ller") and test("^müller"; "i")"#, true),
+            ("(.value.paid | length) == 3 and (.offset | length) == 5", true),
+            ("(.value.missing // 0) < 1 and (.value.gift // 7) == 7 and (.value.paid // 7) == -3", true),
+            ("2 == (.value.tags[] // .value.items[].count)", true),
+            (".value.status.code? != 1", false),
+            (".value.status[0]? == null", false),
+            (r#".value.items[0]?.sku? == "lamp" and .value.items[]?.count == 1"#, true),
+            (r#".headers."trace-id" != null and .headers.missing == null"#, true),
             (".partition == 2 and .offset == 5 and .timestamp == 1e3", true),
         ] {
             assert_eq!(holds(code, Some(ORDER)), expected, "{code}");
@@ -187,6 +195,28 @@ mod tests {
     }
 
     #[test]
+    fn filter_compares_arrays_and_objects_by_their_contents() {
+        for (before, after, expected) in [
+            (r#"{"a":[1,"ü"],"b":12.50}"#, r#"{ "b": 12.5, "a": [1.0, "\u00fc"] }"#, true),
+            (r#"{"a":1,"b":2}"#, r#"{"a":2,"b":1}"#, false),
+            ("[1,2]", "[2,1]", false),
+            ("[1]", r#"["1"]"#, false),
+            ("[9007199254740993]", "[9007199254740992]", false),
+            ("[]", "{}", false),
+        ] {
+            let value = format!(r#"{{"before": {before}, "after": {after}}}"#);
+            assert_eq!(holds(".value.before == .value.after", Some(&value)), expected, "{value}");
+        }
+    }
+
+    #[test]
+    fn fields_of_value_may_have_names_of_those_of_record() {
+        let value = r#"{"attributes": [{"key": "a", "value": 1}]}"#;
+        assert!(holds(r#".value.attributes | any(.key == "a" and .value == 1)"#, Some(value)));
+        assert!(holds(r#".value.attributes[] | (.key | startswith("a")) and .value == 1"#, Some(value)));
+    }
+
+    #[test]
     fn value_that_is_no_json_is_string_without_fields() {
         for value in ["plain", r#"{"status": "FAILED""#] {
             assert!(holds(".value.status == null and .value != null", Some(value)), "{value}");
@@ -199,7 +229,7 @@ mod tests {
     #[test]
     fn filter_passes_over_deeply_nested_value() {
         let value = format!(r#"{{"a": {}{}, "b": 1}}"#, "[".repeat(100_000), "]".repeat(100_000));
-        assert!(holds(".value.b == 1", Some(&value)));
+        assert!(holds(".value.b == 1 and .value.a != .value", Some(&value)));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! The parser is that of jaq. Its interpreter and its standard library are not used, so nothing can read a file or the
 //! environment. An error is a clause that says what to write instead.
 
-use super::{expression::Expression, text_search::TextSearch};
+use super::{expression::Expression, string_pattern::StringPattern};
 use jaq_core::{
     load::{
         Lexer, Parser,
@@ -13,7 +13,7 @@ use jaq_core::{
         span,
     },
     ops::Cmp,
-    path::Part,
+    path::{Opt, Part},
 };
 
 /// The lexer recurses for each bracket, and the parser at most for each token. These limits protect the stack.
@@ -109,6 +109,9 @@ fn unexpected(rest: &str) -> String {
         Some(word) if word.starts_with("&&") => "write `and` instead of `&&`".to_owned(),
         Some(word) if word.starts_with("||") => "write `or` instead of `||`".to_owned(),
         Some(word) if word.starts_with('\'') => "write a string in double quotes".to_owned(),
+        Some(word) if word.starts_with(|symbol: char| !symbol.is_ascii()) => {
+            format!(r#"unexpected '{word}': write it in straight double quotes, as in `.value."größe" == "groß"`"#)
+        }
         Some(word) => format!("unexpected '{word}': {EXAMPLE}"),
     }
 }
@@ -135,17 +138,20 @@ impl Compiler {
                     Term::Id => Expression::Input,
                     _ => self.term(base, on_record)?,
                 };
-                for (part, _) in &path.0 {
-                    let step = step(part)?;
+                for (part, question_mark) in &path.0 {
+                    let mut step = step(part)?;
                     if on_record && expression.yields_input() {
                         self.read_record(&step)?;
+                    }
+                    // `[]` of a scalar yields nothing anyway.
+                    if matches!(question_mark, Opt::Optional) && !step.yields_several() {
+                        step = Expression::Optional(Box::new(step));
                     }
                     expression = pipe(expression, step);
                 }
                 Ok(expression)
             }
-            // Nothing fails, so `?` has no effect.
-            Term::TryCatch(inner, None) => self.term(inner, on_record),
+            Term::TryCatch(..) => Err("leave out `try`, and write `?` only after a field: no test fails".to_owned()),
             Term::BinOp(left, operator, right) => self.operation(left, operator, right, on_record),
             Term::Call(name, arguments) => self.call(name, arguments, on_record),
             Term::Arr(_) | Term::Obj(_) => {
@@ -176,8 +182,9 @@ impl Compiler {
     ) -> Result<Expression, String> {
         match operator {
             BinaryOp::Pipe(None) => self.chain(left, right, on_record),
-            BinaryOp::And => Ok(Expression::And(self.boxed(left, on_record)?, self.boxed(right, on_record)?)),
-            BinaryOp::Or => Ok(Expression::Or(self.boxed(left, on_record)?, self.boxed(right, on_record)?)),
+            BinaryOp::And => joined(Expression::And, self.boxed(left, on_record)?, self.boxed(right, on_record)?),
+            BinaryOp::Or => joined(Expression::Or, self.boxed(left, on_record)?, self.boxed(right, on_record)?),
+            BinaryOp::Alt => Ok(Expression::Alternative(self.boxed(left, on_record)?, self.boxed(right, on_record)?)),
             BinaryOp::Cmp(operator) => {
                 comparison(self.boxed(left, on_record)?, *operator, self.boxed(right, on_record)?)
             }
@@ -213,12 +220,17 @@ impl Compiler {
             ("not", []) => Expression::Not,
             ("length", []) => Expression::Length,
             ("has", [field]) => Expression::Has(text(field)?),
+            ("contains", [Term::Arr(_) | Term::Obj(_)]) => {
+                return Err(
+                    r#"contains takes only a string: find an element as in `.value.tags[] == "late"`"#.to_owned()
+                );
+            }
             ("contains", [part]) => Expression::Contains(text(part)?),
             ("startswith", [part]) => Expression::StartsWith(text(part)?),
             ("endswith", [part]) => Expression::EndsWith(text(part)?),
-            ("test", [pattern]) => Expression::Test(TextSearch::new(&text(pattern)?, true, false)?),
+            ("test", [pattern]) => Expression::Test(StringPattern::new(&text(pattern)?, false)?),
             ("test", [pattern, flags]) if text(flags)? == "i" => {
-                Expression::Test(TextSearch::new(&text(pattern)?, true, true)?)
+                Expression::Test(StringPattern::new(&text(pattern)?, true)?)
             }
             _ => return Err(misused(name)),
         })
@@ -282,6 +294,32 @@ fn quantified(name: &str, values: Expression) -> Expression {
     if name == "any" { Expression::Any(Box::new(values)) } else { Expression::All(Box::new(values)) }
 }
 
+/// Joins two conditions with `and` or `or`. In `.key | test("a") and .value.paid`, the second one reads the key too, and
+/// not the record. jq fails there, whereas this would find null and silently select nothing.
+fn joined(
+    operator: fn(Box<Expression>, Box<Expression>) -> Expression,
+    left: Box<Expression>,
+    right: Box<Expression>,
+) -> Result<Expression, String> {
+    let expects_no_object = matches!(
+        left.first_step(),
+        Expression::Contains(_)
+            | Expression::StartsWith(_)
+            | Expression::EndsWith(_)
+            | Expression::Test(_)
+            | Expression::Length
+            | Expression::Not
+            | Expression::Each
+    );
+    let expects_record =
+        matches!(right.first_step(), Expression::Field(name) if RECORD_FIELDS.contains(&name.as_str()));
+    if expects_no_object && expects_record {
+        let example = r#"(.key | startswith("eu-")) and .value.paid"#;
+        return Err(format!("`|` applies to all that follows it: write parentheses as in `{example}`"));
+    }
+    Ok(operator(left, right))
+}
+
 fn comparison(left: Box<Expression>, operator: Cmp, right: Box<Expression>) -> Result<Expression, String> {
     if !right.yields_several() {
         return Ok(Expression::Compare(left, operator, right));
@@ -328,6 +366,13 @@ mod tests {
             (r#".key | test("\d")"#, r"write `\\` for a backslash"),
             (r#".key | test("(")"#, "unclosed group"),
             (r#"contains("a")"#, "write contains as in `.value.note | contains("),
+            (r#".value.tags | contains(["late"])"#, "find an element as in"),
+            (r#".key | startswith("a") and .value.paid"#, "write parentheses"),
+            (r#"select(.value.items | length > 0 or .key == "a")"#, "write parentheses"),
+            (".value.items | any(.count > 1) and .value.paid", "write parentheses"),
+            (".value.paid | not and .offset > 5", "write parentheses"),
+            (r#".key | test("a")?"#, "write `?` only after a field"),
+            (".value.status == “FAILED”", "straight double quotes"),
             (".value.items == []", "their `length`"),
             (".value.items[1:]", "write `[0]` for one element"),
             (".", "write a field such as"),

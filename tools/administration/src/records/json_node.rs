@@ -3,7 +3,14 @@
 
 use serde::de::IgnoredAny;
 use serde_json::{Deserializer, Value};
-use std::{borrow::Cow, iter};
+use std::{
+    borrow::Cow,
+    hash::{DefaultHasher, Hash, Hasher},
+    iter,
+};
+
+/// The depth below which arrays and objects are compared by their texts. Each level reads its values once more.
+const DIGEST_LEVELS_MAX: u32 = 16;
 
 /// A record, or a value in it.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +54,44 @@ impl<'a> JsonNode<'a> {
             Self::Integer(_) => true,
             Self::Text(_) | Self::Object(_) => false,
         }
+    }
+
+    pub(super) fn is_array(self) -> bool {
+        matches!(self, Self::Json(json) if json.starts_with('['))
+    }
+
+    pub(super) fn is_object(self) -> bool {
+        match self {
+            Self::Json(json) => json.starts_with('{'),
+            Self::Object(_) => true,
+            Self::Text(_) | Self::Integer(_) => false,
+        }
+    }
+
+    /// Returns a hash that equal values share, whatever their white space, their escapes and the order of their fields.
+    pub(super) fn digest(self) -> u64 {
+        self.digest_within(DIGEST_LEVELS_MAX)
+    }
+
+    fn digest_within(self, levels: u32) -> u64 {
+        if levels > 0 && self.is_object() {
+            let fields = self.fields().map(|(name, value)| hash(&(name, value.digest_within(levels - 1))));
+            return fields.fold(hash(&'{'), u64::wrapping_add);
+        }
+        if levels > 0 && self.is_array() {
+            let elements = self.elements().map(|element| element.digest_within(levels - 1));
+            return elements.fold(hash(&'['), |before, element| hash(&(before, element)));
+        }
+
+        let mut text = self.text();
+        // This makes `1.0` equal to `1`. An integer keeps all its digits.
+        if self.is_number()
+            && text.contains(['.', 'e', 'E'])
+            && let Ok(number) = text.parse::<f64>()
+        {
+            text = Cow::Owned(number.to_string());
+        }
+        hash(&(self.is_string(), text))
     }
 
     /// Returns the contents of a string, and the JSON of any other value.
@@ -110,6 +155,12 @@ impl<'a> JsonNode<'a> {
         let Self::Json(json) = self else { return "" };
         json.strip_prefix(opening).and_then(|rest| rest.strip_suffix(closing)).unwrap_or_default()
     }
+}
+
+fn hash(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// Splits the inside of an array into its elements, or that of an object into names and values in turn. The parser

@@ -7,7 +7,7 @@
 use client::RecordHeader;
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
-use std::ops::Range;
+use std::{fmt::Display, ops::Range};
 
 /// The most memory that a compiled regular expression may take. At worst, the time for each byte grows with it.
 const REGEX_BYTES_MAX: usize = 32 << 10;
@@ -73,11 +73,14 @@ fn compile_regex(text: &str, ignores_case: bool) -> Result<Pattern, String> {
     let mut builder = RegexBuilder::new(text);
     builder.unicode(false).dot_matches_new_line(true);
     let built = builder.case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
-    built.map(Pattern::Regex).map_err(|error| {
-        let message = error.to_string();
-        let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("invalid regular expression '{text}': {reason}")
-    })
+    built.map(Pattern::Regex).map_err(|error| invalid_regex(text, &error))
+}
+
+/// Shortens an error of the parser, which draws the pattern over several lines, to one line.
+pub(super) fn invalid_regex(pattern: &str, error: &dyn Display) -> String {
+    let message = error.to_string();
+    let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
+    format!("invalid regular expression '{}': {reason}", pattern.replace('\n', r"\n"))
 }
 
 fn compile_text(text: &str, ignores_case: bool) -> Result<Pattern, String> {
