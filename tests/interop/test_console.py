@@ -494,6 +494,24 @@ def test_console_lists_each_record_on_exactly_one_page(start, visit):
     expect(keys).to_have_text(listed[50:100])
 
 
+def test_console_keeps_relative_start_for_next_page(start, visit):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "events", "-p", 2, "--config", "retention.ms=-1")
+    event = lambda n: {"key": str(n), "partition": int(n >= 60), "timestamp": 1_700_000_000_000 + n}
+    produce(cluster.bootstrap, "events", [event(number) for number in range(70)])
+    console = visit(cluster.url + "/messages?topic=events")
+
+    # The first page has nothing of partition 1, whose end then moves.
+    console.search(**{"from": "offset", "offset": -60})
+    produce(cluster.bootstrap, "events", [event(number) for number in range(70, 150)])
+    console.next_page()
+    expect(console.records.locator(".key")).to_have_text([str(number) for number in range(50, 100)])
+
+    console.search(**{"from": "time", "time": "P36500D"})
+    console.next_page()
+    expect(console.page.locator("[name=time]")).to_have_value("1970-01-01T00:00:00.000Z")
+
+
 def test_console_follows_new_partitions_and_warns_of_offset_beyond_log(start, visit):
     cluster = start("-n", 1)
     cluster("topic", "create", "orders", "-p", 1)

@@ -93,6 +93,15 @@ impl Cursor {
         self.floor = self.window.start;
     }
 
+    /// Returns the offset after which, in the direction of the scan, a new cursor starts, if new records would move that.
+    fn origin(&self, start: ScanStart) -> Option<Offset> {
+        match start {
+            ScanStart::Newest => Some(Offset(self.window.end)),
+            ScanStart::Offset(offset) if offset < Offset::ZERO => Some(Offset(self.window.start - 1)),
+            ScanStart::Oldest | ScanStart::Offset(_) | ScanStart::Time(_) | ScanStart::Live => None,
+        }
+    }
+
     /// Moves on to the previous window, if this one has been read.
     fn turn(&mut self) {
         if self.next >= self.window.end && self.floor < self.window.start {
@@ -119,8 +128,8 @@ pub(crate) struct Scan {
     fetched: VecDeque<(usize, Bytes)>,
     /// The number of offsets to read at the start.
     total: f64,
-    /// Where a scan that reads backwards has started in each partition.
-    pub(crate) ends: Vec<(PartitionName, Offset)>,
+    /// Where a scan that counts from the end has started in each partition, as a [`PageStart`] has it.
+    pub(crate) origins: Vec<(PartitionName, Offset)>,
     /// Whether the last batch belongs to a transaction.
     pub(crate) is_transactional: bool,
     /// The number of rounds of fetches.
@@ -161,8 +170,7 @@ impl Scan {
             cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
         }
         let total = cursors.iter().map(|cursor| cursor.remaining() as f64).sum();
-        let backwards = cursors.iter().filter(|_| start == ScanStart::Newest);
-        let ends = backwards.map(|cursor| (cursor.tp.clone(), Offset(cursor.window.end))).collect();
+        let origins = cursors.iter().filter_map(|cursor| Some((cursor.tp.clone(), cursor.origin(start)?))).collect();
         let filter = query.filter.clone();
         let fetched = VecDeque::new();
         let registry = (!query.is_raw).then(|| monitor.options().registry.clone());
@@ -178,7 +186,7 @@ impl Scan {
             yielded_at: time::now(),
             fetched,
             total,
-            ends,
+            origins,
             is_transactional: false,
             round: 0,
             records: 0,

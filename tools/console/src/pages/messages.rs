@@ -282,10 +282,18 @@ fn next_page(given: &Parameters, query: &SearchQuery, scan: &Scan, ranking: &Ran
         return None;
     }
 
-    // The ends keep new records off the next page, also in the partitions that this one does not list.
-    let with_ends = query.page.text_after(scan.ends.iter().cloned().chain(ranking.listed()));
-    let after = with_ends.or_else(|| query.page.text_after(ranking.listed()))?;
-    Some(given.url("/messages", &[("after", &after)]))
+    // The partitions that this page does not list must start on the next one where they did on this one.
+    let mut after = query.page.text_after(scan.origins.iter().cloned().chain(ranking.listed()));
+    if after.is_none() && query.start == ScanStart::Newest {
+        // The next page may then have new records, but it skips none.
+        after = query.page.text_after(ranking.listed());
+    }
+    let start_time = match query.start {
+        // An age would mean a later time by then.
+        ScanStart::Time(start) => time::format_wall(start.0),
+        _ => String::new(),
+    };
+    Some(given.url("/messages", &[("after", &after?), ("time", &start_time)]))
 }
 
 /// Says what a search has found so far. The page keeps this when the user stops the search.

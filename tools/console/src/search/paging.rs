@@ -6,7 +6,8 @@ use collections::SortedMap;
 /// The head of a request has room for 8 KiB, and has an address twice: its own and that of the referring page.
 const TEXT_BYTES_MAX: usize = 2_500;
 
-/// The last offset that the previous pages have listed of each partition, or else the end from which they read backwards.
+/// The last offset that the previous pages have listed of each partition. Of one that they have not listed, it may have the
+/// offset after which they started, which is -1 before the first record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PageStart(SortedMap<PartitionName, Offset>);
 
@@ -54,7 +55,7 @@ impl PageStart {
 
 fn parse_entry(entry: &str) -> Option<(PartitionIndex, Offset)> {
     let (partition, offset) = entry.split_once('-')?;
-    let offset = offset.parse::<i64>().ok().filter(|offset| (0..i64::MAX).contains(offset))?;
+    let offset = offset.parse::<i64>().ok().filter(|offset| (-1..i64::MAX).contains(offset))?;
     Some((PartitionIndex(partition.parse().ok()?), Offset(offset)))
 }
 
@@ -75,8 +76,14 @@ mod tests {
     }
 
     #[test]
+    fn next_page_can_start_before_first_record() {
+        let text = PageStart::default().text_after([at("a", 0, -1)].into_iter()).unwrap();
+        assert_eq!(PageStart::parse(&text).unwrap().last_listed(&at("a", 0, 0).0), Some(Offset(-1)));
+    }
+
+    #[test]
     fn start_is_refused_when_it_is_invalid_or_too_long() {
-        for text in ["a", "a*0", "a*0--1", "a*0-9223372036854775807"] {
+        for text in ["a", "a*0", "a*0--2", "a*0-9223372036854775807"] {
             assert!(PageStart::parse(text).is_err(), "{text}");
         }
         assert_eq!(PageStart::default().text_after((0..1_000).map(|index| at("a", index, 0))), None);
