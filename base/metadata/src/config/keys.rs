@@ -269,7 +269,7 @@ pub fn find_for_listener(name: &str) -> Option<&'static ConfigKey> {
     find(ConfigScope::Broker, rest).or_else(|| find(ConfigScope::Broker, rest.split_once('.')?.1))
 }
 
-/// Suggests the public key that is [`nearest`] to a misspelled name.
+/// Suggests the key that is [`nearest`] to a misspelled name.
 pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
     // A client has the key of a group without the group's type, as in `num.standby.replicas`.
     if scope == ConfigScope::Group {
@@ -281,7 +281,16 @@ pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
     nearest(name, candidates(scope, &name.to_lowercase(), edits_max(name)))
 }
 
-/// Returns the public keys that may be within `allowed` edits of `name`, judging only by length and character counts.
+/// Returns the keys that users set. An internal key of a node is one if it has an effect, as `gregor.http.listener` and
+/// `super.users` do. Those of a topic are written by gregor itself.
+fn suggestible(scope: ConfigScope) -> impl Iterator<Item = &'static str> {
+    let is_of_node = scope == ConfigScope::Broker;
+    all(scope)
+        .filter(move |key| !key.internal || (is_of_node && key.treatment == KeyTreatment::Honoured))
+        .map(|key| key.name)
+}
+
+/// Returns the [`suggestible`] keys that may be within `allowed` edits of `name`, judging only by length and character counts.
 ///
 /// The edit distance takes quadratic time, and the active controller computes it for names that a client chooses. A
 /// request can hold very long names, or tens of thousands of short ones.
@@ -292,8 +301,7 @@ fn candidates(scope: ConfigScope, name: &str, allowed: usize) -> impl Iterator<I
     for byte in name.bytes().map(usize::from) {
         counts[byte] = counts[byte].saturating_add(1);
     }
-    let public = all(scope).filter(|key| !key.internal).map(|key| key.name);
-    public.filter(move |key| key.len().abs_diff(length) <= allowed).filter(move |key| {
+    suggestible(scope).filter(move |key| key.len().abs_diff(length) <= allowed).filter(move |key| {
         let mut unmatched = counts;
         let mut common = 0;
         for byte in key.bytes().map(usize::from) {

@@ -89,6 +89,14 @@ fn did_you_mean_suggests_closest_key_for_typo() {
 }
 
 #[test]
+fn did_you_mean_suggests_internal_key_only_if_operator_sets_it() {
+    assert_eq!(did_you_mean(ConfigScope::Broker, "gregor.http.listner"), Some("gregor.http.listener"));
+    assert_eq!(did_you_mean(ConfigScope::Broker, "super.user"), Some("super.users"));
+    assert_eq!(did_you_mean(ConfigScope::Broker, "unstable.api.version.enable"), None);
+    assert_eq!(did_you_mean(ConfigScope::Topic, "gregor.miror"), None);
+}
+
+#[test]
 fn did_you_mean_skips_keys_of_other_length_or_characters() {
     let compared = |name: &str| candidates(ConfigScope::Broker, name, 3).collect::<Vec<_>>();
     assert!(compared(&"log.retention.ms".repeat(2_000)).is_empty());
@@ -101,7 +109,7 @@ fn did_you_mean_skips_keys_of_other_length_or_characters() {
 #[test]
 fn did_you_mean_skips_no_key_within_allowed_distance() {
     for scope in [ConfigScope::Broker, ConfigScope::Topic, ConfigScope::Group, ConfigScope::ClientMetrics] {
-        for key in all(scope).filter(|key| !key.internal).map(|key| key.name) {
+        for key in suggestible(scope) {
             assert!(key.is_ascii() && key.len() < 255, "{key}");
             let first = &key[..1];
             let second = &key[1..2];
