@@ -5,6 +5,7 @@
 //! - no record belongs to an aborted transaction;
 //! - each tombstone has a delete horizon, and that has not passed;
 //! - a producer's empty batch is one of its last, the last of its segment, or the first of a leader epoch (KAFKA-8335).
+//!   When DeleteRecords moves the log start offset into an epoch, that epoch starts there.
 //!
 //! `__consumer_offsets` and `__transaction_state` must be compacted topics. `background_work_is_done` requires the passes
 //! to run, and `compaction_keeps_latest_value` that they remove nothing else.
@@ -141,7 +142,8 @@ fn check_empty_batches(segments: &[Vec<u8>], clean: &Range<Offset>) -> Result<()
             *later += 1;
 
             let ends_segment = at + 1 == headers.len();
-            let may_start_epoch = at == 0 || headers[at - 1].leader_epoch != header.leader_epoch;
+            let is_first = at == 0 || header.base_offset == clean.start;
+            let may_start_epoch = is_first || headers[at - 1].leader_epoch != header.leader_epoch;
             if header.record_count == 0 && !is_recent && !ends_segment && !may_start_epoch {
                 return Err(format!("nothing needs the empty batch at offset {}", header.base_offset));
             }
@@ -245,7 +247,7 @@ mod tests {
     fn check_fails_when_producer_has_more_empty_batches_than_it_may_retry() {
         let (header, _) = batches(&batch(plain(), None)).next().unwrap().unwrap();
         let mut segment = Vec::new();
-        for offset in 0..7 {
+        for offset in 0..8 {
             let mut empty = empty_batch(&header);
             patch(&mut empty, Offset(offset), LeaderEpoch(0));
             segment.extend_from_slice(&empty);
@@ -254,6 +256,10 @@ mod tests {
         let segments = [segment];
         assert_eq!(check_empty_batches(&segments, &(Offset(0)..Offset(6))), Ok(()));
         assert_violation(check_empty_batches(&segments, &(Offset(0)..Offset(7))), "empty batch at offset 1");
+
+        // The log starts within the segment.
+        assert_eq!(check_empty_batches(&segments, &(Offset(1)..Offset(7))), Ok(()));
+        assert_violation(check_empty_batches(&segments, &(Offset(1)..Offset(8))), "empty batch at offset 2");
     }
 
     #[test]
