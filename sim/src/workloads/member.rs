@@ -225,6 +225,8 @@ struct MemberProcess {
     processor: RecordProcessor,
     handler: Handler,
     commits: CommitMode,
+    /// Whether auto-commit also runs between polls.
+    commits_in_background: bool,
     delivers: DeliverySemantics,
     progress: SharedProgress,
     /// Whether this is a static member of a classic group with churn.
@@ -291,6 +293,7 @@ impl MemberProcess {
             processor,
             handler,
             commits,
+            commits_in_background: commits == CommitMode::Auto && spec.group.commits_in_background,
             delivers,
             progress,
             is_static,
@@ -475,7 +478,8 @@ impl MemberProcess {
             CommitMode::Sync => {
                 let timeout = if self.events.has_churn { API_TIMEOUT } else { STEADY_COMMIT_TIMEOUT };
                 let is_done = self.consumer.commit_offsets(offsets, timeout).await.is_ok();
-                if is_done {
+                // The client also reports success if an auto-commit has replaced this commit between two attempts.
+                if is_done && !self.commits_in_background {
                     acknowledged();
                 }
                 is_done
