@@ -266,9 +266,8 @@ impl Runner {
                 .is_some_and(|now| now.partitions().count() > topic.partitions as usize)
         });
         let loads = grown.flat_map(|topic| self.scenario.workloads.iter().filter(|load| load.topic() == topic.name));
-        let ages_ms =
-            loads.filter_map(|load| load.settings().properties.get("metadata.max.age.ms")?.trim().parse::<u32>().ok());
-        Duration::from_millis(ages_ms.max().unwrap_or(0).into())
+        let ages = loads.filter_map(|load| load.options(self.scenario.cluster.defaults).stated_metadata_age());
+        ages.max().unwrap_or_default()
     }
 
     /// Sleeps for one tick. Fails if an invariant is violated or the deadline has passed.

@@ -192,6 +192,11 @@ impl ClientOptions {
         self
     }
 
+    /// Returns the time between refreshes of the metadata, if the properties set it under any library's key.
+    pub fn stated_metadata_age(&self) -> Option<Duration> {
+        self.is_stated("metadata.max.age.ms").then(|| self.time("metadata.max.age.ms"))
+    }
+
     /// Adds the options that concern metadata and connections.
     pub fn cluster(&self, mut options: ClusterOptions) -> ClusterOptions {
         options.metadata_age_max = self.time("metadata.max.age.ms");

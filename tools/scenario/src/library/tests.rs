@@ -66,6 +66,18 @@ fn workload_takes_library_only_if_it_has_keys_for_its_settings() {
 }
 
 #[test]
+fn metadata_age_is_stated_under_key_of_each_library() {
+    let mut workload = Workload::new(WorkloadKind::Produce, "a");
+    assert_eq!(workload.options(Defaults::Short).stated_metadata_age(), None);
+
+    workload.settings_mut().unwrap().properties.set("metadata.max.age.ms", 120_000);
+    for library in [Library::Java, Library::Librdkafka, Library::KafkaPython] {
+        let options = workload.with_library(library).unwrap().options(Defaults::Short);
+        assert_eq!(options.stated_metadata_age().map(|age| age.as_secs()), Some(120), "{library}");
+    }
+}
+
+#[test]
 fn version_selects_the_profile_that_stands_for_it() {
     assert_eq!("Java 3.6.1".parse(), Ok(Library::Java3));
     assert_eq!("librdkafka 2.15".parse(), Ok(Library::Librdkafka));
