@@ -70,9 +70,7 @@ impl Check for ErrorsAreJustified {
                 continue;
             }
             if let Some(library) = fatal::stopped_library(exchange.api.key, code) {
-                return Err(format!(
-                    "{exchange} got {code} for {entry}, which stops a client of {library} and never comes from Kafka"
-                ));
+                return Err(format!("{exchange} got {code} for {entry}, which stops a client of {library}"));
             }
 
             let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
@@ -143,7 +141,7 @@ mod tests {
             messages(7, &request, Some(OffsetFetchResponse::default().with_error_code(code.code())))
         };
         assert_eq!(verdict(fetch(ErrorCode::CoordinatorLoadInProgress)), Ok(()));
-        assert_violation(verdict(fetch(ErrorCode::CoordinatorNotAvailable)), "stops a client of librdkafka");
+        assert_violation(verdict(fetch(ErrorCode::CoordinatorNotAvailable)), "stops a client of Java before 3.9");
 
         let sync = |code: ErrorCode| {
             let request = SyncGroupRequest::default().with_group_id(readers()).with_member_id("a".into());
