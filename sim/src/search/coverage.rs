@@ -22,11 +22,15 @@ const ONE_IN: u64 = 2_500;
 /// The reason for code that handles a legal interleaving in which two events are microseconds apart.
 const RARE_INTERLEAVING: &str = "defensive code for an interleaving that thousands of runs have not produced";
 
-/// The coverage points that no swarm run can reach, each with the reason.
+/// The coverage points that a sweep need not reach, each with the reason. The search says nothing about their code.
 const EXEMPT: &[(&str, &str)] = &[
     ("controller: a decision's outcome is unknown", RARE_INTERLEAVING),
     ("controller: a stale decision is not applied", RARE_INTERLEAVING),
     ("deposed leader sent a batch of a later leader epoch", RARE_INTERLEAVING),
+    (
+        "a leader's log diverges from the remote tier",
+        "it takes two elections with a copy between them, which only tiering/diverged-log-is-elected has produced",
+    ),
     ("fetch request has an invalid session epoch", "gregor's own clients never send such a fetch"),
 ];
 
