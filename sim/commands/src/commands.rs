@@ -65,7 +65,7 @@ pub enum SimCommand {
     Replay(replay::ReplayArgs),
     /// Print the event log and the outcomes in a run directory, optionally for one node or partition
     Show(show::ShowArgs),
-    /// Minimize a failing scenario: use fewer and shorter faults, and fewer clients
+    /// Minimize a failing scenario: use fewer faults, fewer clients and less time
     Shrink(shrink::ShrinkArgs),
     /// Save a run as a scenario file with its seed, so that CI repeats it
     Pin(pin::PinArgs),

@@ -114,7 +114,7 @@ fn files_at(path: &str, role: FileRole) -> Result<Vec<InputFile>, String> {
 fn own_paths(directory: &Path) -> Vec<PathBuf> {
     let mut paths = LocalCluster::paths_in(directory);
     paths.push(directory.join(SCHEMA_FILE));
-    if folder::read_summary(directory).is_ok() {
+    if folder::is_run(directory) && folder::read_summary(directory).is_ok() {
         paths.push(directory.join(folder::RUN));
     }
     paths

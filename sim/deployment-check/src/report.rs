@@ -285,6 +285,7 @@ mod tests {
             seeds: vec![1, 2],
             is_repeated: true,
             passed: true,
+            why_not_passed: None,
             error: None,
         };
         let trials = [trial(&[Lost, Reprocessed, Offline]), trial(&[WriteOutage, Lag])];

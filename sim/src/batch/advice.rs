@@ -49,6 +49,14 @@ pub fn missed_goals(run: &RunOutcome) -> impl Iterator<Item = Goal> {
     missed.map(|missed| (missed.name, missed.expected))
 }
 
+/// Returns the verdict of a failed run, or the open questions of an inconclusive one.
+fn why_not_passed(run: &RunOutcome) -> String {
+    if run.failure.is_some() {
+        return run.verdict();
+    }
+    Vec::from_iter(run.doubts.open.iter().map(|doubt| format!("Open question: {doubt}."))).join(" ")
+}
+
 impl AdviceCase {
     /// Returns the case of a run that has failed only because it missed expectations.
     pub fn of_failed_run(scenario: &Scenario, seed: u64, run: &RunOutcome) -> Option<Self> {
@@ -72,6 +80,7 @@ impl AdviceCase {
         let is_broken = |run: &&RunOutcome| run.violations() > 0 || driver::process_failure(run).is_some();
         Trial {
             passed: is_comparable && runs.iter().all(RunOutcome::has_passed),
+            why_not_passed: runs.iter().find(|run| !run.has_passed()).map(why_not_passed),
             error: runs.iter().find(is_broken).map(RunOutcome::verdict),
             ..Trial::judge(&self.scenario, &self.goals, &self.before, change.clone(), outcomes)
         }

@@ -5,13 +5,14 @@
 
 use super::BatchError;
 use crate::{
-    loading,
+    built_in, loading,
     recording::RecordingEntry,
     report::{
         self,
         advice::AdviceItem,
         event_log::{EventLogFilter, format_event_log},
         summary::{self, RunSummary},
+        text::quoted,
     },
     run::RunOutcome,
     search::token::{ScenarioSource, SimJob, is_generated},
@@ -150,23 +151,61 @@ pub fn is_run(path: &Path) -> bool {
 }
 
 /// Reads the summary in a run directory.
+///
+/// # Errors
+/// It is no run directory, it is damaged, or another build has written it in another form.
 pub fn read_summary(folder: &Path) -> Result<RunSummary, BatchError> {
     if !is_run(folder) {
-        let folder = folder.display();
-        return Err(BatchError::Usage(format!(
-            "{folder} is not a run directory: it has no {RUN}; write one like {RUNS}/orders-1"
-        )));
+        return Err(not_a_run(folder));
     }
-    let path = folder.join(RUN);
-    serde_json::from_str(&loading::read_text(&path).map_err(BatchError::Usage)?).map_err(|error| {
-        BatchError::Usage(format!("{} is damaged or from another version of gregor: {error}", path.display()))
-    })
+    let text = loading::read_text(&folder.join(RUN)).map_err(BatchError::Usage)?;
+    serde_json::from_str(&text).map_err(|error| unreadable(folder, RUN, &error))
 }
 
 /// Reads the recorded events in a run directory.
 pub fn read_timeline(folder: &Path) -> Result<Vec<RecordingEntry>, BatchError> {
     let timeline = loading::read_text(&folder.join(TIMELINE)).map_err(BatchError::Usage)?;
-    Ok(timeline.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    let entries: serde_json::Result<Vec<RecordingEntry>> = timeline.lines().map(serde_json::from_str).collect();
+    entries.map_err(|error| unreadable(folder, TIMELINE, &error))
+}
+
+/// Returns the error for a directory without a summary. It lists the runs in that directory and in its [`RUNS`].
+fn not_a_run(folder: &Path) -> BatchError {
+    let mut runs = Vec::new();
+    for parent in [folder.to_owned(), folder.join(RUNS)] {
+        let entries = Disk::real_unchecked(&parent).list("").unwrap_or_default();
+        let paths = entries.iter().map(|entry| parent.join(&entry.name));
+        runs.extend(paths.filter(|path| is_run(path)).map(|path| quoted(&path.to_string_lossy())));
+    }
+
+    let advice = if runs.is_empty() {
+        format!("it has no {RUN}; write one like {RUNS}/orders-1")
+    } else {
+        format!("write {}", runs.join(" or "))
+    };
+    BatchError::Usage(format!("{} is not a run directory: {advice}", folder.display()))
+}
+
+/// Returns the error for a file of a run directory that cannot be parsed. If another build has written the directory, it
+/// names that build. Every build's summary must therefore keep the two fields that this reads.
+fn unreadable(folder: &Path, file: &str, error: &serde_json::Error) -> BatchError {
+    let text = loading::read_text(&folder.join(RUN)).unwrap_or_default();
+    let summary: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let Some(build) = summary["code_version"].as_str().filter(|build| *build != built_in::code_version()) else {
+        return BatchError::Usage(format!("{} is damaged: {error}", folder.join(file).display()));
+    };
+
+    let use_that_build = match summary["commit"].as_str().filter(|commit| !commit.is_empty()) {
+        Some(commit) => format!("build gregor from commit {commit}"),
+        None => "use that build".to_owned(),
+    };
+    let scenario = quoted(&folder.join(SCENARIO).to_string_lossy());
+    BatchError::Usage(format!(
+        "{} is from build {build}, and build {} cannot read it: {use_that_build}, or write `gregor sim replay \
+         {scenario}`, whose run may differ",
+        folder.display(),
+        built_in::code_version()
+    ))
 }
 
 /// Returns whether the scenario in a run directory differs from the one that ran.

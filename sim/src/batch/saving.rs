@@ -2,6 +2,7 @@
 
 use super::{BatchError, folder, runner::ScenarioRunner};
 use crate::loading;
+use collections::SortedSet;
 use scenario::{Generated, RunFailure, Scenario, TimelineStep, fault::FaultKind};
 use std::path::Path;
 
@@ -105,38 +106,46 @@ pub fn naming_files(scenario: Scenario, source: &Path, path: &Path) -> (Scenario
     (named, missing)
 }
 
-/// A scenario file that has been written.
-pub struct SavedScenario {
-    /// The scenario as it loads from the file.
-    pub scenario: Scenario,
-    /// Whether its properties differ from those of the run.
-    pub has_changed: bool,
-    /// Says which properties files it does not follow, or that they have changed.
-    pub warnings: Vec<String>,
+/// The properties files that do not match the copies in the scenario of a run, by their paths in the run.
+pub struct FileChanges {
+    /// Those that are not found.
+    pub missing: SortedSet<String>,
+    /// Those that now have other properties.
+    pub changed: SortedSet<String>,
 }
 
-/// Writes the scenario of a run that was loaded from `source` to `path`, after the lines of `heading`.
+/// Compares the scenario of a run that was loaded from `source` with the properties files that it has copied.
+///
+/// # Errors
+/// A properties file is no longer valid.
+pub fn compare_files(scenario: &Scenario, source: &Path) -> Result<FileChanges, BatchError> {
+    let (named, missing) = naming_files(scenario.clone(), source, Path::new(folder::SCENARIO));
+    let mut changes = FileChanges { missing: missing.into_iter().collect(), changed: SortedSet::new() };
+    if named == *scenario {
+        return Ok(changes);
+    }
+
+    let loaded = loading::load_text(folder::SCENARIO, &named.to_toml()).and_then(|file| file.into_single());
+    let loaded = loaded.map_err(|error| BatchError::Usage(format!("the properties no longer fit the run: {error}")))?;
+    if loaded.cluster.properties != scenario.cluster.properties {
+        changes.changed.extend(scenario.cluster.copied_from.iter().map(|copied| copied.path.clone()));
+    }
+    for (now, then) in loaded.workloads.iter().zip(&scenario.workloads) {
+        if now.settings().properties != then.settings().properties {
+            changes.changed.extend(then.settings().copied_from.iter().map(|copied| copied.path.clone()));
+        }
+    }
+    Ok(changes)
+}
+
+/// Writes the scenario of a run that was loaded from `source` to `path`, after the lines of `heading`. Returns it as it
+/// loads from there, with what its properties files now say.
 ///
 /// # Errors
 /// The file cannot be written, or a properties file is no longer valid.
-pub async fn save(scenario: &Scenario, source: &Path, path: &Path, heading: &str) -> Result<SavedScenario, BatchError> {
-    let (named, missing) = naming_files(scenario.clone(), source, path);
+pub async fn save(scenario: &Scenario, source: &Path, path: &Path, heading: &str) -> Result<Scenario, BatchError> {
+    let (named, _) = naming_files(scenario.clone(), source, path);
     folder::write(path, format!("{heading}{}", named.to_toml()).as_bytes()).await?;
     let loaded = loading::load_file(&path.to_string_lossy()).and_then(|file| file.into_single());
-    let loaded = loaded.map_err(|error| BatchError::Usage(format!("{} does not load: {error}", path.display())))?;
-    let has_changed = loaded.cluster.properties != scenario.cluster.properties
-        || loaded
-            .workloads
-            .iter()
-            .zip(&scenario.workloads)
-            .any(|(now, then)| now.settings().properties != then.settings().properties);
-    let copied = |file| {
-        format!("{file} was not found, so the scenario has a copy that no fix reaches: repeat this in your project")
-    };
-    let changed = has_changed.then(|| "a properties file has changed since the run".to_owned());
-    Ok(SavedScenario {
-        scenario: loaded,
-        has_changed,
-        warnings: missing.into_iter().map(copied).chain(changed).collect(),
-    })
+    loaded.map_err(|error| BatchError::Usage(format!("{} does not load: {error}", path.display())))
 }

@@ -49,7 +49,10 @@ pub fn items(trials: &[Trial], has_expectations: bool, describe: fn(&ConfigChang
         let left = Vec::from_iter(left).join(", ");
         let verdict = match (has_expectations, left.is_empty()) {
             (true, true) if trial.passed => " These seeds then pass.".into(),
-            (true, true) => " The outcomes are then as expected, but the result is not ok: run it to see why.".into(),
+            (true, true) => {
+                let why = trial.why_not_passed.as_deref().unwrap_or_default();
+                format!(" The outcomes are then as expected, but the result is not ok. {why}")
+            }
             (true, false) => format!(" Still not as expected: {left}."),
             (false, true) => String::new(),
             (false, false) => format!(" Not cured: {left}."),

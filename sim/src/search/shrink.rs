@@ -1,6 +1,7 @@
 //! Pure. Minimizes a failing scenario to a small one that fails in the same way. Applies delta debugging (Zeller and
 //! Hildebrandt, 2002) to the timeline, then reduces the clients, the cluster, the strength of faults, and finally the
-//! gaps between steps.
+//! gaps between steps. Without `stress`, the scenario is a user's: it keeps its configuration, and each fault is either
+//! removed or left as it is.
 //!
 //! The seed never changes. Every random draw is keyed by its purpose, so removing one element does not change the other
 //! draws.
@@ -25,8 +26,8 @@ const PASSES: &[Pass] = &[shorter, fewer_steps, fewer_clients, smaller_cluster, 
 
 /// Returns the candidates of a pass that are valid scenarios.
 fn valid_candidates(pass: usize, base: &Scenario) -> Vec<Scenario> {
-    let is_valid = |one: &Scenario| one.check().is_ok() && (base.stress || keeps_configuration(base, one));
-    PASSES[pass](base).into_iter().map(ending_in_time).filter(is_valid).collect()
+    let is_allowed = |one: &Scenario| base.stress || (keeps_configuration(base, one) && keeps_faults(base, one));
+    PASSES[pass](base).into_iter().filter(is_allowed).map(ending_in_time).filter(|one| one.check().is_ok()).collect()
 }
 
 /// Returns whether a candidate has the same nodes, topics and numbers of members. A missed expectation is about a
@@ -40,6 +41,16 @@ fn keeps_configuration(base: &Scenario, candidate: &Scenario) -> bool {
     base.cluster == candidate.cluster
         && candidate.topics.iter().all(|topic| base.topics.contains(topic))
         && candidate.workloads.iter().all(same_members)
+}
+
+/// Returns whether each step of a candidate has its time, its strength and its whole length. A fault that only just
+/// causes the failure would let the scenario pass after a partial fix, such as a slightly longer timeout.
+fn keeps_faults(base: &Scenario, candidate: &Scenario) -> bool {
+    let may_be_cut = |step: &TimelineStep| {
+        let ends_in_time = step.when.is_none() && step.first_end().is_some_and(|end| end <= candidate.duration);
+        candidate.duration < base.duration && step.fault.is_some() && !ends_in_time
+    };
+    candidate.timeline.iter().all(|step| base.timeline.contains(step) && !may_be_cut(step))
 }
 
 /// Keeps only the expectations that mean the same in a smaller scenario: the upper bounds that a run has `missed`, the
@@ -450,6 +461,26 @@ mod tests {
             { kind = 'produce', topic = 'a', clients = 2 }, { kind = 'group', topic = 'a', clients = 2 }]";
         let small = shrunk(Scenario::parse(text).unwrap(), |one| one.workloads.len() == 2).best;
         assert_eq!((small.workloads[0].clients(), small.workloads[1].clients(), small.topics[0].partitions), (1, 2, 2));
+    }
+
+    #[test]
+    fn shrinker_neither_shortens_nor_moves_fault_of_scenario_without_stress() {
+        // The needed fault, and the shortest duration that the passes reach without cutting it.
+        let cases = [
+            ("at = '10s', duration = '7s'", 18_000),
+            ("at = '10s'", 40_000),
+            ("when = 'isr(a-0) <= 2', duration = '7s'", 40_000),
+        ];
+        for (timing, duration_ms) in cases {
+            let text = format!(
+                "title = 't'\nduration = '40s'\ntopic = [{{ name = 'a' }}]\ntimeline = [\
+                 {{ at = '2s', fault = 'kill', node = 1, duration = '1s' }}, {{ {timing}, fault = 'pause', node = 2 }}]"
+            );
+            let original = Scenario::parse(&text).unwrap();
+            let small = shrunk(original.clone(), |one| faults_of(one).contains(&FaultKind::Pause)).best;
+            assert_eq!(small.timeline, original.timeline[1..], "{timing}");
+            assert_eq!(small.duration, TimeSpan::millis(duration_ms), "{timing}");
+        }
     }
 
     #[test]

@@ -229,6 +229,8 @@ pub struct Trial {
     pub is_repeated: bool,
     /// Whether all these runs have passed.
     pub passed: bool,
+    /// Why one of them has not, in whole sentences: its failure, or its open questions.
+    pub why_not_passed: Option<String>,
     /// The verdict of a run that found a bug in gregor, or whose process died.
     pub error: Option<String>,
 }
@@ -279,7 +281,18 @@ impl Trial {
         };
         let missed = OutcomeName::ALL.into_iter().filter(is_missed).collect();
         let seeds = scenario.seeds.clone();
-        Self { change, gains, prices, missed, outcomes, seeds, is_repeated: false, passed: false, error: None }
+        Self {
+            change,
+            gains,
+            prices,
+            missed,
+            outcomes,
+            seeds,
+            is_repeated: false,
+            passed: false,
+            why_not_passed: None,
+            error: None,
+        }
     }
 
     /// Adds the trial of the same change with another seed. Only the gains of both remain, and the prices of either.
@@ -292,6 +305,7 @@ impl Trial {
         self.seeds.extend(other.seeds);
         self.is_repeated = true;
         self.passed = self.passed && other.passed;
+        self.why_not_passed = self.why_not_passed.take().or(other.why_not_passed);
         self.error = self.error.take().or(other.error);
     }
 }

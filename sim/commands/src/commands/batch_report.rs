@@ -6,6 +6,7 @@ use history::outcomes::OutcomeName;
 use serde_json::{Value, json};
 use sim::{
     batch::{self, folder, selection::SelectedScenario},
+    built_in,
     external::ServiceSummary,
     report::advice::{self, AdviceItem},
     scenario::{
@@ -17,7 +18,7 @@ use sim::{
         token::{ReplayToken, SWARM},
     },
 };
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The most seeds of one variant that get a row each.
 const SEED_ROWS_MAX: usize = 5;
@@ -31,6 +32,9 @@ const WORST_VALUES: &str = "Each value is the worst of its runs: the fewest ackn
 /// Explains a sweep that misses a limit on an outage.
 const OUTAGES_IN_SWEEP: &str = "Random faults can be longer than those of the file, and can overlap. To judge only what \
                                 happens to the records, sweep a copy without the limits on outages.";
+
+/// Where `docs/replay.md` unpacks the artifact of a CI job. In the project itself, the next run would remove its runs.
+const DOWNLOADS: &str = "../failed";
 
 /// Introduces the waivers of an inconclusive run.
 pub const HOW_TO_WAIVE: &str = "If the result holds all the same, say why at the top of the scenario:";
@@ -145,6 +149,12 @@ impl FinishedRun<'_> {
     /// Returns the command that replays the run. A run with a service needs its directory for that.
     pub fn replay_command(&self) -> Option<String> {
         Some(format!("gregor sim replay {}", results::quoted(&self.replay()?)))
+    }
+
+    /// Returns the path of the run's directory after the download of a CI job's artifact, unless `--out` has moved it.
+    fn downloaded_folder(&self) -> Option<String> {
+        let path = self.folder.as_ref().filter(|path| path.starts_with(folder::RUNS))?;
+        Some(Path::new(DOWNLOADS).join(path).display().to_string())
     }
 
     /// Returns the run as an element of `results`.
@@ -507,7 +517,14 @@ impl<'a> BatchReport<'a> {
             if !of_service.is_empty() {
                 text.push_str(&(of_service + "\n"));
             }
-            text.extend(runs[0].replay_command().map(|command| format!("Replay: `{command}`\n\n")));
+            let command = match runs[0].downloaded_folder() {
+                Some(path) => Some(format!("gregor sim replay {}", results::quoted(&path))),
+                None => runs[0].replay_command(),
+            };
+            text.extend(command.map(|command| format!("Replay: `{command}`\n\n")));
+        }
+        if self.failures().iter().any(|runs| runs[0].downloaded_folder().is_some()) {
+            text += &how_to_replay();
         }
         for runs in self.inconclusive() {
             text += &format!("#### {} {}\n\n", results::INCONCLUSIVE, escape_markdown(&describe_runs(&runs)));
@@ -546,6 +563,21 @@ impl<'a> BatchReport<'a> {
             "seconds": self.seconds,
         })
     }
+}
+
+/// Returns the paragraph of a CI job's page that says what its replay commands need.
+fn how_to_replay() -> String {
+    let checkout = built_in::checkout();
+    let build = if checkout.is_modified || checkout.commit.is_empty() {
+        format!("build `{}` of gregor", built_in::code_version())
+    } else {
+        format!("a gregor that is built from commit `{}`", checkout.commit)
+    };
+    let runs = folder::RUNS;
+    format!(
+        "To replay a run, use {build}, and download this job's `{runs}` to `{DOWNLOADS}/{runs}`. With the job of \
+         `gregor sim init`, write `gh run download RUN_ID --name {runs} --dir {DOWNLOADS}`.\n\n"
+    )
 }
 
 fn with_status(runs: &[FinishedRun<'_>], status: &str) -> usize {

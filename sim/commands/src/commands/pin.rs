@@ -1,6 +1,9 @@
 //! `gregor sim pin`: saves a run as a scenario file, which `gregor sim run` then repeats.
 
-use super::{EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel, replay::RunLocator, results, runner};
+use super::{
+    EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel, replay::RunLocator, results, runner,
+    shrink::MINIMIZED,
+};
 use cli::output::CliError;
 use runtime::task::block_on_real;
 use sim::{
@@ -50,9 +53,27 @@ fn file_stem(text: &str) -> Result<String, String> {
         .ok_or_else(|| "write a name such as slow-failover; --out sets the directory".into())
 }
 
+/// Returns the nearest directory of this Git work tree that has [`SCENARIOS`], if it is above the working directory.
+fn project_above() -> Option<PathBuf> {
+    let here = std::env::current_dir().ok()?;
+    let work_tree = here.ancestors().find(|directory| directory.join(".git").exists())?;
+    let mut directories = here.ancestors().take_while(|directory| directory.starts_with(work_tree));
+    let project = directories.find(|directory| directory.join(SCENARIOS).is_dir())?;
+    (project != here.as_path()).then(|| folder::relative(project))
+}
+
 impl PinArgs {
     /// Repeats the run, saves its scenario, and says whether that passes. A run with a mutant must catch it.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        if self.out.is_none()
+            && let Some(project) = project_above()
+        {
+            return Err(CliError::usage(format!(
+                "your scenarios are in {}: run this in the root of your project, or write --out DIR",
+                project.join(SCENARIOS).display()
+            )));
+        }
+
         let is_builtin =
             self.out.is_none() && Path::new(REGRESSIONS).is_dir() && Path::new("sim/program/build.rs").is_file();
         let parent = self.out.unwrap_or_else(|| if is_builtin { REGRESSIONS } else { SCENARIOS }.into());
@@ -62,6 +83,7 @@ impl PinArgs {
             return Err(CliError::usage(message));
         }
         let run = self.run.locate()?;
+        let has_changed_files = run.check_files()?;
         let mut jobs = vec![SimJob { mutant: None, ..run.job.clone() }, run.job.clone()];
         jobs.dedup();
         let mut ran = runner::execute("pin", JobPlan::new(jobs, parallel(None)))?;
@@ -89,12 +111,9 @@ impl PinArgs {
         let scenario = block_on_real(saving::requiring_its_faults(scenario)).map_err(cli_error)?;
         let saved = block_on_real(run.save(&scenario, &path, &format!("# Pinned from {}.\n", run.describe())))?;
         println!("saved {}", path.display());
-        for warning in &saved.warnings {
-            eprintln!("warning: {warning}");
-        }
-        if saved.has_changed {
+        if has_changed_files {
             let runner = ScenarioRunner { parallel: 1, mutant: None };
-            outcome = block_on_real(runner.run(&[saved.scenario], &|_| {})).map_err(cli_error)?.remove(0);
+            outcome = block_on_real(runner.run(&[saved], &|_| {})).map_err(cli_error)?.remove(0);
         }
         let command = format!("`gregor sim run {}`", results::quoted(&parent.to_string_lossy()));
         let untested = outcome.service.as_ref().and_then(|summary| summary.inconclusive.as_deref());
@@ -112,6 +131,9 @@ impl PinArgs {
             },
         };
         print!("{}", results::wrap(&prospect, ""));
+        if !is_builtin && scenario.title.starts_with(MINIMIZED) {
+            println!("A minimized scenario can pass after a partial fix. Keep the original in CI too, or pin its run.");
+        }
         if is_builtin {
             println!("Run `make bless` to build it into gregor and to record its event log.");
         }

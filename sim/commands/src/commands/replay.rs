@@ -5,11 +5,7 @@ use crate::progress::Progress;
 use cli::output::CliError;
 use service_testing::jobs;
 use sim::{
-    batch::{
-        folder,
-        saving::{self, SavedScenario},
-        selection::ScenarioSelection,
-    },
+    batch::{folder, saving, selection::ScenarioSelection},
     built_in::{self, Platform},
     mutants,
     report::summary::RunSummary,
@@ -53,8 +49,6 @@ pub struct LocatedRun {
     recorded_hash: Option<String>,
     /// The failure that a run directory has recorded.
     pub recorded_failure: Option<RunFailure>,
-    /// The commit that a run directory has recorded, or an empty string.
-    recorded_commit: String,
     /// The target and the compiler that a run directory has recorded, in words, if this build has others.
     other_platform: Option<String>,
     /// Whether the code or the scenario has changed since the run.
@@ -71,20 +65,12 @@ impl RunLocator {
         if is_scenario && !folder::is_run(path) {
             return LocatedRun::of(self.job_of_scenario()?);
         }
-        let (run, code_version) = if path.is_dir() { from_directory(path)? } else { from_token(&self.run)? };
+        let run = if path.is_dir() { from_directory(path)? } else { from_token(&self.run)? };
         if self.seed.is_some() || self.variant.is_some() {
             let message = format!("{} has its own seed and variant: remove --seed and --variant", self.run);
             return Err(CliError::usage(message));
         }
-        let own = built_in::code_version();
-        if code_version != own {
-            eprintln!("warning: the run is from build {code_version} and this is build {own}: it may differ");
-            let commit = &run.recorded_commit;
-            if !commit.is_empty() {
-                eprintln!("To repeat it exactly, build gregor from commit {commit}, without changed or added files.");
-            }
-        }
-        Ok(LocatedRun { has_changed: run.has_changed || code_version != own, ..run })
+        Ok(run)
     }
 
     fn job_of_scenario(&self) -> Result<SimJob, CliError> {
@@ -122,17 +108,38 @@ impl LocatedRun {
             variant,
             recorded_hash: None,
             recorded_failure: None,
-            recorded_commit: String::new(),
             other_platform: None,
             has_changed: false,
             is_edited: false,
         })
     }
 
-    /// Writes a scenario that derives from the run's to `path`, so that it follows the same properties files.
-    pub async fn save(&self, scenario: &Scenario, path: &Path, heading: &str) -> Result<SavedScenario, CliError> {
-        let source = Path::new(ScenarioSource::parse(&self.job.source).name);
-        saving::save(scenario, source, path, heading).await.map_err(cli_error)
+    fn scenario_path(&self) -> &Path {
+        Path::new(ScenarioSource::parse(&self.job.source).name)
+    }
+
+    /// Warns on standard error of each properties file that is missing or has changed since the run. Returns whether one
+    /// has changed.
+    pub fn check_files(&self) -> Result<bool, CliError> {
+        let files = saving::compare_files(&self.variant.scenario, self.scenario_path()).map_err(cli_error)?;
+        for file in &files.missing {
+            eprintln!(
+                "warning: {file} was not found, so the new scenario gets a copy that no fix reaches: run this in the root \
+                 of your project"
+            );
+        }
+        for file in &files.changed {
+            eprintln!(
+                "warning: {file} has changed since the run. The new scenario reads it as it is now, and may pass"
+            );
+        }
+        Ok(!files.changed.is_empty())
+    }
+
+    /// Writes a scenario that derives from the run's to `path`, so that it follows the same properties files. Returns it
+    /// as it loads from there.
+    pub async fn save(&self, scenario: &Scenario, path: &Path, heading: &str) -> Result<Scenario, CliError> {
+        saving::save(scenario, self.scenario_path(), path, heading).await.map_err(cli_error)
     }
 
     /// Warns on standard error if a repetition differs from the recorded run, although it has the same code and scenario.
@@ -172,14 +179,30 @@ fn explain_platforms(recorded: &str) -> String {
     )
 }
 
-/// Returns the run in a directory, and the code version that ran it.
-fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
+/// Warns on standard error if a run is from another build, and returns whether it is. `commit` may be empty.
+fn warn_of_other_build(code_version: &str, commit: &str) -> bool {
+    let own = built_in::code_version();
+    if code_version == own {
+        return false;
+    }
+
+    eprintln!("warning: the run is from build {code_version} and this is build {own}: it may differ");
+    if !commit.is_empty() {
+        eprintln!("To repeat it exactly, build gregor from commit {commit}, without changed or added files.");
+    }
+    true
+}
+
+/// Returns the run in a directory.
+fn from_directory(path: &Path) -> Result<LocatedRun, CliError> {
     let summary = folder::read_summary(path).map_err(cli_error)?;
+    // The warning comes first, because it also explains a scenario that this build cannot load.
+    let is_other_build = warn_of_other_build(&summary.code_version, &summary.commit);
     let file = path.join(folder::SCENARIO);
     let source = folder::relative(&file).to_string_lossy().into_owned();
     let mut run = LocatedRun::of(SimJob { source, seed: summary.seed, mutant: summary.mutant.clone() })?;
     run.is_edited = folder::is_edited(path, &summary);
-    run.has_changed = run.is_edited;
+    run.has_changed = run.is_edited || is_other_build;
     if run.is_edited {
         eprintln!("warning: {} was edited after the run: it may differ", file.display());
     }
@@ -187,22 +210,22 @@ fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
     if summary.target != target || summary.compiler != compiler {
         run.other_platform = Some(describe_platform(&summary.target, &summary.compiler));
     }
-    run.recorded_commit = summary.commit;
     run.source = summary.source;
     run.variant.name = summary.variant;
     run.recorded_hash = Some(summary.hash);
     run.recorded_failure = summary.failure;
-    Ok((run, summary.code_version))
+    Ok(run)
 }
 
-/// Returns the run of a replay token, and the code version that ran it.
-fn from_token(text: &str) -> Result<(LocatedRun, String), CliError> {
+/// Returns the run of a replay token.
+fn from_token(text: &str) -> Result<LocatedRun, CliError> {
     let mut token = ReplayToken::parse(text).map_err(|_| {
         let example = format!("orders.toml:1@{}", built_in::code_version());
         CliError::usage(format!("'{text}' is not a run: write a run directory, a scenario, or a token like {example}"))
     })?;
     token.job.source = folder::relative(Path::new(&token.job.source)).to_string_lossy().into_owned();
-    Ok((LocatedRun::of(token.job)?, token.code_version))
+    let run = LocatedRun::of(token.job)?;
+    Ok(LocatedRun { has_changed: warn_of_other_build(&token.code_version, ""), ..run })
 }
 
 /// The arguments of `gregor sim replay`.

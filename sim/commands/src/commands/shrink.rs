@@ -25,7 +25,7 @@ const CONFIRMATION_RUNS: usize = 3;
 
 /// The start of a result's title. Only a file with such a title is replaced. A scenario has no other field for its
 /// origin.
-const MINIMIZED: &str = "Minimized from";
+pub const MINIMIZED: &str = "Minimized from";
 
 /// The arguments of `gregor sim shrink`.
 #[derive(clap::Args)]
@@ -62,9 +62,10 @@ impl ShrinkArgs {
         let job = &run.job;
         let scenario = folder::with_run(run.variant.scenario.clone(), &run.job);
         let runner = ScenarioRunner { parallel: parallel(self.jobs), mutant: job.mutant.clone() };
-        if loading::read_text(&self.out_file).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
+        if loading::read_text(&self.out_file).is_ok_and(|text| !is_result(&text)) {
             return Err(CliError::usage(format!("{} exists: give --out-file another file", self.out_file.display())));
         }
+        let has_changed_files = run.check_files()?;
         let deadline = time::now() + self.time_limit.0;
         if scenario.service().is_some() {
             let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
@@ -96,21 +97,24 @@ impl ShrinkArgs {
         let best = folder::with_run(shrinker.best.clone(), job);
         let best = if is_complete { saving::allowing_a_fix(best) } else { best };
         let best = saving::requiring_its_faults(best).await.map_err(cli_error)?;
-        let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
+        let title = match failure.kind {
+            // The title stays after the fix, so it keeps what the scenario should show.
+            FailureKind::Expectation => format!("{MINIMIZED} {}: {}", run.describe(), scenario.title),
+            _ => format!("{MINIMIZED} {}, which {fails}", run.describe()),
+        };
+        let minimized = Scenario { title, ..best };
         let saved = run.save(&minimized, &self.out_file, "").await?;
-        progress.suspend(|| {
-            for warning in &saved.warnings {
-                eprintln!("warning: {warning}");
-            }
-        });
         progress.set("confirming the result");
-        let reruns = search.runner.run(&vec![saved.scenario; CONFIRMATION_RUNS], &|_| {}).await.map_err(cli_error)?;
+        // A file that has changed may already have the fix.
+        let confirmed = if has_changed_files { minimized.clone() } else { saved };
+        let reruns = search.runner.run(&vec![confirmed; CONFIRMATION_RUNS], &|_| {}).await.map_err(cli_error)?;
         let reproduced = reruns.iter().filter(|outcome| search.has_same_failure(outcome)).count();
         drop(progress);
         println!("\n{}", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
         let reason = if is_complete { "no further reduction is possible" } else { "the time limit expired" };
         println!("Tried {}: {reason}.", results::counted(shrinker.evaluated, "candidate"));
-        println!("The result {fails} in {reproduced} of {CONFIRMATION_RUNS} runs.");
+        let condition = if has_changed_files { ", with the properties of the original run" } else { "" };
+        println!("The result {fails} in {reproduced} of {CONFIRMATION_RUNS} runs{condition}.");
         let source = folder::relative(&self.out_file).to_string_lossy().into_owned();
         let token = ReplayToken::of(&SimJob { source: source.clone(), ..job.clone() }).to_string();
         let argument = results::quoted(if job.mutant.is_some() { &token } else { &source });
@@ -118,6 +122,12 @@ impl ShrinkArgs {
         println!("pin:    gregor sim pin {argument} --name NAME");
         Ok(if reproduced == CONFIRMATION_RUNS { 0 } else { EXIT_NOT_REPRODUCED })
     }
+}
+
+/// Returns whether this command has written the text of a file. The quotes around a title depend on what it contains.
+fn is_result(text: &str) -> bool {
+    text.strip_prefix("title = ")
+        .is_some_and(|title| title.trim_start_matches(['"', '\'', '\n']).starts_with(MINIMIZED))
 }
 
 /// Prints why a run is not minimized, and returns the exit code.

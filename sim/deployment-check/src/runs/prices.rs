@@ -105,6 +105,7 @@ mod tests {
             seeds: vec![1],
             is_repeated: true,
             passed: true,
+            why_not_passed: None,
             error: None,
         }
     }

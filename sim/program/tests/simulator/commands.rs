@@ -39,8 +39,13 @@ impl Project {
 
     /// Runs `gregor sim`, checks its exit code, and returns its standard output and standard error.
     fn sim(&self, arguments: &str, code: i32) -> (String, String) {
+        self.sim_in(".", arguments, code)
+    }
+
+    /// Like [`Self::sim`], in a directory of the project.
+    fn sim_in(&self, directory: &str, arguments: &str, code: i32) -> (String, String) {
         let mut command = Command::new(program());
-        command.arg("sim").args(arguments.split(' ')).current_dir(&self.0).env("COLUMNS", "100");
+        command.arg("sim").args(arguments.split(' ')).current_dir(self.0.path().join(directory)).env("COLUMNS", "100");
         let out = command.output().expect("the binary runs");
         let [output, errors] = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         assert_eq!(out.status.code(), Some(code), "{arguments}\n{output}{errors}");
@@ -77,6 +82,15 @@ fn run_reports_each_variant_of_a_directory_in_every_format() {
         summary.starts_with("An earlier step\n") && summary.contains("| producer.acks=1 | **FAIL** |"),
         "{summary}"
     );
+    let run = serde_json::from_str::<Value>(&project.read("gregor-runs/orders-v1-1/run.json")).unwrap();
+    let build = run["commit"].as_str().filter(|commit| !commit.is_empty()).or(run["code_version"].as_str());
+    for part in ["replay ../failed/gregor-runs/orders-v1-1`", "--name gregor-runs --dir ../failed`", build.unwrap()] {
+        assert!(summary.contains(part), "{part} in {summary}");
+    }
+    for directory in ["gregor-runs", "."] {
+        let (_, errors) = project.sim(&format!("replay {directory}"), 2);
+        assert!(errors.trim_end().ends_with("gregor-runs/orders-v1-1"), "{errors}");
+    }
 
     project.write("ci/orders.toml", &ISOLATED_LEADER.replace("[1, \"all\"]", "[\"all\"]"));
     assert_eq!(project.read("gregor-runs/.gitignore"), "*\n");
@@ -139,6 +153,74 @@ fn run_that_differs_from_its_directory_is_explained_by_platform_or_commit() {
     record("code_version", "0");
     record("commit", "5bd1e9");
     assert!(project.sim("replay run", 1).1.contains("build gregor from commit 5bd1e9"));
+}
+
+#[test]
+fn run_directory_in_the_form_of_another_build_names_that_build() {
+    let project = Project::new();
+    project.sim("replay ci/orders.toml --out run", 1);
+    let mut summary: Value = serde_json::from_str(&project.read("run/run.json")).unwrap();
+    project.write("run/timeline.jsonl", "{}\n");
+    assert!(project.sim("show run", 2).1.contains("run/timeline.jsonl is damaged"));
+
+    summary["code_version"] = "0".into();
+    summary["commit"] = "5bd1e9".into();
+    project.write("run/run.json", &summary.to_string());
+    project.write("run/scenario.toml", "key_of_that_build = 1\n");
+    for command in ["show run", "replay run"] {
+        assert!(project.sim(command, 2).1.contains("build gregor from commit 5bd1e9"), "{command}");
+    }
+
+    project.write("run/run.json", r#"{ "code_version": "0", "commit": "5bd1e9" }"#);
+    for command in ["replay run", "show run", "shrink run", "pin run --name loss"] {
+        let (_, errors) = project.sim(command, 2);
+        for part in ["run is from build 0,", "from commit 5bd1e9", "`gregor sim replay run/scenario.toml`"] {
+            assert!(errors.contains(part), "{part} in {errors}");
+        }
+    }
+}
+
+#[test]
+fn failure_still_shrinks_and_pins_after_its_properties_file_is_fixed() {
+    let project = Project::new();
+    let scenario = ISOLATED_LEADER.replace("matrix = { \"producer.acks\" = [1, \"all\"] }", "");
+    project.write("ci/orders.toml", &scenario.replace("\"An isolated leader\"", "'No \"paid\" order is lost'"));
+    project.write("ci/producer.properties", "acks=1\n");
+    project.sim("replay ci/orders.toml --out run", 1);
+    assert!(!project.sim("shrink run --for 0s", 0).1.contains("has changed"));
+
+    project.write("ci/producer.properties", "acks=all\n");
+    let (output, errors) = project.sim("shrink run --for 0s", 0);
+    assert!(errors.contains("ci/producer.properties has changed since the run"), "{errors}");
+    assert!(output.contains("in 3 of 3 runs, with the properties of the original run"), "{output}");
+
+    let (output, _) = project.sim("pin shrunk.toml --name loss", 0);
+    assert!(output.contains("It passes.") && output.contains("Keep the original in CI too"), "{output}");
+    let pinned = project.read("scenarios/loss.toml");
+    assert!(pinned.contains("order is lost") && !pinned.contains("misses"), "{pinned}");
+}
+
+#[test]
+fn pin_refuses_to_start_a_second_directory_of_scenarios_below_the_root() {
+    let project = Project::new();
+    project.write(".git/HEAD", "");
+    project.write("scenarios/README.md", "");
+    let (_, errors) = project.sim_in("ci", "pin orders.toml --name loss", 2);
+    assert!(errors.contains("your scenarios are in ../scenarios"), "{errors}");
+    assert!(!project.0.path().join("ci/scenarios").exists());
+
+    project.sim_in("ci", "pin orders.toml --name loss --out ../scenarios", 0);
+    assert!(project.read("scenarios/loss.toml").contains("../ci/producer.properties"));
+}
+
+#[test]
+fn advice_names_the_open_question_that_remains_after_a_change() {
+    let project = Project::new();
+    let scenario = ISOLATED_LEADER.replace(", library = \"java\"", "").replace("[1, \"all\"]", "[1]");
+    project.write("ci/orders.toml", &scenario);
+    project.sim("run ci --summary summary.md", 1);
+    let summary = project.read("summary.md");
+    assert!(summary.contains("not ok. Open question: ") && summary.contains("names no client library"), "{summary}");
 }
 
 /// The leader acknowledges records alone, and then loses its disk. The last step needs the ISR to have shrunk.

@@ -38,10 +38,7 @@ pub async fn minimize(
     }
     let best = Scenario { title: format!("{title} ({failure})"), ..best };
     let best = if is_minimal { saving::allowing_a_fix(best) } else { best };
-    let saved = run.save(&best, out, "").await?;
-    for warning in &saved.warnings {
-        eprintln!("warning: {warning}");
-    }
+    run.save(&best, out, "").await?;
     let after = results::counted(best.timeline.len(), "step");
     let reason = if time::now() < deadline { "" } else { " The time limit expired." };
     println!("From {before} to {after} in {}.{reason}", results::counted(total_runs, "run"));
