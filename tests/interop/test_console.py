@@ -437,6 +437,19 @@ def test_console_finds_filters_and_copies_json(start, visit, work):
         expect(console.records.locator("mark")).to_have_count(count)
         assert len(consume("--grep", text)) == count
 
+    # A condition in the place of a text finds nothing, and leads to the filter.
+    misplaced = '.value.status == "FAILED"'
+    console.search(text=misplaced)
+    console.link("Search again, with the text as a filter on fields")
+    expect(console.records).to_have_count(30)
+    grep = [cluster.gregor, "consume", "payments", "-b", cluster.bootstrap, "--exit", "--grep", misplaced]
+    assert "write --filter" in subprocess.run(grep, capture_output=True, text=True).stderr
+
+    console.search(columns=", ".join([".value.payer.address.postal_code"] * 6))
+    heading = console.page.locator(".record-heading .cells > *").first
+    assert heading.evaluate("heading => heading.scrollWidth <= heading.clientWidth")
+    assert heading.bounding_box()["width"] > console.records.first.locator(".key").bounding_box()["width"]
+
     condition = '.value.status == "FAILED" and .value.id >= 250 and .value.items[].sku == "lamp"'
     columns = [".value.id", ".value.payer.name", ".value.items[].sku", ".value.missing"]
     console.search(**{"from": "oldest", "partition": 1, "text": "", "filter": condition, "columns": ", ".join(columns)})
@@ -471,6 +484,7 @@ def test_console_lists_each_record_on_exactly_one_page(start, visit):
     produce(cluster.bootstrap, "payments", [record | {"timestamp": at} for record, at in zip(payments(150), times)])
     console = visit(cluster.url + "/messages?topic=payments")
     keys = console.records.locator(".key")
+    status = console.page.locator("#search-status")
 
     for origin, condition, expected in [
         ("newest", "", range(150)),
@@ -479,9 +493,10 @@ def test_console_lists_each_record_on_exactly_one_page(start, visit):
     ]:
         console.search(**{"from": origin, "filter": condition})
         listed = keys.all_text_contents()
-        for _ in range(2):
+        for place in "51 to 100", f"101 to {len(expected)} of {len(expected)}":
             console.next_page()
             listed += keys.all_text_contents()
+            expect(status).to_have_text(f"{'Matches' if condition else 'Records'} {place}")
         assert sorted(listed) == sorted(f"P-{number}" for number in expected)
         expect(console.main.get_by_role("link", name="Next page")).to_have_count(0)
 
@@ -492,6 +507,7 @@ def test_console_lists_each_record_on_exactly_one_page(start, visit):
     produce(cluster.bootstrap, "payments", payments(9))
     console.next_page()
     expect(keys).to_have_text(listed[50:100])
+    expect(status).to_have_text("Matches 51 to 100")
 
 
 def test_console_keeps_relative_start_for_next_page(start, visit):

@@ -288,6 +288,7 @@ def test_console_registers_compares_and_deletes_schemas(start, visit):
     console.records.locator("summary").click()
     expect(console.records.locator("pre:visible")).to_contain_text("1970-01-01 00:00:00.001")
     console.audit("schema-times")
+    assert console.copy("Copy the value") == local("consume", "events", "--from-beginning", "--exit").strip()
 
 
 def test_console_registers_schema_with_imported_file(start, visit, work):

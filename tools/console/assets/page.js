@@ -6,7 +6,7 @@
 //   data-when        "name=value": shown only while that field of its form has that value
 //   data-chart       the data of a chart (charts.js)
 //   data-search      the URL of a search's events; data-load, that of a record's details (search.js)
-//   data-copy-view   a button that copies the visible view of a key or a value (search.js)
+//   data-copy-view   a button that copies the visible view of a key or a value, or its data-decoded (search.js)
 //   data-outcome     the URL of the outcome of the transactional record at data-offset (outcomes.js)
 //   data-dialog      the URL of a dialog; data-run, that of an action without one; data-copy, a text (actions.js)
 

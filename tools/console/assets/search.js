@@ -50,7 +50,7 @@ function startSearch() {
   list.addEventListener("toggle", ({ target }) => loadDetails(target), true);
   list.addEventListener("click", ({ target }) => {
     if (target.dataset.view) showView(target);
-    if (target.matches("[data-copy-view]")) copyText(target, visiblePane(target).textContent);
+    if (target.matches("[data-copy-view]")) copyText(target, textToCopy(target));
   });
 }
 
@@ -66,6 +66,12 @@ async function loadDetails(record) {
 }
 
 const visiblePane = (button) => button.closest(".viewer").querySelector("[data-pane]:not([hidden])");
+
+// What a schema has decoded is copied in the form that can be produced again.
+function textToCopy(button) {
+  const pane = visiblePane(button);
+  return pane.dataset.pane === "Hex" ? pane.textContent : (button.dataset.decoded ?? pane.textContent);
+}
 
 function showView(button) {
   const [viewer, { view }] = [button.closest(".viewer"), button.dataset];

@@ -149,8 +149,39 @@ impl Expression {
             | Self::And(left, _)
             | Self::Or(left, _)
             | Self::Alternative(left, _) => left.first_step(),
-            Self::Optional(inner) | Self::Any(inner) | Self::All(inner) => inner.first_step(),
+            Self::Optional(inner) | Self::Select(inner) | Self::Any(inner) | Self::All(inner) => inner.first_step(),
             _ => self,
+        }
+    }
+
+    /// Returns whether it yields only `true` and `false`.
+    pub(super) fn yields_booleans(&self) -> bool {
+        match self {
+            Self::Pipe(_, right) => right.yields_booleans(),
+            Self::Compare(..) | Self::And(..) | Self::Or(..) | Self::Not | Self::Any(_) | Self::All(_) => true,
+            Self::Has(_) | Self::Contains(_) | Self::StartsWith(_) | Self::EndsWith(_) | Self::Test(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether it ends by taking a part of what a `select` has let through, as `select(.paid) | .id` does.
+    pub(super) fn projects_selection(&self) -> bool {
+        let mut steps = Vec::new();
+        self.collect_steps(&mut steps);
+
+        let is_select = |step: &&Self| matches!(step, Self::Select(_));
+        steps.iter().any(is_select) && !steps.last().is_some_and(is_select) && !self.yields_booleans()
+    }
+
+    /// Appends the steps of a pipeline in their order, except `.`.
+    fn collect_steps<'a>(&'a self, steps: &mut Vec<&'a Self>) {
+        match self {
+            Self::Input => {}
+            Self::Pipe(left, right) => {
+                left.collect_steps(steps);
+                right.collect_steps(steps);
+            }
+            _ => steps.push(self),
         }
     }
 }

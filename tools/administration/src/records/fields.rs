@@ -22,7 +22,13 @@ impl FieldFilter {
     /// # Errors
     /// One line that says what to write instead.
     pub fn parse(code: &str) -> Result<Self, String> {
-        jq::compile(code).map(Self).map_err(|reason| format!("invalid filter: {reason}"))
+        jq::compile_condition(code).map(Self).map_err(|reason| format!("invalid filter: {reason}"))
+    }
+
+    /// Returns whether the text of a search looks like a condition, which need not be valid.
+    pub fn resembles(text: &str) -> bool {
+        let reads_record = jq::compile(text).is_ok_and(|program| !program.record_fields.is_empty());
+        reads_record || text.trim_start().starts_with('.') && text.contains("==")
     }
 
     /// Returns `None` if the condition reads a part that cannot be decoded.
@@ -230,6 +236,16 @@ mod tests {
     fn filter_passes_over_deeply_nested_value() {
         let value = format!(r#"{{"a": {}{}, "b": 1}}"#, "[".repeat(100_000), "]".repeat(100_000));
         assert!(holds(".value.b == 1 and .value.a != .value", Some(&value)));
+    }
+
+    #[test]
+    fn text_resembles_filter_only_if_it_reads_field() {
+        for text in [r#".value.status == "FAILED""#, "select(.offset > 5)", r#".status == "FAILED""#] {
+            assert!(FieldFilter::resembles(text), "{text}");
+        }
+        for text in ["", r#""status": "FAILED""#, r#""A-1042""#, "12.5", ".com", "bGFtcA=="] {
+            assert!(!FieldFilter::resembles(text), "{text}");
+        }
     }
 
     #[test]

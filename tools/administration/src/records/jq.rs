@@ -12,7 +12,7 @@ use jaq_core::{
         parse::{BinaryOp, Term},
         span,
     },
-    ops::Cmp,
+    ops::{Cmp, Math},
     path::{Opt, Part},
 };
 
@@ -21,6 +21,12 @@ const BRACKETS_MAX: usize = 32;
 const TOKENS_MAX: usize = 100;
 const RECORD_FIELDS: [&str; 7] = ["key", "value", "headers", "topic", "partition", "offset", "timestamp"];
 const EXAMPLE: &str = r#"write a field such as `.value.status`, or a condition such as `.value.status == "FAILED"`"#;
+/// The fields of a record that are numbers, and what to write instead of a string that is compared with one.
+const NUMBER_FIELDS: [(&str, &str); 3] = [
+    ("partition", "write `.partition == 0`"),
+    ("offset", "write `.offset >= 100`"),
+    ("timestamp", "write milliseconds since 1970, or start at a time with --from-time, or with From in the console"),
+];
 /// The name of each function, and a call of it.
 const FUNCTIONS: [(&str, &str); 10] = [
     ("contains", r#".value.note | contains("late")"#),
@@ -53,6 +59,16 @@ pub(super) fn compile(code: &str) -> Result<Program, String> {
     let mut compiler = Compiler::default();
     let expression = compiler.term(&term, true)?;
     Ok(Program { expression, record_fields: compiler.record_fields })
+}
+
+/// Compiles a filter. Unlike jq's, its values are not printed, so it refuses to pick fields of what it has selected.
+pub(super) fn compile_condition(code: &str) -> Result<Program, String> {
+    let program = compile(code)?;
+    if program.expression.projects_selection() {
+        let advice = "end it with the `select` or a comparison, and pick fields with jq, or as columns in the console";
+        return Err(format!("a filter selects whole records: {advice}"));
+    }
+    Ok(program)
 }
 
 /// Splits a list at the commas that are outside brackets and strings.
@@ -186,13 +202,22 @@ impl Compiler {
             BinaryOp::Or => joined(Expression::Or, self.boxed(left, on_record)?, self.boxed(right, on_record)?),
             BinaryOp::Alt => Ok(Expression::Alternative(self.boxed(left, on_record)?, self.boxed(right, on_record)?)),
             BinaryOp::Cmp(operator) => {
-                comparison(self.boxed(left, on_record)?, *operator, self.boxed(right, on_record)?)
+                let first = self.boxed(left, on_record)?;
+                // A word on this side is more likely a string without its quotes than a function.
+                let second =
+                    self.boxed(right, on_record).map_err(|error| leading_word(right).map_or(error, misused))?;
+                if on_record {
+                    check_number_field(&first, &second)?;
+                    check_number_field(&second, &first)?;
+                }
+                comparison(first, *operator, second)
             }
             BinaryOp::Assign => Err("write `==` to compare".to_owned()),
             BinaryOp::Comma => Err("write `and` or `or` instead of a comma".to_owned()),
-            BinaryOp::Math(_) => {
+            BinaryOp::Math(Math::Sub) if leading_word(right).is_some() => {
                 Err(r#"arithmetic is not supported: write a name with a hyphen as `.headers["trace-id"]`"#.to_owned())
             }
+            BinaryOp::Math(_) => Err(unsupported("arithmetic")),
             _ => Err(format!("only jq's paths, comparisons and tests are supported: {EXAMPLE}")),
         }
     }
@@ -205,13 +230,23 @@ impl Compiler {
     fn chain(&mut self, first: &Term<&str>, second: &Term<&str>, on_record: bool) -> Result<Expression, String> {
         let first = self.term(first, on_record)?;
         let second = self.term(second, on_record && first.yields_input())?;
+        if first.yields_booleans() && needs_more_than_boolean(second.first_step()) {
+            let example = r#".value.paid and (.key | startswith("eu-"))"#;
+            return Err(format!(
+                "`|` takes all that precedes it, which is true or false: write parentheses as in `{example}`"
+            ));
+        }
         Ok(pipe(first, second))
     }
 
     fn call(&mut self, name: &str, arguments: &[Term<&str>], on_record: bool) -> Result<Expression, String> {
         let text = |term: &Term<&str>| string(term).ok_or_else(|| misused(name));
+        let is_known = RECORD_FIELDS.contains(&name) || FUNCTIONS.iter().any(|(function, _)| *function == name);
+        // A word that starts the program, and has no arguments, is more likely a field.
+        let is_function = !on_record || !arguments.is_empty();
         Ok(match (name, arguments) {
             ("true" | "false" | "null", []) => Expression::Json(name.to_owned()),
+            _ if is_function && !is_known => return Err(unsupported(name)),
             ("select", [condition]) => Expression::Select(self.boxed(condition, on_record)?),
             ("any" | "all", [values, condition]) => quantified(name, self.chain(values, condition, on_record)?),
             // The other functions make no sense for the record as a whole.
@@ -237,6 +272,19 @@ impl Compiler {
     }
 }
 
+/// Says what to use instead of a function or another part of jq.
+fn unsupported(name: &str) -> String {
+    let functions = FUNCTIONS.map(|(function, _)| function).join(", ");
+    let advice = match name {
+        "ascii_downcase" | "ascii_upcase" => {
+            r#"ignore the case as in `.value.status | test("^failed$"; "i")`"#.to_owned()
+        }
+        "fromjson" => "leave it out for a key or a value, which is parsed already".to_owned(),
+        _ => format!("use paths, comparisons, and, or, {functions}"),
+    };
+    format!("{name} is not supported: {advice}")
+}
+
 /// Says how to call a function, or what else a word that is none may have been meant as.
 fn misused(name: &str) -> String {
     if let Some((_, example)) = FUNCTIONS.iter().find(|(function, _)| *function == name) {
@@ -247,6 +295,41 @@ fn misused(name: &str) -> String {
     }
     let functions = FUNCTIONS.map(|(function, _)| function).join(", ");
     format!("unknown word '{name}': write a field as `.value.{name}`, a string as `\"{name}\"`, or one of {functions}")
+}
+
+/// Returns the word of a term such as `id` or `id.name`.
+fn leading_word<'a>(term: &Term<&'a str>) -> Option<&'a str> {
+    match term {
+        Term::Call(name, arguments) if arguments.is_empty() => Some(*name),
+        Term::Path(base, _) => leading_word(base),
+        _ => None,
+    }
+}
+
+/// Returns whether jq fails if this step gets `true` or `false`. Here it would silently select nothing.
+fn needs_more_than_boolean(step: &Expression) -> bool {
+    matches!(
+        step,
+        Expression::Field(_)
+            | Expression::Element(_)
+            | Expression::Each
+            | Expression::Length
+            | Expression::Has(_)
+            | Expression::Contains(_)
+            | Expression::StartsWith(_)
+            | Expression::EndsWith(_)
+            | Expression::Test(_)
+    )
+}
+
+/// Refuses to compare a number of the record with a string that is no number, such as a date: they have no order.
+fn check_number_field(field: &Expression, other: &Expression) -> Result<(), String> {
+    let Expression::Field(name) = field.first_step() else { return Ok(()) };
+    let is_word = matches!(other, Expression::Text(text) if text.parse::<f64>().is_err());
+    match NUMBER_FIELDS.iter().find(|(number, _)| *number == name.as_str()) {
+        Some((_, advice)) if is_word => Err(format!("`.{name}` is a number: {advice}")),
+        _ => Ok(()),
+    }
 }
 
 fn step(part: &Part<Term<&str>>) -> Result<Expression, String> {
@@ -344,7 +427,7 @@ mod tests {
 
     #[track_caller]
     fn assert_refused(code: &str, advice: &str) {
-        let error = compile(code).unwrap_err();
+        let error = compile_condition(code).unwrap_err();
         assert!(error.contains(advice) && !error.contains('\n'), "{code}: {error}");
     }
 
@@ -382,12 +465,56 @@ mod tests {
     }
 
     #[test]
+    fn condition_that_can_never_hold_is_refused() {
+        for test in [r#"contains("Ann")"#, "length > 2", "any(.count > 1)", r#"has("a")"#, ".vip", "select(.vip)"] {
+            assert_refused(&format!(r#".value.status == "FAILED" and .value.customer | {test}"#), "write parentheses");
+            let code = format!(r#".value.status == "FAILED" and (.value.customer | {test})"#);
+            assert_eq!(compile_condition(&code).err(), None, "{code}");
+        }
+        assert_refused(r#".value | .paid or .note | test("a")"#, "write parentheses");
+
+        assert_refused(r#".timestamp > "2027-01-01""#, "--from-time");
+        assert_refused(r#"select("2027-01-01" < .timestamp)"#, "--from-time");
+        assert_refused(r#".partition == "orders-0""#, "`.partition` is a number");
+        for code in [r#".value | .timestamp > "2027-01-01""#, r#".offset == "5""#, ".offset == 5 | not"] {
+            assert_eq!(compile_condition(code).err(), None, "{code}");
+        }
+    }
+
+    #[test]
+    fn rest_of_jq_is_not_taken_for_misspelt_field() {
+        for call in ["map(.sku)", r#"IN("a", "b")"#, r#"index("a")"#, r#"type == "object""#, "tostring"] {
+            assert_refused(&format!(".value.items | {call}"), "is not supported: use paths, comparisons");
+        }
+        assert_refused(r#"IN(.key; "a")"#, "IN is not supported");
+        assert_refused(r#".value.status | ascii_downcase == "failed""#, "is not supported: ignore the case as in");
+        assert_refused(".value | fromjson | .paid", "is not supported: leave it out");
+        for code in [".value.id % 2 == 0", ".value.total - 1 > 0", ".value.total - .value.paid > 0"] {
+            assert_refused(code, "arithmetic is not supported: use paths, comparisons");
+        }
+
+        assert_refused(r#"status == "FAILED""#, "write a field as `.value.status`");
+        assert_refused(".value | .status == FAILED", r#"a string as `"FAILED"`"#);
+    }
+
+    #[test]
+    fn only_column_can_pick_field_after_select() {
+        for code in [".value | select(.paid) | .id", "select(.value.paid).key", "select(.key) | .value.items[]"] {
+            assert_refused(code, "a filter selects whole records");
+            assert_eq!(compile(code).err(), None, "{code}");
+        }
+        for code in [".value | select(.paid)", ".value | select(.paid) | .id > 5", "select(.key) | .value.paid | not"] {
+            assert_eq!(compile_condition(code).err(), None, "{code}");
+        }
+    }
+
+    #[test]
     fn program_cannot_loop_grow_or_read_its_environment() {
         for code in ["def f: f; f", "reduce .value[] as $x (0; .)", "..", "$ENV", ".value as $x | $x", r#""\(.key)""#] {
             assert_refused(code, "only jq's paths, comparisons and tests are supported");
         }
         for code in ["env", "input", "halt", "range(1e18)", "repeat(.)", "recurse", "@base64"] {
-            assert_refused(&format!(".value | {code}"), "unknown word");
+            assert_refused(&format!(".value | {code}"), "is not supported");
         }
         assert_refused(r#"include "a"; .key"#, "unexpected");
         assert_refused(r#""a" * 1e12"#, "arithmetic is not supported");

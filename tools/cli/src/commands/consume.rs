@@ -60,6 +60,8 @@ pub struct ConsumeArgs {
     #[arg(long, short)]
     partition: Option<i32>,
     /// Join this consumer group: resume from its committed offsets, and commit the records that are printed
+    ///
+    /// It cannot be used with --partition, --from-offset, --from-time, --grep, --filter or --exit.
     #[arg(long, short, conflicts_with_all = ["partition", "exit"])]
     group: Option<String>,
     /// Group protocol (group.protocol); use the same one for all members of a group
@@ -92,7 +94,8 @@ pub struct ConsumeArgs {
     isolation: IsolationArg,
     /// Print only the records that have this text in their key, their value or a header
     ///
-    /// A piece of JSON, such as '"status": "FAILED"', is found with any white space between its tokens.
+    /// A piece of JSON, such as '"status": "FAILED"', is found with any white space between its tokens. It cannot be
+    /// used with --group.
     #[arg(long, value_name = "TEXT", conflicts_with = "group", allow_hyphen_values = true)]
     grep: Option<String>,
     /// Read the text of --grep as a regular expression
@@ -104,13 +107,16 @@ pub struct ConsumeArgs {
     /// Print only the records whose fields meet this condition in jq's language: '.value.status == "FAILED"'
     ///
     /// A record has .key, .value, .headers, .topic, .partition, .offset and .timestamp. A condition can use paths,
-    /// comparisons, and, or, not, select, any, all, has, length, contains, startswith, endswith and test.
+    /// comparisons, and, or, not, select, any, all, has, length, contains, startswith, endswith and test. It cannot be
+    /// used with --group.
     #[arg(long, value_name = "CONDITION", conflicts_with = "group", allow_hyphen_values = true)]
     filter: Option<String>,
     /// Exit after printing this many records
     #[arg(long, short = 'n', value_name = "COUNT")]
     max_records: Option<u64>,
     /// Exit on reaching the current end of the topic; with read_committed, that is the first open transaction
+    ///
+    /// It cannot be used with --group.
     #[arg(long, short)]
     exit: bool,
     /// Also print each key, followed by this separator
@@ -230,6 +236,10 @@ impl ConsumeArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         self.check_share_options()?;
         let filter = self.record_filter().map_err(CliError::usage)?;
+        if self.grep.as_deref().is_some_and(FieldFilter::resembles) {
+            announce(tracing::Level::WARN, "--grep searches for a text: write --filter for a condition on fields");
+        }
+
         let result = block_on_real(async {
             let session = self.bootstrap.connect().await?;
             let partition = self.partition.map(PartitionIndex);

@@ -11,6 +11,7 @@ use crate::{
     parameters::{Parameters, url},
     search::{Chunks, LIMITS, PageStart, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated, write_lines},
 };
+use administration::records::FieldFilter;
 use axum::{
     body::Body,
     http::{StatusCode, header},
@@ -160,15 +161,15 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
                 span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" }
                 span.cells {
                     @if query.columns.is_empty() { span { "Value" } }
-                    @for column in &query.columns { span title=(column.title) { (column.title) } }
+                    @for column in &query.columns {
+                        span { @for part in column.title.split_inclusive('.') { (part) wbr; } }
+                    }
                 }
             }
             div #records {}
             @if !is_live { (pager(given, query)) }
-            @if let Some(address) = looser_search(given) {
-                p.omitted #looser hidden {
-                    a href=(address) { "Search again, ignoring case and the spaces around the text" }
-                }
+            @if let Some((address, label)) = looser_search(given) {
+                p.omitted #looser hidden { a href=(address) { (label) } }
             }
             p.note { "Records of open and aborted transactions are marked. An export has them without a mark." }
             @if let Some(text) = query.command(given, &visit.console.options) {
@@ -181,9 +182,10 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
 /// Returns the links to other pages of records. The script shows those that apply once the search has ended.
 fn pager(given: &Parameters, query: &SearchQuery) -> Markup {
     let larger = LIMITS.into_iter().find(|limit| *limit > query.limit);
+    let first = given.url("/messages", &[("after", ""), ("listed", "")]);
     html! {
         nav.pager aria-label="Pages" {
-            @if !query.page.is_first() { a.button href=(given.url("/messages", &[("after", "")])) { "First page" } }
+            @if !query.page.is_first() { a.button href=(first) { "First page" } }
             a.button #next hidden { "Next page" }
             @if let Some(limit) = larger {
                 a.button #more hidden href=(given.url("/messages", &[("limit", &limit.to_string())])) {
@@ -197,12 +199,18 @@ fn pager(given: &Parameters, query: &SearchQuery) -> Markup {
     }
 }
 
-/// Returns the address of a search that may find what this one does not.
-fn looser_search(given: &Parameters) -> Option<String> {
+/// Returns the address of a search that may find what this one does not, and the text of its link.
+fn looser_search(given: &Parameters) -> Option<(String, &'static str)> {
     let text = given.text("text");
     let trimmed = text.trim();
+    if FieldFilter::resembles(trimmed) && !given.has("filter") {
+        let address = given.url("/messages", &[("text", ""), ("filter", trimmed)]);
+        return Some((address, "Search again, with the text as a filter on fields"));
+    }
+
     let differs = text != trimmed || !given.has("ignore-case") && text.contains(char::is_alphabetic);
-    (differs && !trimmed.is_empty()).then(|| given.url("/messages", &[("text", trimmed), ("ignore-case", "on")]))
+    let address = given.url("/messages", &[("text", trimmed), ("ignore-case", "on")]);
+    (differs && !trimmed.is_empty()).then_some((address, "Search again, ignoring case and the spaces around the text"))
 }
 
 fn admit(visit: &Visit) -> Result<(SearchQuery, OwnedSemaphorePermit), String> {
@@ -264,7 +272,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
         let data = json!({
             "hits": hits, "progress": scan.progress(), "done": next.is_none(),
             "more": ranking.has_more(), "next": next_address,
-            "status": status(query, &scan, ranking.count(), next.is_none().then(|| started_at.elapsed())),
+            "status": status(query, &scan, &ranking, next.is_none().then(|| started_at.elapsed())),
             "found": found(query, &scan, ranking.count()),
             "notices": html! { @for notice in scan.notices.lines() { div.notice.bad { (notice) } } }.0,
         });
@@ -293,31 +301,33 @@ fn next_page(given: &Parameters, query: &SearchQuery, scan: &Scan, ranking: &Ran
         ScanStart::Time(start) => time::format_wall(start.0),
         _ => String::new(),
     };
-    Some(given.url("/messages", &[("after", &after?), ("time", &start_time)]))
+    let listed = (query.listed + ranking.count()).to_string();
+    Some(given.url("/messages", &[("after", &after?), ("listed", &listed), ("time", &start_time)]))
 }
 
 /// Says what a search has found so far. The page keeps this when the user stops the search.
 fn found(query: &SearchQuery, scan: &Scan, count: usize) -> String {
     let scanned = scan.records as usize;
+    let scope = if query.page.is_first() { "" } else { " on this page" };
     match (query.start, &query.filter) {
         (ScanStart::Live, _) => format!("{} since the start", counted(scanned, "new record")),
-        (_, None) => counted(count, "record"),
-        (_, Some(_)) => format!("{} in {} ({})", number(count), counted(scanned, "record"), format::bytes(scan.bytes)),
+        (_, None) => format!("{}{scope}", counted(count, "record")),
+        (_, Some(_)) => {
+            format!("{}{scope} in {} ({})", number(count), counted(scanned, "record"), format::bytes(scan.bytes))
+        }
     }
 }
 
 /// Describes a search, which has ended if it is known how long it `took`.
-fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>) -> String {
+fn status(query: &SearchQuery, scan: &Scan, ranking: &Ranking<String>, took: Option<Duration>) -> String {
+    let count = ranking.count();
     let records = counted(count, "record");
     let is_full = count >= query.limit;
     let found = found(query, scan, count);
-    let end = match query.start {
-        _ if !query.page.is_first() => "next",
-        ScanStart::Newest => "newest",
-        _ => "first",
-    };
+    let end = if query.start == ScanStart::Newest { "newest" } else { "first" };
     match (query.start, &query.filter, took) {
         (ScanStart::Live, ..) => format!("Live: {found}"),
+        (_, _, Some(_)) if !query.page.is_first() => later_page_status(query, ranking),
         (_, None, None) => format!("Reading: {found}"),
         (_, None, Some(_)) if is_full => format!("The {end} {records}"),
         (_, None, Some(_)) => records,
@@ -325,6 +335,19 @@ fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>
         (_, Some(_), Some(_)) if is_full => format!("The {end} {records} that match"),
         (_, Some(_), Some(took)) => format!("Found {found}, in {}", format::duration(took)),
     }
+}
+
+/// Says which records a page after the first one lists. Only the last page knows their total.
+fn later_page_status(query: &SearchQuery, ranking: &Ranking<String>) -> String {
+    if ranking.count() == 0 {
+        return "No more records".to_owned();
+    }
+
+    let noun = if query.filter.is_some() { "Matches" } else { "Records" };
+    let first = number(query.listed + 1);
+    let last = number(query.listed + ranking.count());
+    let total = if ranking.has_more() { String::new() } else { format!(" of {last}") };
+    format!("{noun} {first} to {last}{total}")
 }
 
 /// Exports the records of all pages, in the order of each partition.

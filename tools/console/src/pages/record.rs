@@ -262,8 +262,11 @@ fn viewer(
         ("Hex", hex(bytes), bytes.len().saturating_sub(HEX_BYTES_MAX)),
     ];
     let is_readable = is_text(shown) || matches!(decoding, Decoding::Json { .. });
+    // The form that a producer accepts: on one line, and with its times as numbers.
+    let mut decoded_line = None;
     if let Decoding::Json { text: json, .. } = decoding {
         views[0] = json_view("JSON", json);
+        decoded_line = (json.len() <= TEXT_BYTES_MAX).then(|| String::from_utf8_lossy(json).into_owned());
     } else if let Some(json) = indent_json(shown) {
         views.insert(0, ("JSON", json, bytes.len() - shown.len()));
     }
@@ -286,7 +289,8 @@ fn viewer(
                         button.small type="button" data-view=(name) aria-pressed=(*name == first) { (name) }
                     }
                 }
-                button.small type="button" data-copy-view hidden[is_partial] aria-label=(copy_label) { "Copy" }
+                button.small type="button" data-copy-view data-decoded=[decoded_line] hidden[is_partial]
+                    aria-label=(copy_label) { "Copy" }
                 @if let Some(address) = download { a.button.small href=(address) download { "Download" } }
             }
             @if let Decoding::Failed(why) = decoding { (widgets::error(&format!("not decoded: {why}"))) }

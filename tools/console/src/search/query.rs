@@ -53,6 +53,8 @@ pub(crate) struct SearchQuery {
     pub(crate) start: ScanStart,
     /// What the previous pages have listed.
     pub(crate) page: PageStart,
+    /// The number of records on those pages.
+    pub(crate) listed: usize,
     pub(crate) filter: Option<RecordFilter>,
     /// What the list shows in the place of the value.
     pub(crate) columns: Vec<FieldColumn>,
@@ -85,10 +87,11 @@ impl SearchQuery {
             other => return Err(format!("invalid start '{other}': write newest, oldest, offset, time or live")),
         };
         let page = PageStart::parse(given.text("after"))?;
+        let listed = given.number::<u32>("listed")?.unwrap_or(0) as usize;
         let filter = parse_filter(given)?;
         let columns = FieldColumn::parse_list(given.text("columns"))?;
         let limit = given.number("limit")?.unwrap_or(LIMITS[0]).clamp(1, LIMITS[LIMITS.len() - 1]);
-        Ok(Self { scope, partitions, start, page, filter, columns, is_raw: given.has("raw"), limit })
+        Ok(Self { scope, partitions, start, page, listed, filter, columns, is_raw: given.has("raw"), limit })
     }
 
     /// Returns the command that prints the same records, from oldest to newest. It reads only one topic.
