@@ -324,7 +324,9 @@ fn needs_more_than_boolean(step: &Expression) -> bool {
 
 /// Refuses to compare a number of the record with a string that is no number, such as a date: they have no order.
 fn check_number_field(field: &Expression, other: &Expression) -> Result<(), String> {
-    let Expression::Field(name) = field.first_step() else { return Ok(()) };
+    // A longer path may only pass by the number, as `select(.offset > 5).key` does.
+    let Expression::Pipe(start, step) = field else { return Ok(()) };
+    let (Expression::Input, Expression::Field(name)) = (&**start, step.first_step()) else { return Ok(()) };
     let is_word = matches!(other, Expression::Text(text) if text.parse::<f64>().is_err());
     match NUMBER_FIELDS.iter().find(|(number, _)| *number == name.as_str()) {
         Some((_, advice)) if is_word => Err(format!("`.{name}` is a number: {advice}")),
@@ -479,6 +481,7 @@ mod tests {
         for code in [r#".value | .timestamp > "2027-01-01""#, r#".offset == "5""#, ".offset == 5 | not"] {
             assert_eq!(compile_condition(code).err(), None, "{code}");
         }
+        assert_eq!(compile_condition(r#"(select(.offset > 5) | .key) == "a""#).err(), None);
     }
 
     #[test]

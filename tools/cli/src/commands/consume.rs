@@ -236,7 +236,7 @@ impl ConsumeArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         self.check_share_options()?;
         let filter = self.record_filter().map_err(CliError::usage)?;
-        if self.grep.as_deref().is_some_and(FieldFilter::resembles) {
+        if !self.regex && self.grep.as_deref().is_some_and(FieldFilter::resembles) {
             announce(tracing::Level::WARN, "--grep searches for a text: write --filter for a condition on fields");
         }
 
