@@ -186,8 +186,8 @@ fn not_a_run(folder: &Path) -> BatchError {
     BatchError::Usage(format!("{} is not a run directory: {advice}", folder.display()))
 }
 
-/// Returns the error for a file of a run directory that cannot be parsed. If another build has written the directory, it
-/// names that build. Every build's summary must therefore keep the two fields that this reads.
+/// Returns the error for a file of a run directory that cannot be parsed. If another build has written the directory,
+/// it names that build. Every build's summary must therefore keep the two fields that this reads.
 fn unreadable(folder: &Path, file: &str, error: &serde_json::Error) -> BatchError {
     let text = loading::read_text(&folder.join(RUN)).unwrap_or_default();
     let summary: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();

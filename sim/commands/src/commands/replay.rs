@@ -118,14 +118,14 @@ impl LocatedRun {
         Path::new(ScenarioSource::parse(&self.job.source).name)
     }
 
-    /// Warns on standard error of each properties file that is missing or has changed since the run. Returns whether one
-    /// has changed.
+    /// Warns on standard error of each properties file that is missing or has changed since the run. Returns whether
+    /// one has changed.
     pub fn check_files(&self) -> Result<bool, CliError> {
         let files = saving::compare_files(&self.variant.scenario, self.scenario_path()).map_err(cli_error)?;
         for file in &files.missing {
             eprintln!(
-                "warning: {file} was not found, so the new scenario gets a copy that no fix reaches: run this in the root \
-                 of your project"
+                "warning: {file} was not found, so the new scenario gets a copy that no fix reaches: run this in the \
+                 root of your project"
             );
         }
         for file in &files.changed {
@@ -136,8 +136,8 @@ impl LocatedRun {
         Ok(!files.changed.is_empty())
     }
 
-    /// Writes a scenario that derives from the run's to `path`, so that it follows the same properties files. Returns it
-    /// as it loads from there.
+    /// Writes a scenario that derives from the run's to `path`, so that it follows the same properties files. Returns
+    /// it as it loads from there.
     pub async fn save(&self, scenario: &Scenario, path: &Path, heading: &str) -> Result<Scenario, CliError> {
         saving::save(scenario, self.scenario_path(), path, heading).await.map_err(cli_error)
     }
