@@ -149,6 +149,8 @@ pub enum ChangeCause {
     AllMembersCompared,
     /// Unclean recovery has gone on without such a log.
     MemberMissing,
+    /// Unclean recovery has compared other logs, because the ELR and the LastKnownELR are empty.
+    NoMembers,
     /// The metadata was restored from a backup.
     Restore,
     /// A changed configuration, such as `unclean.leader.election.enable`.
@@ -173,6 +175,9 @@ impl fmt::Display for ChangeCause {
             Self::OperatorRequest => f.write_str("an operator has requested the election"),
             Self::AllMembersCompared => f.write_str("the logs of the whole ELR and LastKnownELR were compared"),
             Self::MemberMissing => f.write_str("a log that had the committed records is unavailable or incomplete"),
+            Self::NoMembers => {
+                f.write_str("the last ISR is unknown, as after a metadata restore, or has lost its logs")
+            }
             Self::Restore => f.write_str("the metadata was restored from a backup"),
             Self::Configuration => f.write_str("the configuration has changed"),
         }

@@ -79,14 +79,29 @@ pub(in crate::control) fn recover(
             let mut change = ChangeBuilder::new(state, config, &acceptable);
             change.election = Election::Recovery(leader);
             change.has_compared_members = strategy == RecoveryStrategy::Balanced;
-            let is_compared = has_compared_all_members(&image, state, reports, leader);
-            draft.set_cause(if is_compared { ChangeCause::AllMembersCompared } else { ChangeCause::MemberMissing });
+            draft.set_cause(cause_of_election(&image, state, reports, leader));
             push_change(draft, tp, state, &change.build());
         }
     }
     super::restore::bump_past_log_epochs(draft, request);
     request.replicas.iter().for_each(|info| super::damaged::hand_over(draft, request.broker_id, info));
     ReplicaLogInfoResponse { error_code: ErrorCode::None.code() }
+}
+
+/// Returns what the log says about the election of `leader`.
+fn cause_of_election(
+    image: &Image,
+    state: &PartitionImage,
+    reports: &PartitionReports,
+    leader: BrokerId,
+) -> ChangeCause {
+    if has_compared_all_members(image, state, reports, leader) {
+        ChangeCause::AllMembersCompared
+    } else if state.replicas.iter().any(|replica| state.had_all_committed(*replica)) {
+        ChangeCause::MemberMissing
+    } else {
+        ChangeCause::NoMembers
+    }
 }
 
 /// Returns the replica to elect, or `None` while the strategy requires waiting.

@@ -181,6 +181,7 @@ mod tests {
         assert_eq!(fixture.partition("orders").leader, None, "recovery waits for broker 2 to restart");
         fixture.send_heartbeat(2);
         fixture.report_log_end(2, "orders", (1, 50));
+        assert_eq!(fixture.changes.partitions[0].cause, ChangeCause::NoMembers);
         let elected = fixture.partition("orders").clone();
         assert_eq!((elected.leader, elected.leader_epoch), (Some(BrokerId(2)), LeaderEpoch(102)));
         register(&mut fixture, 1, 2, &checkpoint);
