@@ -1,6 +1,9 @@
 //! What a controller reports to operators: its readiness and its metrics.
 
-use crate::{Controller, control::PartitionChangeKind};
+use crate::{
+    Controller,
+    control::{FencingReason, PartitionChangeKind, RestartKind},
+};
 use runtime::disk::Disk;
 use socket_server::{exposition::MetricWriter, metrics::ServerMetrics, node_security::NodeSecurity};
 use std::fmt;
@@ -71,7 +74,18 @@ impl Controller {
 
     /// Writes the counters of what this controller has decided while it was the active one.
     fn write_changes(&self, out: &mut MetricWriter<'_>) -> fmt::Result {
-        let counts = self.change_counts.lock().clone();
+        let mut counts = self.change_counts.lock().clone();
+        // Prometheus sees the first increase of a series only if it has scraped the 0 before.
+        let image = self.raft.applied().image();
+        for (broker_id, _) in image.brokers() {
+            for reason in FencingReason::ALL {
+                counts.fencings.entry((broker_id, reason)).or_default();
+            }
+            for kind in RestartKind::ALL {
+                counts.restarts.entry((broker_id, kind)).or_default();
+            }
+        }
+
         let count_of = |kind: PartitionChangeKind| counts.partitions.get(&kind).copied().unwrap_or(0);
         out.counter(
             "kafka_controller_controllerstats_uncleanleaderelections_total",

@@ -34,6 +34,10 @@ pub enum FencingReason {
 }
 
 impl FencingReason {
+    /// All reasons.
+    pub const ALL: [Self; 5] =
+        [Self::SessionExpired, Self::ProcessExited, Self::DirectoriesFailed, Self::Shutdown, Self::Requested];
+
     /// Returns the value of the label in metrics.
     pub fn label(self) -> &'static str {
         match self {
@@ -69,6 +73,9 @@ pub enum RestartKind {
 }
 
 impl RestartKind {
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::CleanShutdown, Self::UncleanShutdown, Self::LostDirectory];
+
     /// Returns the value of the label in metrics.
     pub fn label(self) -> &'static str {
         match self {

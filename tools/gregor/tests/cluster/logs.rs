@@ -28,16 +28,17 @@ fn logs_metrics_and_doctor_distinguish_killed_node_from_paused_one() {
         String::from_utf8_lossy(&out.stdout).into_owned()
     };
 
+    await_text(r#"gregor_broker_fencings_total{broker="3",reason="process_exited"} 0"#, || metrics(1));
     cluster(&["kill", "3"]);
     await_text("broker fenced: its process has exited without a controlled shutdown", || log(1) + &log(2));
     await_text("leader elected topic=orders", || log(1) + &log(2));
-    await_text(r#"gregor_broker_fencings_total{broker="3",reason="process_exited"}"#, || metrics(1) + &metrics(2));
+    await_text(r#"gregor_broker_fencings_total{broker="3",reason="process_exited"} 1"#, || metrics(1) + &metrics(2));
     await_text("degraded: broker 3 is down (", doctor);
     cluster(&["heal"]);
     await_text("log directory was not shut down cleanly", || log(3));
 
     cluster(&["pause", "2"]);
-    await_text(r#"gregor_broker_fencings_total{broker="2",reason="session_expired"}"#, || metrics(1) + &metrics(3));
+    await_text(r#"gregor_broker_fencings_total{broker="2",reason="session_expired"} 1"#, || metrics(1) + &metrics(3));
     await_text("no response): its process is paused", doctor);
     cluster(&["heal"]);
     await_text("process was paused", || log(2));
