@@ -112,7 +112,9 @@ fn update_one(
     let own = supported_features(supported_metadata_versions(draft.properties()));
     match own.iter().find(|feature| feature.name == name).map(|own| FeatureRange { min: own.min, max: own.max }) {
         Some(own) if runtime::mutated!("finalize-before-upgrade", !own.contains(level), false) => {
-            return reject(&format!("The controller only supports versions {own}"));
+            let node_id = draft.properties().node_id();
+            let controller = node_id.map_or("The controller".to_owned(), |id| format!("Controller {id}"));
+            return reject(&format!("{controller} only supports versions {own}"));
         }
         None if level != 0 => return reject("The controller does not support this feature."),
         Some(_) | None => {}
@@ -219,6 +221,13 @@ mod tests {
         );
         assert_eq!(upgrade(Some(METADATA_VERSION_RANGE)).0, ErrorCode::None);
         assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["FeatureLevel"]);
+    }
+
+    #[test]
+    fn refusal_names_active_controller_when_it_lacks_level() {
+        let mut fixture = Fixture::new(&[("node.id", "7"), ("gregor.metadata.version.max", "30")]);
+        let (_, why, _) = update_features(&mut fixture, 2, &[(METADATA_VERSION, 31, UPGRADE)]);
+        assert!(why.ends_with("Controller 7 only supports versions 30-30"), "{why}");
     }
 
     #[test]
