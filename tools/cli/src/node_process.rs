@@ -16,16 +16,10 @@ use runtime::{
     sync::shutdown,
     task::{self, JoinHandle, TerminationSignals},
 };
-use rustix::io::{FdFlags, fcntl_getfd};
 use sd_notify::NotifyState;
 use std::{
-    fs, future, io,
-    mem::ManuallyDrop,
-    net::{Shutdown, TcpStream},
-    os::{
-        fd::{FromRawFd, RawFd},
-        unix::process::CommandExt,
-    },
+    future, io,
+    os::unix::process::CommandExt,
     path::PathBuf,
     pin::pin,
     process::Command,
@@ -151,33 +145,6 @@ async fn run(
     }
 }
 
-/// Ends the TCP connections that this process still has after its node has stopped.
-///
-/// A task that is blocked on a hung disk cannot be dropped, so its connection stays open. The exit does not close it
-/// either, until the call returns. The client would wait for its timeout instead of finding the new leader.
-pub fn disconnect_peers() {
-    let Ok(entries) = fs::read_dir("/dev/fd") else { return };
-    for entry in entries.flatten() {
-        if let Ok(descriptor) = entry.file_name().to_string_lossy().parse::<RawFd>() {
-            disconnect(descriptor);
-        }
-    }
-}
-
-/// Shuts a descriptor down, without closing it, if it is a TCP connection that this process has opened.
-fn disconnect(descriptor: RawFd) {
-    // SAFETY: the stream is never dropped, so the owner keeps its descriptor. If that is closed or is no socket, the
-    // calls below fail.
-    #[expect(unsafe_code, reason = "the owner of the socket is on a thread that is blocked")]
-    let stream = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(descriptor) });
-    // An inherited descriptor, such as standard error, lacks this flag, and other processes may still use it.
-    let is_own = fcntl_getfd(&*stream).is_ok_and(|flags| flags.contains(FdFlags::CLOEXEC));
-    if is_own && stream.peer_addr().is_ok() {
-        // An error means that the connection has already ended.
-        let _ = stream.shutdown(Shutdown::Both);
-    }
-}
-
 /// Converts an error of a node's start. One about a port in use names the local cluster that has it.
 fn start_error(error: NodeError) -> CliError {
     match &error {
@@ -265,29 +232,6 @@ fn exit(level: Level, message: &str, code: i32) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{
-        io::{Read, Write},
-        net::TcpListener,
-        os::fd::AsRawFd,
-    };
-
-    #[test]
-    fn disconnect_ends_connection_that_is_still_owned_unless_it_was_inherited() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (mut server, _) = listener.accept().unwrap();
-
-        rustix::io::fcntl_setfd(&server, FdFlags::empty()).unwrap();
-        disconnect(server.as_raw_fd());
-        server.write_all(b"open").unwrap();
-
-        rustix::io::fcntl_setfd(&server, FdFlags::CLOEXEC).unwrap();
-        disconnect(server.as_raw_fd());
-        assert!(server.write_all(b"closed").is_err());
-        let mut received = String::new();
-        client.read_to_string(&mut received).unwrap();
-        assert_eq!(received, "open");
-    }
 
     #[test]
     fn config_error_names_variable_when_value_is_from_environment() {

@@ -106,7 +106,6 @@ impl ServerArgs {
             })
             .await
         });
-        node_process::disconnect_peers();
         let Err(stop_reason) = served else { return Ok(ExitCode::SUCCESS) };
         // Ignore failed mounts: they never report free space, and the node starts without them.
         let directories: Vec<PathBuf> =
