@@ -255,6 +255,7 @@ impl Mirror {
                     self.note(format!("the configs of a mirror differ: to copy them, run `{command}`"));
                 }
             }
+            self.note_other_replica_count(&topic);
             plan.mirrors.insert(name.clone(), Arc::new(topic));
         }
 
@@ -277,6 +278,22 @@ impl Mirror {
         plan.failures.extend(sources.refused.into_values());
         plan.failures.extend(targets.refused.into_values());
         plan
+    }
+
+    /// The target's metadata has a mirror only once its copy has begun, so the note comes with the next sync.
+    fn note_other_replica_count(&mut self, topic: &MirroredTopic) {
+        let Some(wanted) = self.options.replicas else { return };
+        let Some(current) = self.target.cached_topic(&topic.target) else { return };
+        // A partition has more replicas while it is reassigned.
+        let Some(count) = current.partitions.values().map(|partition| partition.replicas.len()).min() else { return };
+        if current.topic_id == topic.target_id && count as i16 != wanted {
+            let name = &topic.target;
+            let replicas = counted(count, "replica");
+            self.note(format!(
+                "the mirror {name} keeps its {replicas}, because --replicas is only for new ones: delete it to copy it \
+                 again with {wanted}, or use kafka-reassign-partitions.sh"
+            ));
+        }
     }
 
     fn select(&self, sources: &MatchedTopics, targets: &MatchedTopics, mirrors: &MirroredTopics) -> TopicSelection {

@@ -90,6 +90,11 @@ fn group_moves_before_promotion_and_mirror_follows_start_of_source() {
     wait_for(&target, "gregor consume events -b $SERVER --from-beginning --exit", "a\nb\nc\n");
     drop(copier);
 
+    let mut copier = Process(shell(&target, &format!("{run} -r 3")).stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = lines_of(copier.0.stderr.take().unwrap());
+    assert!(lines.any(|line| line.contains("the mirror orders keeps its 1 replica,")));
+    drop(copier);
+
     target.ok("group reset-offsets billing --topic orders --to-offset 2 --execute");
     source.produce("events", "d\ne\nf\n");
     source.ok("topic delete-records events -p 0 --before-offset 5");
