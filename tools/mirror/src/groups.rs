@@ -221,7 +221,9 @@ impl Mirror {
                 Ok(()) => {
                     if let Some(tp) = &plan.skipping {
                         self.note(format!(
-                            "the group {name} skips offsets where a mirror starts after them, as in {tp}"
+                            "the group {name} is behind the start of the mirror {}, and goes on from there: the move \
+                             loses nothing, unless the source still has older records, as after --from-time",
+                            tp.topic
                         ));
                     }
                     if let Some(status) = GroupStatus::after_commit(&group, &plan, self.options.purpose) {

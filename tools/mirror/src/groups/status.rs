@@ -61,13 +61,14 @@ fn readiness(group: &SourceGroup, plan: &GroupPlan) -> Option<String> {
         return None;
     }
 
+    let copied = if plan.skipping.is_some() { "copied, or raised to the start of their mirror" } else { "copied" };
     if group.other_topics.is_empty() {
-        return Some("is ready to move: it has no members in the source, and its offsets are copied".to_owned());
+        return Some(format!("is ready to move: it has no members in the source, and its offsets are {copied}"));
     }
     let others = group.other_topics.join(", ");
     Some(format!(
         "is ready to move, except for {others}, which this command does not copy: it has no members in the source, and \
-         its other offsets are copied"
+         its other offsets are {copied}"
     ))
 }
 
@@ -153,6 +154,14 @@ mod tests {
         assert!(line(&group, &GroupPlan::default()).unwrap().contains("is ready to move: "));
         group.other_topics.push("b".to_owned());
         assert!(line(&group, &GroupPlan::default()).unwrap().contains("is ready to move, except for b, "));
+    }
+
+    #[test]
+    fn ready_line_says_that_offsets_are_raised_only_if_one_is() {
+        let group = SourceGroup::default();
+        let raised = GroupPlan { skipping: Some(orders()), ..GroupPlan::default() };
+        assert!(line(&group, &raised).unwrap().ends_with("or raised to the start of their mirror"));
+        assert!(line(&group, &GroupPlan::default()).unwrap().ends_with("its offsets are copied"));
     }
 
     #[test]
