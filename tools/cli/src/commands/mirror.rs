@@ -264,8 +264,10 @@ async fn promote_with_data_loss(
     }
 }
 
+/// Prints the refusal like the other causes, so that the last line stands for all of them.
 fn nothing_promoted(refusal: &MirrorError) -> CliError {
-    CliError::new(format!("nothing was promoted: {refusal}"))
+    report::note(&refusal.to_string());
+    CliError::new("nothing was promoted: see the causes above")
 }
 
 fn print_all_promoted(format: OutputFormat) -> Result<(), CliError> {

@@ -35,7 +35,9 @@ fn copy_keeps_offsets_of_records_and_groups() {
     // The copy must not pass for a topic that has moved.
     let selection = format!("--from {} --topic orders", source.address());
     assert!(target.error_line(&format!("mirror run {selection}")).contains("already has a topic orders"));
-    assert!(target.error_line(&format!("mirror promote {selection}")).contains("has no mirror"));
+    let errors = errors_of(&target, &format!("gregor mirror promote -b $SERVER {selection}"));
+    assert!(errors.contains("gregor: the topic orders has no mirror"), "{errors}");
+    assert!(errors.ends_with("gregor: nothing was promoted: see the causes above\n"), "{errors}");
 
     let empty_slice = target.json(&format!("{copy} --from-time 2200-01-01 --prefix later-"));
     assert_eq!(empty_slice, json!([{"topic": "later-orders", "partition": 0, "start": 3, "end": 3}]));
