@@ -63,7 +63,7 @@ impl CopyStatus {
     pub fn stop_reason(&self) -> Option<&StopReason> {
         match self.obstacle.as_ref()? {
             Obstacle::Stopped(reason) => Some(reason),
-            Obstacle::Waiting(_) => None,
+            Obstacle::Waiting(_) | Obstacle::Promoted => None,
         }
     }
 }
@@ -75,6 +75,8 @@ pub enum Obstacle {
     Waiting(String),
     /// Something that needs an operator.
     Stopped(StopReason),
+    /// The mirror has been promoted, so the next sync of the topics ends its copy.
+    Promoted,
 }
 
 impl Obstacle {
@@ -328,7 +330,7 @@ impl PartitionCopy {
             self.position = self.end;
         }
         match obstacle {
-            Obstacle::Waiting(_) if self.status.stop_reason().is_some() => {}
+            Obstacle::Waiting(_) | Obstacle::Promoted if self.status.stop_reason().is_some() => {}
             Obstacle::Stopped(_) if !self.may_stop => {
                 self.may_stop = true;
                 self.status.obstacle = Some(Obstacle::Waiting("the copier checks whether it must stop".to_owned()));

@@ -172,6 +172,9 @@ impl Mirror {
                     Some(Obstacle::Stopped(reason)) => stopped.push(MirrorError::Stopped(source, reason)),
                     _ if is_done => {}
                     Some(Obstacle::Waiting(why)) => stall = Some(MirrorError::Stalled(source, why)),
+                    Some(Obstacle::Promoted) => {
+                        stall = Some(MirrorError::Stalled(source, "the mirror has been promoted".into()));
+                    }
                     None if stall.is_none() => stall = Some(MirrorError::Stalled(source, "no records arrive".into())),
                     None => {}
                 }

@@ -113,7 +113,7 @@ impl CopyContext {
         let obstacle = match (role, error.code()) {
             // Another copier or a late request has appended first.
             (Target, Some(ErrorCode::OffsetOutOfRange)) => Obstacle::Waiting("the mirror has a new end".to_owned()),
-            (Target, Some(ErrorCode::PolicyViolation)) => Obstacle::Waiting("the mirror has been promoted".to_owned()),
+            (Target, Some(ErrorCode::PolicyViolation)) => Obstacle::Promoted,
             (Target, _) => Obstacle::of(Target, error),
             (Source, _) => self.fate_of_source(copy).map_or_else(|| Obstacle::of(Source, error), Obstacle::Stopped),
         };

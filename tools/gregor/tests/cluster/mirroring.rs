@@ -72,6 +72,7 @@ fn copier_serves_metrics_until_promotion_which_needs_its_groups() {
     assert!(repeated.contains("promoted already") && !repeated.contains("START"), "{repeated}");
     let rest = Vec::from_iter(lines);
     assert!(copier.0.wait().unwrap().success(), "{rest:?}");
+    assert!(!rest.iter().any(|line| line.contains("waits, because the mirror has been promoted")), "{rest:?}");
 }
 
 #[test]

@@ -59,6 +59,10 @@ fn summary(partitions: &[PartitionProgress], waiting: &[PartitionProgress], unma
     if stopped > 0 {
         line += &format!("; {stopped} stopped");
     }
+    let promoted = partitions.iter().filter(|partition| partition.status.obstacle == Some(Obstacle::Promoted)).count();
+    if promoted > 0 {
+        line += &format!("; {promoted} promoted");
+    }
     for partition in partitions {
         if let Some(Obstacle::Waiting(why)) = &partition.status.obstacle {
             return format!("{line}; {} waits, because {why}", partition.source);
