@@ -78,17 +78,22 @@ pub enum RemoteError {
     OtherOwner,
     /// The store lacks the id that the metadata has.
     #[error(
-        "the leader's remote.log.storage.url is not the cluster's object store, so it copies nothing: correct the URL or \
-         the mount, or if the cluster is to use this store from now on, run `gregor cluster take-store`"
+        "the leader's remote.log.storage.url, {url}, is not the cluster's object store, so it copies nothing, and \
+         reads of older records can fail: correct the URL or the mount, or if the cluster is to use this store from \
+         now on, run `gregor cluster take-store`"
     )]
-    OtherStore,
+    OtherStore {
+        /// This broker's `remote.log.storage.url`.
+        url: String,
+    },
     /// The controller has not accepted the id of the store.
     #[error("cannot record the id of the object store in the metadata: {0}")]
     Unregistered(String),
     /// The manifest does not reach from the log start offset to the local start offset.
     #[error(
-        "offsets {} to {} are neither on the leader nor in {folder}/manifest, so nothing is copied: put back a newer \
-         manifest with its objects, or give up the records below {} with `gregor topic delete-records`",
+        "offsets {} to {} are neither on the leader nor in {folder}/manifest, so nothing is copied: if you have moved \
+         the store, copy it again and overwrite what is there; otherwise put back a newer manifest with its objects, \
+         or give up the records below {} with `gregor topic delete-records`",
         .offsets.start, .offsets.end.plus(-1), .offsets.end
     )]
     Gap {

@@ -14,6 +14,7 @@
 use super::{RemoteError, RemoteStorage};
 use crate::{clock::wall_now, controller_link::ControllerLink, current_image::CurrentImage, forwarding};
 use collections::SortedSet;
+use metadata::config::broker_keys;
 use metadata::config::store_id::{self, StoreId};
 use metadata::config::tiering::TopicFolder;
 use metadata::image::Image;
@@ -89,7 +90,7 @@ fn on_renewal(remote: &RemoteStorage, owned: Result<String, RemoteError>) {
         let mut health = remote.health.lock();
         match owned {
             Ok(id) => health.owned_id = Some(id),
-            Err(RemoteError::OtherStore) => health.owned_id = None,
+            Err(RemoteError::OtherStore { .. }) => health.owned_id = None,
             // An owner whose metadata lags does not become a copy.
             Err(_) => {}
         }
@@ -168,7 +169,7 @@ async fn try_renew(
         match StoreId::of(&image) {
             StoreId::Unknown => {}
             StoreId::TakeOver if may_take_empty => {}
-            StoreId::TakeOver | StoreId::Known(_) => return Err(RemoteError::OtherStore),
+            StoreId::TakeOver | StoreId::Known(_) => return Err(other_store(remote)),
         }
         let id = rand::uuid().simple().to_string();
         return write_record(remote, &key, &id, &image, PutCondition::Absent).await.map(|()| id);
@@ -178,7 +179,7 @@ async fn try_renew(
     let id = record.store_id().to_owned();
     let image = current_image.get();
     if !StoreId::of(&image).admits(&id) {
-        return Err(RemoteError::OtherStore);
+        return Err(other_store(remote));
     }
 
     let history = image.history();
@@ -202,6 +203,10 @@ async fn try_renew(
         return Err(error);
     }
     Ok(id)
+}
+
+fn other_store(remote: &RemoteStorage) -> RemoteError {
+    RemoteError::OtherStore { url: remote.properties.value(broker_keys::REMOTE_LOG_STORAGE_URL) }
 }
 
 async fn write_record(

@@ -385,6 +385,7 @@ fn empty_store_does_not_hide_records_of_topic_that_was_tiered_after_its_creation
         orders.restart_all().await;
         assert_eq!(orders.offset(EARLIEST).await, (0, 3));
         let failure = orders.reported_failure().await.unwrap();
+        assert!(failure.contains("if you have moved the store, copy it again"), "{failure}");
         assert!(failure.contains("give up the records below 4"), "{failure}");
     });
 }

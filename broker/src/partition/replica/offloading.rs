@@ -55,7 +55,8 @@ enum OffloadError {
     #[error("the manifest in {0} belongs to a later leader, to another copy of the cluster, or to a restored topic")]
     Fenced(Arc<str>),
     #[error(
-        "{0} has no manifest, and the partition waits for it: put it back, or disable tiered storage for the topic"
+        "{0} has no manifest, and the partition waits for it: if you have moved the store, copy it again; otherwise \
+         put the manifest back, or disable tiered storage for the topic"
     )]
     MissingManifest(Arc<str>),
     #[error(
@@ -64,8 +65,8 @@ enum OffloadError {
     )]
     Diverged { folder: Arc<str>, from: Offset, end: Offset },
     #[error(
-        "the object store has lost {key}: put it back, or give up the records below {end} with `gregor topic \
-         delete-records`"
+        "the object store has lost {key}: if you have moved the store, copy it again; otherwise put the object back, \
+         or give up the records below {end} with `gregor topic delete-records`"
     )]
     MissingObject { key: String, end: Offset },
     #[error("the partition waits until its leader can quarantine the records that differ from the object store: {0}")]
