@@ -62,7 +62,7 @@ pub struct ConsumeArgs {
     /// Join this consumer group: resume from its committed offsets, and commit the records that are printed
     ///
     /// It cannot be used with --partition, --from-offset, --from-time, --grep, --filter or --exit.
-    #[arg(long, short, conflicts_with_all = ["partition", "exit"])]
+    #[arg(long, short, conflicts_with = "partition")]
     group: Option<String>,
     /// Group protocol (group.protocol); use the same one for all members of a group
     #[arg(long, value_enum, default_value = "classic", requires = "group")]
@@ -116,7 +116,7 @@ pub struct ConsumeArgs {
     max_records: Option<u64>,
     /// Exit on reaching the current end of the topic; with read_committed, that is the first open transaction
     ///
-    /// It cannot be used with --group.
+    /// It cannot be used with --group: stop a member with --max-records or Ctrl-C.
     #[arg(long, short)]
     exit: bool,
     /// Also print each key, followed by this separator
@@ -235,6 +235,12 @@ impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
         self.check_share_options()?;
+        if self.exit && self.group.is_some() {
+            return Err(CliError::usage(
+                "--exit does not apply to a member of a group, whose partitions can change: stop it with \
+                 --max-records or Ctrl-C, or read to the end without --group",
+            ));
+        }
         let filter = self.record_filter().map_err(CliError::usage)?;
         if !self.regex && self.grep.as_deref().is_some_and(FieldFilter::resembles) {
             announce(tracing::Level::WARN, "--grep searches for a text: write --filter for a condition on fields");
