@@ -372,7 +372,7 @@ def test_example_fails_until_its_fix_is_applied(sim):
     shutil.copytree(EXAMPLE, sim.directory, dirs_exist_ok=True)
     stdout, _ = sim.run("service", "billing.toml", exits=(FAILED,))
     assert "billed" in stdout
-    sim.run("shrink", re.search(r"shrink: gregor sim shrink (\S+)", stdout)[1])
+    sim.run("shrink", re.search(r"replay: gregor sim replay (\S+)", stdout)[1])
     assert sim.repeat("shrunk.toml", exits=(FAILED,)) >= 9
     sim.run("run", "billing.toml", exits=(FAILED,))
     on_real_nodes = subprocess.run([sim.gregor, "cluster", "run", "billing.toml"], cwd=sim.directory, timeout=300)

@@ -417,8 +417,11 @@ impl Search<'_> {
         self.notify(SearchEvent::Doing(&format!("run {run}: {faults}")));
 
         let started_at = time::now();
-        let label =
-            if plan.is_some() { format!("run {run}: {faults};") } else { format!("run {run}, without faults:") };
+        let label = match plan {
+            Some(_) => format!("run {run}: {faults};"),
+            None if run == 1 => format!("run {run}, without faults:"),
+            None => format!("run {run}, without faults, for comparison:"),
+        };
         let on_status = |status: RunStatus| {
             if !status.activity.is_empty() {
                 self.notify(SearchEvent::Doing(&format!("{label} {}", status.activity)));

@@ -65,10 +65,19 @@ fn next_steps(round: &SearchedRound) -> String {
     let quoted = results::quoted(&path.to_string_lossy());
     let mut text = format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
     if round.stage.is_some() && !round.is_pending() {
-        text += &format!("shrink: gregor sim shrink {quoted}\n");
+        text += &match is_minimal(round) {
+            true => format!("keep:   {} (one step: nothing to shrink)\n", path.join(folder::SCENARIO).display()),
+            false => format!("shrink: gregor sim shrink {quoted}\n"),
+        };
     }
     text += &format!("rerun:  gregor sim run {quoted} --repeat 5\n");
     text
+}
+
+/// Returns whether shrinking can make a failure neither smaller nor more frequent.
+fn is_minimal(round: &SearchedRound) -> bool {
+    let is_first_round = round.done.outcome.service.iter().all(|summary| summary.earlier_rounds.is_empty());
+    is_first_round && round.scenario.timeline.len() == 1 && round.repeats.iter().all(|is_same| *is_same)
 }
 
 /// Returns the heading of the table.
@@ -123,9 +132,10 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
             search.outage.as_secs()
         ));
     }
-    let further = "the same faults at further requests, and further combinations (--for 20m)";
     if ending == SearchEnding::TimeLimit {
-        left_out.push(further.into());
+        let has_combined = search.conclusive().any(|round| round.stage == Some(Stage::Combinations));
+        let combinations = if has_combined { "further combinations" } else { "combinations of faults" };
+        left_out.push(format!("the same faults at further requests, and {combinations} (--for 20m)"));
     }
     if let all @ [first, ..] = &search.without_request()[..] {
         let count = counted(all.len(), "fault");
