@@ -66,7 +66,7 @@ fn next_steps(round: &SearchedRound) -> String {
     let mut text = format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
     if round.stage.is_some() && !round.is_pending() {
         text += &match is_minimal(round) {
-            true => format!("keep:   {} (one step: nothing to shrink)\n", path.join(folder::SCENARIO).display()),
+            true => format!("pin:    gregor sim pin {quoted} --name NAME\n"),
             false => format!("shrink: gregor sim shrink {quoted}\n"),
         };
     }
