@@ -7,6 +7,7 @@ use crate::{
     readers::{FileRole, InputFile},
 };
 use sim::batch::BatchError;
+use std::path::Path;
 
 /// Where the deployment before a change is.
 pub enum BaselineSource {
@@ -32,7 +33,7 @@ impl Baseline {
     /// its files. `notes` then gets a sentence that says so.
     ///
     /// # Errors
-    /// Git does not have the revision, or the paths are no valid deployment.
+    /// Git does not have the revision or does not track the input, or the paths are no valid deployment.
     pub fn read(
         source: &BaselineSource,
         input: &CheckInput,
@@ -87,6 +88,13 @@ impl Baseline {
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>, BatchError> {
         let revision = Revision::check_out(name)?;
+        if let Some(path) = untracked_input(input, &|path| revision.is_untracked(path)) {
+            return Err(BatchError::Usage(format!(
+                "Git does not track {path}, so no revision has its baseline: if it is generated, generate it from \
+                 {name} too and give that with --baseline; if it is new, `git add` it"
+            )));
+        }
+
         let mut copies = Vec::new();
         for (path, role) in &input.paths {
             match revision.find(path)? {
@@ -109,5 +117,41 @@ impl Baseline {
             notes.push(format!("There is no baseline, so every weakness counts: {cause}."));
         }
         Ok(baseline.ok())
+    }
+}
+
+/// Returns an untracked path that would make the input look new in every change, so that nothing could get worse.
+fn untracked_input<'a>(input: &'a CheckInput, is_untracked: &dyn Fn(&str) -> bool) -> Option<&'a str> {
+    if let Some((path, _)) = input.paths.iter().find(|(path, _)| is_untracked(path)) {
+        return Some(path.as_str());
+    }
+    // In a directory, one untracked file among tracked ones is a draft, such as that of a new topic.
+    let Deployment { nodes, topics, .. } = &input.reading.deployment;
+    let origins = nodes.iter().map(|node| &node.origin).chain(topics.iter().map(|topic| &topic.origin));
+    let mut files = Vec::from_iter(origins.map(|origin| origin.file.as_str()).filter(|file| Path::new(file).is_file()));
+    files.dedup();
+    if files.iter().all(|file| is_untracked(file)) { files.first().copied() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{plan::tests::STRIMZI, readers::ReadOptions};
+    use runtime::task::block_on_real;
+    use sim::batch::folder;
+    use tempfile::TempDir;
+
+    #[test]
+    fn generated_input_is_found_by_its_name_and_in_its_directory() {
+        let directory = TempDir::new().unwrap();
+        let file = directory.path().join("rendered.yaml");
+        block_on_real(folder::write(&file, STRIMZI.as_bytes())).unwrap();
+
+        for path in [file.as_path(), directory.path()] {
+            let paths = vec![(path.display().to_string(), FileRole::Named)];
+            let input = CheckInput::read(paths, ReadOptions::default()).unwrap();
+            assert_eq!(untracked_input(&input, &|path| path.ends_with("rendered.yaml")), file.to_str());
+            assert_eq!(untracked_input(&input, &|_| false), None);
+        }
     }
 }

@@ -63,6 +63,12 @@ impl Revision {
         Ok(Path::new(&copy).exists().then_some(copy))
     }
 
+    /// Returns whether a path is neither in the revision nor in the user's index, like a file that a CI job generates.
+    pub fn is_untracked(&self, path: &str) -> bool {
+        let list = || output_of(Command::new("git").args(["--literal-pathspecs", "ls-files", "--", path]));
+        matches!(self.find(path), Ok(None)) && list().is_ok_and(|files| files.is_empty())
+    }
+
     /// Replaces the paths of copies in a text with Git's names for them, such as `main:kafka.yaml`.
     pub fn rename_copies(&self, text: &str) -> String {
         text.replace(&self.prefix(), &format!("{}:", self.name))
