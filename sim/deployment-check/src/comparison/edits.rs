@@ -10,6 +10,7 @@ use collections::SortedMap;
 /// A line that is neither empty nor a comment.
 struct Line<'a> {
     text: &'a str,
+    file: &'a InputFile,
     origin: Origin,
 }
 
@@ -25,7 +26,7 @@ fn lines(files: &[InputFile]) -> Vec<Line<'_>> {
         let comment_marks: &[char] = if file.path.ends_with(".properties") { &['#', '!'] } else { &['#'] };
         for (index, text) in file.text.lines().map(str::trim).enumerate() {
             if !text.is_empty() && !text.starts_with(comment_marks) {
-                lines.push(Line { text, origin: Origin::at(&file.path, index + 1) });
+                lines.push(Line { text, file, origin: Origin::at(&file.path, index + 1) });
             }
         }
     }
@@ -34,17 +35,18 @@ fn lines(files: &[InputFile]) -> Vec<Line<'_>> {
 
 /// Returns the lines that `files` have more often than `others`.
 fn surplus<'a>(files: &'a [InputFile], others: &[InputFile]) -> Vec<Line<'a>> {
-    let mut counts: SortedMap<&str, i64> = SortedMap::new();
-    for line in lines(others) {
-        *counts.entry(line.text).or_default() += 1;
-    }
-    let mut surplus = Vec::new();
-    for line in lines(files) {
-        let count = counts.entry(line.text).or_default();
-        *count -= 1;
-        if *count < 0 {
-            surplus.push(line);
+    // A line such as `producer:` is in many files. It is matched in an equal file first, then in one of the same name.
+    let scopes: [fn(&InputFile) -> &str; 3] =
+        [|file| file.text.as_str(), |file| file.path.rsplit('/').next().unwrap_or_default(), |_| ""];
+    let mut surplus = lines(files);
+    let mut unmatched = lines(others);
+    for scope in scopes {
+        let mut partners: SortedMap<(&str, &str), Vec<Line<'_>>> = SortedMap::new();
+        for line in unmatched {
+            partners.entry((line.text, scope(line.file))).or_default().push(line);
         }
+        surplus.retain(|line| partners.entry((line.text, scope(line.file))).or_default().pop().is_none());
+        unmatched = partners.into_values().flatten().collect();
     }
     surplus
 }
@@ -109,5 +111,13 @@ mod tests {
         let file = |text: String| [InputFile { path: "input".into(), text, role: FileRole::Named }];
         assert_eq!(changes.len(), 1);
         assert_eq!(unseen_edits(&file(compose(4)), &file(compose(5)), &changes), None);
+    }
+
+    #[test]
+    fn added_line_is_named_in_its_own_file_although_another_has_it_too() {
+        let file = |path: &str, text: &str| InputFile { path: path.into(), text: text.into(), role: FileRole::Named };
+        let old = [file("old/a", "kafka:"), file("old/b", "kafka:\nproducer:")];
+        let new = [file("new/a", "kafka:\nproducer:"), file("new/b", "kafka:\nproducer:")];
+        assert!(unseen_edits(&old, &new, &[]).unwrap().contains("at new/a:2, and"));
     }
 }
