@@ -87,7 +87,7 @@ pub fn init_project(root: &Path, cluster: Option<&RunningCluster>, print: &dyn F
         Ok(_) => print(&format!("Then check your deployment, as the job does in each pull request:\n  {check}")),
         Err(error) => {
             print(&format!("\nThe job checks no deployment, because `{check}` says:\n  {error}"));
-            print("To check yours in each pull request, name its files after `check:` in the job.");
+            print(&describe_check(&error.to_string()));
         }
     }
     Ok(())
@@ -111,6 +111,16 @@ fn write_missing(files: &[ProjectFile<'_>], print: &dyn Fn(&str)) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Says what to write in the job, if a check of the whole project ends with this error.
+fn describe_check(error: &str) -> String {
+    let (arguments, meaning) = if error.contains("several clusters") {
+        (". --cluster FILE", "the file of one of those clusters")
+    } else {
+        ("PATH", "the files or directories of your deployment")
+    };
+    format!("In {WORKFLOW_FILE}, write this line, with {meaning}:\n  check: \"{arguments}\"")
 }
 
 /// Says from what the job builds gregor, and what the user must still do for that.
@@ -142,6 +152,10 @@ fn exists(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        plan::tests::STRIMZI,
+        readers::{InputFile, read},
+    };
 
     #[test]
     fn description_of_source_asks_only_for_what_is_unknown() {
@@ -155,5 +169,14 @@ mod tests {
 
         let text = describe_source(Checkout::default());
         assert!(text.contains("SOURCE_REPOSITORY") && text.contains("SOURCE_COMMIT"), "{text}");
+    }
+
+    #[test]
+    fn project_with_several_clusters_is_told_how_to_choose_one() {
+        let file = |path: &str, text: &str| InputFile { path: path.into(), text: text.into(), role: FileRole::Found };
+        let compose = "services: { k: { image: apache/kafka } }";
+        let files = [file("compose.yaml", compose), file("k.yaml", STRIMZI)];
+        let error = read(&files, &ReadOptions::default(), &|_| None).unwrap_err();
+        assert!(describe_check(&error.to_string()).ends_with("check: \". --cluster FILE\""));
     }
 }
