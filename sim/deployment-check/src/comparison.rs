@@ -56,6 +56,8 @@ pub(crate) struct ProposedChange<'a> {
     unseen: Option<String>,
     /// The doubts about the input that may hide a part of the change, even if the baseline has them too.
     edited: Vec<Doubt>,
+    /// The doubts that the change raises, although neither side has them.
+    raised: Vec<Doubt>,
     /// The operation, which is empty for a change of settings.
     rehearsal: Rehearsal,
 }
@@ -68,12 +70,13 @@ impl<'a> ProposedChange<'a> {
         // A running cluster has no lines to compare.
         let unseen = unseen.filter(|_| !input.has_running_cluster);
         let edited = unread::edited_doubts(&old.plan.layout, &new.layout);
-        Self { old: &old.plan, new, settings, unseen, edited, rehearsal: Rehearsal::default() }
+        let raised = unchecked::doubts(&old.deployment, &input.reading.deployment);
+        Self { old: &old.plan, new, settings, unseen, edited, raised, rehearsal: Rehearsal::default() }
     }
 
     /// Returns an operation that leads from one plan to another, or to the same.
     pub fn of_operation(old: &'a CheckPlan, new: &'a CheckPlan, rehearsal: Rehearsal) -> Self {
-        Self { old, new, settings: Vec::new(), unseen: None, edited: Vec::new(), rehearsal }
+        Self { old, new, settings: Vec::new(), unseen: None, edited: Vec::new(), raised: Vec::new(), rehearsal }
     }
 
     /// Returns what gets worse and needs no run to show it.

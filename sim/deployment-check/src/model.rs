@@ -382,3 +382,38 @@ pub(crate) struct UncheckedInput {
     /// What it says, without comments. It may have secrets, so it is only compared, and never shown or saved.
     pub content: String,
 }
+
+impl UncheckedInput {
+    /// Returns the name of its file.
+    pub fn file_name(&self) -> &str {
+        // Git names a file of a revision `main:users.yaml`.
+        self.file.rsplit(['/', ':']).next().unwrap_or_default()
+    }
+
+    /// Returns whether it tells kustomize which files to deploy.
+    pub fn is_kustomization(&self) -> bool {
+        self.file_name().starts_with("kustomization.")
+    }
+
+    /// Returns its keys and values, without the punctuation of YAML, JSON and variables.
+    pub fn words(&self) -> impl Iterator<Item = &str> {
+        let words = self.content.split(|symbol: char| symbol.is_whitespace() || ":=,{}[]\"'$\\".contains(symbol));
+        words.filter(|word| !word.is_empty())
+    }
+
+    /// Returns the environment variables that seem to decide how a Kafka client behaves, each with its value.
+    pub fn client_variables(&self) -> Vec<(&str, &str)> {
+        const DECISIVE: [&str; 8] =
+            ["PRODUCER", "CONSUMER", "ACKS", "ACK_MODE", "ACKMODE", "AUTO_COMMIT", "GROUP_ID", "IDEMPOTENCE"];
+        const INERT: [&str; 8] = ["BOOTSTRAP", "IMAGE", "PASSWORD", "SASL", "SECRET", "SECURITY", "SSL", "VERSION"];
+        let is_of_client = |name: &str| {
+            let has_any = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+            name.contains("KAFKA") && (has_any(&DECISIVE) || name.contains("KAFKA_PROPERTIES")) && !has_any(&INERT)
+        };
+
+        // Kubernetes writes `name: A, value: B`.
+        let mut words = Vec::from_iter(self.words().filter(|word| *word != "value"));
+        words.push("");
+        words.windows(2).map(|pair| (pair[0], pair[1])).filter(|&(name, _)| is_of_client(name)).collect()
+    }
+}

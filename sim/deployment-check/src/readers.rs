@@ -24,6 +24,7 @@ mod variables;
 
 pub use detection::may_describe_deployment;
 pub(crate) use nodes::{ID_KEYS, ZOOKEEPER};
+pub(crate) use spring::IGNORED_KEYS;
 
 use crate::model::{Client, Deployment, Gap, Origin, Platform, Settings, Topic, UncheckedInput};
 use collections::{SortedMap, SortedSet};
@@ -172,6 +173,9 @@ impl Findings {
         }
         if refusal.matters || detection::mentions_kafka(file) {
             self.refusals.push(refusal);
+        } else if refusal.unchecked.is_kustomization() {
+            // It may list the files of topics without a word about Kafka.
+            self.unchecked.push(*refusal.unchecked);
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     plan::{Weakness, some_names},
+    readers::IGNORED_KEYS,
     report::{
         CheckReport,
         page::{Block, Cell, Section},
@@ -57,7 +58,7 @@ impl<'a> GateReport<'a> {
         let of_new = std::mem::take(&mut verdict.doubts);
         let ChangeDoubts { open, old: old_doubts, removed: removed_doubts } =
             ChangeDoubts::sort(&of_new, old, new, findings, &change.edited);
-        for doubt in open {
+        for doubt in open.into_iter().chain(change.raised.iter().cloned()) {
             let waiver =
                 new.plan.subjects.iter().flat_map(|subject| &subject.base.accept).find(|waiver| waiver.covers(&doubt));
             if let Some(waiver) = waiver {
@@ -161,6 +162,10 @@ impl<'a> GateReport<'a> {
 
     fn cautions(&self) -> Vec<String> {
         let mut cautions = Vec::from_iter(self.change.unseen.clone());
+        // A setting in the wrong place looks like a change, and is none.
+        let before = Vec::from_iter(self.old.plan.assumptions.iter().map(ToString::to_string));
+        let after = self.new.plan.assumptions.iter().map(ToString::to_string);
+        cautions.extend(after.filter(|sentence| sentence.starts_with(IGNORED_KEYS) && !before.contains(sentence)));
         // A rehearsal changes no setting, and has notes of its own.
         if !self.change.settings.is_empty() {
             cautions.extend(regressions::cautions(self.old.plan, self.new.plan, &self.change.settings));

@@ -1,7 +1,7 @@
 //! Pure. Finds out which clients of a deployment are which clients of its baseline.
 //!
 //! Names do not say so: a client may be named after its file, the baseline's files have other paths, and a profile of
-//! Spring is a client of its own only while it overrides something.
+//! Spring may be on one side only.
 
 use crate::model::{Client, ClientName, ClientRole, Deployment};
 use collections::{SortedMap, SortedSet};

@@ -203,3 +203,12 @@ fn passing_change_says_what_it_does_not_promise() {
         }
     }
 }
+
+#[test]
+fn doubt_that_only_change_raises_blocks_it() {
+    let plan = plan_of(JAVA, &[""]);
+    let side = checked(&plan);
+    let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let change = ProposedChange { raised: vec![Doubt::unnamed_library("")], ..unedited };
+    assert_eq!(GateReport::new(&change, &side, &side, &RunFindings::default()).verdict.status, Inconclusive);
+}

@@ -1,33 +1,111 @@
 //! Pure. Names the changed files and resources that concern Kafka and that no reader takes, such as a `KafkaUser`.
+//!
+//! Most such changes pass. Those that visibly concern a client, a topic or a node are open questions.
 
+use super::pairing::ClientPair;
 use crate::{
-    model::{Deployment, UncheckedInput},
+    model::{ClientRole, Deployment, Origin, UncheckedInput},
     readers::shortened,
 };
-use collections::SortedSet;
+use collections::{SortedMap, SortedSet};
+use scenario::doubt::Doubt;
 
 /// Returns a clause for the verdict, if the change adds, edits or removes such an input.
 pub(super) fn changes(old: &Deployment, new: &Deployment) -> Option<String> {
     let added = only_in(new, old);
     let mut removed = only_in(old, new);
     // An edited input is on both sides, and its path in the new one names it.
-    removed
-        .retain(|before| !added.iter().any(|after| file_name(after) == file_name(before) && after.kind == before.kind));
+    removed.retain(|before| {
+        !added.iter().any(|after| after.file_name() == before.file_name() && after.kind == before.kind)
+    });
 
     let names: SortedSet<String> = added.into_iter().chain(removed).map(describe).collect();
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| format!("changed, but not checked: {}", shortened(&names)))
 }
 
+/// Returns the doubts that only the change raises, and neither of its sides.
+pub(super) fn doubts(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
+    [changed_variables(old, new), unlisted_files(old, new), groups_of_lone_profiles(old, new)].concat()
+}
+
+/// Returns a doubt for each variable of a client that is added, edited or removed. It quotes no value.
+fn changed_variables(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
+    let mut balances: SortedMap<(&str, &str), i32> = SortedMap::new();
+    let mut files: SortedMap<&str, &String> = SortedMap::new();
+    for (inputs, step) in [(only_in(old, new), -1), (only_in(new, old), 1)] {
+        for input in inputs.into_iter().filter(|input| !input.file.ends_with(".sh")) {
+            for (name, value) in input.client_variables() {
+                *balances.entry((name, value)).or_default() += step;
+                files.insert(name, &input.file);
+            }
+        }
+    }
+
+    let mut doubts = Vec::new();
+    for (name, file) in files {
+        if balances.iter().any(|((other, _), balance)| *other == name && *balance != 0) {
+            let cause = format!("this change edits the variable {name}, which gregor does not read");
+            let remedy = "set it in the application's own files";
+            doubts.push(Doubt::new("client-variable", cause.as_str(), remedy).with_value(name).at(file, None));
+        }
+    }
+    doubts
+}
+
+/// Returns a doubt for each file of a topic or a node that is still read, although a kustomization has dropped it.
+fn unlisted_files(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
+    let mut origins: Vec<(&Origin, &Origin)> = Vec::new();
+    for topic in &new.topics {
+        let earlier = old.topics.iter().find(|earlier| earlier.name == topic.name);
+        origins.extend(earlier.map(|earlier| (&earlier.origin, &topic.origin)));
+    }
+    for node in &new.nodes {
+        let earlier = old.nodes.iter().find(|earlier| earlier.id == node.id);
+        origins.extend(earlier.map(|earlier| (&earlier.origin, &node.origin)));
+    }
+    origins.retain(|(before, after)| listings(new, after) < listings(old, before));
+
+    let mut doubts = Vec::new();
+    for file in SortedSet::from_iter(origins.into_iter().map(|(_, after)| &after.file)) {
+        let cause = "a kustomization no longer lists this file, so what it declares may be deleted";
+        let remedy = "delete the file too, or compare the outputs of `kustomize build`";
+        doubts.push(Doubt::new("unlisted-file", cause, remedy).with_value(file).at(file, None));
+    }
+    doubts
+}
+
+/// Counts the kustomizations that list a file, or a directory above it.
+fn listings(deployment: &Deployment, origin: &Origin) -> usize {
+    let lists = |input: &&UncheckedInput| {
+        let directory = input.file.trim_end_matches(input.file_name());
+        let Some(path) = origin.file.strip_prefix(directory) else { return false };
+        let mut entries = input.words().map(|word| word.trim_start_matches("./").trim_end_matches('/'));
+        entries.any(|entry| path.strip_prefix(entry).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+    };
+    deployment.unchecked.iter().filter(|input| input.is_kustomization()).filter(lists).count()
+}
+
+/// Returns a doubt for each profile with a group of its own that only one side has. No file says whether it is active.
+fn groups_of_lone_profiles(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
+    let mut doubts = Vec::new();
+    for pair in ClientPair::between(old, new) {
+        let has_default = pair.old.name.profiles().is_empty() || pair.new.name.profiles().is_empty();
+        let Some((before, after)) = pair.old.group_id().zip(pair.new.group_id()) else { continue };
+        if pair.new.role == ClientRole::Consumer && !pair.has_same_profile() && has_default && before != after {
+            let name = pair.name();
+            let cause = format!("if {name} is running, its group {before} becomes {after}, which has no offsets");
+            let doubt = Doubt::new("profile-group", cause.as_str(), "copy the offsets first");
+            doubts.push(doubt.with_value(after).at(&pair.new.origin.file, pair.new.origin.line));
+        }
+    }
+    doubts
+}
+
 /// Returns the inputs that `other` does not have. Their paths do not count, because a baseline is elsewhere.
 fn only_in<'a>(side: &'a Deployment, other: &Deployment) -> Vec<&'a UncheckedInput> {
     let known: SortedSet<&String> = other.unchecked.iter().map(|input| &input.content).collect();
     side.unchecked.iter().filter(|input| !known.contains(&input.content)).collect()
-}
-
-fn file_name(input: &UncheckedInput) -> &str {
-    // Git names a file of a revision `main:users.yaml`.
-    input.file.rsplit(['/', ':']).next().unwrap_or_default()
 }
 
 fn describe(input: &UncheckedInput) -> String {
@@ -89,5 +167,48 @@ mod tests {
             {"type":"kafka_acl","change":{"before":{"acl_operation":"Write"},"after":null}}]}"#;
         let Reading { deployment, before, .. } = reading("a", &[("plan.json", plan)]);
         assert!(changes(&before.unwrap(), &deployment).unwrap().ends_with("kafka_acl in a/plan.json"));
+    }
+
+    fn doubted(old: &[(&str, &str)], new: &[(&str, &str)]) -> String {
+        let doubts = doubts(&reading("old", old).deployment, &reading("new", new).deployment);
+        Vec::from_iter(doubts.into_iter().map(|doubt| doubt.id)).join(" ")
+    }
+
+    #[test]
+    fn variable_of_client_is_open_question_but_image_and_address_are_not() {
+        let old = "apiVersion: apps/v1\nkind: Deployment\nimage: shop:1\nenv:\n- { name: KAFKA_BOOTSTRAP, value: k1 }\n\
+                   - name: SPRING_KAFKA_PRODUCER_ACKS\n  value: all\n";
+        for (from, to, ids) in [
+            ("shop:1", "shop:2", ""),
+            ("k1", "k2", ""),
+            ("value: all", "value: '0'", "client-variable"),
+            ("KAFKA_BOOTSTRAP", "KAFKA_GROUP_ID", "client-variable"),
+            ("SPRING_KAFKA_PRODUCER_ACKS", "OTHER", "client-variable"),
+        ] {
+            let new = old.replace(from, to);
+            let cluster = ("kafka.yaml", STRIMZI);
+            assert_eq!(doubted(&[cluster, ("app.yaml", old)], &[cluster, ("app.yaml", &new)]), ids, "{to}");
+
+            let [old, new] = [old, new.as_str()].map(|text| format!("{STRIMZI}---\n{text}"));
+            assert_eq!(doubted(&[("all.yaml", &old)], &[("all.yaml", &new)]), ids, "{to}");
+        }
+    }
+
+    #[test]
+    fn file_that_kustomization_drops_is_open_question() {
+        let with = |text: &'static str| [("base/k.yaml", STRIMZI), ("kustomization.yaml", text)];
+        let old = with("resources: [base/k.yaml, app.yaml]");
+        assert_eq!(doubted(&old, &with("resources: [app.yaml]")), "unlisted-file");
+        assert_eq!(doubted(&old, &with("resources:\n- ./base")), "");
+    }
+
+    #[test]
+    fn profile_that_comes_or_goes_with_its_own_group_is_open_question() {
+        let base = ("application.properties", "spring.kafka.consumer.group-id=a");
+        let with = |text: &'static str| [base, ("application-prod.properties", text)];
+        let renaming = with("spring.kafka.consumer.group-id=b");
+        assert_eq!(doubted(&[base], &renaming), "profile-group");
+        assert_eq!(doubted(&renaming, &[base]), "profile-group");
+        assert_eq!(doubted(&[base], &with("spring.kafka.bootstrap-servers=k:1")), "");
     }
 }

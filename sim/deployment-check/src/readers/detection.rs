@@ -34,7 +34,8 @@ pub(super) struct Sources<'a> {
     pub terraform: Vec<(&'a InputFile, Tree)>,
     /// The resources of all files.
     pub strimzi: Vec<Tree>,
-    /// The other resources of those files that are Kafka's, such as a `KafkaUser`, or that create topics.
+    /// The other resources of those files that are Kafka's, such as a `KafkaUser`, that create topics, or that
+    /// configure clients.
     pub beside_strimzi: Vec<Refusal>,
 }
 
@@ -103,7 +104,8 @@ impl<'a> Sources<'a> {
             self.strimzi.push(resource.clone());
         } else if !is_list {
             let refusal = refusal::of_resource(file, resource);
-            if refusal.matters || resource.text_at("kind").is_some_and(|kind| kind.starts_with("Kafka")) {
+            let is_of_kafka = resource.text_at("kind").is_some_and(|kind| kind.starts_with("Kafka"));
+            if refusal.matters || is_of_kafka || !refusal.unchecked.client_variables().is_empty() {
                 self.beside_strimzi.push(refusal);
             }
         }

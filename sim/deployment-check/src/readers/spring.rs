@@ -1,7 +1,7 @@
 //! Pure. Reads the producers and consumers of Spring Boot applications, from YAML and from properties.
 //!
 //! The files of one directory are one application. Unless the user names the active profiles, each profile gives its own
-//! clients. A profile that changes only addresses and credentials is left out.
+//! clients. That includes one which changes only addresses, because a comparison needs each profile on both sides.
 
 mod binding;
 mod profiles;
@@ -9,16 +9,19 @@ mod profiles;
 use super::{
     Context, FileRole, Findings, InputFile,
     detection::extension,
-    directory, file_name, keys, properties,
+    directory, file_name, properties,
     refusal::{self, Refusal},
     tree::{self, Tree},
-    values, variables,
+    variables,
 };
 use crate::model::{Client, ClientName, ClientRole, Settings};
 use collections::SortedMap;
 use profiles::SpringApplication;
 use scenario::ScenarioError;
 use std::path::Path;
+
+/// Starts the assumption that names the keys without effect.
+pub(crate) const IGNORED_KEYS: &str = "Spring Boot ignores these keys of spring.kafka";
 
 pub(super) fn has_standard_name(path: &str) -> bool {
     let name = file_name(path);
@@ -120,34 +123,22 @@ fn clients(
     context: &Context<'_>,
     findings: &mut Findings,
 ) -> Result<Vec<Client>, ScenarioError> {
-    let mut variants: Vec<Vec<Client>> = Vec::new();
+    let mut clients = Vec::new();
     for profiles in application.selections(&context.options.profiles) {
         let environment = application.environment(&profiles, context);
         let stated = environment.value("spring.application.name").filter(|name| variables::unresolved(name).is_none());
         let with_profiles = |name: String| ClientName::Application { name, profiles: profiles.clone() };
         let mut name = with_profiles(stated.as_deref().unwrap_or("application").to_owned());
-        if findings.clients.iter().any(|client| client.name == name) {
+        if findings.clients.iter().any(|client| client.name.without_profiles() == name.without_profiles()) {
             name = with_profiles(module_name(home));
         }
 
-        let clients = binding::clients(&name, &environment, findings)?;
-        if variants.first().is_none_or(|first| !behave_alike(first, &clients)) {
-            variants.push(clients);
-        }
+        clients.extend(binding::clients(&name, &environment, findings)?);
     }
-    Ok(variants.concat())
+    Ok(clients)
 }
 
 /// Returns `shop/orders` for `shop/orders/src/main/resources`.
 fn module_name(home: &Path) -> String {
     home.display().to_string().replace("/src/main/resources", "")
-}
-
-fn behave_alike(some: &[Client], others: &[Client]) -> bool {
-    fn behaviour(client: &Client) -> (ClientRole, Vec<(&str, &str)>) {
-        let mut settings = values(&client.config);
-        settings.retain(|(key, _)| keys::matters(key) || keys::INSTANCE_KEYS.contains(key) || *key == "group.id");
-        (client.role, settings)
-    }
-    some.iter().map(behaviour).eq(others.iter().map(behaviour))
 }

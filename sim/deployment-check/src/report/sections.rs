@@ -1,11 +1,12 @@
 //! Pure. Puts the results of a check on a [`Page`].
 
 use super::{
-    CheckReport, FailureSection, line_for_all, line_for_each,
+    BestChange, CheckReport, FailureSection, line_for_all, line_for_each,
     page::{Block, Cell, Page, Section},
     table::{cost_table, footnotes, has_row},
 };
 use crate::{
+    model::ClientName,
     plan::{CheckPlan, DomainFailure, FailureDomain, Weakness, some_names},
     runs::CheckedFailure,
     verdict::{CheckVerdict, Headline, waiving},
@@ -169,6 +170,16 @@ fn incidents(results: &CheckReport<'_>) -> Section {
 /// Lists the changes that helped most, each with its main gains and its main prices in any standard failure.
 pub(crate) fn advice(results: &CheckReport<'_>) -> Section {
     let mut blocks = vec![Block::List(results.best.iter().map(|best| best.item(line_for_all)).collect())];
+    let clients = &results.plan.layout.deployment.clients;
+    let has_spring = clients.iter().any(|client| matches!(client.name, ClientName::Application { .. }));
+    for role in ["producer", "consumer"] {
+        let is_changed =
+            |best: &BestChange<'_>| super::change_in_kafka_terms(best.change).contains(&format!("{role}."));
+        if has_spring && results.best.iter().any(is_changed) {
+            let place = format!("In Spring's files, Kafka's {role}.KEY is spring.kafka.{role}.properties.KEY.");
+            blocks.push(Block::Paragraph(place));
+        }
+    }
     if !results.best.is_empty() {
         blocks.push(Block::Paragraph(PRICE_LIMITS.into()));
     }

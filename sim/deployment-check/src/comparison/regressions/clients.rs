@@ -63,7 +63,7 @@ pub(super) fn regressions(old: &CheckPlan, new: &CheckPlan) -> Vec<Weakness> {
             ClientRole::Producer => setbacks.compare_producers(&before, &after, &name),
             ClientRole::Consumer => setbacks.compare_consumers(&before, &after, &name),
         }
-        // A profile that only one side has may be for another environment, which has a group of its own.
+        // A profile that only one side has may be for another environment, so its group is only an open question.
         if pair.new.role == ClientRole::Consumer && pair.has_same_profile() {
             setbacks.compare_groups(&before, &after, &name);
         }
@@ -178,7 +178,11 @@ impl Setbacks {
 mod tests {
     use super::*;
     use crate::{
-        plan::CheckOptions,
+        comparison::changes::SettingChange,
+        plan::{
+            CheckOptions,
+            tests::{deployment_in, plan},
+        },
         readers::{FileRole, InputFile, ReadOptions},
     };
 
@@ -215,5 +219,17 @@ mod tests {
         assert_eq!(ids("java", "", "group.id=billing-2"), ["group-renamed"]);
         assert_eq!(ids("librdkafka", "", &format!("{key}=cooperative-sticky")), ["no-common-assignor"]);
         assert!(ids("java", "", &format!("{key}={class}")).is_empty());
+    }
+
+    #[test]
+    fn profile_with_only_addresses_is_compared_with_itself() {
+        let plain = "spring.kafka.consumer.group-id=a\n#---\nspring.profiles=prod\nspring.kafka.bootstrap-servers=k:1";
+        let renamed = deployment_in(&format!("{plain}\nspring.kafka.consumer.group-id=b"));
+        let plain = deployment_in(plain);
+        for (old, new) in [(&plain, &renamed), (&renamed, &plain)] {
+            let found = regressions(&plan(old), &plan(new));
+            assert_eq!(Vec::from_iter(found.iter().map(|weakness| weakness.id)), ["group-renamed"]);
+            assert_eq!(Vec::from_iter(SettingChange::between(old, new).into_iter().map(|one| one.key)), ["group.id"]);
+        }
     }
 }

@@ -1,6 +1,9 @@
 //! Pure. Turns the properties under `spring.kafka` into those of Kafka's clients, as Spring Boot's `KafkaProperties` does.
 
-use super::profiles::{Environment, Property, relaxed};
+use super::{
+    IGNORED_KEYS,
+    profiles::{Environment, Property, relaxed},
+};
 use crate::{
     model::{Client, ClientName, ClientRole, Gap, Setting, Settings},
     readers::{Findings, keys, refusal::GIVE_CLIENT, shortened, variables},
@@ -231,10 +234,9 @@ impl<'a> Binder<'a> {
             }
         }
         if !unknown.is_empty() {
-            findings.assumptions.push(format!(
-                "Spring Boot ignores these keys of spring.kafka: {}. Kafka's own keys belong under 'properties'.",
-                shortened(&unknown)
-            ));
+            findings
+                .assumptions
+                .push(format!("{IGNORED_KEYS}: {}. Kafka's own keys belong under 'properties'.", shortened(&unknown)));
         }
     }
 }
