@@ -35,7 +35,9 @@ fn copy_keeps_offsets_of_records_and_groups() {
     // The copy must not pass for a topic that has moved.
     let selection = format!("--from {} --topic orders", source.address());
     assert!(target.error_line(&format!("mirror run {selection}")).contains("already has a topic orders"));
-    assert!(target.error_line(&format!("mirror promote {selection}")).contains("has no mirror"));
+    let errors = errors_of(&target, &format!("gregor mirror promote -b $SERVER {selection}"));
+    assert!(errors.contains("gregor: the topic orders has no mirror"), "{errors}");
+    assert!(errors.ends_with("gregor: nothing was promoted: see the causes above\n"), "{errors}");
 
     let empty_slice = target.json(&format!("{copy} --from-time 2200-01-01 --prefix later-"));
     assert_eq!(empty_slice, json!([{"topic": "later-orders", "partition": 0, "start": 3, "end": 3}]));
@@ -70,6 +72,7 @@ fn copier_serves_metrics_until_promotion_which_needs_its_groups() {
     assert!(repeated.contains("promoted already") && !repeated.contains("START"), "{repeated}");
     let rest = Vec::from_iter(lines);
     assert!(copier.0.wait().unwrap().success(), "{rest:?}");
+    assert!(!rest.iter().any(|line| line.contains("waits, because the mirror has been promoted")), "{rest:?}");
 }
 
 #[test]
@@ -88,6 +91,11 @@ fn group_moves_before_promotion_and_mirror_follows_start_of_source() {
     let mut lines = lines_of(copier.0.stderr.take().unwrap());
     assert!(lines.any(|line| line.contains("the group billing is ready to move")));
     wait_for(&target, "gregor consume events -b $SERVER --from-beginning --exit", "a\nb\nc\n");
+    drop(copier);
+
+    let mut copier = Process(shell(&target, &format!("{run} -r 3")).stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = lines_of(copier.0.stderr.take().unwrap());
+    assert!(lines.any(|line| line.contains("the mirror orders keeps its 1 replica,")));
     drop(copier);
 
     target.ok("group reset-offsets billing --topic orders --to-offset 2 --execute");
