@@ -43,6 +43,9 @@ impl CheckInput {
     /// A path cannot be read, or the files are no deployment. The message has the file and the line.
     pub fn read(paths: Vec<(String, FileRole)>, options: ReadOptions) -> Result<Self, BatchError> {
         let reading = read_paths(&paths, &options)?;
+        if let Some(profile) = &reading.unknown_profile {
+            return Err(BatchError::Usage(format!("no file has the profile '{profile}': correct --active-profiles")));
+        }
         Ok(Self { paths, options, reading, has_running_cluster: false })
     }
 

@@ -89,6 +89,8 @@ pub(crate) struct Reading {
     pub skipped: Vec<String>,
     /// The input files that may concern Kafka, and the properties files to which they refer.
     pub files: Vec<InputFile>,
+    /// An active profile that no file mentions. In a baseline that is no mistake, because the change may add it.
+    pub unknown_profile: Option<String>,
 }
 
 /// What every reader may consult.
@@ -189,8 +191,8 @@ impl Findings {
 /// as Compose's `.env`.
 ///
 /// # Errors
-/// A named file has another format or is invalid, no file describes anything, the files contradict each other, or an
-/// option matches nothing.
+/// A named file has another format or is invalid, no file describes anything, the files contradict each other, or
+/// the chosen cluster is not in them.
 pub(crate) fn read(
     files: &[InputFile],
     options: &ReadOptions,
@@ -239,13 +241,12 @@ pub(crate) fn read(
         let nothing = format!("no file describes a Kafka cluster, topic or client: {}", refusal::GIVE_SUPPORTED);
         return Err(closest.map_or(Origin::default().error(nothing), Refusal::error));
     }
-    if let Some(profile) = options.profiles.iter().find(|profile| !findings.profiles.contains(*profile)) {
-        return Err(Origin::default().error(format!("no file has the profile '{profile}': correct --active-profiles")));
-    }
+    let unknown_profile = options.profiles.iter().find(|profile| !findings.profiles.contains(*profile)).cloned();
 
     let is_created = findings.clusters.iter().any(|cluster| cluster.is_selected(options))
         && !earlier.clusters.iter().any(|cluster| cluster.is_selected(options));
     let mut reading = merge(findings, options)?;
+    reading.unknown_profile = unknown_profile;
     reading.files = inputs.into_iter().cloned().collect();
     let concerns_kafka = |file: &InputFile| detection::mentions_kafka(file) || refusal::declares_topics(file);
     reading.files.retain(|file| file.role != FileRole::Found || concerns_kafka(file));
@@ -351,7 +352,7 @@ fn merge(findings: Findings, options: &ReadOptions) -> Result<Reading, ScenarioE
     keys::remove_secrets(&mut deployment);
     imply_tiered_storage(&mut deployment);
     remove_repetitions(&mut deployment);
-    Ok(Reading { deployment, before: None, skipped, files: Vec::new() })
+    Ok(Reading { deployment, before: None, skipped, files: Vec::new(), unknown_profile: None })
 }
 
 /// A tiered topic shows that its cluster has tiered storage, although the files of a managed one do not say so.

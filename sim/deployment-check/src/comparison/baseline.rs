@@ -90,8 +90,8 @@ impl Baseline {
         let revision = Revision::check_out(name)?;
         if let Some(path) = untracked_input(input, &|path| revision.is_untracked(path)) {
             return Err(BatchError::Usage(format!(
-                "Git does not track {path}, so no revision has its baseline: if it is generated, generate it from \
-                 {name} too and give that with --baseline; if it is new, `git add` it"
+                "Git does not track {path}, so no revision has its baseline: if it is new, `git add` it; if it is \
+                 generated or in a submodule, give its state at {name} with --baseline"
             )));
         }
 
@@ -153,5 +153,27 @@ mod tests {
             assert_eq!(untracked_input(&input, &|path| path.ends_with("rendered.yaml")), file.to_str());
             assert_eq!(untracked_input(&input, &|_| false), None);
         }
+    }
+
+    #[test]
+    fn only_baseline_may_lack_active_profile() {
+        let directory = TempDir::new().unwrap();
+        let write = |name: &str, text: &str| {
+            let file = directory.path().join(name);
+            block_on_real(folder::write(&file, text.as_bytes())).unwrap();
+            file.display().to_string()
+        };
+        let read = |path: &str| {
+            let options = ReadOptions { profiles: vec!["prod".into()], ..ReadOptions::default() };
+            CheckInput::read(vec![(path.to_owned(), FileRole::Named)], options)
+        };
+        let key = "spring.kafka.consumer.group-id";
+        let old = write("old.properties", &format!("{key}=a"));
+        let new = write("new.properties", &format!("{key}=a\n#---\nspring.profiles=prod\n{key}=b"));
+        assert!(read(&old).is_err());
+
+        let source = BaselineSource::Paths(vec![old]);
+        let baseline = Baseline::read(&source, &read(&new).unwrap(), &CheckOptions::default(), &mut Vec::new());
+        assert_eq!(baseline.unwrap().unwrap().deployment.clients[0].group_id(), Some("a"));
     }
 }
