@@ -45,7 +45,7 @@ fn changed_variables(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
     let mut doubts = Vec::new();
     for (name, file) in files {
         if balances.iter().any(|((other, _), balance)| *other == name && *balance != 0) {
-            let cause = format!("this change edits the variable {name}, which gregor does not read");
+            let cause = format!("this change adds, edits or removes the variable {name}, which gregor does not read");
             let remedy = "set it in the application's own files";
             doubts.push(Doubt::new("client-variable", cause.as_str(), remedy).with_value(name).at(file, None));
         }
@@ -65,6 +65,11 @@ fn unlisted_files(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
         origins.extend(earlier.map(|earlier| (&earlier.origin, &node.origin)));
     }
     origins.retain(|(before, after)| listings(new, after) < listings(old, before));
+    // To delete a whole overlay takes nothing from the others.
+    let is_edited = only_in(new, old).iter().any(|input| input.is_kustomization());
+    if !is_edited && kustomizations(new).count() < kustomizations(old).count() {
+        origins.retain(|(_, after)| listings(new, after) == 0);
+    }
 
     let mut doubts = Vec::new();
     for file in SortedSet::from_iter(origins.into_iter().map(|(_, after)| &after.file)) {
@@ -75,15 +80,33 @@ fn unlisted_files(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
     doubts
 }
 
+fn kustomizations(deployment: &Deployment) -> impl Iterator<Item = &UncheckedInput> {
+    deployment.unchecked.iter().filter(|input| input.is_kustomization())
+}
+
 /// Counts the kustomizations that list a file, or a directory above it.
 fn listings(deployment: &Deployment, origin: &Origin) -> usize {
+    let file = resolved("", &origin.file);
     let lists = |input: &&UncheckedInput| {
         let directory = input.file.trim_end_matches(input.file_name());
-        let Some(path) = origin.file.strip_prefix(directory) else { return false };
-        let mut entries = input.words().map(|word| word.trim_start_matches("./").trim_end_matches('/'));
-        entries.any(|entry| path.strip_prefix(entry).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+        let own = resolved(directory, "");
+        input.words().map(|word| resolved(directory, word)).any(|entry| entry != own && file.starts_with(&entry))
     };
-    deployment.unchecked.iter().filter(|input| input.is_kustomization()).filter(lists).count()
+    kustomizations(deployment).filter(lists).count()
+}
+
+/// Returns the names in the path to which an entry leads from a directory.
+fn resolved<'a>(directory: &'a str, entry: &'a str) -> Vec<&'a str> {
+    let mut names: Vec<&str> = Vec::new();
+    // Git names a file of a revision `main:kafka.yaml`.
+    for name in directory.split(['/', ':']).chain(entry.split(['/', ':'])) {
+        if name == ".." && names.last().is_some_and(|last| *last != "..") {
+            names.pop();
+        } else if !matches!(name, "" | ".") {
+            names.push(name);
+        }
+    }
+    names
 }
 
 /// Returns a doubt for each profile with a group of its own that only one side has. No file says whether it is active.
@@ -95,7 +118,8 @@ fn groups_of_lone_profiles(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
         if pair.new.role == ClientRole::Consumer && !pair.has_same_profile() && has_default && before != after {
             let name = pair.name();
             let cause = format!("if {name} is running, its group {before} becomes {after}, which has no offsets");
-            let doubt = Doubt::new("profile-group", cause.as_str(), "copy the offsets first");
+            let remedy = "copy the offsets first, or name the profiles that run with --active-profiles";
+            let doubt = Doubt::new("profile-group", cause.as_str(), remedy);
             doubts.push(doubt.with_value(after).at(&pair.new.origin.file, pair.new.origin.line));
         }
     }
@@ -200,6 +224,17 @@ mod tests {
         let old = with("resources: [base/k.yaml, app.yaml]");
         assert_eq!(doubted(&old, &with("resources: [app.yaml]")), "unlisted-file");
         assert_eq!(doubted(&old, &with("resources:\n- ./base")), "");
+    }
+
+    #[test]
+    fn overlay_may_be_deleted_but_not_drop_file_of_its_base() {
+        let base = ("base/k.yaml", STRIMZI);
+        let staging = ("overlays/staging/kustomization.yaml", "resources: [../../base]");
+        let with = |text: &'static str| [base, staging, ("overlays/prod/kustomization.yaml", text)];
+        let old = with("resources: [../../base/k.yaml, app.yaml]");
+        assert_eq!(doubted(&old, &with("resources: [app.yaml]")), "unlisted-file");
+        assert_eq!(doubted(&old, &with("resources: [../../base/]")), "");
+        assert_eq!(doubted(&old, &[base, old[2]]), "");
     }
 
     #[test]
