@@ -47,13 +47,21 @@ pub(super) fn of(
         if names.is_empty() {
             names.insert(DEFAULT_CLIENTS.into());
         }
+        let lone = producer.xor(consumer).filter(|client| !client.name.profiles().is_empty());
         let transacts = has_transactions && producer.is_some_and(Client::is_transactional);
         let kind = if transacts { WorkloadKind::Transact } else { WorkloadKind::Produce };
         let producer = simulate(kind, producer, library, sieve)?;
         let consumer = simulate(WorkloadKind::Group, consumer, library, sieve)?;
 
         let is_alike = |other: &&mut Application| {
-            other.producer.workload == producer.workload && other.consumer.workload == consumer.workload
+            let same_producer = other.producer.workload == producer.workload;
+            let same_consumer = other.consumer.workload == consumer.workload;
+            // A profile without a partner needs no runs of its own if it behaves as its application does.
+            match lone.filter(|client| other.names.iter().any(|name| name == client.name.without_profiles())) {
+                Some(client) if client.role == ClientRole::Producer => same_producer,
+                Some(_) => same_consumer,
+                None => same_producer && same_consumer,
+            }
         };
         match applications.iter_mut().find(is_alike) {
             Some(alike) => {
