@@ -35,11 +35,19 @@ fn lines(files: &[InputFile]) -> Vec<Line<'_>> {
 
 /// Returns the lines that `files` have more often than `others`.
 fn surplus<'a>(files: &'a [InputFile], others: &[InputFile]) -> Vec<Line<'a>> {
-    // A line such as `producer:` is in many files. It is matched in an equal file first, then in one of the same name.
-    let scopes: [fn(&InputFile) -> &str; 3] =
-        [|file| file.text.as_str(), |file| file.path.rsplit('/').next().unwrap_or_default(), |_| ""];
-    let mut surplus = lines(files);
-    let mut unmatched = lines(others);
+    let mut surplus = Vec::new();
+    let mut others = Vec::from_iter(others);
+    for file in files {
+        if let Some(index) = others.iter().position(|other| other.text == file.text) {
+            others.remove(index);
+        } else {
+            surplus.extend(lines(std::slice::from_ref(file)));
+        }
+    }
+
+    // A line such as `producer:` is in many files. It is matched in one of the same name first.
+    let scopes: [fn(&InputFile) -> &str; 2] = [|file| file.path.rsplit('/').next().unwrap_or_default(), |_| ""];
+    let mut unmatched = Vec::from_iter(others.into_iter().flat_map(|other| lines(std::slice::from_ref(other))));
     for scope in scopes {
         let mut partners: SortedMap<(&str, &str), Vec<Line<'_>>> = SortedMap::new();
         for line in unmatched {
