@@ -94,6 +94,8 @@ enum Quarantine {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogActivity {
     generation: LogGeneration,
+    /// The log end offset after the last truncation, if that has removed no committed record.
+    tail_cut_at: Option<Offset>,
     is_flushing: bool,
     pending_syncs: usize,
     compaction_pauses: usize,
@@ -276,11 +278,24 @@ impl LogActivity {
     pub fn on_truncated(&mut self) {
         assert!(self.may_modify(), "a frozen log was truncated: {self:?}");
         self.generation.truncations += 1;
+        self.tail_cut_at = None;
+    }
+
+    /// Records that the truncation just now has removed no committed record, and has left the log with this end offset.
+    pub fn on_tail_cut(&mut self, log_end_offset: Offset) {
+        self.tail_cut_at = Some(log_end_offset);
+    }
+
+    /// Returns whether the only change since the generation `earlier` is a cut of the tail, at `offset` or above.
+    pub fn has_only_cut_tail(&self, earlier: LogGeneration, offset: Offset) -> bool {
+        let next = LogGeneration { truncations: earlier.truncations + 1, ..earlier };
+        self.generation == next && self.tail_cut_at.is_some_and(|cut_at| cut_at >= offset)
     }
 
     /// Records that an operator has removed segment files, which can happen to a frozen log too.
     pub fn on_segments_removed(&mut self) {
         self.generation.truncations += 1;
+        self.tail_cut_at = None;
     }
 
     /// Records that a verified copy has replaced the log, and returns the repair that this ends.

@@ -299,7 +299,7 @@ impl ReplicaManager {
     ) -> Result<(), MoveError> {
         progress.check(partition)?;
         let _pause = partition.lock()?.pause_compaction();
-        let origin = &partition.lock()?.move_source().ok_or(MoveError::Offline)?;
+        let origin = &mut partition.lock()?.move_source().ok_or(MoveError::Offline)?;
         let disk = self.directories[to].disk.clone();
         let tp = partition.id();
         let is_in_place = partition.directory() == to;
@@ -314,11 +314,11 @@ impl ReplicaManager {
         let mut copy = FutureLog {
             manager: self,
             partition,
+            position: CopyPosition::at(origin.log.offsets.start),
             origin,
             progress,
             log,
             is_in_place,
-            position: CopyPosition::at(origin.log.offsets.start),
             peers: None,
             asked_for: None,
             borrowed_epoch: None,
@@ -334,7 +334,7 @@ impl ReplicaManager {
             self.await_assignment(partition, to, progress).await?;
             copy.converge().await?;
         }
-        let held = partition.lock()?.freeze(origin).ok_or(MoveError::Changed)?;
+        let held = partition.lock()?.freeze(copy.origin).ok_or(MoveError::Changed)?;
         copy.catch_up(true).await?;
         let mut copy = copy.log;
         copy.close()?.await?;

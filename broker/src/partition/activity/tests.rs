@@ -169,6 +169,28 @@ fn replacement_ends_repair_with_its_details() {
 }
 
 #[test]
+fn copy_outlives_only_one_cut_of_tail_that_it_has_not_reached() {
+    let mut log = LogActivity::default();
+    let first = log.generation();
+    log.on_truncated();
+    assert!(!log.has_only_cut_tail(first, Offset(0)), "committed records may be gone");
+
+    log.on_tail_cut(Offset(10));
+    assert!(log.has_only_cut_tail(first, Offset(10)));
+    assert!(!log.has_only_cut_tail(first, Offset(11)));
+
+    let second = log.generation();
+    log.on_truncated();
+    log.on_tail_cut(Offset(20));
+    assert!(log.has_only_cut_tail(second, Offset(15)));
+    assert!(!log.has_only_cut_tail(first, Offset(15)), "the first cut was lower");
+
+    let third = log.generation();
+    log.on_segments_removed();
+    assert!(!log.has_only_cut_tail(third, Offset(15)));
+}
+
+#[test]
 fn accepted_loss_does_not_apply_to_later_damage() {
     let mut log = LogActivity::default();
     log.accept_data_loss();

@@ -9,9 +9,10 @@ use crate::clock::wall_now;
 use crate::event::DirectoryAction;
 use crate::partition::activity::{LogGeneration, Repair};
 use crate::partition::state::ReplicaRole;
+use protocol::ids::Offset;
 use protocol::internal::LogDescription;
 use runtime::disk::Stalled;
-use runtime::{mutated, rand, time};
+use runtime::{mutated, rand, reachable, time};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Log, LogConfig, LogError, StrayKind, directory};
@@ -72,6 +73,20 @@ impl Replica {
             repair,
             kept_as,
         })
+    }
+
+    /// Returns the log for the next step of a copy that began at `origin` and has the offsets below `copied`, or `None` if
+    /// the copy must restart.
+    ///
+    /// Nearly every former leader cuts its tail. A copy that has not reached the cut goes on, as Kafka's future log does
+    /// (`ReplicaAlterLogDirsManager.markPartitionsForTruncation`), and `origin` is updated. A repair would otherwise
+    /// never end if it takes longer than `leader.imbalance.check.interval.seconds`.
+    pub fn continue_copy(&self, origin: &mut MoveSource, copied: Offset) -> Option<MoveSource> {
+        if self.activity.has_only_cut_tail(origin.generation, copied) {
+            reachable!("a copy of a log goes on after a truncation");
+            origin.generation = self.activity.generation();
+        }
+        self.move_source().filter(|now| now.continues(origin))
     }
 
     /// Returns whether `copy`, which began at `origin`, can take the place of the frozen log. Only a follower's copy may

@@ -246,6 +246,7 @@ impl Replica {
     ) -> Result<ReplicationResult, LogError> {
         let has_records = self.log.size() > 0;
         let high_watermark = self.state.high_watermark();
+        let may_be_last_copy = self.may_be_last_copy();
         if !matches!(truncation, Truncation::None) {
             self.check_not_frozen()?;
             self.activity.on_truncated();
@@ -258,7 +259,7 @@ impl Replica {
             // The replica may be elected before the leader sends its producer state, so keep the state of committed
             // batches. After an unclean election that is unsafe: the leader may have had other batches at these
             // offsets.
-            Truncation::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy() => {
+            Truncation::RestartAt(offset) if offset <= high_watermark && !may_be_last_copy => {
                 let producers = self.log.producers_below(offset);
                 self.log.truncate_fully_with_producers(producers)
             }
@@ -272,7 +273,12 @@ impl Replica {
                 reachable!("follower restarted its log at the leader's log start offset");
                 self.state.on_restarted_at(truncated_to);
             }
-            Truncation::To(_) | Truncation::None => self.state.on_truncated(start, truncated_to),
+            Truncation::To(_) | Truncation::None => {
+                self.state.on_truncated(start, truncated_to);
+                if truncated_to >= high_watermark && !may_be_last_copy {
+                    self.activity.on_tail_cut(truncated_to);
+                }
+            }
         }
         self.log.release_transactions(high_watermark.min(truncated_to));
         self.log_truncation(position, has_records && truncated_to < high_watermark);

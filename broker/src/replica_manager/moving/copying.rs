@@ -21,7 +21,7 @@ pub(super) struct FutureLog<'a> {
     pub manager: &'a ReplicaManager,
     pub partition: &'a Partition,
     /// The replica when the copy began.
-    pub origin: &'a MoveSource,
+    pub origin: &'a mut MoveSource,
     pub progress: &'a MoveProgress,
     pub log: Log,
     /// Whether the copy is in the replica's own log directory, and so has no other purpose than a repair.
@@ -51,13 +51,14 @@ impl FutureLog<'_> {
     /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
     /// While the log `is_frozen`, producers are waiting, so the copy waits for nothing.
     pub async fn catch_up(&mut self, is_frozen: bool) -> Result<(), MoveError> {
-        let target = self.partition.lock()?.state().log_end_offset();
+        let mut target = self.partition.lock()?.state().log_end_offset();
         let mut has_waited = false;
         loop {
             self.progress.check(self.partition)?;
             self.progress.record(&self.log);
-            let own = self.partition.lock()?.move_source();
-            let own = own.filter(|now| now.continues(self.origin)).ok_or(MoveError::Changed)?;
+            let own = self.partition.lock()?.continue_copy(self.origin, self.position.offset);
+            let own = own.ok_or(MoveError::Changed)?;
+            target = target.min(own.log.offsets.end);
             if self.is_in_place && self.partition.lock()?.end_needless_repair() {
                 return Err(MoveError::Cancelled);
             }
