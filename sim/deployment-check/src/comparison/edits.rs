@@ -33,12 +33,17 @@ fn lines(files: &[InputFile]) -> Vec<Line<'_>> {
     lines
 }
 
+/// Returns the last part of a file's path, which is the same in the baseline.
+fn name(file: &InputFile) -> &str {
+    file.path.rsplit('/').next().unwrap_or_default()
+}
+
 /// Returns the lines that `files` have more often than `others`.
 fn surplus<'a>(files: &'a [InputFile], others: &[InputFile]) -> Vec<Line<'a>> {
     let mut surplus = Vec::new();
     let mut others = Vec::from_iter(others);
     for file in files {
-        if let Some(index) = others.iter().position(|other| other.text == file.text) {
+        if let Some(index) = others.iter().position(|other| name(other) == name(file) && other.text == file.text) {
             others.remove(index);
         } else {
             surplus.extend(lines(std::slice::from_ref(file)));
@@ -46,7 +51,7 @@ fn surplus<'a>(files: &'a [InputFile], others: &[InputFile]) -> Vec<Line<'a>> {
     }
 
     // A line such as `producer:` is in many files. It is matched in one of the same name first.
-    let scopes: [fn(&InputFile) -> &str; 2] = [|file| file.path.rsplit('/').next().unwrap_or_default(), |_| ""];
+    let scopes: [fn(&InputFile) -> &str; 2] = [name, |_| ""];
     let mut unmatched = Vec::from_iter(others.into_iter().flat_map(|other| lines(std::slice::from_ref(other))));
     for scope in scopes {
         let mut partners: SortedMap<(&str, &str), Vec<Line<'_>>> = SortedMap::new();
