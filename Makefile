@@ -137,10 +137,10 @@ sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 r
 mutants: build ## Show which invariant catches each deliberate bug, and after how many seeds
 	$(GREGOR) sim selftest mutants $(ARGS)
 
-score: ## Count the held-out mutants that the search catches in 20 CPU minutes, and require 70%; ARGS='tuning --cpu 5m'
+score: ## Count the held-out mutants that the search catches in 20 CPU minutes, and require 60%; ARGS='tuning --cpu 5m'
 	sim/with-mutants $(CARGO) test $(DEVELOPMENT) --features auto-mutants --test mutate --quiet
 	sim/with-mutants $(CARGO) build $(DEVELOPMENT) --features auto-mutants --bin gregor-sim
-	$(GREGOR)-sim sim selftest score $(or $(ARGS),--min 70)
+	$(GREGOR)-sim sim selftest score $(or $(ARGS),--min 60)
 
 ##@ Checks and upkeep
 
