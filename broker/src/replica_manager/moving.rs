@@ -35,7 +35,7 @@ use copying::FutureLog;
 use metadata::image::Image;
 use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{DirectoryId, PartitionIndex, TopicPartition};
+use protocol::ids::{DirectoryId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Stalled;
 use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
@@ -315,6 +315,7 @@ impl ReplicaManager {
             manager: self,
             partition,
             position: CopyPosition::at(origin.log.offsets.start),
+            producers_taken_at: Offset::ZERO,
             origin,
             progress,
             log,

@@ -75,14 +75,14 @@ impl Replica {
         })
     }
 
-    /// Returns the log for the next step of a copy that began at `origin` and has the offsets below `copied`, or `None` if
-    /// the copy must restart.
+    /// Returns the log for the next step of a copy that began at `origin` and depends on the batches below `end`, or
+    /// `None` if the copy must restart.
     ///
     /// Nearly every former leader cuts its tail. A copy that has not reached the cut goes on, as Kafka's future log does
     /// (`ReplicaAlterLogDirsManager.markPartitionsForTruncation`), and `origin` is updated. A repair would otherwise
     /// never end if it takes longer than `leader.imbalance.check.interval.seconds`.
-    pub fn continue_copy(&self, origin: &mut MoveSource, copied: Offset) -> Option<MoveSource> {
-        if self.activity.has_only_cut_tail(origin.generation, copied) {
+    pub fn continue_copy(&self, origin: &mut MoveSource, end: Offset) -> Option<MoveSource> {
+        if self.activity.has_only_cut_tail(origin.generation, end) {
             reachable!("a copy of a log goes on after a truncation");
             origin.generation = self.activity.generation();
         }

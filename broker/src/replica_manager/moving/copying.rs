@@ -27,6 +27,8 @@ pub(super) struct FutureLog<'a> {
     /// Whether the copy is in the replica's own log directory, and so has no other purpose than a repair.
     pub is_in_place: bool,
     pub position: CopyPosition,
+    /// The replica's log end offset when the copy took the state of the earlier producers, which depends on all batches.
+    pub producers_taken_at: Offset,
     pub peers: Option<Peers>,
     /// The offset of the hole for which the other replicas were last asked again.
     pub asked_for: Option<Offset>,
@@ -56,7 +58,8 @@ impl FutureLog<'_> {
         loop {
             self.progress.check(self.partition)?;
             self.progress.record(&self.log);
-            let own = self.partition.lock()?.continue_copy(self.origin, self.position.offset);
+            let needed_end = self.position.offset.max(self.producers_taken_at);
+            let own = self.partition.lock()?.continue_copy(self.origin, needed_end);
             let own = own.ok_or(MoveError::Changed)?;
             target = target.min(own.log.offsets.end);
             if self.is_in_place && self.partition.lock()?.end_needless_repair() {
@@ -249,7 +252,11 @@ impl FutureLog<'_> {
     /// Starts the log at `offset`, with the state of the earlier producers, if nothing is copied yet.
     async fn start_at(&mut self, offset: Offset) -> Result<(), MoveError> {
         if self.position.compaction.is_none() && self.log.log_end_offset() != offset {
-            let producers = self.partition.lock()?.log().producers_below(offset);
+            let producers = {
+                let replica = self.partition.lock()?;
+                self.producers_taken_at = replica.state().log_end_offset();
+                replica.log().producers_below(offset)
+            };
             let producers = mutated!("move-forgets-producers", producers, storage::ProducerState::new(offset));
             self.log.truncate_fully_with_producers(producers)?.await?;
         }
