@@ -338,7 +338,9 @@ def test_zookeeper_broker_keeps_data_with_settings_of_its_refusal(image, start):
 def test_zookeeper_broker_exits_when_variable_cannot_be_carried_out(start, variable, value):
     container = start(zookeeper_broker("wurstmeister", **{variable: value}))
     assert container.process.wait(60) == 1
-    assert f"gregor: {variable}" in container.log.read_text() and "started" not in container.log.read_text()
+    log = container.log.read_text()
+    assert f"gregor: {variable}" in log
+    assert "Kafka Server started" not in log and "[KafkaServer id=" not in log
 
 
 @pytest.mark.parametrize("name, path", [("confluent", ""), ("bitnami", "kafka/data"), ("wurstmeister", "kafka-logs-0f")])
