@@ -354,7 +354,7 @@ def test_console_lists_5000_topics_and_2000_groups(start, visit):
     produce(cluster.bootstrap, "orders", orders(2000, partitions=1))
     commit(cluster.bootstrap, {f"group-{number:04}": 1999 - number for number in range(2000)})
 
-    expect(console.main).to_contain_text("2,000 consumer groups")
+    expect(console.main).to_contain_text("2,000 groups")
     expect(console.main.get_by_role("row").nth(1)).to_contain_text("group-1999")
     console.fill(filter="group-0042")
     expect(console.main.get_by_role("row")).to_have_count(2)
