@@ -30,7 +30,7 @@ use crate::partition::{
     Partition,
     changes::Job,
     config::{ReplicaConfig, ThrottledRoles, log_config},
-    context::{FailedLog, ReplicaContext},
+    context::{CheckpointRequest, FailedLog, ReplicaContext},
     replica::roles::UpdateResult,
     update::PartitionUpdate,
 };
@@ -201,6 +201,8 @@ pub struct ReplicaManager {
     fetcher_commands: mpsc::UnboundedSender<FetcherCommand>,
     moves: Lock<Moves>,
     failures: Lock<Option<mpsc::UnboundedReceiver<FailedLog>>>,
+    /// The queue of each log directory.
+    checkpoint_requests: Vec<AsyncMutex<mpsc::UnboundedReceiver<CheckpointRequest>>>,
     /// Notified when a log directory fails.
     failed: Notify,
     cleaner: Lock<CleanerStatus>,

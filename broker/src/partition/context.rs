@@ -10,7 +10,7 @@ use crate::current_image::CurrentImage;
 use crate::remote_storage::RemoteStorage;
 use crate::throttle::Throttles;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, TopicPartition};
-use runtime::sync::{Notify, Semaphore, mpsc};
+use runtime::sync::{Notify, Semaphore, mpsc, oneshot};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,6 +64,9 @@ pub struct FailedLog {
     pub is_disk_full: bool,
 }
 
+/// A request to checkpoint the high watermarks of a log directory at once. It is dropped when the write has ended.
+pub type CheckpointRequest = oneshot::Sender<()>;
+
 /// The state shared by all replicas of one broker.
 pub struct ReplicaContext {
     /// This broker's id.
@@ -89,6 +92,8 @@ pub struct ReplicaContext {
     pub expiry: Arc<SharedExpiryClock>,
     /// One semaphore per log directory, which limits concurrent quarantine copies.
     pub quarantine_permits: Vec<Semaphore>,
+    /// One queue of checkpoint requests per log directory.
+    pub checkpoint_requests: Vec<mpsc::UnboundedSender<CheckpointRequest>>,
     /// The queue of replicas whose logs must be rebuilt.
     pub repairs: mpsc::UnboundedSender<TopicPartition>,
     /// Notified when a hosted partition loses its leader or needs another one, or when a leaderless replica is added.

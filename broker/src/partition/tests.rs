@@ -119,6 +119,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
         throttles,
         expiry,
         quarantine_permits,
+        checkpoint_requests: vec![mpsc::unbounded_channel().0],
         repairs: mpsc::unbounded_channel().0,
         leader_lost: Default::default(),
         jobs: Arc::default(),

@@ -54,7 +54,10 @@ impl ReplicaManager {
         let checkpoints = self.directories.iter().enumerate().map(|(dir_index, directory)| {
             let this = self.clone();
             let shutdown = shutdown.clone();
-            directory.disk.isolate(Duration::MAX, async move { this.run_maintenance(dir_index, &shutdown).await })
+            directory.disk.isolate(Duration::MAX, async move {
+                join(this.run_maintenance(dir_index, &shutdown), this.checkpoint_on_request(dir_index, &shutdown))
+                    .await;
+            })
         });
         join3(self.fail_directories(failures, &shutdown), join_all(flushes), join_all(checkpoints)).await;
     }
@@ -120,6 +123,22 @@ impl ReplicaManager {
                     recovery_at = time::now() + recovery_interval;
                 }
             }
+        }
+    }
+
+    /// Checkpoints the high watermarks whenever replicas ask for it. One write serves all that are waiting.
+    async fn checkpoint_on_request(&self, dir_index: usize, shutdown: &Shutdown) {
+        let mut queue = self.checkpoint_requests[dir_index].lock().await;
+        let mut requests = Vec::new();
+        while let Some(1..) = shutdown.unless_requested(queue.recv_many(&mut requests, usize::MAX)).await {
+            self.write_high_watermarks(dir_index).await;
+            // A write that finds the disk full releases the reserve, so another may succeed.
+            if self.directories[dir_index].has_stale_checkpoint.load(Ordering::Acquire) {
+                self.write_high_watermarks(dir_index).await;
+            }
+            requests.clear();
+            // The periodic checkpoint will find the high watermarks current, and skip this too.
+            self.write_recovery_points(dir_index).await;
         }
     }
 

@@ -167,6 +167,8 @@ impl ReplicaManager {
         let (assignments, assignments_rx) = mpsc::unbounded_channel();
         let (repairs, repairs_rx) = mpsc::unbounded_channel();
         let (failures, failures_rx) = mpsc::unbounded_channel();
+        let (checkpoint_requests, checkpoint_requests_rx): (_, Vec<_>) =
+            opened.iter().map(|_| mpsc::unbounded_channel()).unzip();
         let context = Arc::new(ReplicaContext {
             local: config.node_id,
             lag_max: config.properties.value(broker_keys::REPLICA_LAG_TIME_MAX_MS),
@@ -179,6 +181,7 @@ impl ReplicaManager {
             producers: Arc::default(),
             expiry: Arc::default(),
             quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
+            checkpoint_requests,
             repairs,
             leader_lost: Notify::new(),
             jobs: Arc::default(),
@@ -213,6 +216,7 @@ impl ReplicaManager {
             fetcher_commands,
             moves: Lock::new(LockRank::ReplicaMoves, Moves { interrupted, ..Moves::default() }),
             failures: Lock::new(LockRank::DirectoryFailures, Some(failures_rx)),
+            checkpoint_requests: checkpoint_requests_rx.into_iter().map(AsyncMutex::new).collect(),
             failed: Notify::new(),
             cleaner: Lock::new(LockRank::CleanerStatus, CleanerStatus::default()),
             brokers: std::sync::OnceLock::new(),

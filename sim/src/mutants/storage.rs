@@ -95,6 +95,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 200,
     },
     Mutant {
+        name: "truncation-keeps-checkpoint",
+        source: "ReplicaManager.checkpointHighWatermarks",
+        about: "a follower that has truncated below its high watermark leaves the old one in the checkpoint file",
+        expected: &["follower_high_watermark_is_committed"],
+        seeds_max: 20_000,
+    },
+    Mutant {
         name: "truncation-is-not-synced",
         source: "LogSegment.truncateTo",
         about: "a power loss can undo a truncation after the follower has fetched again",

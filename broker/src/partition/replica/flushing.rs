@@ -10,6 +10,7 @@ use crate::clock::wall_now;
 use crate::partition::acknowledgement::{AckError, FlushWait};
 use crate::partition::changes::Job;
 use protocol::ids::{Offset, WallMillis};
+use runtime::sync::oneshot;
 use runtime::task::JoinHandle;
 use runtime::{mutated, task};
 use std::sync::Arc;
@@ -63,6 +64,31 @@ impl Replica {
                 replica.fail(&error);
             }
         })
+    }
+
+    /// Checkpoints the high watermark if a truncation has lowered it from `before`, and fetches nothing until then.
+    /// New records will take the removed offsets, and after a crash the old entry would count them as committed. Kafka
+    /// leaves this to the periodic `ReplicaManager.checkpointHighWatermarks`.
+    pub(super) fn checkpoint_if_lowered(&mut self, before: Offset) {
+        if !mutated!("truncation-keeps-checkpoint", self.state.high_watermark() < before, false) {
+            return;
+        }
+        self.activity.begin_sync();
+        let written = self.request_checkpoint();
+        let partition = self.partition();
+        task::spawn("high-watermark-checkpoint", async move {
+            let _ = written.await;
+            if let Ok(mut replica) = partition.lock() {
+                replica.activity.end_sync();
+            }
+        });
+    }
+
+    /// Asks for a checkpoint of the high watermarks. The channel closes when the write has ended, also if it failed.
+    pub(super) fn request_checkpoint(&self) -> oneshot::Receiver<()> {
+        let (request, written) = oneshot::channel();
+        let _ = self.context.checkpoint_requests[self.directory()].send(request);
+        written
     }
 
     /// Returns whether the number of unflushed records has reached `flush.messages`.

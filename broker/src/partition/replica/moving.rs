@@ -143,7 +143,9 @@ impl Replica {
         let start = self.log.log_start_offset();
         let end = self.log.log_end_offset();
         if end < self.state.log_end_offset() {
+            let before = self.state.high_watermark();
             self.state.on_truncated(start, end);
+            self.checkpoint_if_lowered(before);
         }
         if let Some(repair) = repair {
             self.on_repaired(repair);

@@ -280,6 +280,7 @@ impl Replica {
                 }
             }
         }
+        self.checkpoint_if_lowered(high_watermark);
         self.log.release_transactions(high_watermark.min(truncated_to));
         self.log_truncation(position, has_records && truncated_to < high_watermark);
         observe::emit(|| ReplicaEvent::Diverged {

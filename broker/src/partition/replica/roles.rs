@@ -14,6 +14,7 @@ use crate::partition::state::{ReplicaEffects, RoleTransition};
 use crate::partition::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch};
+use runtime::sync::oneshot;
 use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub struct PendingElection {
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     durable: SyncTask,
+    checkpoint: Option<oneshot::Receiver<()>>,
     /// The log directory at the time of the election.
     directory: usize,
 }
@@ -56,6 +58,9 @@ impl PendingElection {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
         }
         let synced = self.durable.await;
+        if let Some(written) = self.checkpoint {
+            let _ = written.await;
+        }
         let Ok(mut replica) = self.partition.lock() else { return };
         match synced {
             Err(error) if replica.directory() == self.directory => replica.fail(&error),
@@ -137,6 +142,7 @@ impl Replica {
         }
         // A pending truncation must be durable, or the log would reject the first append.
         let durable = if self.activity.is_syncing() { self.log.flush() } else { SyncTask::done() };
+        let checkpoint = self.checkpoint_before_leading();
         // Records that were replicated but not flushed must not be committed yet.
         let flushed_to = self.log.recovery_point();
         drop(self.flush_if_needed(flushed_to));
@@ -144,8 +150,14 @@ impl Replica {
             partition: self.partition(),
             leader_epoch,
             durable,
+            checkpoint,
             directory: self.directory(),
         })
+    }
+
+    /// Returns the checkpoint that an election must wait for: a pending truncation may have lowered the high watermark.
+    fn checkpoint_before_leading(&self) -> Option<oneshot::Receiver<()>> {
+        self.activity.is_syncing().then(|| self.request_checkpoint())
     }
 
     /// Applies the AlterPartition response to a proposal. Returns the proposal if it must be retried.
@@ -299,6 +311,7 @@ impl Replica {
             partition: self.partition(),
             leader_epoch: self.state.leader_epoch(),
             durable: self.log.flush(),
+            checkpoint: self.checkpoint_before_leading(),
             directory: self.directory(),
         };
         task::spawn("leader-transition", election.finish());

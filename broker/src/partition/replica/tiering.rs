@@ -154,7 +154,9 @@ impl Replica {
         let offset = producers.end_offset();
         self.activity.on_truncated();
         let durable = self.log.truncate_fully_with_producers(producers).inspect_err(|error| self.fail(error))?;
+        let high_watermark = self.state.high_watermark();
         self.state.on_history_adopted(offset);
+        self.checkpoint_if_lowered(high_watermark);
         self.update_repair();
         let synced = self.spawn_sync(durable);
 
