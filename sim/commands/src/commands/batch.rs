@@ -192,17 +192,13 @@ impl BatchArgs {
         if misses_coverage {
             report.problems.push("the search missed a coverage point".into());
         }
-        let is_inconclusive =
-            |run: &&FinishedRun<'_>| run.done.outcome.service.as_ref().is_some_and(|it| it.inconclusive.is_some());
-        let inconclusive = report.runs.iter().find(is_inconclusive).map(FinishedRun::describe);
-        report.problems.extend(inconclusive.as_ref().map(|run| format!("{run} is inconclusive: no fault has fired")));
         files.write(&report)?;
         self.print(&report, coverage.as_ref(), growth.as_ref(), spec.prints_hashes)?;
         for problem in &report.problems {
             self.print_status(problem);
         }
         Ok(match exit_code(&report.runs) {
-            0 if count < required || inconclusive.is_some() => EXIT_INCONCLUSIVE,
+            0 if count < required => EXIT_INCONCLUSIVE,
             0 if misses_coverage => EXIT_COVERAGE_MISSED,
             code => code,
         })
@@ -352,7 +348,7 @@ pub fn exit_code(runs: &[FinishedRun<'_>]) -> u8 {
         EXIT_NOT_DETERMINISTIC
     } else if runs.iter().any(|run| run.done.has_failed()) {
         1
-    } else if runs.iter().any(|run| run.done.outcome.is_inconclusive()) {
+    } else if runs.iter().any(|run| run.status() == results::INCONCLUSIVE) {
         EXIT_INCONCLUSIVE
     } else {
         0

@@ -74,6 +74,8 @@ impl BatchCommand {
 
 /// One run of a batch.
 pub struct FinishedRun<'a> {
+    /// Why the service of a scenario file was not tested, as a clause. A search judges its rounds together instead.
+    pub untested: Option<String>,
     /// The scenario, unless it was generated from the seed.
     pub selected: Option<&'a SelectedScenario>,
     /// The result.
@@ -110,11 +112,17 @@ impl FinishedRun<'_> {
         if self.done.other_hash.is_some() {
             return results::BUG;
         }
+        if self.untested.is_some() {
+            return results::INCONCLUSIVE;
+        }
         results::run_status(&self.done.outcome)
     }
 
     /// Returns the result in one sentence.
     pub fn verdict(&self) -> String {
+        if let (Some(why), None) = (&self.untested, &self.done.other_hash) {
+            return format!("Inconclusive: {why}.");
+        }
         let hash = &self.done.outcome.hash;
         let leak = |other| format!("Bug in gregor: the run is not deterministic: its hashes are {hash} and {other}.");
         self.done.other_hash.as_ref().map_or_else(|| results::verdict(&self.done.outcome), leak)
@@ -243,7 +251,10 @@ impl<'a> BatchReport<'a> {
         all.sort_by_cached_key(|done| (index(done), done.job.seed, done.job.source.clone()));
         let run = |done: JobResult| {
             let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
-            FinishedRun { selected: index(&done).map(|index| &scenarios[index]), done, folder, trials: Vec::new() }
+            let untested = done.outcome.service.as_ref().and_then(|summary| summary.inconclusive.clone());
+            let untested = untested.filter(|_| done.outcome.has_passed() && !matches!(command, BatchCommand::Service));
+            let selected = index(&done).map(|index| &scenarios[index]);
+            FinishedRun { untested, selected, done, folder, trials: Vec::new() }
         };
         Self {
             command,
@@ -458,7 +469,7 @@ impl<'a> BatchReport<'a> {
             if runs[0].done.outcome.pending().is_some() {
                 text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
                 text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));
-            } else {
+            } else if runs[0].untested.is_none() {
                 text += &format!("  {HOW_TO_WAIVE}\n      {}\n", runs[0].waivers());
             }
         }
@@ -531,7 +542,7 @@ impl<'a> BatchReport<'a> {
             text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
             if runs[0].done.outcome.pending().is_some() {
                 text += &(results::service_explanation(runs[0].done.outcome.service.as_ref(), "    ") + "\n");
-            } else {
+            } else if runs[0].untested.is_none() {
                 text += &format!("{HOW_TO_WAIVE} `{}`\n\n", runs[0].waivers());
             }
         }
@@ -640,6 +651,22 @@ pub(super) mod tests {
         let outcomes = Outcomes { lost: Some(seed), ..Outcomes::default() };
         let outcome = RunOutcome { failure: kind.map(failure), outcomes, ..RunOutcome::default() };
         JobResult { job: SimJob { source: "a<b.toml#1".into(), seed, mutant: None }, outcome, other_hash: None }
+    }
+
+    #[test]
+    fn service_whose_fault_never_fired_is_a_pass_in_no_output() {
+        let mut done = result(1, None);
+        done.outcome.service.get_or_insert_default().inconclusive = Some("the fault never fired".into());
+        let selected = selected();
+        let report = BatchReport::new(BatchCommand::Run, &selected, vec![done]);
+        for text in [report.text(), report.markdown()] {
+            assert!(text.contains("0 failed, 1 inconclusive"), "{text}");
+            assert!(text.contains("Inconclusive: the fault never fired."), "{text}");
+            assert!(!text.contains(HOW_TO_WAIVE), "{text}");
+        }
+        assert_eq!(report.document()["results"][0]["passed"], false);
+        assert!(crate::commands::junit::xml(&report).contains("errors=\"1\""));
+        assert_eq!(crate::commands::batch::exit_code(&report.runs), 7);
     }
 
     #[test]

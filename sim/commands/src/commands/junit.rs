@@ -52,7 +52,7 @@ fn inconclusive(run: &FinishedRun<'_>) -> Option<TestCaseStatus> {
         status.set_type("inconclusive").set_message(doubt.to_string()).set_description(description);
         return Some(status);
     }
-    if run.done.outcome.pending().is_some() {
+    if run.done.outcome.pending().is_some() || run.untested.is_some() {
         let description = results::service_explanation(run.done.outcome.service.as_ref(), "");
         let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
         status.set_type("inconclusive").set_message(run.verdict()).set_description(description);
