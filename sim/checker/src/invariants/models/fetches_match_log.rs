@@ -28,7 +28,7 @@ use crate::{
 use answers::{FetchAnswer, FetchOutcome, Fetcher};
 use broker_events::ReplicaEvent;
 use leaders::Leaders;
-use progress::FetchProgress;
+use progress::{FetchProgress, ResponseContent};
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,
@@ -59,6 +59,7 @@ struct PartitionFetch {
     is_in_response: bool,
     /// Whether the response has records, or says why it has none.
     is_served: bool,
+    has_error: bool,
 }
 
 impl PartitionFetch {
@@ -70,6 +71,7 @@ impl PartitionFetch {
             aborted_lists: Vec::new(),
             is_in_response: false,
             is_served: false,
+            has_error: false,
         }
     }
 
@@ -183,6 +185,7 @@ impl PendingFetch {
                 response_bytes += bytes.len();
                 partition.is_in_response = true;
                 partition.is_served = !bytes.is_empty() || answers::is_refusal(entry);
+                partition.has_error = entry.error_code != 0;
                 partition.asked.last_sent = (entry.error_code == 0).then(|| answers::LogOffsets::of(entry));
             }
         }
@@ -288,9 +291,11 @@ impl ReferenceModel for Fetches {
         }
 
         let response_bytes = fetch.check_entries(ledger, fetcher, response)?;
+        let has_dropped_records = fetch.partitions.iter().any(progress::has_dropped_records);
+        let content = ResponseContent { bytes: response_bytes, has_dropped_records };
         for partition in &fetch.partitions {
             let checked = if partition.is_in_response { Ok(()) } else { partition.check_omission() };
-            let checked = checked.and_then(|()| self.progress.check_served(ledger, fetcher, partition, response_bytes));
+            let checked = checked.and_then(|()| self.progress.check_served(ledger, fetcher, partition, content));
             checked.map_err(|what| partition.violation(fetcher, &what))?;
         }
         // A fetch of a new partition waits for its leader before it reads anything.

@@ -45,6 +45,14 @@ struct Deferrals {
     count: u32,
 }
 
+/// The records of a whole response.
+#[derive(Clone, Copy)]
+pub(super) struct ResponseContent {
+    pub bytes: usize,
+    /// Whether any partition [`has_dropped_records`].
+    pub has_dropped_records: bool,
+}
+
 #[derive(Default)]
 pub(super) struct FetchProgress {
     /// When the end or the high watermark of each log has last moved.
@@ -78,14 +86,15 @@ impl FetchProgress {
         Err(format!("goes on waiting for {} ms after records have arrived", delay.as_millis()))
     }
 
-    /// Checks a partition of a response that has `response_bytes` of records.
+    /// Checks that a response does not withhold the records of a partition.
     pub fn check_served(
         &mut self,
         ledger: &Ledger,
         fetcher: Fetcher,
         partition: &PartitionFetch,
-        response_bytes: usize,
+        content: ResponseContent,
     ) -> Result<(), String> {
+        let response_bytes = content.bytes;
         let Some(answer) = partition.answers.last() else { return Ok(()) };
         let key = (answer.tp, fetcher.peer);
         let earlier = self.deferrals.remove(&key);
@@ -97,7 +106,7 @@ impl FetchProgress {
         }
 
         let offset = batch.base_offset;
-        if response_bytes == 0 && fetcher.follower.is_none() {
+        if response_bytes == 0 && fetcher.follower.is_none() && !content.has_dropped_records {
             return Err(format!("returns no records at all, although the log has a batch at {offset}"));
         }
         let first = Deferrals { offset, since: ledger.now, count: 0 };
@@ -111,6 +120,13 @@ impl FetchProgress {
         self.deferrals.insert(key, deferrals);
         Ok(())
     }
+}
+
+/// Returns whether a partition has an error in place of its records, such as those that have failed their CRC check.
+/// They may have taken the room of other partitions, which are then put off like those of a full response.
+pub(super) fn has_dropped_records(partition: &PartitionFetch) -> bool {
+    let had_records = |answer| readable_end(answer) > partition.asked.fetch_offset;
+    partition.has_error && partition.answers.last().is_some_and(had_records)
 }
 
 fn readable_end(answer: &FetchAnswer) -> Offset {

@@ -1,5 +1,7 @@
 use super::*;
-use crate::invariants::fixture::{Fixture, assert_violation, messages, orders, producer, timed_batch};
+use crate::invariants::fixture::{
+    Fixture, assert_violation, messages, orders, partition_of, producer, set, timed_batch,
+};
 use bytes::Bytes;
 use protocol::messages::{
     WireBrokerId,
@@ -59,6 +61,57 @@ fn only_first_batch_exceeds_limit_and_it_must() {
     assert_eq!(fetch(small(), entry(&[0])), Ok(()));
     assert_violation(fetch(small(), entry(&[0, 1])), "room for 1");
     assert_violation(fetch(small(), entry(&[])), "no records at all");
+}
+
+/// Adds `orders-1`, with one committed record.
+fn with_second_partition(fixture: Fixture) -> Fixture {
+    use protocol::ids::*;
+    let partition = TopicPartition { partition: PartitionIndex(1), ..orders() };
+    let leader_epoch = LeaderEpoch(0);
+    let appended = LogEvent::Appended {
+        partition,
+        base_offset: Offset(0),
+        last_offset: Offset(0),
+        leader_epoch,
+        crc: 0,
+        producer_id: ProducerId::NONE,
+        producer_epoch: ProducerEpoch::NONE,
+        base_sequence: Sequence::NONE,
+        kind: storage::event::BatchKind::Plain,
+        origin: storage::event::AppendOrigin::Leader,
+    };
+    let leads = ReplicaEvent::BecameLeader {
+        partition,
+        leader_epoch,
+        partition_epoch: PartitionEpoch(0),
+        isr: set(&[1, 2, 3]),
+        leader_epoch_start_offset: Offset(0),
+        producers: Vec::new(),
+        high_watermark: Offset(0),
+    };
+    let committed = ReplicaEvent::HighWatermark {
+        partition,
+        leader_epoch,
+        leading: true,
+        high_watermark: Offset(1),
+        log_end_offset: Offset(1),
+        isr: set(&[1, 2, 3]),
+        maximal_isr: set(&[1, 2, 3]),
+        effective_min_isr: 2,
+    };
+    fixture.record(partition_of(partition, &[1, 2, 3])).replica(1, leads).log(1, appended).replica(1, committed)
+}
+
+#[test]
+fn records_that_fail_their_check_may_have_taken_the_room_of_another_partition() {
+    let beside_failure_at = |offset| {
+        let mut request = request(at(0));
+        request.topics[0].partitions.insert(0, at(offset).with_partition(1));
+        let failed = entry(&[]).with_partition_index(1).with_error_code(ErrorCode::KafkaStorageError.code());
+        with_second_partition(log()).serve(1, exchange(&request, vec![failed, entry(&[])])).verdict
+    };
+    assert_eq!(beside_failure_at(0), Ok(()));
+    assert_violation(beside_failure_at(1), "no records at all");
 }
 
 #[test]
