@@ -79,7 +79,16 @@ fn with_less_in_each_round(base: &Scenario) -> Vec<Scenario> {
         .chain(without)
         .chain(simpler.iter().skip(1).cloned())
         .flatten()
+        .filter(|candidate| !leaves_to_race(base, candidate))
         .collect()
+}
+
+/// Returns whether a candidate lacks the hold that waits for one of its faults. The fault may still come first in a
+/// few runs in a row, but a test that depends on that can pass without a fix.
+fn leaves_to_race(base: &Scenario, candidate: &Scenario) -> bool {
+    let is_hold = |step: &&TimelineStep| step.fault == Some(FaultKind::HoldRequests) && step.until.is_some();
+    let mut removed = base.timeline.iter().filter(is_hold).filter(|hold| !candidate.timeline.contains(hold));
+    removed.any(|hold| candidate.timeline.iter().any(|step| step.when == hold.until && step.round() == hold.round()))
 }
 
 fn halve_input(scenario: &mut Scenario) {
@@ -164,6 +173,34 @@ timeline = [
         let best = steps.last().unwrap();
         assert_eq!(best.rounds(), 2);
         assert_eq!(Vec::from_iter(best.timeline.iter().map(TimelineStep::round)), [1, 2]);
+    }
+
+    #[test]
+    fn hold_stays_with_the_fault_that_it_waits_for() {
+        let text = r#"
+title = "t"
+duration = "30s"
+topic = [{ name = "out" }]
+workload = [{ kind = "service", command = ["x"], input_command = ["y"], output = ["out"] }]
+[[timeline]]
+when = "responses(OffsetCommit) >= 1"
+fault = "client-kill"
+[[timeline]]
+when = "requests(Produce) >= 1"
+fault = "hold-requests"
+api = "Produce"
+until = "responses(OffsetCommit) >= 1"
+duration = "6s"
+delay = "6s"
+[[timeline]]
+at = "3s"
+fault = "client-pause"
+"#;
+        let still_fails = |one: &Scenario| one.timeline.iter().any(|step| step.fault == Some(FaultKind::ClientKill));
+        let base = Scenario::parse(text).unwrap();
+        let steps = std::iter::successors(Some(base), |best| smaller(best).into_iter().find(still_fails));
+        let faults = Vec::from_iter(steps.last().unwrap().timeline.iter().filter_map(|step| step.fault));
+        assert_eq!(faults, [FaultKind::ClientKill, FaultKind::HoldRequests]);
     }
 
     #[test]
