@@ -42,6 +42,8 @@ const ORDINALS: [u64; 3] = [2, 1, 3];
 const DOWNTIME_MS: u64 = 100;
 /// Longer than the default `heartbeat.interval.ms`, by which the other members learn of a rebalance, and the rebalance.
 const REBALANCE_MS: u64 = 5_000;
+/// Three heartbeats of the consumer protocol, in which the other members take over the partitions of one that has left.
+const TAKEOVER_MS: u64 = 1_500;
 /// Longer than the default `auto.commit.interval.ms`.
 const COMMIT_INTERVAL_MS: u64 = 6_500;
 /// The least time that a timeline has beyond its longest fault, and the longest that a late request waits for a restart.
@@ -521,10 +523,13 @@ impl Planner<'_> {
         }
         let survivor = NodeSelector::Service(pass as i32 % 2 + 1);
         let other = NodeSelector::Service((pass as i32 + 1) % 2 + 1);
+        // With KIP-848, the survivor loses a partition only if it has taken it over before the other returns.
+        let takeover_ms = if self.uses(api::CONSUMER_GROUP_HEARTBEAT) { TAKEOVER_MS } else { 0 };
+        let restart_ms = DOWNTIME_MS.max(takeover_ms);
         // The hold keeps the survivor in the middle of a batch until it learns of the rebalance.
-        let hold = self.uses(api::PRODUCE).then(|| on(survivor, fetch.hold(api::PRODUCE, REBALANCE_MS)));
+        let hold = self.uses(api::PRODUCE).then(|| on(survivor, fetch.hold(api::PRODUCE, takeover_ms + REBALANCE_MS)));
         for (verb, fault, downtime) in
-            [("restart", FaultKind::ClientRestart, DOWNTIME_MS), ("kill", FaultKind::ClientKill, REBALANCE_MS)]
+            [("restart", FaultKind::ClientRestart, restart_ms), ("kill", FaultKind::ClientKill, REBALANCE_MS)]
         {
             let steps = [on(other.clone(), fetch.step(fault, Some(downtime)))].into_iter().chain(hold.clone());
             let kind = format!("{verb} an instance while another is busy {}", fetch.describe());
