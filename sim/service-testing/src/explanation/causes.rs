@@ -322,6 +322,13 @@ impl Evidence<'_> {
             return uncured(format!("The service moved past {id} in {} without having fetched it.", input.tp()));
         };
         let mut later = self.journal.exchanges().filter(|(it, _)| it.process == commit.process && it.at > input.at);
+        // With KIP-848, a member sends no JoinGroup when it gives up partitions to a new one.
+        let is_new_member = |it: &Entry| {
+            let is_other = it.process.instance != commit.process.instance;
+            is_other && matches!(it.what, EntryKind::Started) && (input.at..commit.at).contains(&it.at)
+        };
+        let has_rebalanced = later.any(|(_, exchange)| exchange.api.key == api::JOIN_GROUP)
+            || self.journal.entries.iter().any(is_new_member);
         let when = self.after_hit(commit);
         if self.journal.is_shared() {
             let text = format!("The service accepted {id} before its output was stored.{when}");
@@ -335,7 +342,7 @@ impl Evidence<'_> {
             uncured(format!(
                 "The service received {id} again after a restart, and committed it without an output.{when}"
             ))
-        } else if later.any(|(_, exchange)| exchange.api.key == api::JOIN_GROUP) {
+        } else if has_rebalanced {
             uncured(format!("The service committed {id} around a rebalance, and never finished it.{when}"))
         } else {
             uncured(format!("The service committed {id} and kept running, but never wrote its output.{when}"))
