@@ -265,7 +265,7 @@ def test_share_consumer_decides_the_fate_of_a_failed_write(sim, reaction, has_de
     """)
     passes = fate in ("processed", "dead_lettered")
     stdout, _ = sim.run("run", "share.toml", "--seeds", 1, "-o", "json", exits=(0 if passes else FAILED,))
-    assert json.loads(stdout)["results"][0]["fates"]["reads"]["fates"] == {fate: 4}
+    assert json.loads(stdout)["results"][0]["accounting"]["reads"]["counts"] == {fate: 4}
 
 
 @pytest.mark.parametrize(
@@ -372,7 +372,7 @@ def test_example_fails_until_its_fix_is_applied(sim):
     shutil.copytree(EXAMPLE, sim.directory, dirs_exist_ok=True)
     stdout, _ = sim.run("service", "billing.toml", exits=(FAILED,))
     assert "billed" in stdout
-    sim.run("shrink", re.search(r"shrink: gregor sim shrink (\S+)", stdout)[1])
+    sim.run("shrink", re.search(r"replay: gregor sim replay (\S+)", stdout)[1])
     assert sim.repeat("shrunk.toml", exits=(FAILED,)) >= 9
     sim.run("run", "billing.toml", exits=(FAILED,))
     on_real_nodes = subprocess.run([sim.gregor, "cluster", "run", "billing.toml"], cwd=sim.directory, timeout=300)

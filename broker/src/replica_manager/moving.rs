@@ -35,7 +35,7 @@ use copying::FutureLog;
 use metadata::image::Image;
 use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{DirectoryId, PartitionIndex, TopicPartition};
+use protocol::ids::{DirectoryId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Stalled;
 use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
@@ -299,7 +299,7 @@ impl ReplicaManager {
     ) -> Result<(), MoveError> {
         progress.check(partition)?;
         let _pause = partition.lock()?.pause_compaction();
-        let origin = &partition.lock()?.move_source().ok_or(MoveError::Offline)?;
+        let origin = &mut partition.lock()?.move_source().ok_or(MoveError::Offline)?;
         let disk = self.directories[to].disk.clone();
         let tp = partition.id();
         let is_in_place = partition.directory() == to;
@@ -314,11 +314,12 @@ impl ReplicaManager {
         let mut copy = FutureLog {
             manager: self,
             partition,
+            position: CopyPosition::at(origin.log.offsets.start),
+            producers_taken_at: Offset::ZERO,
             origin,
             progress,
             log,
             is_in_place,
-            position: CopyPosition::at(origin.log.offsets.start),
             peers: None,
             asked_for: None,
             borrowed_epoch: None,
@@ -334,7 +335,7 @@ impl ReplicaManager {
             self.await_assignment(partition, to, progress).await?;
             copy.converge().await?;
         }
-        let held = partition.lock()?.freeze(origin).ok_or(MoveError::Changed)?;
+        let held = partition.lock()?.freeze(copy.origin).ok_or(MoveError::Changed)?;
         copy.catch_up(true).await?;
         let mut copy = copy.log;
         copy.close()?.await?;

@@ -55,6 +55,8 @@ mod mutation;
 mod process;
 #[path = "cluster/replica_tools.rs"]
 mod replica_tools;
+#[path = "cluster/restores.rs"]
+mod restores;
 #[path = "cluster/scenarios.rs"]
 mod scenarios;
 #[path = "cluster/schema_registry.rs"]
@@ -65,6 +67,8 @@ mod security;
 mod share_groups;
 #[path = "cluster/supervision.rs"]
 mod supervision;
+#[path = "cluster/terminal.rs"]
+mod terminal;
 #[path = "cluster/transactions.rs"]
 mod transactions;
 #[path = "cluster/tutorial.rs"]

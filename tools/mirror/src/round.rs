@@ -113,7 +113,7 @@ impl CopyContext {
         let obstacle = match (role, error.code()) {
             // Another copier or a late request has appended first.
             (Target, Some(ErrorCode::OffsetOutOfRange)) => Obstacle::Waiting("the mirror has a new end".to_owned()),
-            (Target, Some(ErrorCode::PolicyViolation)) => Obstacle::Waiting("the mirror has been promoted".to_owned()),
+            (Target, Some(ErrorCode::PolicyViolation)) => Obstacle::Promoted,
             (Target, _) => Obstacle::of(Target, error),
             (Source, _) => self.fate_of_source(copy).map_or_else(|| Obstacle::of(Source, error), Obstacle::Stopped),
         };
@@ -228,7 +228,7 @@ impl CopyContext {
         for copy in copies {
             let name = copy.name_in(Target);
             match results.as_ref().and_then(|results| results[&name].as_ref()) {
-                Ok(_) => copy.on_offsets_found(copy.end.offset..copy.end.offset),
+                Ok(_) => copy.on_lead_in_deleted(),
                 // Only compaction removes anything from this topic.
                 Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
                     copy.step = NextStep::Copy;

@@ -9,9 +9,10 @@ use crate::clock::wall_now;
 use crate::event::DirectoryAction;
 use crate::partition::activity::{LogGeneration, Repair};
 use crate::partition::state::ReplicaRole;
+use protocol::ids::Offset;
 use protocol::internal::LogDescription;
 use runtime::disk::Stalled;
-use runtime::{mutated, rand, time};
+use runtime::{mutated, rand, reachable, time};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Log, LogConfig, LogError, StrayKind, directory};
@@ -74,6 +75,20 @@ impl Replica {
         })
     }
 
+    /// Returns the log for the next step of a copy that began at `origin` and depends on the batches below `end`, or
+    /// `None` if the copy must restart.
+    ///
+    /// Nearly every former leader cuts its tail. A copy that has not reached the cut goes on, as Kafka's future log does
+    /// (`ReplicaAlterLogDirsManager.markPartitionsForTruncation`), and `origin` is updated. A repair would otherwise
+    /// never end if it takes longer than `leader.imbalance.check.interval.seconds`.
+    pub fn continue_copy(&self, origin: &mut MoveSource, end: Offset) -> Option<MoveSource> {
+        if self.activity.has_only_cut_tail(origin.generation, end) {
+            reachable!("a copy of a log goes on after a truncation");
+            origin.generation = self.activity.generation();
+        }
+        self.move_source().filter(|now| now.continues(origin))
+    }
+
     /// Returns whether `copy`, which began at `origin`, can take the place of the frozen log. Only a follower's copy may
     /// end earlier, where its source has compacted the last batches away.
     fn may_replace_log(&self, copy: &Log, origin: &MoveSource) -> bool {
@@ -128,7 +143,9 @@ impl Replica {
         let start = self.log.log_start_offset();
         let end = self.log.log_end_offset();
         if end < self.state.log_end_offset() {
+            let before = self.state.high_watermark();
             self.state.on_truncated(start, end);
+            self.checkpoint_if_lowered(before);
         }
         if let Some(repair) = repair {
             self.on_repaired(repair);

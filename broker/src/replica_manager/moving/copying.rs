@@ -21,12 +21,14 @@ pub(super) struct FutureLog<'a> {
     pub manager: &'a ReplicaManager,
     pub partition: &'a Partition,
     /// The replica when the copy began.
-    pub origin: &'a MoveSource,
+    pub origin: &'a mut MoveSource,
     pub progress: &'a MoveProgress,
     pub log: Log,
     /// Whether the copy is in the replica's own log directory, and so has no other purpose than a repair.
     pub is_in_place: bool,
     pub position: CopyPosition,
+    /// The replica's log end offset when the copy took the state of the earlier producers, which depends on all batches.
+    pub producers_taken_at: Offset,
     pub peers: Option<Peers>,
     /// The offset of the hole for which the other replicas were last asked again.
     pub asked_for: Option<Offset>,
@@ -51,13 +53,15 @@ impl FutureLog<'_> {
     /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
     /// While the log `is_frozen`, producers are waiting, so the copy waits for nothing.
     pub async fn catch_up(&mut self, is_frozen: bool) -> Result<(), MoveError> {
-        let target = self.partition.lock()?.state().log_end_offset();
+        let mut target = self.partition.lock()?.state().log_end_offset();
         let mut has_waited = false;
         loop {
             self.progress.check(self.partition)?;
             self.progress.record(&self.log);
-            let own = self.partition.lock()?.move_source();
-            let own = own.filter(|now| now.continues(self.origin)).ok_or(MoveError::Changed)?;
+            let needed_end = self.position.offset.max(self.producers_taken_at);
+            let own = self.partition.lock()?.continue_copy(self.origin, needed_end);
+            let own = own.ok_or(MoveError::Changed)?;
+            target = target.min(own.log.offsets.end);
             if self.is_in_place && self.partition.lock()?.end_needless_repair() {
                 return Err(MoveError::Cancelled);
             }
@@ -248,7 +252,11 @@ impl FutureLog<'_> {
     /// Starts the log at `offset`, with the state of the earlier producers, if nothing is copied yet.
     async fn start_at(&mut self, offset: Offset) -> Result<(), MoveError> {
         if self.position.compaction.is_none() && self.log.log_end_offset() != offset {
-            let producers = self.partition.lock()?.log().producers_below(offset);
+            let producers = {
+                let replica = self.partition.lock()?;
+                self.producers_taken_at = replica.state().log_end_offset();
+                replica.log().producers_below(offset)
+            };
             let producers = mutated!("move-forgets-producers", producers, storage::ProducerState::new(offset));
             self.log.truncate_fully_with_producers(producers)?.await?;
         }

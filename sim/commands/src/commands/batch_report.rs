@@ -6,6 +6,7 @@ use history::outcomes::OutcomeName;
 use serde_json::{Value, json};
 use sim::{
     batch::{self, folder, selection::SelectedScenario},
+    built_in,
     external::ServiceSummary,
     report::advice::{self, AdviceItem},
     scenario::{
@@ -17,7 +18,7 @@ use sim::{
         token::{ReplayToken, SWARM},
     },
 };
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The most seeds of one variant that get a row each.
 const SEED_ROWS_MAX: usize = 5;
@@ -31,6 +32,9 @@ const WORST_VALUES: &str = "Each value is the worst of its runs: the fewest ackn
 /// Explains a sweep that misses a limit on an outage.
 const OUTAGES_IN_SWEEP: &str = "Random faults can be longer than those of the file, and can overlap. To judge only what \
                                 happens to the records, sweep a copy without the limits on outages.";
+
+/// Where `docs/replay.md` unpacks the artifact of a CI job. In the project itself, the next run would remove its runs.
+const DOWNLOADS: &str = "../failed";
 
 /// Introduces the waivers of an inconclusive run.
 pub const HOW_TO_WAIVE: &str = "If the result holds all the same, say why at the top of the scenario:";
@@ -70,6 +74,8 @@ impl BatchCommand {
 
 /// One run of a batch.
 pub struct FinishedRun<'a> {
+    /// Why the service of a scenario file was not tested, as a clause. A search judges its rounds together instead.
+    pub untested: Option<String>,
     /// The scenario, unless it was generated from the seed.
     pub selected: Option<&'a SelectedScenario>,
     /// The result.
@@ -106,11 +112,17 @@ impl FinishedRun<'_> {
         if self.done.other_hash.is_some() {
             return results::BUG;
         }
+        if self.untested.is_some() {
+            return results::INCONCLUSIVE;
+        }
         results::run_status(&self.done.outcome)
     }
 
     /// Returns the result in one sentence.
     pub fn verdict(&self) -> String {
+        if let (Some(why), None) = (&self.untested, &self.done.other_hash) {
+            return format!("Inconclusive: {why}.");
+        }
         let hash = &self.done.outcome.hash;
         let leak = |other| format!("Bug in gregor: the run is not deterministic: its hashes are {hash} and {other}.");
         self.done.other_hash.as_ref().map_or_else(|| results::verdict(&self.done.outcome), leak)
@@ -147,6 +159,12 @@ impl FinishedRun<'_> {
         Some(format!("gregor sim replay {}", results::quoted(&self.replay()?)))
     }
 
+    /// Returns the path of the run's directory after the download of a CI job's artifact, unless `--out` has moved it.
+    fn downloaded_folder(&self) -> Option<String> {
+        let path = self.folder.as_ref().filter(|path| path.starts_with(folder::RUNS))?;
+        Some(Path::new(DOWNLOADS).join(path).display().to_string())
+    }
+
     /// Returns the run as an element of `results`.
     fn result(&self) -> Value {
         let JobResult { job, outcome, .. } = &self.done;
@@ -162,12 +180,12 @@ impl FinishedRun<'_> {
             "violations": outcome.violations(),
             "faults_injected": outcome.faults_injected(),
             "outcomes": outcome.outcomes,
-            "fates": outcome.fates,
+            "accounting": outcome.fates,
             "verdict": self.verdict(),
             "missed": outcome.missed,
             "findings": outcome.findings,
             "advice": advice::to_json(&self.trials),
-            "doubts": outcome.doubts,
+            "questions": outcome.doubts,
             "caveats": outcome.caveat_sentences(),
             "omitted_steps": outcome.omission_sentences(),
             "withheld_faults": outcome.withheld_faults,
@@ -233,7 +251,10 @@ impl<'a> BatchReport<'a> {
         all.sort_by_cached_key(|done| (index(done), done.job.seed, done.job.source.clone()));
         let run = |done: JobResult| {
             let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
-            FinishedRun { selected: index(&done).map(|index| &scenarios[index]), done, folder, trials: Vec::new() }
+            let untested = done.outcome.service.as_ref().and_then(|summary| summary.inconclusive.clone());
+            let untested = untested.filter(|_| done.outcome.has_passed() && !matches!(command, BatchCommand::Service));
+            let selected = index(&done).map(|index| &scenarios[index]);
+            FinishedRun { untested, selected, done, folder, trials: Vec::new() }
         };
         Self {
             command,
@@ -448,7 +469,7 @@ impl<'a> BatchReport<'a> {
             if runs[0].done.outcome.pending().is_some() {
                 text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
                 text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));
-            } else {
+            } else if runs[0].untested.is_none() {
                 text += &format!("  {HOW_TO_WAIVE}\n      {}\n", runs[0].waivers());
             }
         }
@@ -507,14 +528,21 @@ impl<'a> BatchReport<'a> {
             if !of_service.is_empty() {
                 text.push_str(&(of_service + "\n"));
             }
-            text.extend(runs[0].replay_command().map(|command| format!("Replay: `{command}`\n\n")));
+            let command = match runs[0].downloaded_folder() {
+                Some(path) => Some(format!("gregor sim replay {}", results::quoted(&path))),
+                None => runs[0].replay_command(),
+            };
+            text.extend(command.map(|command| format!("Replay: `{command}`\n\n")));
+        }
+        if self.failures().iter().any(|runs| runs[0].downloaded_folder().is_some()) {
+            text += &how_to_replay();
         }
         for runs in self.inconclusive() {
             text += &format!("#### {} {}\n\n", results::INCONCLUSIVE, escape_markdown(&describe_runs(&runs)));
             text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
             if runs[0].done.outcome.pending().is_some() {
                 text += &(results::service_explanation(runs[0].done.outcome.service.as_ref(), "    ") + "\n");
-            } else {
+            } else if runs[0].untested.is_none() {
                 text += &format!("{HOW_TO_WAIVE} `{}`\n\n", runs[0].waivers());
             }
         }
@@ -546,6 +574,21 @@ impl<'a> BatchReport<'a> {
             "seconds": self.seconds,
         })
     }
+}
+
+/// Returns the paragraph of a CI job's page that says what its replay commands need.
+fn how_to_replay() -> String {
+    let checkout = built_in::checkout();
+    let build = if checkout.is_modified || checkout.commit.is_empty() {
+        format!("build `{}` of gregor", built_in::code_version())
+    } else {
+        format!("a gregor that is built from commit `{}`", checkout.commit)
+    };
+    let runs = folder::RUNS;
+    format!(
+        "To replay a run, use {build}, and download this job's `{runs}` to `{DOWNLOADS}/{runs}`. With the job of \
+         `gregor sim init`, write `gh run download RUN_ID --name {runs} --dir {DOWNLOADS}`.\n\n"
+    )
 }
 
 fn with_status(runs: &[FinishedRun<'_>], status: &str) -> usize {
@@ -611,6 +654,22 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn service_whose_fault_never_fired_is_a_pass_in_no_output() {
+        let mut done = result(1, None);
+        done.outcome.service.get_or_insert_default().inconclusive = Some("the fault never fired".into());
+        let selected = selected();
+        let report = BatchReport::new(BatchCommand::Run, &selected, vec![done]);
+        for text in [report.text(), report.markdown()] {
+            assert!(text.contains("0 failed, 1 inconclusive"), "{text}");
+            assert!(text.contains("Inconclusive: the fault never fired."), "{text}");
+            assert!(!text.contains(HOW_TO_WAIVE), "{text}");
+        }
+        assert_eq!(report.document()["results"][0]["passed"], false);
+        assert!(crate::commands::junit::xml(&report).contains("errors=\"1\""));
+        assert_eq!(crate::commands::batch::exit_code(&report.runs), 7);
+    }
+
+    #[test]
     fn open_doubt_is_a_pass_in_no_output_and_a_failure_takes_precedence() {
         let doubted = |seed, kind| {
             let mut done = result(seed, kind);
@@ -620,9 +679,11 @@ pub(super) mod tests {
         let selected = selected();
         let report = BatchReport::new(BatchCommand::Run, &selected, vec![doubted(1, None), result(2, None)]);
         for text in [report.text(), report.markdown()] {
-            assert!(text.contains("0 failed, 1 inconclusive") && text.contains("Doubt: cause: remedy."), "{text}");
+            assert!(text.contains("0 failed, 1 inconclusive"), "{text}");
+            assert!(text.contains("Open question: cause: remedy."), "{text}");
         }
         assert_eq!(report.document()["results"][0]["passed"], false);
+        assert_eq!(report.document()["results"][0]["questions"]["open"][0]["id"], "id");
         assert!(crate::commands::junit::xml(&report).contains("errors=\"1\""));
         assert_eq!(crate::commands::batch::exit_code(&report.runs), 7);
 
@@ -632,7 +693,7 @@ pub(super) mod tests {
             vec![doubted(1, None), doubted(2, Some(FailureKind::Expectation))],
         );
         assert_eq!(report.runs[1].status(), results::FAIL);
-        assert!(!report.runs[1].explanation().concat().contains("Doubt"));
+        assert!(!report.runs[1].explanation().concat().contains("Open question"));
         assert_eq!(crate::commands::batch::exit_code(&report.runs), 1);
     }
 

@@ -9,8 +9,9 @@ use super::{
 };
 use crate::{
     parameters::{Parameters, url},
-    search::{Chunks, LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated, write_lines},
+    search::{Chunks, LIMITS, PageStart, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated, write_lines},
 };
+use administration::records::FieldFilter;
 use axum::{
     body::Body,
     http::{StatusCode, header},
@@ -30,6 +31,8 @@ const EVENT_INTERVAL: Duration = Duration::from_millis(150);
 /// The most topics that the page suggests: in its field, and while it has no topic.
 const SUGGESTIONS_MAX: usize = 2_000;
 const LARGEST_MAX: usize = 15;
+const FILTER_EXAMPLE: &str = r#".value.status == "FAILED" and .value.total > 100"#;
+const COLUMNS_EXAMPLE: &str = ".value.status, .value.total";
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {
     let given = &visit.given;
@@ -48,7 +51,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
         div.stack data-keep {
             @if !given.has("refresh") {
                 section.card { (form(&visit)) }
-                @if topic.is_empty() && !given.has("text") && !given.has("from") {
+                @if topic.is_empty() && !given.has("text") && !given.has("filter") && !given.has("from") {
                     (largest_topics(&visit))
                 } @else {
                     @match SearchQuery::parse(given, &visit.cluster) {
@@ -107,6 +110,14 @@ fn form(visit: &Visit) -> Markup {
                 }
                 label.check { input type="checkbox" name="regex" checked[given.has("regex")]; "Regex" }
                 label.check { input type="checkbox" name="raw" checked[given.has("raw")]; "Ignore schemas" }
+            }
+            div.expressions {
+                (field("Filter on fields (jq)", html! {
+                    input name="filter" value=(given.text("filter")) placeholder=(FILTER_EXAMPLE) spellcheck="false";
+                }))
+                (field("Fields as columns", html! {
+                    input name="columns" value=(given.text("columns")) placeholder=(COLUMNS_EXAMPLE) spellcheck="false";
+                }))
                 button.primary type="submit" { "Show" }
             }
         }
@@ -135,7 +146,6 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
     let given = &visit.given;
     let is_live = query.start == ScanStart::Live;
     let events = given.url("/messages/stream", &[]);
-    let more = LIMITS.into_iter().find(|limit| *limit > query.limit).filter(|_| !is_live);
     html! {
         section.card #results data-search=(events) data-limit=(query.limit) data-live[is_live] {
             div.search-bar {
@@ -148,20 +158,18 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
             }
             div #search-notices .banner aria-live="polite" {}
             div.record-heading aria-hidden="true" {
-                span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
-            }
-            div #records {}
-            @if let Some(limit) = more {
-                p.omitted #more hidden {
-                    a.button href=(given.url("/messages", &[("limit", &limit.to_string())])) {
-                        "Show up to " (number(limit))
+                span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" }
+                span.cells {
+                    @if query.columns.is_empty() { span { "Value" } }
+                    @for column in &query.columns {
+                        span { @for part in column.title.split_inclusive('.') { (part) wbr; } }
                     }
                 }
             }
-            @if let Some(address) = looser_search(given) {
-                p.omitted #looser hidden {
-                    a href=(address) { "Search again, ignoring case and the spaces around the text" }
-                }
+            div #records {}
+            @if !is_live { (pager(given, query)) }
+            @if let Some((address, label)) = looser_search(given) {
+                p.omitted #looser hidden { a href=(address) { (label) } }
             }
             p.note { "Records of open and aborted transactions are marked. An export has them without a mark." }
             @if let Some(text) = query.command(given, &visit.console.options) {
@@ -171,12 +179,38 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
     }
 }
 
-/// Returns the address of a search that may find what this one does not.
-fn looser_search(given: &Parameters) -> Option<String> {
+/// Returns the links to other pages of records. The script shows those that apply once the search has ended.
+fn pager(given: &Parameters, query: &SearchQuery) -> Markup {
+    let larger = LIMITS.into_iter().find(|limit| *limit > query.limit);
+    let first = given.url("/messages", &[("after", ""), ("listed", "")]);
+    html! {
+        nav.pager aria-label="Pages" {
+            @if !query.page.is_first() { a.button href=(first) { "First page" } }
+            a.button #next hidden { "Next page" }
+            @if let Some(limit) = larger {
+                a.button #more hidden href=(given.url("/messages", &[("limit", &limit.to_string())])) {
+                    "Show up to " (number(limit))
+                }
+            }
+            span #no-next hidden {
+                "There are more records, but in too many partitions for a next page. Choose a partition, or export them."
+            }
+        }
+    }
+}
+
+/// Returns the address of a search that may find what this one does not, and the text of its link.
+fn looser_search(given: &Parameters) -> Option<(String, &'static str)> {
     let text = given.text("text");
     let trimmed = text.trim();
+    if FieldFilter::resembles(trimmed) && !given.has("filter") {
+        let address = given.url("/messages", &[("text", ""), ("filter", trimmed)]);
+        return Some((address, "Search again, with the text as a filter on fields"));
+    }
+
     let differs = text != trimmed || !given.has("ignore-case") && text.contains(char::is_alphabetic);
-    (differs && !trimmed.is_empty()).then(|| given.url("/messages", &[("text", trimmed), ("ignore-case", "on")]))
+    let address = given.url("/messages", &[("text", trimmed), ("ignore-case", "on")]);
+    (differs && !trimmed.is_empty()).then_some((address, "Search again, ignoring case and the spaces around the text"))
 }
 
 fn admit(visit: &Visit) -> Result<(SearchQuery, OwnedSemaphorePermit), String> {
@@ -218,7 +252,7 @@ pub(crate) async fn stream(visit: Visit) -> Response {
 
 async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     let started_at = time::now();
-    let mut ranking = Ranking::new(query);
+    let mut ranking = Ranking::new(query.start, query.limit);
     let mut scan = Box::pin(Scan::open(visit.console.monitor.clone(), query)).await;
     let mut sent_at = started_at;
     let mut is_first = true;
@@ -234,9 +268,11 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
             continue;
         }
         let hits: Vec<(Rank, String)> = ranking.take_new();
+        let next_address = if next.is_none() { next_page(&visit.given, query, &scan, &ranking) } else { None };
         let data = json!({
-            "hits": hits, "progress": scan.progress(), "done": next.is_none(), "full": ranking.is_full(),
-            "status": status(query, &scan, ranking.count(), next.is_none().then(|| started_at.elapsed())),
+            "hits": hits, "progress": scan.progress(), "done": next.is_none(),
+            "more": ranking.has_more(), "next": next_address,
+            "status": status(query, &scan, &ranking, next.is_none().then(|| started_at.elapsed())),
             "found": found(query, &scan, ranking.count()),
             "notices": html! { @for notice in scan.notices.lines() { div.notice.bad { (notice) } } }.0,
         });
@@ -248,24 +284,50 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     }
 }
 
+/// Returns the address of the next page, unless there is none or it would be too long.
+fn next_page(given: &Parameters, query: &SearchQuery, scan: &Scan, ranking: &Ranking<String>) -> Option<String> {
+    if !ranking.has_more() {
+        return None;
+    }
+
+    // The partitions that this page does not list must start on the next one where they did on this one.
+    let mut after = query.page.text_after(scan.origins.iter().cloned().chain(ranking.listed()));
+    if after.is_none() && query.start == ScanStart::Newest {
+        // The next page may then have new records, but it skips none.
+        after = query.page.text_after(ranking.listed());
+    }
+    let start_time = match query.start {
+        // An age would mean a later time by then.
+        ScanStart::Time(start) => time::format_wall(start.0),
+        _ => String::new(),
+    };
+    let listed = (query.listed + ranking.count()).to_string();
+    Some(given.url("/messages", &[("after", &after?), ("listed", &listed), ("time", &start_time)]))
+}
+
 /// Says what a search has found so far. The page keeps this when the user stops the search.
 fn found(query: &SearchQuery, scan: &Scan, count: usize) -> String {
     let scanned = scan.records as usize;
+    let scope = if query.page.is_first() { "" } else { " on this page" };
     match (query.start, &query.filter) {
         (ScanStart::Live, _) => format!("{} since the start", counted(scanned, "new record")),
-        (_, None) => counted(count, "record"),
-        (_, Some(_)) => format!("{} in {} ({})", number(count), counted(scanned, "record"), format::bytes(scan.bytes)),
+        (_, None) => format!("{}{scope}", counted(count, "record")),
+        (_, Some(_)) => {
+            format!("{}{scope} in {} ({})", number(count), counted(scanned, "record"), format::bytes(scan.bytes))
+        }
     }
 }
 
 /// Describes a search, which has ended if it is known how long it `took`.
-fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>) -> String {
+fn status(query: &SearchQuery, scan: &Scan, ranking: &Ranking<String>, took: Option<Duration>) -> String {
+    let count = ranking.count();
     let records = counted(count, "record");
     let is_full = count >= query.limit;
     let found = found(query, scan, count);
     let end = if query.start == ScanStart::Newest { "newest" } else { "first" };
     match (query.start, &query.filter, took) {
         (ScanStart::Live, ..) => format!("Live: {found}"),
+        (_, _, Some(_)) if !query.page.is_first() => later_page_status(query, ranking),
         (_, None, None) => format!("Reading: {found}"),
         (_, None, Some(_)) if is_full => format!("The {end} {records}"),
         (_, None, Some(_)) => records,
@@ -275,12 +337,26 @@ fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>
     }
 }
 
-/// Exports every record that matches, in the order of each partition.
+/// Says which records a page after the first one lists. Only the last page knows their total.
+fn later_page_status(query: &SearchQuery, ranking: &Ranking<String>) -> String {
+    if ranking.count() == 0 {
+        return "No more records".to_owned();
+    }
+
+    let noun = if query.filter.is_some() { "Matches" } else { "Records" };
+    let first = number(query.listed + 1);
+    let last = number(query.listed + ranking.count());
+    let total = if ranking.has_more() { String::new() } else { format!(" of {last}") };
+    format!("{noun} {first} to {last}{total}")
+}
+
+/// Exports the records of all pages, in the order of each partition.
 pub(crate) async fn export(visit: Visit) -> Response {
     let (mut query, permit) = match admit(&visit) {
         Ok(admitted) => admitted,
         Err(reason) => return (StatusCode::UNPROCESSABLE_ENTITY, reason).into_response(),
     };
+    query.page = PageStart::default();
     if matches!(query.start, ScanStart::Newest | ScanStart::Live) {
         query.start = ScanStart::Oldest;
     }
