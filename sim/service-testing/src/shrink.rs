@@ -83,12 +83,14 @@ fn with_less_in_each_round(base: &Scenario) -> Vec<Scenario> {
         .collect()
 }
 
-/// Returns whether a candidate lacks the hold that waits for one of its faults. The fault may still come first in a
-/// few runs in a row, but a test that depends on that can pass without a fix.
+/// Returns whether a candidate ends a process without the hold that has kept it in the middle of its work. The end may
+/// still come first in a few runs in a row, but a test that depends on that can pass without a fix.
 fn leaves_to_race(base: &Scenario, candidate: &Scenario) -> bool {
-    let is_hold = |step: &&TimelineStep| step.fault == Some(FaultKind::HoldRequests) && step.until.is_some();
-    let mut removed = base.timeline.iter().filter(is_hold).filter(|hold| !candidate.timeline.contains(hold));
-    removed.any(|hold| candidate.timeline.iter().any(|step| step.when == hold.until && step.round() == hold.round()))
+    let ends_process =
+        |step: &TimelineStep| matches!(step.fault, Some(FaultKind::ClientKill | FaultKind::ClientRestart));
+    let holds = base.timeline.iter().filter(|step| step.fault == Some(FaultKind::HoldRequests));
+    let mut removed = holds.filter(|hold| !candidate.timeline.contains(hold));
+    removed.any(|hold| candidate.timeline.iter().any(|step| ends_process(step) && step.round() == hold.round()))
 }
 
 fn halve_input(scenario: &mut Scenario) {
