@@ -14,6 +14,7 @@ OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 # With PGO=1, `release` and the targets that need it build a profile-guided server.
 PROFILE_GUIDED = $(filter-out 0,$(PGO))
+REFUSE_PGO = $(if $(PROFILE_GUIDED),$(error the static program and the image have no profile-guided build: leave PGO=1 out))
 # Every development target selects the same packages and features, so that all of them share one build.
 DEVELOPMENT = --workspace
 # This package depends on all others, so selecting it as well gives any package the features of that build.
@@ -212,12 +213,14 @@ release: ## Build the fully optimised server for production, without the simulat
 
 # Without a dynamic linker getrandom cannot look up the C library's function, and would need /dev/urandom.
 static: ## Build a statically linked release, at target/gregor-static
+	$(REFUSE_PGO)
 	RUSTFLAGS='-C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"' $(CARGO) build --release -p gregor --target $(STATIC)
 	packaging/strip target/$(STATIC)/release/gregor target/gregor-static
 	@if target/gregor-static --version | grep -q simulator; then echo "the simulator leaked into target/gregor-static"; exit 1; fi
 	@if readelf -d target/gregor-static | grep -q NEEDED; then echo "target/gregor-static needs shared libraries"; exit 1; fi
 
 image: ## Build the container image gregor
+	$(REFUSE_PGO)
 	packaging/compose/check
 	docker build -f packaging/docker/Dockerfile -t gregor .
 

@@ -24,7 +24,11 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - run: make dist
+      # The training of a profile-guided build needs Linux.
+      - if: runner.os == 'Linux'
+        run: rustup component add llvm-tools && make dist PGO=1
+      - if: runner.os != 'Linux'
+        run: make dist
       - uses: actions/upload-artifact@v4
         with:
           name: built-archive-${{ matrix.runner }}

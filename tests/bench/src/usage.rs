@@ -35,12 +35,23 @@ pub fn thread_cpu_seconds(threads: &[u32]) -> Result<f64> {
     Ok(nanoseconds as f64 / 1e9)
 }
 
-/// Returns the CPU seconds of all processes, and those that a hypervisor has given to other machines.
+/// Returns the CPU seconds of all processes, without the interrupts that ran in them.
 pub fn machine_cpu_seconds() -> Result<f64> {
-    const USER_NICE_SYSTEM_STEAL: [usize; 4] = [1, 2, 3, 8];
+    const USER_NICE_SYSTEM: [usize; 3] = [1, 2, 3];
+    machine_seconds(&USER_NICE_SYSTEM)
+}
+
+/// Returns the CPU seconds that a hypervisor has given to other machines while this one had work.
+pub fn stolen_cpu_seconds() -> Result<f64> {
+    const STEAL: [usize; 1] = [8];
+    machine_seconds(&STEAL)
+}
+
+/// Returns the sum of some columns of the first line of `/proc/stat`.
+fn machine_seconds(columns: &[usize]) -> Result<f64> {
     let text = fs::read_to_string("/proc/stat")?;
     let fields: Vec<&str> = text.split_whitespace().take(9).collect();
-    let ticks = USER_NICE_SYSTEM_STEAL.iter().map(|at| fields[*at].parse::<f64>()).sum::<Result<f64, _>>()?;
+    let ticks = columns.iter().map(|at| fields[*at].parse::<f64>()).sum::<Result<f64, _>>()?;
     Ok(ticks / sysconf(SysconfVar::CLK_TCK)?.context("the length of a clock tick is unknown")? as f64)
 }
 

@@ -39,7 +39,7 @@ pub struct Measurement {
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub compiler_cpu_seconds: f64,
-    /// The CPU time of everything but the nodes and the load generator.
+    /// The CPU time of everything but the nodes and the load generator, including other virtual machines.
     pub other_cpu_seconds: f64,
     #[serde(skip)]
     pub counts: Option<Counts>,
@@ -175,7 +175,7 @@ impl Trial<'_> {
             p50_ms: latency_ms(0.5),
             p99_ms: latency_ms(0.99),
             compiler_cpu_seconds: after.compilers - before.compilers,
-            other_cpu_seconds: after.other - before.other,
+            other_cpu_seconds: after.others_since(&before),
             counts,
         })
     }
@@ -185,7 +185,8 @@ impl Trial<'_> {
 struct CpuSeconds {
     nodes: f64,
     compilers: f64,
-    other: f64,
+    other_processes: f64,
+    stolen: f64,
 }
 
 impl CpuSeconds {
@@ -193,6 +194,29 @@ impl CpuSeconds {
         let processes = cluster.cpu_seconds()?;
         let compilers = usage::thread_cpu_seconds(compiler_threads)?;
         let own = usage::cpu_time(process::id())?.as_secs_f64();
-        Ok(Self { nodes: processes - compilers, compilers, other: usage::machine_cpu_seconds()? - processes - own })
+        let other_processes = usage::machine_cpu_seconds()? - processes - own;
+        Ok(Self { nodes: processes - compilers, compilers, other_processes, stolen: usage::stolen_cpu_seconds()? })
+    }
+
+    /// Returns the time that has gone to other processes and machines.
+    fn others_since(&self, before: &Self) -> f64 {
+        // Many kernels count interrupts in the time of a process, but not in the sum of all processes. Under network
+        // load, that makes this difference negative, which must not offset the stolen time.
+        let other_processes = (self.other_processes - before.other_processes).max(0.0);
+        other_processes + self.stolen - before.stolen
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupts_do_not_hide_stolen_time() {
+        let before = CpuSeconds { nodes: 1.0, compilers: 0.0, other_processes: 100.0, stolen: 10.0 };
+        let after = |other_processes| CpuSeconds { other_processes, stolen: 10.5, ..before };
+
+        assert_eq!(after(99.5).others_since(&before), 0.5);
+        assert_eq!(after(102.0).others_since(&before), 2.5);
     }
 }
