@@ -207,7 +207,7 @@ soak: release ## Look for lost records and leaks under transactions, churn and k
 
 ##@ Releases
 
-release: ## Build the fully optimised server for production, without the simulator, at target/gregor; PGO=1
+release: ## Build the optimised server, without the simulator, at target/gregor; PGO=1 makes it profile-guided
 	$(if $(PROFILE_GUIDED),CARGO='$(CARGO)' packaging/pgo,$(CARGO) build --release)
 	packaging/strip target/release/gregor target/gregor
 

@@ -29,6 +29,12 @@ jobs:
         run: rustup component add llvm-tools && make dist PGO=1
       - if: runner.os != 'Linux'
         run: make dist
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: training-${{ matrix.runner }}
+          path: target/pgo/training
+          if-no-files-found: ignore
       - uses: actions/upload-artifact@v4
         with:
           name: built-archive-${{ matrix.runner }}
