@@ -11,7 +11,7 @@ pub struct SimulationHooks {
     pub emit: fn(&dyn Event),
     /// Returns whether the `buggify!` site with this name fires now.
     pub buggify: fn(&'static str) -> bool,
-    /// Counts a hit of the coverage point or enabled mutant with this name.
+    /// Counts a hit of the coverage point, mark or enabled mutant with this name.
     pub count_reached: fn(&'static str),
     /// Counts that the mutant with this id yielded a different value than the correct code.
     pub count_diverged: fn(&'static str),

@@ -1,4 +1,4 @@
-//! Instrumentation for simulation testing: coverage points, rare behavior injection, mutants and typed events.
+//! Instrumentation for simulation testing: coverage points, marks, rare behavior injection, mutants and events.
 //!
 //! This crate does no I/O and depends on no executor, so a pure state machine can use it. The simulator installs its
 //! hooks on the thread of a run. On any other thread, coverage points do nothing and `buggify!` never fires. A build

@@ -1,7 +1,7 @@
-//! Instrumentation macros for simulation testing: coverage points, rare behavior injection and mutants.
+//! Instrumentation macros for simulation testing: coverage points, marks, rare behavior injection and mutants.
 //!
-//! Each macro (`sometimes!`, `reachable!`, `buggify!`, `mutated!`) has two definitions. With the simulator, it
-//! registers its name at link time; without the simulator, it compiles to nothing.
+//! Each macro (`sometimes!`, `reachable!`, `mark!`, `buggify!`, `mutated!`) has two definitions. With the simulator,
+//! it registers its name at link time; without the simulator, it compiles to nothing.
 
 /// Registers a macro call site at link time, so that a sweep can report the sites that it never reached.
 #[cfg(feature = "simulation")]
@@ -55,6 +55,35 @@ macro_rules! reachable {
 #[macro_export]
 macro_rules! reachable {
     ($name:literal) => {{}};
+}
+
+/// Declares a mark: the branch that a scenario was written to test, or with a condition, the case within a branch.
+///
+/// A scenario that names the mark in `marks` fails if its run does not reach it. Unlike a coverage point, a sweep need
+/// not reach it. The idea is from TigerBeetle's `marks.zig`.
+#[cfg(feature = "simulation")]
+#[macro_export]
+macro_rules! mark {
+    ($name:literal) => {{
+        $crate::sites::__reached($crate::__site!(Mark, $name));
+    }};
+    ($condition:expr, $name:literal) => {{
+        if $condition {
+            $crate::mark!($name);
+        }
+    }};
+}
+
+/// Declares a mark; a no-op in a build without the simulator.
+#[cfg(not(feature = "simulation"))]
+#[macro_export]
+macro_rules! mark {
+    ($name:literal) => {{}};
+    ($condition:expr, $name:literal) => {{
+        if false {
+            let _: bool = $condition;
+        }
+    }};
 }
 
 /// Returns whether to take a rare but legal code path. If the run enables buggify, each named site is active in a

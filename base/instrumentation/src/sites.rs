@@ -9,13 +9,15 @@ pub enum SiteKind {
     Sometimes,
     /// `reachable!`: a line that some run of a sweep must reach.
     Reachable,
+    /// `mark!`: a line that the scenarios which name it must reach.
+    Mark,
     /// `buggify!`: a rare but legal code path.
     Buggify,
     /// `mutated!`: an injected bug that a run can enable.
     Mutant,
 }
 
-/// An instrumentation site: one call of `sometimes!`, `reachable!`, `buggify!` or `mutated!`.
+/// An instrumentation site: one call of `sometimes!`, `reachable!`, `mark!`, `buggify!` or `mutated!`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Site {
     /// The macro that declared the site.

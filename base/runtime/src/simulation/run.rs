@@ -79,8 +79,8 @@ pub struct SimOutcome<T> {
     pub steps: u64,
     /// The scenario's return value, or the reason why it did not return.
     pub result: Result<T, SimFailure>,
-    /// The hit counts, by name, of `sometimes!` and `reachable!` sites, of `buggify!` sites that fired, and of the
-    /// enabled mutant.
+    /// The hit counts, by name, of `sometimes!`, `reachable!` and `mark!` sites, of `buggify!` sites that fired, and of
+    /// the enabled mutant.
     pub reached: SortedMap<&'static str, u64>,
     /// The number of times each mutant yielded a different value than the correct code.
     pub diverged: SortedMap<&'static str, u64>,
