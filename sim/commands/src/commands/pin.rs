@@ -135,7 +135,7 @@ impl PinArgs {
             println!("A minimized scenario can pass after a partial fix. Keep the original in CI too, or pin its run.");
         }
         if is_builtin {
-            println!("Run `make bless` to build it into gregor and to record its event log.");
+            println!("Run `make build` to build it into gregor.");
         }
         if is_builtin && scenario.pins.is_empty() {
             println!("It pins no mutant, so no check will notice if it stops exercising the bug.");

@@ -136,7 +136,7 @@ fn print_summary(pins: &[PinSearch]) -> ExitCode {
     let left = pins.len() - holding - repaired;
     println!("\npins: {holding} ok, {repaired} repinned, {left} not repaired");
     if repaired > 0 {
-        println!("run `make bless` to rebuild and to record the expected output");
+        println!("run `make bless` to rebuild, and to renew the hashes and snapshots that depend on a seed");
     }
     for PinSearch { source, .. } in with(Some(SeedVerdict::FailsWithoutMutant)) {
         println!("\nFAIL {source} fails without a mutant: fix that failure first");
