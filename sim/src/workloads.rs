@@ -470,6 +470,10 @@ impl ClientSpec {
         };
         let spec = self.clone();
         let record = Box::new(move || {
+            runtime::mark!(
+                spec.workload.kind() == WorkloadKind::Internal(InternalKind::Tenant) && spec.pending.has_sends(),
+                "a tenant stops for good while it waits for an acknowledgement"
+            );
             spec.pending.abandon();
             spec.emit_reader(ReaderAction::Departed);
             current.store(NO_PROCESS, Ordering::Relaxed);

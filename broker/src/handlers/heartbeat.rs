@@ -34,7 +34,10 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let error = match committed(&services, pending).await {
-            Err(ErrorCode::CoordinatorLoadInProgress) if !is_loading => ErrorCode::CoordinatorNotAvailable,
+            Err(ErrorCode::CoordinatorLoadInProgress) if !is_loading => {
+                runtime::mark!("a stalled disk keeps a heartbeat from the coordinator");
+                ErrorCode::CoordinatorNotAvailable
+            }
             Ok(Ok(())) | Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
             Ok(Err(error)) | Err(error) => error,
         };

@@ -248,6 +248,10 @@ impl Runner {
             if clock::now() >= deadline {
                 return Err(self.blame_stall(stalled).map(|why| format!("{why}{suffix}")));
             }
+            runtime::mark!(
+                clock::now() >= began_at + PROGRESS_TIMEOUT + self.allowance(),
+                "a client gets its metadata age to find added partitions"
+            );
             self.tick_or_fail(SimTime::NEVER, String::new).await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
@@ -511,6 +515,7 @@ impl Runner {
         let id = corrupt.broker.0;
         self.stop_node(id).await?;
         corrupt.correct();
+        runtime::mark!("the operator corrects the topic id of a leader's log");
         self.cluster.start(id);
         Ok(true)
     }
@@ -584,6 +589,10 @@ impl Runner {
         }
         let mut nodes = self.cluster.nodes().into_iter().filter(remains);
         let behind = nodes.find(|id| !ledger.metadata.has_all_metadata(BrokerId(*id)));
+        runtime::mark!(
+            behind.is_some_and(|id| ledger.metadata.applied_by(BrokerId(id), false) > ledger.metadata.image.offset()),
+            "recovery waits for a broker that is ahead of a restored quorum"
+        );
         behind.map(|id| format!("node {id} has not caught up with the metadata log"))
     }
 

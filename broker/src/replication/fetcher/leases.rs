@@ -30,6 +30,7 @@ impl Fetcher {
                 let partition = PartitionIndex(data.partition_index);
                 let tp = TopicPartition { topic_id, partition };
                 if data.error_code == NOT_READ.code() {
+                    runtime::mark!("a follower keeps its lease as it is after an unread fetch");
                     committed.remove(&tp);
                     self.followed.on_not_read(&tp);
                     continue;

@@ -175,6 +175,10 @@ impl RecordFilter {
         let is_mapped = header.last_offset() <= map.latest() && outcome != Some(Outcome::Unknown);
         let needs_horizon = runtime::mutated!("tombstone-never-expires", tombstones && is_mapped, false)
             || (can_discard && header.is_control());
+        runtime::mark!(
+            !self.expires && tombstones && needs_horizon && header.delete_horizon().is_none(),
+            "a tombstone gets no delete horizon while expiry is suspended"
+        );
         let horizon = (self.expires && needs_horizon && header.delete_horizon().is_none())
             .then(|| WallMillis(self.now.0.saturating_add(self.delete_retention_ms)));
         if count == kept.len() && horizon.is_none() {

@@ -52,6 +52,10 @@ impl LogLoader {
         // An operator who removes files by age removes this one too. So does a full truncation.
         let is_removed = !self.disk.exists(&format!("{}/{EPOCHS_FILE}", self.directory));
         let may_be_truncated = bases.is_empty() || self.has(Marker::Truncated(Offset::ZERO));
+        runtime::mark!(
+            !is_removed && !may_be_truncated && bases[0] > self.log_start_offset,
+            "a log with a corrupt epoch checkpoint starts at its first segment"
+        );
         (is_removed && !may_be_truncated).then_some(self.log_start_offset)
     }
 }

@@ -132,6 +132,10 @@ impl CommitTracker {
         (offsets, left_out)
     }
 
+    fn has_acknowledged_after(&self, commit: &Commit) -> bool {
+        self.acknowledged.values().any(|newest| *newest > commit.number)
+    }
+
     fn acknowledge(&mut self, commit: &Commit, sent: OffsetMap) {
         self.acknowledged.extend(sent.into_keys().map(|partition| (partition, commit.number)));
     }
@@ -317,7 +321,13 @@ impl Shared {
         loop {
             let error = match time::timeout_at(deadline, self.commit_once(&commit)).await {
                 Ok(Err(error)) if error.is_retriable() && time::now() < deadline => error,
-                Ok(outcome) => return outcome,
+                Ok(outcome) => {
+                    runtime::mark!(
+                        outcome.is_ok() && self.state.lock().group().commits.has_acknowledged_after(&commit),
+                        "a commit succeeds because a later one has replaced it"
+                    );
+                    return outcome;
+                }
                 Err(_) => return Err(last.unwrap_or_else(|| timeout_error(&commit))),
             };
             failures = failures.saturating_add(1);
@@ -410,6 +420,7 @@ fn sender(group: &super::GroupContext, commit: &Commit) -> Result<ConsumerGroupM
             && membership.session().incarnation() == *incarnation
             && owned.is_subset(membership.owned()))
     {
+        runtime::mark!(membership.is_stable(), "a member that has rejoined fails a commit from before");
         return Err(CommitError::NotMember);
     }
     if membership.is_stable() || !membership.is_subscribed() {

@@ -98,6 +98,7 @@ fn change_isr(
     // After a restore, a deposed leader could remove its successor before that reports the restore. The leader repeats
     // its proposal until the member has sent a heartbeat or is fenced.
     if state.isr.iter().any(|member| !isr.contains(member) && sessions.may_have_newer_metadata(*member)) {
+        runtime::mark!("an ISR shrink waits for a member that may have newer metadata");
         return ErrorCode::RequestTimedOut;
     }
     let is_shrink = state.isr.iter().any(|member| !isr.contains(member));

@@ -22,10 +22,12 @@ use causes::ErrorResponse;
 use collections::SortedMap;
 use protocol::{
     api,
+    error_code::ErrorCode,
     ids::{Sequence, TopicPartition},
     record_batch::BatchHeader,
     transaction::ProducerIdAndEpoch,
 };
+use table::Cause;
 
 /// Detects error codes that nothing justifies.
 pub const INVARIANT: Invariant = Invariant {
@@ -76,6 +78,14 @@ impl Check for ErrorsAreJustified {
             let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
             match table::causes(code).iter().find(|cause| error.has(**cause)) {
                 Some(cause) => {
+                    runtime::mark!(
+                        code == ErrorCode::ConcurrentTransactions && *cause == Cause::FormerLeader,
+                        "a deposed coordinator reports a concurrent transaction"
+                    );
+                    runtime::mark!(
+                        code == ErrorCode::CoordinatorNotAvailable && *cause == Cause::FormerLeader,
+                        "a former coordinator returns COORDINATOR_NOT_AVAILABLE"
+                    );
                     if let Some(exemption) = error.exemption(*cause) {
                         ledger.exemptions.grant(exemption);
                     }

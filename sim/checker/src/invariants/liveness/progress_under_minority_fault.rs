@@ -145,8 +145,13 @@ impl Check for ProgressUnderMinorityFault {
         if let AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) =
             observed.event
         {
-            for flow in self.waiting.keys() {
+            for (flow, records) in &self.waiting {
                 if ledger.availability().waits_for_session_expiry(flow.0, BrokerId(*broker), observed.at) {
+                    let first_failed = self.failing.get(flow).map(|(first, _)| first);
+                    runtime::mark!(
+                        records.values().chain(first_failed).any(|sent_at| observed.at > *sent_at + STALL_MAX),
+                        "the loss of another controller prolongs a long wait for a failover"
+                    );
                     self.progress_at.insert(*flow, observed.at);
                 }
             }

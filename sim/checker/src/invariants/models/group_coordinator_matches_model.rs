@@ -572,7 +572,12 @@ impl ReferenceModel for GroupCoordinators {
                         shard.group_mut(id).classic.learn(fact, &first_poll.before.classic);
                     }
                 }
-                (_, None) => {}
+                (_, None) => {
+                    runtime::mark!(
+                        may_be_unserved && served.is(&[api::HEARTBEAT]),
+                        "a coordinator that has not loaded its groups accepts a heartbeat"
+                    );
+                }
             }
         }
         Ok(())

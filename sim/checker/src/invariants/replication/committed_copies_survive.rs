@@ -142,6 +142,10 @@ impl CommittedCopiesSurvive {
         let was_out_of_reach = self.passed_over.contains(&(broker, tp))
             || self.lost_before_restore.get(&(broker, tp)).is_some_and(|batches| batches.contains(&lost));
         if is_quarantined && was_out_of_reach && ledger.exemptions.grant(Exemption::QuarantinedCopy) {
+            runtime::mark!(
+                !self.passed_over.contains(&(broker, tp)),
+                "a replica quarantines lost records that its backup has returned"
+            );
             return Ok(());
         }
         let cause = match self.losses.get(&(leader, tp)) {

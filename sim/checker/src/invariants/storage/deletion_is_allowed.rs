@@ -264,7 +264,9 @@ impl DeletionIsAllowed {
             let committed = ledger.committed.get(tp).and_then(|committed| committed.log.at(*offset));
             own.zip(committed).is_some_and(|(own, committed)| own.leader_epoch < committed.leader_epoch)
         };
-        let to = kept.range(..to).map(|(offset, _)| *offset).find(is_diverged).unwrap_or(to);
+        let diverged_from = kept.range(..to).map(|(offset, _)| *offset).find(is_diverged);
+        runtime::mark!(diverged_from.is_some(), "a diverged replica deletes offsets that newer records have reused");
+        let to = diverged_from.unwrap_or(to);
         let rest = kept.split_off(&to);
         let mut deleted = std::mem::replace(kept, rest);
         // The age of a segment is that of the records which compaction has left in it.

@@ -11,7 +11,7 @@ use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::{
     config::{TopicConfig, broker_keys},
-    record::Record,
+    record::{ConfigResource, Record},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::time::Duration;
@@ -143,6 +143,11 @@ impl OpenLogs {
                 .unwrap_or_else(|| TopicConfig::resolve(&ledger.metadata.image, properties, &topic.name));
             let lead = self.timestamp_leads.get(&tp).copied().unwrap_or_default();
             if replica.synced < replica.log_end_offset {
+                let own_config = ConfigResource::Broker(Some(broker));
+                runtime::mark!(
+                    ledger.metadata.image.configs.get(&own_config, "log.flush.interval.ms").is_some(),
+                    "the deadline of a flush follows a broker's own dynamic config"
+                );
                 add("flushed its log", replica.synced, SimTime::START, config_span(config.flush_ms) + TICK);
                 let interval_ms = properties.value(broker_keys::GREGOR_LOG_BACKGROUND_FLUSH_INTERVAL_MS.in_millis());
                 if interval_ms > 0 {
