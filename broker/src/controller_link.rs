@@ -302,6 +302,7 @@ impl ControllerLink {
         self.discovered.send_replace(Some(leader));
         let active = self.state.lock().active.clone();
         if let Some(active) = active.filter(|active| active.is_replaced_by(leader)) {
+            runtime::mark!(active.id == leader.id, "broker drops its connection to a controller that leads again");
             self.abandon(&active);
         }
     }

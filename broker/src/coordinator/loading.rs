@@ -70,9 +70,14 @@ pub(super) async fn load<S: CoordinatorShard>(
                 return Err(ShardLoadError::Unreadable);
             }
         };
+        let unverified_end = slice.next_offset;
         let checked = partition.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.read())).await;
         match checked {
             Ok((Ok(()), Ok((bytes, next_offset)))) => {
+                runtime::mark!(
+                    next_offset < unverified_end,
+                    "coordinator resumes its load below the next header's base offset"
+                );
                 offset = next_offset;
                 skipped += replay::<S>(&bytes, &mut loader);
                 reads += 1;

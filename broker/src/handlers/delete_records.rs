@@ -118,6 +118,7 @@ async fn await_all(
         if !is_stored {
             // The log may have moved to another directory meanwhile.
             is_stored = covers(&Box::pin(services.partitions.checkpoint_log_starts(partition.directory())).await);
+            runtime::mark!(is_stored, "DeleteRecords stores the log start in the log's new directory");
         }
         let waited = if let Err(error) = tiered {
             Err(error)

@@ -61,6 +61,7 @@ impl CoordinatorShard for HostedShares {
             end,
             stored: shares.stored().into(),
         });
+        runtime::mark!(end > Offset::ZERO, "share coordinator loads records");
         let image = partitions.context().image.get();
         let tombstones = shares.remove_topics(&|id| image.topic(id).is_none());
         let snapshot_at = clock.now.plus(config.cold_interval_ms);

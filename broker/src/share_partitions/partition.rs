@@ -175,6 +175,10 @@ impl SharePartition {
         if leader_epoch > delivery.latest_leader_epoch.next() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        runtime::mark!(
+            leader_epoch > delivery.latest_leader_epoch,
+            "a share partition outlives a new leader epoch of the same broker"
+        );
         delivery.latest_leader_epoch = leader_epoch;
         Ok(())
     }

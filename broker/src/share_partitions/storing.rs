@@ -87,6 +87,10 @@ impl SharePartition {
 
     async fn load(&self, persister: &SharePersister) -> Result<StoredPosition, ErrorCode> {
         let ShareState { state_epoch, start_offset, batches, .. } = self.read(persister).await?;
+        runtime::mark!(
+            start_offset > Some(Offset::ZERO),
+            "a leader resumes a share partition after its finished records"
+        );
         let start_offset = match start_offset {
             Some(stored) => stored,
             None => {

@@ -52,6 +52,7 @@ fn choose(loads: &mut SortedMap<DirectoryId, usize>, image: &Image, broker_id: B
     let usable = broker.directories.iter().filter(|directory| !broker.cordoned.contains(directory));
     let load = |directory: &&DirectoryId| loads.get(*directory).copied().unwrap_or(0);
     let Some(least_loaded) = usable.min_by_key(load).copied() else { return DirectoryId::ZERO };
+    runtime::mark!(!broker.cordoned.is_empty(), "controller: placement leaves out a cordoned log directory");
     *loads.entry(least_loaded).or_default() += 1;
     least_loaded
 }

@@ -123,6 +123,10 @@ impl<'a> ChangeBuilder<'a> {
             }
             _ => self.last_known_elr(&elr),
         };
+        runtime::mark!(
+            matches!(elected, ElectionResult::Unclean(_)) && self.has_compared_members && !last_known_elr.is_empty(),
+            "controller: unclean recovery keeps the LastKnownELR"
+        );
         PartitionImage {
             replicas: self.replicas,
             adding_replicas: self.adding_replicas,

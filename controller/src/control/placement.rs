@@ -48,6 +48,10 @@ pub(super) fn usable_brokers(image: &Image) -> Vec<UsableBroker> {
     let staying = image.brokers().filter(|(_, broker)| {
         !broker.controlled_shutdown || runtime::mutated!("stopped-broker-gets-no-replica", broker.fenced, false)
     });
+    runtime::mark!(
+        image.brokers().any(|(_, broker)| broker.is_cordoned()),
+        "controller: placement leaves out a cordoned broker"
+    );
     let usable = staying.filter(|(_, broker)| !broker.is_cordoned());
     usable.map(|(id, broker)| UsableBroker { id, rack: broker.rack.clone(), fenced: broker.fenced }).collect()
 }

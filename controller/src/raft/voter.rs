@@ -326,7 +326,13 @@ impl LocalVoter {
         let logged = last.and_then(|last| id_in(Members::of_dynamic(&StoredMembership::new(None, last))?));
         let recorded = self.identity.contents().map(|identity| identity.directory_id);
         match logged.filter(|_| self.is_voting()).or(recorded).or_else(|| id_in(self.quorum.first_members())) {
-            Some(known) if known != own.directory_id => Err(RaftStartError::OtherDirectoryId { known }),
+            Some(known) if known != own.directory_id => {
+                runtime::mark!(
+                    id_in(self.quorum.first_members()) != Some(known),
+                    "controller: a voter that joined later has a wrong directory id"
+                );
+                Err(RaftStartError::OtherDirectoryId { known })
+            }
             _ => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! The application behind a consumer: it takes its `processing_time` for each record, and gives up when it has not
 //! caught up in time at the end of the run.
 
-use super::{ClientSpec, emit_polled};
+use super::{CATCH_UP_TIMEOUT, ClientSpec, emit_polled};
 use client::{ConsumerRecord, consumer::Consumer};
 use runtime::{
     sync::Shutdown,
@@ -37,7 +37,12 @@ impl RecordProcessor {
 
     /// Returns the end of the time to catch up, which starts with the first call.
     pub(super) fn gives_up_at(&self) -> Instant {
-        *self.gives_up_at.get_or_init(|| time::now() + self.catch_up_timeout)
+        let gives_up_at = *self.gives_up_at.get_or_init(|| time::now() + self.catch_up_timeout);
+        runtime::mark!(
+            time::now() + self.catch_up_timeout > gives_up_at + CATCH_UP_TIMEOUT,
+            "consumer needs the scenario's timeouts to catch up"
+        );
+        gives_up_at
     }
 
     /// Processes the records of one poll, and records each in the history once it is done. If it gives up, it moves the

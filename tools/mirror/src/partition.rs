@@ -242,6 +242,7 @@ impl PartitionCopy {
         if !is_first_copy && !keeps_no_more && !is_accepted {
             return Err(StopReason::Overtaken(end));
         }
+        runtime::mark!(end > Offset::ZERO, "mirror goes on at the source's start, which has passed its copy");
         self.step = NextStep::LeadIn(mutated!("mirror-starts-after-source", log_start, log_start.plus(1)));
         let first_missed = self.missed.as_ref().map_or(end, |missed| missed.start);
         self.missed = Some(first_missed..log_start);

@@ -130,6 +130,10 @@ impl CopyContext {
             }
             _ => {
                 let current = self.source.cached_topic(&topic.source)?;
+                runtime::mark!(
+                    current.topic_id != topic.origin.topic_id,
+                    "copier finds that its source topic was recreated"
+                );
                 (current.topic_id != topic.origin.topic_id).then_some(StopReason::Recreated)
             }
         }

@@ -218,6 +218,10 @@ impl ClassicGroup {
         at: Timestamps,
         out: &mut Effects<DelayedResponse>,
     ) {
+        instrumentation::mark!(
+            matches!(self.state, ClassicGroupState::CompletingRebalance),
+            "static member is replaced before the leader's SyncGroup"
+        );
         let old_leader = self.leader.clone().unwrap_or_default();
         let may_skip_assignment = request.may_skip_assignment;
         self.fence(old, out);

@@ -271,6 +271,17 @@ impl StreamsDraft<'_> {
             empty_since: None,
         };
         if has_member_changed || self.state.group.as_ref() != Some(&value) {
+            instrumentation::mark!(
+                self.state
+                    .group
+                    .as_ref()
+                    .is_some_and(|old| old.validated_topology.is_some() && old.metadata_hash != value.metadata_hash),
+                "streams group with tasks rebalances for a change of its topics"
+            );
+            instrumentation::mark!(
+                self.state.group.as_ref().is_some_and(|old| old.assignment_configs != value.assignment_configs),
+                "streams group rebalances for a change of the assignor's settings"
+            );
             value.epoch = value.epoch.next();
             self.add(StreamsRecord::Group(Some(value)));
         }

@@ -97,6 +97,7 @@ impl Replica {
         }
         // The copier moves the offsets of groups up to the start that it is told, so no guess will do.
         if self.log_start_offset().is_none() {
+            runtime::mark!("leader of a tiered mirror rejects a copier until it has the manifest");
             return Err(AppendRejection::StartUnknown);
         }
         self.state.check_append(true).map(drop)

@@ -13,12 +13,12 @@ use crate::partition::isr::{IsrProposal, IsrResponse};
 use crate::partition::state::{ReplicaEffects, RoleTransition};
 use crate::partition::update::PartitionUpdate;
 use collections::SortedSet;
-use protocol::ids::{BrokerId, LeaderEpoch};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use runtime::sync::oneshot;
 use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::SyncTask;
+use storage::{LogConfig, SyncTask};
 
 /// The effect of a metadata update on the replica's role.
 pub enum UpdateResult {
@@ -207,6 +207,12 @@ impl Replica {
     /// The caller must re-evaluate the high watermark.
     fn store_config(&mut self, config: ReplicaConfig) {
         self.throttled = config.throttled;
+        runtime::mark!(
+            self.log.config().retention_ms < config.log.retention_ms
+                && config.log.retention_ms == LogConfig::default().retention_ms
+                && self.state.local_start_offset() > Offset::ZERO,
+            "a log that has deleted records returns to the default retention"
+        );
         self.log.set_config(config.log);
         self.state.set_min_insync_replicas(config.min_insync_replicas);
     }

@@ -80,6 +80,7 @@ impl<T> DiskLock<T> {
         {
             let now = time::now();
             *lock(&self.injected.last_stall) = Some(now..now + duration);
+            crate::mark!("a replica stalls just as a task locks it");
         }
     }
 

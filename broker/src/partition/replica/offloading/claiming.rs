@@ -8,7 +8,7 @@ use super::{BACKOFF_MIN, OffloadError, Offloader, Placement};
 use crate::remote_storage::{RemoteError, downloads::RemoteReader, ownership};
 use protocol::ids::{LeaderEpoch, Offset};
 use runtime::objects::{ObjectVersion, PutCondition};
-use runtime::{reachable, time};
+use runtime::{mark, reachable, time};
 use std::sync::Arc;
 use storage::remote::{ClaimDecision, Claimant, Manifest, ObjectId, RemoteObject};
 use storage::{ProducerState, StrayKind};
@@ -53,13 +53,22 @@ impl Offloader {
         }
         if let ClaimDecision::Restart(from) = decision {
             self.restart_log(placement, &manifest, from).await?;
+            mark!("a leader that lacks records continues after the remote tier");
         }
         if is_usable && !serves_at_once {
             self.serve(placement, &manifest)?;
         }
+        mark!(
+            claimant.may_lack_records && claimant.local.offsets.start > manifest.log_start_offset,
+            "an unclean leader's first records are only in the remote tier"
+        );
         self.lock()?.release_election();
 
         let version = claimed?;
+        runtime::mark!(
+            !is_known && claimant.log_start_offset > Offset::ZERO && claimant.leader_epoch > claimant.first_epoch,
+            "a later leader writes the first manifest of a log with deleted records"
+        );
         self.lock()?.on_manifest_written(manifest);
         self.claim = Some(version);
         self.list_again_soon();

@@ -190,6 +190,14 @@ impl ReferenceModel for RecordDeletions {
         let mut deletions = deletions.iter();
         for topic in &response.topics {
             for (result, deletion) in topic.partitions.iter().zip(&mut deletions) {
+                runtime::mark!(
+                    result.error_code == 0
+                        && !deletion.was_tiered
+                        && deletion.target.is_some_and(
+                            |(tp, offset)| ledger.is_tiered(tp) && ledger.objects.highest_start(tp) < offset
+                        ),
+                    "a deletion from before tiered storage succeeds without a manifest"
+                );
                 let compared = deletion.compare(ErrorCode::from_wire(result.error_code), Offset(result.low_watermark));
                 compared
                     .map_err(|what| format!("returns for {}-{} {what}", topic.name.as_str(), result.partition_index))?;
