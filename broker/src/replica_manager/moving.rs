@@ -37,7 +37,7 @@ use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{DirectoryId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Stalled;
-use runtime::{rand, reachable, sometimes, task, time};
+use runtime::{mark, rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -329,6 +329,7 @@ impl ReplicaManager {
             // The report of an earlier move must not arrive after this swap.
             self.await_assignment(partition, to, progress).await?;
             while !self.begin_swap(tp, progress) {
+                mark!("a move waits for an earlier one to remove its old log");
                 time::sleep(POLL_INTERVAL).await;
                 progress.check(partition)?;
             }

@@ -5,12 +5,13 @@
 
 use super::{ADMIN_TIMEOUT, ClientSpec, LATE_REQUEST_MAX, setup};
 use client::{
+    ClientError,
     admin::Admin,
     cluster::Cluster,
     producer::{Producer, ProducerOptions, ProducerRecord},
 };
 use protocol::ids::PartitionIndex;
-use runtime::time;
+use runtime::{mark, time};
 use scenario::InternalWorkload;
 use std::time::Duration;
 
@@ -50,7 +51,12 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &Internal
         while time::now() < until && !stopping.is_requested() {
             let record = ProducerRecord::value(b"of one life only".to_vec());
             // The outcome of the send is ignored.
-            drop(producer.enqueue(&topic.name, partitions.next(), record).await);
+            if let Err(error) = producer.enqueue(&topic.name, partitions.next(), record).await {
+                mark!(
+                    matches!(error.cause, ClientError::UnknownTopic { .. }),
+                    "the recreating client gives up a send to its deleted topic"
+                );
+            }
             runtime::select! {
                 () = stopping.requested() => break,
                 () = time::sleep(pause) => {}

@@ -6,7 +6,7 @@
 use super::{SimCluster, SkipReason};
 use crate::event::{Budget, ClusterEvent};
 use protocol::ids::BrokerId;
-use runtime::{observe, simulation};
+use runtime::{mark, observe, simulation};
 
 impl SimCluster {
     /// Permanently removes nodes until the cluster could not tolerate losing another one. The seed determines which
@@ -20,6 +20,8 @@ impl SimCluster {
         for id in nodes[first..].iter().chain(&nodes[..first]).copied() {
             if self.tolerates_loss_of(id, impaired) {
                 self.remove(id);
+            } else {
+                mark!(self.tolerates_loss_of(id, &[]), "the final node loss spares the follower of an impaired leader");
             }
         }
     }

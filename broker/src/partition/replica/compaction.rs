@@ -12,11 +12,11 @@
 //!   Kafka has no such rule.
 
 use super::{Partition, Replica};
-use crate::clock::monotonic_now;
+use crate::clock::{monotonic_now, wall_now};
 use crate::event::ReplicaEvent;
 use protocol::ids::Offset;
 use protocol::internal::CompactionState;
-use runtime::{buggify, observe};
+use runtime::{buggify, mark, observe};
 use std::sync::Arc;
 use storage::{
     CleanError, CleanableRange, CleanedSegment, CleanerConfig, DeletedFiles, LogCompaction, LogError, SyncTask,
@@ -69,6 +69,12 @@ impl Replica {
     /// Returns the cleanable range of the log if compaction is due (`LogCleanerManager.grabFilthiestCompactedLog`).
     pub fn due_compaction(&self) -> Option<CleanableRange> {
         if !self.may_compact() {
+            mark!(
+                self.log
+                    .cleanable(self.state.high_watermark(), wall_now())
+                    .is_some_and(|it| it.is_due(self.log.config())),
+                "the cleaner skips a due log while it is copied"
+            );
             return None;
         }
         let cleanable = self.log.cleanable(self.state.high_watermark(), self.context.expiry.now())?;

@@ -86,6 +86,10 @@ impl FaultHistory {
             ClusterEvent::Started { broker } => {
                 for obstacle in &mut self.obstacles {
                     if obstacle.kind.pauses_node() && obstacle.nodes == [BrokerId(*broker)] {
+                        runtime::mark!(
+                            obstacle.ended_at == SimTime::NEVER,
+                            "a paused node starts again before its pause has ended"
+                        );
                         obstacle.kind = FaultKind::Restart;
                     }
                 }

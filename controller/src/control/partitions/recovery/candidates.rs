@@ -110,6 +110,10 @@ pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidat
     for candidate in candidates {
         let Some(log) = candidate.log else { continue };
         if longest.is_some_and(|longest| log != longest && !log.continues(longest)) {
+            runtime::mark!(
+                longest.is_some_and(|longest| log.end < longest.end && log.last_epoch > longest.last_epoch),
+                "unclean recovery passes over a shorter log with a later leader epoch"
+            );
             continue;
         }
         let is_better = best.is_none_or(|(best, best_log)| {

@@ -142,10 +142,12 @@ fn check_empty_batches(segments: &[Vec<u8>], clean: &Range<Offset>) -> Result<()
             *later += 1;
 
             let ends_segment = at + 1 == headers.len();
-            let is_first = at == 0 || header.base_offset == clean.start;
-            let may_start_epoch = is_first || headers[at - 1].leader_epoch != header.leader_epoch;
+            let may_start_epoch = at == 0 || headers[at - 1].leader_epoch != header.leader_epoch;
             if header.record_count == 0 && !is_recent && !ends_segment && !may_start_epoch {
-                return Err(format!("nothing needs the empty batch at offset {}", header.base_offset));
+                if header.base_offset != clean.start {
+                    return Err(format!("nothing needs the empty batch at offset {}", header.base_offset));
+                }
+                runtime::mark!("only the log start offset justifies an empty batch");
             }
         }
     }

@@ -47,6 +47,7 @@ impl Check for GroupsKeepTheirPartition {
                     observed.broker
                 ));
             }
+            runtime::mark!(known.len() > 1, "a group moves to the offsets topic of a restored quorum");
         }
         Ok(())
     }

@@ -106,6 +106,10 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
             ledger.nodes.replica(id, tp).map(|it| (it.log_start_offset, it.high_watermark, it.log_end_offset));
         let (start, high_watermark, end) = offsets.unwrap_or_default();
         // A log that restarts at an offset has its high watermark there, without an event.
+        runtime::mark!(
+            high_watermark < start && start == log.high_watermark && state.isr.contains(&id),
+            "a restarted log has its leader's high watermark without an event"
+        );
         let high_watermark = high_watermark.max(start);
         let (what, position) = match state.isr.contains(&id) {
             false if ledger.metadata.is_throttled() || !ledger.metadata.image.is_online(state, id) => continue,

@@ -27,6 +27,7 @@ use protocol::{
     api::{self, ApiKey},
     ids::{BrokerId, TopicPartition},
 };
+use scenario::fault::FaultKind;
 
 /// How soon a partition can serve a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +128,15 @@ impl Faulted<'_> {
     }
 
     fn may_keep_session(&self, broker: BrokerId) -> bool {
-        self.controller().map_or_else(|| self.may_reach_majority(broker), |active| self.may_reach(broker, active))
+        let Some(active) = self.controller() else { return self.may_reach_majority(broker) };
+        let is_reachable = self.may_reach(broker, active);
+        runtime::mark!(
+            !is_reachable
+                && !self.is_silent(broker)
+                && self.obstacles.iter().any(|it| it.kind == FaultKind::Restart && it.nodes == [active]),
+            "a cut link keeps a broker from a restarted active controller"
+        );
+        is_reachable
     }
 
     fn is_delayed(&self, node: BrokerId, key: ApiKey) -> bool {
@@ -391,7 +400,6 @@ mod tests {
     };
     use Impairment::{Cut, Delay, Link, Messages, Nodes};
     use metadata::{event::ControllerEvent, record::Record};
-    use scenario::fault::FaultKind;
 
     /// Broker 1 leads three replicas, of which two must be in sync. 101 is the active one of three controllers.
     fn under(faults: &[Impairment]) -> Fixture {

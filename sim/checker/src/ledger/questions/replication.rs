@@ -115,16 +115,26 @@ impl<'a> ReplicationView<'a> {
             return true;
         };
         let is_compacted = ledger.compaction.history(tp).is_some_and(|cleaned| cleaned.has_removals());
-        let supplies = |id: BrokerId, batch: &Batch| {
+        let has_intact = |id: BrokerId, batch: &Batch| {
             let is_intact = if is_compacted {
                 ledger.corruption.first_offset(id, tp).is_none() && state.isr.contains(&id)
             } else {
                 !ledger.corruption.is_corrupt_at(id, tp, batch.base_offset)
             };
-            self.can_supply(id, tp, batch, own) && is_intact
+            self.has_batch(id, tp, batch, own) && is_intact
         };
-        let is_replaceable =
-            |batch: &Batch| batch.end() <= own.log_start_offset || state.replicas.iter().any(|id| supplies(*id, batch));
+        let is_open = |id: BrokerId| ledger.nodes.replica(id, tp).is_some_and(|peer| !peer.is_closed);
+        let is_replaceable = |batch: &Batch| {
+            if batch.end() <= own.log_start_offset {
+                return true;
+            }
+            let has_source = state.replicas.iter().any(|id| is_open(*id) && has_intact(*id, batch));
+            runtime::mark!(
+                !has_source && !own.is_closed && state.replicas.iter().any(|id| has_intact(*id, batch)),
+                "a corrupt batch is intact only in a log that is not open"
+            );
+            has_source
+        };
 
         if own.is_closed && ledger.corruption.is_corrupt(broker, tp) {
             return own.log.between(own.log_start_offset, own.log_end_offset).iter().all(is_replaceable);
@@ -133,10 +143,9 @@ impl<'a> ReplicationView<'a> {
     }
 
     /// Returns whether a running broker has as much of a batch as the replica `to` needs.
-    fn can_supply(self, broker: BrokerId, tp: TopicPartition, batch: &Batch, to: &Replica) -> bool {
+    fn has_batch(self, broker: BrokerId, tp: TopicPartition, batch: &Batch, to: &Replica) -> bool {
         let has = |peer: &Replica| {
-            !peer.is_closed
-                && peer.log.at(batch.base_offset) == Some(batch)
+            peer.log.at(batch.base_offset) == Some(batch)
                 && peer.log_start_offset <= batch.base_offset.max(to.log_start_offset)
         };
         self.is_current(broker) && self.ledger.nodes.replica(broker, tp).is_some_and(has)

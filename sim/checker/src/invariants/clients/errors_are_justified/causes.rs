@@ -467,16 +467,26 @@ impl<'a> ErrorResponse<'a> {
         let is_rejoining = member.joining_until >= self.exchange.sent_at
             && self.exchange.generation() != Some(0)
             && self.assignments(group, id).any(|current| current.is_none());
-        let may_be_unlogged = member.is_classic && !member.has_synced;
-        member.has_left
+        let has_other_reason = member.has_left
             || is_rejoining
             || member.is_static
             || member.has_abandoned_join && ledger.now >= member.appeared_at + timeout
             || member.unsynced_since.is_some_and(|at| ledger.now >= at + timeout)
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
-            || member.confirmed_by != Some(self.exchange.broker)
-                && (may_be_unlogged || ledger.now >= leads_since + timeout)
-            || last.is_some_and(|current| !current.pending_revocation.is_empty())
+            || last.is_some_and(|current| !current.pending_revocation.is_empty());
+        if has_other_reason {
+            return true;
+        }
+
+        // A deposed coordinator renews no session at its successor.
+        let is_confirmed_elsewhere = member.confirmed_by != Some(self.exchange.broker);
+        let may_be_unlogged = member.is_classic && !member.has_synced;
+        let has_expired = ledger.now >= leads_since + timeout;
+        runtime::mark!(
+            is_confirmed_elsewhere && has_expired,
+            "only a deposed coordinator has confirmed an expired session"
+        );
+        is_confirmed_elsewhere && (may_be_unlogged || has_expired)
     }
 
     /// Returns the logged assignments of a member, latest first. `None` is its removal.
