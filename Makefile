@@ -37,7 +37,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
-	test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
+	test-sim-clusters test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-chart check-docs check-alerts deny scenarios sweep score mutants interop calibrate upgrade-test deb \
 	book testkit bench bench-partitions bench-cold-reads soak check-bench fmt fix bless verify clean
 
@@ -73,15 +73,19 @@ quick: ## Run the unit tests and tidy; ONLY=groups selects a crate, and ARGS=reb
 
 test: ## Run the everyday tests, which need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
 	$(CARGO) build $(DEVELOPMENT) --bins --tests --examples
-	@$(MAKE) --no-print-directory --jobs=3 --keep-going $(OUTPUT_SYNC) test-clusters test-crates test-examples
+	@$(MAKE) --no-print-directory --jobs=4 --keep-going $(OUTPUT_SYNC) test-clusters test-sim-clusters test-crates test-examples
 
-# The three parts of `test` run at once, and those that compute yield the CPU to the real clusters, which have timeouts.
+# The four parts of `test` run at once, and those that compute yield the CPU to the real clusters, which have timeouts.
 # `+` lets one part print as it runs; the others print when they end. Cargo has nothing to build, and needs no job slots.
 test-clusters:
 	MAKEFLAGS= $(CARGO) test -p gregor $(SAME_FEATURES) --test cluster --quiet
 
+# The few tests of real clusters that need gregor-sim. Two at a time add little to the load of the others.
+test-sim-clusters:
+	MAKEFLAGS= $(CARGO) test $(DEVELOPMENT) --test simulator --quiet -- real_clusters:: --test-threads=2
+
 test-crates:
-	+MAKEFLAGS= nice -n 5 $(CARGO) test $(DEVELOPMENT) --exclude gregor --no-fail-fast --quiet -- --skip slow::
+	+MAKEFLAGS= nice -n 5 $(CARGO) test $(DEVELOPMENT) --exclude gregor --no-fail-fast --quiet -- --skip slow:: --skip real_clusters::
 
 test-examples:
 	nice $(GREGOR) sim run examples/ci/scenarios

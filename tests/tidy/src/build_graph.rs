@@ -1,13 +1,18 @@
 //! Checks what Cargo builds for production, for development and for a user of the client.
 
+use crate::manifests::crates;
+use crate::repository::{exists, read};
 use collections::SortedSet;
 use std::process::Command;
+use toml::{Table, Value};
 
 /// Returns a line with the name, version and features of each package that `cargo tree` lists with these arguments.
+///
+/// It may download packages, because a plain `cargo test` has not fetched those that only the simulator needs.
 fn packages(arguments: &str) -> SortedSet<String> {
     let output = Command::new(env!("CARGO"))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
-        .args(["tree", "--frozen", "--color=never", "--prefix=none", "--format={p} {f}"])
+        .args(["tree", "--locked", "--color=never", "--prefix=none", "--format={p} {f}"])
         .args(arguments.split(' '))
         .output()
         .expect("cargo runs");
@@ -54,6 +59,49 @@ fn tests_reuse_development_build() {
     let tests = packages("--workspace");
     let rebuilt: Vec<_> = build.difference(&tests).collect();
     assert!(rebuilt.is_empty(), "tests enable more features of {rebuilt:?}: enable them in Cargo.toml too");
+}
+
+#[test]
+fn plain_cargo_test_selects_all_tests_outside_sim() {
+    let root: Table = read("Cargo.toml").parse().unwrap();
+    let members = root["workspace"]["members"].as_array().unwrap();
+    let default_members = root["workspace"]["default-members"].as_array().unwrap();
+
+    for member in crates().iter().filter(|member| member.folder() != "sim") {
+        let directory = Value::from(member.directory.as_str());
+        if members.contains(&directory) && !default_members.contains(&directory) {
+            let setting = member.manifest.get("lib").and_then(|library| library.get("test"));
+            let has_tests = setting != Some(&Value::Boolean(false)) || exists(&format!("{}/tests", member.directory));
+            assert!(!has_tests, "add {directory} to default-members in Cargo.toml");
+        }
+    }
+}
+
+/// Otherwise `cargo test` would test other code than `make test`, and compile it again.
+#[test]
+fn plain_cargo_test_has_features_of_workspace() {
+    let plain = packages("--edges=normal,build,dev");
+    let workspace = packages("--workspace --edges=normal,build,dev");
+    let different: Vec<_> = plain.difference(&workspace).collect();
+    assert!(different.is_empty(), "the crates in sim/ enable more features of {different:?}");
+}
+
+/// Returns the packages for which a profile switches debug assertions on.
+fn packages_with_debug_assertions(profile: &Value) -> Vec<&str> {
+    let has_assertions = |settings: &Value| settings.get("debug-assertions") == Some(&Value::Boolean(true));
+    assert!(!has_assertions(profile), "a whole profile has debug assertions");
+
+    let packages = profile["package"].as_table().unwrap();
+    packages.iter().filter(|(_, settings)| has_assertions(settings)).map(|(name, _)| name.as_str()).collect()
+}
+
+#[test]
+fn openraft_checks_itself_in_development_and_simulator_but_not_in_release() {
+    let root: Table = read("Cargo.toml").parse().unwrap();
+    let profiles = &root["profile"];
+    assert_eq!(packages_with_debug_assertions(&profiles["dev"]), ["openraft", "validit"]);
+    assert_eq!(packages_with_debug_assertions(&profiles["simulator"]), ["openraft", "validit"]);
+    assert_eq!(packages_with_debug_assertions(&profiles["release"]), Vec::<&str>::new());
 }
 
 #[test]

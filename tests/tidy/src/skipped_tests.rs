@@ -6,7 +6,9 @@ use toml::Value;
 
 fn debug_assertions(files: &Files) -> Vec<String> {
     let users = files.iter().filter(|(_, text)| text.contains("debug_assert"));
-    users.map(|(path, _)| format!("{path}: no build has debug assertions: use assert! or COSTLY_CHECKS")).collect()
+    users
+        .map(|(path, _)| format!("{path}: our crates have no debug assertions: use assert! or COSTLY_CHECKS"))
+        .collect()
 }
 
 #[test]
@@ -17,7 +19,7 @@ fn sources_do_not_depend_on_debug_assertions() {
 #[test]
 fn assertion_check_rejects_only_debug_assertion() {
     let files = files_of(&[("a.rs", "debug_assert!(x);"), ("b.rs", "assert!(x);")]);
-    assert_eq!(debug_assertions(&files), ["a.rs: no build has debug assertions: use assert! or COSTLY_CHECKS"]);
+    assert_eq!(debug_assertions(&files), ["a.rs: our crates have no debug assertions: use assert! or COSTLY_CHECKS"]);
 }
 
 /// Returns the files of which Cargo makes a test program.

@@ -1,16 +1,18 @@
 //! Integration tests with real processes and sockets: leader failover under load, malformed requests, Kafka's tools and
-//! metrics. They mostly wait. Some need `gregor-sim` beside `gregor`, which a test of the whole workspace builds.
+//! metrics. They mostly wait. None may need `gregor-sim`, which `cargo test` does not build: those that do are in
+//! `sim/program/tests/simulator/real_clusters.rs`.
 
 #![allow(clippy::disallowed_methods, reason = "these tests use the real runtime")]
 
 use collections::SortedSet;
 use enemy::RequestFuzzer;
+use fixture::{TestCluster, free_ports, without_waiting};
 use std::{
     io::{Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
+    ops::Range,
     path::PathBuf,
-    process::{Command, Output, Stdio},
-    sync::Mutex,
+    process::{Command, Stdio},
     time::Duration,
 };
 use tempfile::TempDir;
@@ -24,8 +26,6 @@ mod background_flush;
 mod binary;
 #[path = "cluster/bit_flips.rs"]
 mod bit_flips;
-#[path = "cluster/delegation.rs"]
-mod delegation;
 #[path = "cluster/diagnostics.rs"]
 mod diagnostics;
 #[allow(dead_code, reason = "shared with the fuzzer in fuzz/")]
@@ -34,6 +34,8 @@ mod enemy;
 #[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../../base/protocol/tests/golden/files.rs"]
 mod files;
+#[path = "cluster/fixture.rs"]
+mod fixture;
 #[path = "cluster/flood.rs"]
 mod flood;
 #[path = "cluster/foreign_logs.rs"]
@@ -57,8 +59,6 @@ mod process;
 mod replica_tools;
 #[path = "cluster/restores.rs"]
 mod restores;
-#[path = "cluster/scenarios.rs"]
-mod scenarios;
 #[path = "cluster/schema_registry.rs"]
 mod schema_registry;
 #[path = "cluster/security.rs"]
@@ -71,8 +71,6 @@ mod supervision;
 mod terminal;
 #[path = "cluster/transactions.rs"]
 mod transactions;
-#[path = "cluster/tutorial.rs"]
-mod tutorial;
 #[path = "cluster/verify_transactions.rs"]
 mod verify_transactions;
 #[path = "cluster/versions.rs"]
@@ -86,20 +84,14 @@ const PARTIAL_REQUESTS: usize = 60;
 /// The limit on a node's peak resident memory under attack, in KiB.
 const RESIDENT_MAX_KIB: u64 = 200 << 10;
 
-/// A local cluster that is stopped and deleted on drop.
-struct TestCluster {
-    folder: PathBuf,
-    base_port: u16,
-    /// The temporary directory, unless the test owns it.
-    _temporary: Option<TempDir>,
+/// The range of the clusters' base ports. All their ports are below those that Linux gives to outgoing connections.
+const BASE_PORTS: Range<u16> = 12_000..27_000;
+
+fn gregor_path() -> PathBuf {
+    PathBuf::from(env!("CARGO_BIN_EXE_gregor"))
 }
 
 impl TestCluster {
-    /// Returns a guard for a cluster that the test starts itself, in a directory that outlives the guard.
-    fn at(folder: PathBuf, base_port: u16) -> Self {
-        Self { folder, base_port, _temporary: None }
-    }
-
     fn start(name: &str, nodes: u16) -> Self {
         Self::start_with(name, nodes, &[])
     }
@@ -117,14 +109,6 @@ impl TestCluster {
         let out = started.cluster(&[&["start", "-n", &nodes, "--base-port", &port], extra].concat());
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
         started
-    }
-
-    fn cluster(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
-        command.args(["cluster", "--dir"]).arg(&self.folder).args(arguments);
-        // A producer's setting, with which no node would start.
-        command.env("KAFKA_COMPRESSION_TYPE", "none");
-        command.output().expect("the binary runs")
     }
 
     fn address(&self) -> SocketAddr {
@@ -148,41 +132,8 @@ impl TestCluster {
     }
 }
 
-impl Drop for TestCluster {
-    fn drop(&mut self) {
-        self.cluster(&["stop"]);
-    }
-}
-
-/// Returns a command's output without the notices of what it waits for, which a slow machine may add to any command.
-fn without_waiting(output: &[u8]) -> String {
-    let output = String::from_utf8_lossy(output);
-    output.split_inclusive('\n').filter(|line| !line.starts_with("gregor: waiting: ")).collect()
-}
-
 fn first_column(table: &str) -> Vec<&str> {
     table.lines().filter_map(|line| line.split(' ').next()).collect()
-}
-
-/// The ports that tests have chosen. Tests run concurrently, and may bind them much later, or again after a restart.
-static CHOSEN_PORTS: Mutex<SortedSet<u16>> = Mutex::new(SortedSet::new());
-
-/// Returns a base port at which all ports of a cluster are free: each node's client, inter-broker, controller and HTTP
-/// ports, a dedicated controller's HTTP port, the listening ports 100 higher that nodes use behind a proxy, and the
-/// ports of the supervisor. Even a cluster of one broker may have three dedicated controllers.
-fn free_ports(nodes: u16) -> u16 {
-    let offsets = [-1i16, 0, 1, 99, 100, 101, 549, 550, 551, 552, 553];
-    let ports_at = |base: u16| {
-        (0..nodes.max(3))
-            .flat_map(move |node| offsets.map(|offset| (base + 1_000 * node).saturating_add_signed(offset)))
-    };
-    let mut chosen = CHOSEN_PORTS.lock().expect("the lock is not poisoned");
-    let is_free = |port: u16| !chosen.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
-    // All ports are below those that Linux gives to outgoing connections.
-    let mut candidates = (0..5_000).map(|at| 12_000 + ((std::process::id() + at) % 5_000) as u16 * 3);
-    let found = candidates.find(|base| ports_at(*base).all(is_free)).expect("some ports are free");
-    chosen.extend(ports_at(found));
-    found
 }
 
 #[test]

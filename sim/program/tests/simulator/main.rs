@@ -1,4 +1,5 @@
-//! End-to-end tests of the program `gregor-sim`, and the built-in scenarios. They mostly compute.
+//! End-to-end tests of the program `gregor-sim`, and the built-in scenarios. Apart from `real_clusters`, they
+//! mostly compute.
 
 #![allow(clippy::disallowed_methods, reason = "these tests use real files and processes")]
 
@@ -6,7 +7,9 @@ mod calibration;
 mod check;
 mod commands;
 mod cures;
+mod delegation;
 mod hashes;
+mod real_clusters;
 mod scenarios;
 mod search;
 
@@ -14,4 +17,11 @@ mod search;
 fn program() -> std::path::PathBuf {
     let tests = std::env::current_exe().expect("the test program has a path");
     tests.parent().expect("the test program is in the directory deps").with_file_name("gregor-sim")
+}
+
+/// Returns the path of `gregor`, which is beside `gregor-sim`. It belongs to another package.
+fn gregor_path() -> std::path::PathBuf {
+    let path = program().with_file_name("gregor");
+    assert!(path.is_file(), "{} is missing: run `make build` first", path.display());
+    path
 }

@@ -34,7 +34,6 @@ fn help_has_examples_for_every_command() {
         "mirror",
         "verify",
         "log",
-        "sim",
         "doctor",
         "test",
         "profile",
@@ -61,8 +60,6 @@ fn random_uuid_prints_unique_valid_cluster_ids() {
 fn invalid_command_prints_one_line_error() {
     for (arguments, expected) in [
         (&["server", "--config", "nowhere.properties"][..], "nowhere.properties does not exist"),
-        (&["sim", "replay", "nonsense"], "is not a run"),
-        (&["sim", "run", "no-such-scenario"], "there is no scenario"),
         (&["cluster", "--dir", "nowhere", "status"], "there is no cluster in nowhere"),
         (&["cluster", "--dir", "nowhere", "upgrade"], "there is no cluster in nowhere"),
         (&["produce", "orders", "--acks", "2"], "invalid --acks value '2': expected 0, 1 or all"),
@@ -73,6 +70,30 @@ fn invalid_command_prints_one_line_error() {
         assert!(output.contains(expected), "{arguments:?}: {output}");
         assert_eq!(output.trim_end().lines().count(), 1, "{output}");
     }
+}
+
+#[test]
+fn commands_say_what_to_run_when_simulator_is_missing() {
+    let program = env!("CARGO_BIN_EXE_gregor");
+    let folder = TestDir::new();
+    let alone = folder.path("gregor");
+    // macOS may kill a program whose hard link is removed. Linux may refuse to run a file that was just written.
+    match cfg!(target_os = "macos") {
+        true => std::fs::copy(program, &alone).map(drop).unwrap(),
+        false => std::fs::hard_link(program, &alone).unwrap(),
+    }
+    let run = |arguments: &str| Command::new(&alone).args(arguments.split(' ')).env("PATH", "").output().unwrap();
+
+    for arguments in ["sim list", "sim --help", "cluster run a.toml", "test --scenario a.toml -- true"] {
+        let out = run(arguments);
+        let error = text(&out.stderr);
+        assert_eq!(out.status.code(), Some(2), "{arguments}: {error}");
+        assert!(error.lines().count() == 1 && error.contains("`make build`"), "{arguments}: {error}");
+    }
+
+    let completion = run("completion bash");
+    assert!(completion.status.success(), "{}", text(&completion.stderr));
+    assert!(text(&completion.stdout).contains("--bootstrap"));
 }
 
 /// The expected output, in the format of `kafka-dump-log --print-data-log`.

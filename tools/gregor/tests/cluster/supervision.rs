@@ -2,36 +2,19 @@
 
 #![allow(clippy::unwrap_used, reason = "only tests call these functions")]
 
-use super::{TestCluster, free_ports};
+use super::fixture::{TestCluster, expect, free_ports, test_script};
 use rustix::process::{Pid, test_kill_process};
 use serde_json::Value;
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
     path::Path,
-    process::{Child, Command, Output, Stdio},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gregor");
-
-/// Asserts the exit code, and that standard output or standard error has `text`. Returns both.
-#[track_caller]
-fn expect(out: Output, code: i32, text: &str) -> String {
-    let all = String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned();
-    assert!(out.status.code() == Some(code) && all.contains(text), "expected {code} and {text}: {}\n{all}", out.status);
-    all
-}
-
-/// Runs a shell script under `gregor test`, in which `gregor` is the program under test.
-fn test_script(options: &[&str], script: &str) -> (Output, TempDir) {
-    let kept = TempDir::new().unwrap();
-    let script = format!("gregor() {{ \"$0\" \"$@\"; }}; set -e; {script}");
-    let mut command = Command::new(PROGRAM);
-    command.arg("test").args(options).args(["--", "sh", "-c", &script, PROGRAM]);
-    (command.env("TMPDIR", kept.path()).env("KAFKA_NODE_ID", "7").output().unwrap(), kept)
-}
 
 /// A process of `gregor test --serve`.
 struct Served {
@@ -185,37 +168,6 @@ fn verify_injects_and_ends_faults_of_network_and_of_all_nodes() {
     for line in [" (isolate)\n", "kill 1,2,3: ", "rolling-restart 1,2,3: "] {
         assert!(all.contains(line) && !all.contains(", 0 faults"), "{line} is not in:\n{all}");
     }
-}
-
-#[test]
-fn test_command_fails_and_keeps_logs_when_step_of_scenario_does_not_happen() {
-    let folder = TempDir::new().unwrap();
-    let file = folder.path().join("s.toml");
-    let step = |at| format!("{{ at = '{at}', fault = 'kill', node = 1 }}");
-    let timeline = format!("timeline = [{}, {}]", step("0s"), step("500s"));
-    let cluster = "cluster = { brokers = 1, defaults = 'gregor' }";
-    let text = format!("title = 't'\nduration = '600s'\n{timeline}\n{cluster}\n[[topic]]\nname = 'orders'\n");
-    std::fs::write(&file, text).unwrap();
-    let script = "while gregor topic list >/dev/null; do :; done";
-    let (out, kept) = test_script(&["--scenario", file.to_str().unwrap()], script);
-    let all = expect(out, 1, "did not happen: the command ended first");
-    assert!(all.contains("error: step 2 (") && !all.contains("step 1 ("), "{all}");
-    let logs = kept.path().read_dir().unwrap().next().unwrap().unwrap().path();
-    assert!(all.contains(logs.to_str().unwrap()) && logs.join("node-1.log").is_file(), "{all}");
-}
-
-#[test]
-#[cfg(target_os = "linux")]
-fn test_command_reports_step_that_is_in_progress_when_it_ends() {
-    let folder = TempDir::new().unwrap();
-    let file = folder.path().join("s.toml");
-    let lines = "timeline = [{ at = '300ms', restart = 1 }]\ncluster = { brokers = 1, defaults = 'gregor' }";
-    std::fs::write(&file, format!("title = 't'\nduration = '600s'\n{lines}\n[[topic]]\nname = 'orders'\n")).unwrap();
-    // A start waits for the lock of the node's log, which outlives the command. The node is not down, so the step
-    // must fail whichever comes first.
-    let script = "exec 9<\"$GREGOR_CLUSTER_DIR/node-1/server.log\"; flock 9; sleep 2 & sleep 1";
-    let (out, _kept) = test_script(&["--scenario", file.to_str().unwrap()], script);
-    expect(out, 1, "step 1 (restart of 1) did not happen");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Every command of a `console` block runs, and must succeed unless its comment says that it fails. If the block shows
 //! output, the command must print exactly that, apart from white space and with any text in the place of `...`.
 
-use super::without_waiting;
+use super::{fixture::without_waiting, gregor_path};
 use std::{
     fs,
     os::unix::process::CommandExt,
@@ -74,7 +74,8 @@ impl<'a> Terminal<'a> {
     /// Returns the exit code, and both output streams in the order in which they were written.
     fn run(&self, command: &str) -> (Option<i32>, String) {
         let command = command.replace("cluster start", &format!("cluster start --base-port {}", self.base_port));
-        let programs = Path::new(env!("CARGO_BIN_EXE_gregor")).parent().expect("the binary has a parent directory");
+        let gregor = gregor_path();
+        let programs = gregor.parent().expect("the binary has a parent directory");
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
         let group = i32::try_from(self.group_leader.id()).expect("a process id fits");
 

@@ -1,5 +1,6 @@
 //! `gregor cluster run`: scenarios on real processes.
 
+use super::gregor_path;
 use serde_json::Value;
 use std::process::Command;
 use tempfile::TempDir;
@@ -26,7 +27,7 @@ fn run_in(world: &str, lines: &str, arguments: &[&str]) -> (Option<i32>, String,
     let file = temporary.path().join("scenario.toml");
     std::fs::write(&file, format!("title = 't'\ncluster.defaults = 'gregor'\n{lines}\n{CLIENTS}"))
         .expect("the file is written");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
+    let mut command = Command::new(gregor_path());
     command.args([world, "run"]).arg(&file).args(arguments);
     // A failed run keeps the directories of its nodes.
     let out = command.current_dir(temporary.path()).env("TMPDIR", temporary.path()).output().expect("the binary runs");

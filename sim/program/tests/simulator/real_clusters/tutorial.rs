@@ -2,7 +2,10 @@
 //!
 //! The figures of simulated runs change with the code, so they are in `text` blocks, and the scenarios bound them.
 
-use super::{TestCluster, free_ports, terminal::Terminal};
+use super::{
+    fixture::{TestCluster, free_ports},
+    terminal::Terminal,
+};
 use std::{fs, path::Path};
 use tempfile::TempDir;
 
@@ -16,7 +19,7 @@ fn pages(contents: &str) -> Vec<&str> {
 fn commands_of_tutorial_print_what_it_shows() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let docs = repository.join("docs");
-    let pages = pages(include_str!("../../../../docs/SUMMARY.md"));
+    let pages = pages(include_str!("../../../../../docs/SUMMARY.md"));
     let chapters = fs::read_dir(docs.join("tutorial")).expect("the chapters are listed").count();
     assert_eq!(pages.len(), chapters + 1, "{pages:?}");
 
