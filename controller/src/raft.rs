@@ -22,6 +22,8 @@ mod peers;
 mod reconfiguration;
 mod reporting;
 mod state_machine;
+#[cfg(test)]
+mod storage_tests;
 mod types;
 mod voter;
 
