@@ -119,6 +119,10 @@ impl AlterPartitionManager {
         let field = response.unknown_tagged_fields.get(&MetadataCheckpoint::TAG);
         let checkpoint = field.and_then(|bytes| MetadataCheckpoint::decode(bytes));
         if checkpoint.is_some() || response.error_code == ErrorCode::OffsetOutOfRange.code() {
+            runtime::mark!(
+                checkpoint.is_none() && self.context.image.checkpoint_ahead().is_some(),
+                "a leader reports a lost ISR change that it knows only from a response"
+            );
             self.context.image.set_response_checkpoint(checkpoint);
         }
     }

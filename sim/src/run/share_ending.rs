@@ -55,11 +55,19 @@ impl Runner {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
         let slowest = self.scenario.share_workloads().map(|load| load.processing_time.0).max()?;
-        self.scenario.share_workloads().filter(|load| self.must_serve(load)).find_map(|load| {
+        self.scenario.share_workloads().find_map(|load| {
             let group = load.group();
             let topic = &load.topic;
             let (lag, idle) = *shared.causes.share_groups.get(group.as_str())?.endings.get(topic)?;
             let is_stuck = lag != Some(0) && idle > IDLE_MAX + self.allowance() / 2 + slowest;
+            runtime::mark!(
+                is_stuck && self.cluster.ledger().metadata.is_share_state_rolled_back(),
+                "a share group is stuck after a restore has removed its state"
+            );
+            if !self.must_serve(load) {
+                return None;
+            }
+
             let lag = lag.map_or("an unknown lag".into(), |lag| format!("lag {lag}"));
             let idle_s = in_seconds(idle);
             is_stuck.then(|| format!("share group {group} has {lag} in {topic}, after {idle_s:.0} s without progress"))

@@ -28,9 +28,10 @@ impl SimCluster {
 
     /// Returns whether every controller votes, and none is about to be removed.
     pub(super) fn has_all_voters(&self) -> bool {
-        self.voter_catching_up().is_none()
-            && !self.dynamic_quorum.has_removed_voter()
-            && self.ledger().quorum.leaving_voters().is_empty()
+        let all_vote = self.voter_catching_up().is_none() && !self.dynamic_quorum.has_removed_voter();
+        let is_one_leaving = !self.ledger().quorum.leaving_voters().is_empty();
+        runtime::mark!(all_vote && is_one_leaving, "a fault is withheld because the removal of a voter is in flight");
+        all_vote && !is_one_leaving
     }
 
     /// Returns whether the quorum can tolerate another change. A voter may need all other voters in order to catch up.

@@ -142,6 +142,10 @@ impl FutureLog<'_> {
             Step::Wait => return Ok(Some(RepairStatus::NoIntactCopy)),
         };
         sometimes!(source.broker != local, "a future log copied records from another replica");
+        runtime::mark!(
+            source.broker != local && from < source.compaction.expiry.below && !self.log.config().compacts,
+            "a repair copies past expired tombstones of a formerly compacted topic"
+        );
         if source.broker != local && self.partition.summary().throttled.follower {
             self.manager.context.throttles.followers.record(chunk.records.len() as u64, monotonic_now());
         }

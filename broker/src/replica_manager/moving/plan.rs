@@ -105,6 +105,7 @@ pub fn with_history(
     }
     let histories = lenders.iter().filter_map(|log| Some((log.epochs.last()?.0, &log.epochs)));
     let Some((last, epochs)) = histories.max_by_key(|(last, _)| *last) else { return Some(own.clone()) };
+    instrumentation::mark!(!own.damage.is_empty(), "a damaged log without leader epochs takes those of the leader");
     (*borrowed.get_or_insert(last) == last).then(|| LogDescription { epochs: epochs.clone(), ..own.clone() })
 }
 

@@ -159,6 +159,10 @@ impl Losses {
         let from = own.log_start_offset.min(committed.log.end());
         let lost: Vec<Batch> = own.log.between(from, to).iter().filter(is_lost).copied().collect();
         let Some(first) = lost.first().map(|batch| batch.base_offset) else { return to };
+        runtime::mark!(
+            first < own.log_start_offset,
+            "a replaced leader has deleted records that its successor never had"
+        );
         let followers = nodes.ids().filter(|id| committed.leader.is_none_or(|(leader, _)| leader != *id));
         let loss = self.partitions.entry(tp).or_default();
         loss.superseded.extend(followers);

@@ -181,10 +181,12 @@ fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
         }
 
         let first = open.first_offset();
+        let is_below_loss = (first.0..offset.0).any(|between| ledger.losses.is_lost(tp, Offset(between)));
         let holds_back = first == offset
-            || (first.0..offset.0).any(|between| ledger.losses.is_lost(tp, Offset(between)))
+            || is_below_loss
             || (first < offset && ledger.losses.has_lost_marker_above(tp, open, offset));
         if holds_back && ledger.excuses().has_producer_lost_state(open.producer().id) {
+            runtime::mark!(is_below_loss, "a group waits behind a transaction that hangs below lost records");
             return true;
         }
     }

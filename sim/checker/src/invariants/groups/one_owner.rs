@@ -142,7 +142,9 @@ impl OneOwner {
     ) -> bool {
         let Some(named) = self.owned[member].get(tp) else { return false };
         let assigned = assigned_topics(ledger, &member.group, &self.joined[member].0, tp).next();
-        topic().is_none_or(|topic| assigned.map(|(_, it)| it).or(*named) == Some(topic))
+        let is_same_topic = topic().is_none_or(|topic| assigned.map(|(_, it)| it).or(*named) == Some(topic));
+        runtime::mark!(!is_same_topic, "a member gets a recreated topic while another has the deleted one");
+        is_same_topic
     }
 
     /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its

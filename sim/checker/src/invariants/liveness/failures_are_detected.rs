@@ -63,9 +63,16 @@ impl Check for FailuresAreDetected {
         // A deposed leader may read a fetch long after the follower has caught up with its successor.
         if let AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) =
             observed.event
-            && ledger.metadata.image.partition(*partition).is_some_and(|state| state.leader == Some(observed.broker))
         {
-            self.fetches.insert((*partition, *follower), (*fetch_offset, None));
+            let replica = (*partition, *follower);
+            if ledger.metadata.image.partition(*partition).is_some_and(|state| state.leader == Some(observed.broker)) {
+                self.fetches.insert(replica, (*fetch_offset, None));
+            } else {
+                runtime::mark!(
+                    self.fetches.get(&replica).is_some_and(|(latest, _)| *fetch_offset < *latest),
+                    "a deposed leader reads a fetch that its follower has since passed"
+                );
+            }
         }
         if !self.schedule.is_due(ledger) {
             return Ok(());

@@ -62,6 +62,10 @@ impl Phase {
             if !parties.iter().all(|broker| has_known_leaders(ledger, *broker, [log, tp])) {
                 return None;
             }
+            runtime::mark!(
+                marked_at == SimTime::NEVER && is_overdue_behind_read_only_replica(ledger, tp, since),
+                "an overdue transaction waits for a read-only member of the ISR"
+            );
             since = since
                 .max(ledger.availability().committing_since(tp).min(marked_at))
                 .max(ledger.health.undisturbed_since(&parties));
@@ -74,6 +78,19 @@ impl Phase {
         let current = ledger.metadata.image.partition(log).map(|state| state.leader_epoch.0);
         self.markers.get(&tp).filter(|(_, epoch)| Some(epoch.0) == current).map_or(SimTime::NEVER, |(at, _)| *at)
     }
+}
+
+/// Returns whether only a read-only member of the ISR explains why a partition has not committed a marker in time.
+fn is_overdue_behind_read_only_replica(ledger: &Ledger, tp: TopicPartition, since: SimTime) -> bool {
+    let Some(state) = ledger.metadata.image.partition(tp) else { return false };
+    let is_read_only = |id: &BrokerId| ledger.nodes.replica(*id, tp).is_some_and(|replica| !replica.damaged.is_empty());
+    if !state.isr.iter().any(is_read_only) {
+        return false;
+    }
+
+    let writable_since = ledger.availability().writable_since(tp);
+    let undisturbed_since = ledger.health.undisturbed_since(&state.isr);
+    overdue(ledger, since.max(writable_since).max(undisturbed_since), Duration::ZERO).is_some()
 }
 
 /// Returns whether a broker has known the current leaders of these partitions for as long as a deadline's slack.

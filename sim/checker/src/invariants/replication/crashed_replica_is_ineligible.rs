@@ -74,6 +74,10 @@ impl CrashedReplicaIsIneligible {
         if self.excluded.get(&(*partition, *follower)) != Some(broker_epoch) {
             return;
         }
+        runtime::mark!(
+            ends_with_batch_at_log_start(ledger, *partition, *follower, leader),
+            "a crashed follower's last batch spans the log start offset of its leader"
+        );
         let high_watermark =
             ledger.nodes.replica(leader, *partition).map_or(Offset::ZERO, |replica| replica.high_watermark);
         let epoch_start = self.epoch_starts.get(&(*partition, leader)).copied().unwrap_or(Offset::ZERO);
@@ -81,6 +85,13 @@ impl CrashedReplicaIsIneligible {
             self.excluded.remove(&(*partition, *follower));
         }
     }
+}
+
+/// Returns whether the leader's log starts inside the last batch of the follower's log.
+fn ends_with_batch_at_log_start(ledger: &Ledger, tp: TopicPartition, follower: BrokerId, leader: BrokerId) -> bool {
+    let Some(start) = ledger.nodes.replica(leader, tp).map(|replica| replica.log_start_offset) else { return false };
+    let last = ledger.nodes.replica(follower, tp).and_then(|replica| replica.log.all().last());
+    last.is_some_and(|batch| batch.base_offset < start && start < batch.end())
 }
 
 impl Check for CrashedReplicaIsIneligible {

@@ -101,7 +101,10 @@ impl Check for HighWatermarkIsCovered {
 /// A replaced leader may count a fetch from before the follower truncated for an uncleanly elected one.
 fn is_lost_to_successor(ledger: &Ledger, tp: TopicPartition, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
     let latest = ledger.committed.get(tp).and_then(|committed| committed.leader);
-    latest.is_some_and(|(_, latest)| leader_epoch < latest) && ledger.excuses().covers_offset(tp, offset)
+    let is_replaced = latest.is_some_and(|(_, latest)| leader_epoch < latest);
+    let is_lost = is_replaced && ledger.excuses().covers_offset(tp, offset);
+    runtime::mark!(is_lost, "a replaced leader counts a fetch from before its follower truncated");
+    is_lost
 }
 
 fn within_log(

@@ -99,6 +99,10 @@ impl CopiesMissNoDeletion {
             let is_last_of_key = history.unknown == 0 && visible.next().is_some_and(|(last, _)| *last == removed);
             if !is_last_of_key {
                 // This cleaner may have had a later record of the key, which replaces the earlier values too.
+                runtime::mark!(
+                    self.expired.get(&(tp, removed)).is_some_and(|values| !values.is_empty()),
+                    "a cleaner replaces a tombstone that had expired on another replica"
+                );
                 self.expired.remove(&(tp, removed));
                 continue;
             }
