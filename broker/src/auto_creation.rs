@@ -29,6 +29,8 @@ use std::{sync::Arc, time::Duration};
 
 /// The CreateTopics version sent to the controller.
 const VERSION: i16 = 7;
+/// The partition count or replication factor in CreateTopics that selects the controller's default (KIP-464).
+const CONTROLLER_DEFAULT: i16 = -1;
 /// How long a request waits for an internal topic to be created.
 const INTERNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The least time that the controller gets for a request.
@@ -62,8 +64,11 @@ impl AutoTopicCreation {
         }
     }
 
-    /// Creates the topics with the broker's default partition count and replication factor, and waits until the
-    /// metadata has all of them or the deadline passes. Failures are only logged; the caller checks the metadata.
+    /// Creates the topics, and waits until the metadata has all of them or the deadline passes. Failures are only
+    /// logged; the caller checks the metadata.
+    ///
+    /// `num.partitions` and `default.replication.factor` each come from this broker if it sets the key, and otherwise
+    /// from the active controller, as in Kafka since 4.3 (KAFKA-19655).
     pub(crate) async fn create(&self, context: &RequestContext, names: Vec<String>, deadline: Instant) {
         self.create_for(Some(context), names, deadline).await;
     }
@@ -119,8 +124,8 @@ async fn request(
         name if client.is_none() => dead_letter_topic(name),
         name => CreatableTopic::default()
             .with_name(topic_name(name))
-            .with_num_partitions(server_config.num_partitions)
-            .with_replication_factor(server_config.default_replication_factor),
+            .with_num_partitions(server_config.num_partitions.unwrap_or(CONTROLLER_DEFAULT.into()))
+            .with_replication_factor(server_config.default_replication_factor.unwrap_or(CONTROLLER_DEFAULT)),
     };
     let topics = names.iter().map(topic).collect();
     send(owner, client, topics, deadline).await.is_ok_and(|rejected| rejected.is_empty())
@@ -226,8 +231,8 @@ fn dead_letter_topic(name: &str) -> CreatableTopic {
     ];
     CreatableTopic::default()
         .with_name(topic_name(name))
-        .with_num_partitions(-1)
-        .with_replication_factor(-1)
+        .with_num_partitions(CONTROLLER_DEFAULT.into())
+        .with_replication_factor(CONTROLLER_DEFAULT)
         .with_configs(configs)
 }
 

@@ -4,7 +4,7 @@
 
 use collections::SortedMap;
 use metadata::{
-    config::{Properties, broker_keys},
+    config::{BrokerKey, Properties, broker_keys},
     image::supported_metadata_versions,
     record::FeatureRange,
 };
@@ -50,10 +50,10 @@ pub struct BrokerConfig {
 pub struct ServerConfig {
     /// `auto.create.topics.enable`
     pub auto_create_topics: bool,
-    /// `num.partitions`: the partition count of a topic that is created without one.
-    pub num_partitions: i32,
-    /// `default.replication.factor`: the replica count of a topic that is created without one.
-    pub default_replication_factor: i16,
+    /// `num.partitions`, if it is set: the partition count of a topic that this broker creates automatically.
+    pub num_partitions: Option<i32>,
+    /// `default.replication.factor`, if it is set: the replica count of such a topic.
+    pub default_replication_factor: Option<i16>,
     /// `fetch.max.bytes`: caps the `max_bytes` of every Fetch request.
     pub fetch_bytes_max: usize,
     /// `max.incremental.fetch.session.cache.slots`
@@ -83,11 +83,12 @@ pub struct ServerConfig {
 impl ServerConfig {
     /// Reads the values from the static broker configuration.
     pub fn new(properties: &Properties) -> Self {
+        let if_set = |key: BrokerKey<i32>| properties.get(key.name()).map(|_| properties.value(key));
         Self {
             auto_create_topics: properties.value(broker_keys::AUTO_CREATE_TOPICS_ENABLE),
-            num_partitions: properties.value(broker_keys::NUM_PARTITIONS),
-            default_replication_factor: i16::try_from(properties.value(broker_keys::DEFAULT_REPLICATION_FACTOR))
-                .unwrap_or(i16::MAX),
+            num_partitions: if_set(broker_keys::NUM_PARTITIONS),
+            default_replication_factor: if_set(broker_keys::DEFAULT_REPLICATION_FACTOR)
+                .map(|factor| i16::try_from(factor).unwrap_or(i16::MAX)),
             fetch_bytes_max: properties.value(broker_keys::FETCH_MAX_BYTES),
             fetch_session_slots: properties.value(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
             has_rack_aware_selector: properties

@@ -124,6 +124,43 @@ fn metadata_auto_creates_topic_once_and_only_when_allowed() {
     });
 }
 
+/// Kafka's `AutoTopicCreationTest`.
+#[test]
+fn auto_created_topic_takes_each_default_from_controller_unless_broker_sets_it() {
+    const PARTITIONS: &str = "num.partitions";
+    const REPLICAS: &str = "default.replication.factor";
+    const OF_CONTROLLERS: &[(&str, &str)] = &[(PARTITIONS, "5"), (REPLICAS, "2")];
+
+    let created_by = |of_brokers: &'static [(&'static str, &'static str)]| {
+        run(3, move || async move {
+            let mut cluster = Cluster::start(3);
+            cluster.await_brokers().await;
+            for id in 1..=3 {
+                cluster.stop(id).await;
+                cluster.boot_with(id, of_brokers, OF_CONTROLLERS);
+                cluster.await_start(id).await;
+                cluster.await_brokers().await;
+            }
+
+            let connection = Cluster::connect(1).await;
+            let topic = MetadataRequestTopic::default().with_name(Some(topic_name("wanted")));
+            let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+            let request = request.with_allow_auto_topic_creation(true);
+            let mut partitions = Vec::new();
+            eventually("the topic", async || {
+                partitions = connection.call_at(12, &request).await.unwrap().topics[0].partitions.clone();
+                !partitions.is_empty()
+            })
+            .await;
+            (partitions.len(), partitions[0].replica_nodes.len())
+        })
+    };
+    assert_eq!(created_by(&[]), (5, 2));
+    assert_eq!(created_by(&[(PARTITIONS, "1")]), (1, 2));
+    assert_eq!(created_by(&[(REPLICAS, "1")]), (5, 1));
+    assert_eq!(created_by(&[(PARTITIONS, "2"), (REPLICAS, "3")]), (2, 3));
+}
+
 #[test]
 fn describe_configs_returns_only_local_broker_configs() {
     run(4, || async {

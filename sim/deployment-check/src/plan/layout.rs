@@ -19,6 +19,8 @@ const EXAMPLE_TOPIC: &str = "orders";
 const PARTITIONS_MAX: i32 = 100_000;
 /// The first version whose new clusters have eligible leader replicas (KIP-966).
 pub(crate) const FIRST_WITH_ELR: KafkaVersion = KafkaVersion::new(4, 1);
+/// The first version whose brokers leave the defaults of a topic to the controller, unless they set them (KAFKA-19655).
+const FIRST_WITH_CONTROLLER_DEFAULTS: KafkaVersion = KafkaVersion::new(4, 3);
 /// The starts of the server properties whose value on the controllers decides. For all others, the brokers' does.
 const CONTROLLER_PREFIXES: [&str; 6] =
     ["auto.leader.", "broker.session.", "controller.quorum.", "leader.imbalance.", "metadata.log.", "unclean."];
@@ -108,6 +110,7 @@ impl Layout {
             assume_sound_cluster(&mut deployment, options.shape, &mut assumptions);
         }
         shape::complete(&mut deployment, options, &mut assumptions)?;
+        inherit_topic_defaults(&mut deployment, &product);
 
         let mut stand_ins = StandIns::new(&deployment, &options.accept);
         stand_ins.apply_to_servers(&mut deployment);
@@ -420,6 +423,26 @@ fn assume_sound_cluster(deployment: &mut Deployment, stated: StatedShape, assump
     assumptions.push(Assumption::new(format!(
         "No input configures the brokers, so they have {DEFAULT_REPLICAS}={replicas} and {MIN_ISR}={min_isr}."
     )));
+}
+
+/// Gives a broker that does not set a default of new topics the lowest value of the controllers, any of which can be
+/// the active one.
+fn inherit_topic_defaults(deployment: &mut Deployment, product: &ClusterSpec) {
+    if product.defaults == Defaults::Kafka && product.kafka_version() < FIRST_WITH_CONTROLLER_DEFAULTS {
+        return;
+    }
+    for key in [DEFAULT_REPLICAS, broker_keys::NUM_PARTITIONS.name()] {
+        if deployment.config.contains_key(key) {
+            continue;
+        }
+        // A controller without the key has the lowest value, which a broker without it has too.
+        let stated: Option<Vec<&Setting>> = deployment.controllers().map(|node| node.config.get(key)).collect();
+        let lowest = stated.into_iter().flatten().min_by_key(|setting| setting.value.trim().parse::<i32>().ok());
+        let Some(lowest) = lowest.cloned() else { continue };
+        for node in deployment.nodes.iter_mut().filter(|node| node.is_broker) {
+            node.config.entry(key.into()).or_insert_with(|| lowest.clone());
+        }
+    }
 }
 
 /// Makes a property one of all nodes if the nodes whose value decides agree on it. Incidents and advice see only those.

@@ -50,10 +50,10 @@ enum Command {
     Create {
         /// Topic name
         name: String,
-        /// Number of partitions; -1 uses the broker's num.partitions
+        /// Number of partitions; -1 uses the controller's num.partitions
         #[arg(long, short, value_name = "COUNT", default_value_t = -1, allow_negative_numbers = true)]
         partitions: i32,
-        /// Replication factor; -1 uses the broker's default.replication.factor
+        /// Replication factor; -1 uses the controller's default.replication.factor
         #[arg(long, short, alias = "replication-factor", value_name = "COUNT")]
         #[arg(default_value_t = -1, allow_negative_numbers = true)]
         replicas: i16,

@@ -46,12 +46,12 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(
         &["--partitions"],
         "COUNT",
-        "The number of partitions. Default with --create: the broker's num.partitions.",
+        "The number of partitions. Default with --create: the controller's num.partitions.",
     ),
     OptionSpec::value(
         &["--replication-factor"],
         "COUNT",
-        "The number of replicas of each partition. Default: the broker's default.replication.factor.",
+        "The number of replicas of each partition. Default: the controller's default.replication.factor.",
     ),
     OptionSpec::value(
         &["--replica-assignment"],

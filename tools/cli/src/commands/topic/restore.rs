@@ -39,7 +39,7 @@ pub(super) struct RestoreArgs {
     /// The folder to restore, from that list; the topic may then get another name
     #[arg(long, requires = "name")]
     folder: Option<String>,
-    /// Replication factor; -1 uses the broker's default.replication.factor
+    /// Replication factor; -1 uses the controller's default.replication.factor
     #[arg(long, short, alias = "replication-factor", value_name = "COUNT")]
     #[arg(default_value_t = -1, allow_negative_numbers = true)]
     replicas: i16,
