@@ -156,6 +156,12 @@ pub fn candidates(scenario: &Scenario, goals: &[Goal], before: &Outcomes, with_t
         for (outcomes, settings) in table {
             let mut needed = settings.to_vec();
             needed.retain(|setting| *setting != REQUEST_SIZE || !producers_accept_their_records(scenario));
+            let is_possible =
+                |settings: &[&str]| ConfigChange::meeting(scenario, settings).applied_to(scenario).is_some();
+            // A library may refuse one of the timeouts, and the others can still help.
+            if is_timeout && !is_possible(&needed) {
+                needed.retain(|setting| is_possible(&[*setting]));
+            }
             let change = ConfigChange::meeting(scenario, &needed);
             let timeout = settings
                 .iter()

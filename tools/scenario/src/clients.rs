@@ -6,6 +6,7 @@
 //! With [`Defaults::Short`], the invariants' deadlines must hold for every library. All libraries then have the same
 //! defaults, and keep only some of their behaviours. A workload that names no library has none of them.
 
+mod assignors;
 mod handling;
 pub(crate) mod keys;
 mod validation;
@@ -70,6 +71,7 @@ pub struct ClientOptions {
     library: Library,
     is_library_named: bool,
     role: ClientRole,
+    joins_consumer_group: bool,
     /// The properties as they were written.
     properties: PropertyMap,
     /// The settings to which the valid ones translate.
@@ -94,6 +96,7 @@ impl ClientOptions {
             library,
             is_library_named: written.library.is_some(),
             role,
+            joins_consumer_group: kind.joins_consumer_group(),
             properties: written.properties.clone(),
             stated,
             is_short: defaults == Defaults::Short,
@@ -129,9 +132,13 @@ impl ClientOptions {
     }
 
     pub(crate) fn assignment(&self, setting: &str, value: &str) -> String {
+        format!("{}={}", self.key_name(setting), self.written(setting, value))
+    }
+
+    /// Returns a value of a setting as the library writes it.
+    fn written(&self, setting: &str, value: &str) -> String {
         let key = self.library.profile().key_for(setting, self.role);
-        let value = key.map_or_else(|| value.to_owned(), |key| key.write(value));
-        format!("{}={value}", self.key_name(setting))
+        key.map_or_else(|| value.to_owned(), |key| key.write(value))
     }
 
     fn has(&self, behaviour: Behaviour) -> bool {
@@ -372,8 +379,7 @@ impl ClientOptions {
     }
 
     pub(crate) fn assignors(&self) -> Vec<NamedAssignor> {
-        let strategy = self.text("partition.assignment.strategy");
-        let mut assignors = settings::assignors(strategy).expect("the property was validated");
+        let mut assignors = self.listed_assignors();
         for assignor in &mut assignors {
             if let Some(name) = self.library.profile().assignor_names.get(assignor.name) {
                 assignor.name = name.as_str();

@@ -302,10 +302,9 @@ impl Workload {
             if common.is_empty() {
                 let mut message = format!(
                     "the members of group {} have no assignor in common, so Kafka refuses some with \
-                     INCONSISTENT_GROUP_PROTOCOL: first deploy \"{},{}\" to all of them",
+                     INCONSISTENT_GROUP_PROTOCOL: {}",
                     other.group(),
-                    names(&own),
-                    names(&theirs)
+                    self.assignor_advice(scenario, other)
                 );
                 if is_ambiguous {
                     message.push_str("; if you mean two groups, write a group.id in each workload");
@@ -314,6 +313,22 @@ impl Workload {
             }
         }
         Ok(())
+    }
+
+    /// Says how a group gets from the assignors of `earlier` to those of this workload, in a way that the libraries allow.
+    fn assignor_advice(&self, scenario: &Scenario, earlier: &Self) -> String {
+        let old = earlier.options(scenario.cluster.defaults);
+        let new = self.options(scenario.cluster.defaults);
+        let is_one_library = self.library() == earlier.library();
+        match (old.assignors_shared_with(&new), new.assignors_shared_with(&old)) {
+            (Some(list), _) if is_one_library => format!("first deploy \"{list}\" to all of them"),
+            (Some(list), _) => format!("first deploy \"{list}\" to those with {}", earlier.library()),
+            (None, Some(list)) => format!("first deploy \"{list}\" to those with {}", self.library()),
+            (None, None) => format!(
+                "{} refuses a list with both, so give all of them the same assignor, and stop all to change it",
+                self.library()
+            ),
+        }
     }
 }
 
@@ -357,6 +372,39 @@ mod tests {
 
         let ambiguous = error("", &[&member("", "range"), &member("", "cooperative-sticky")]);
         assert!(ambiguous.contains("if you mean two groups"), "{ambiguous}");
+    }
+
+    #[test]
+    fn advice_for_change_of_assignor_is_list_that_library_accepts() {
+        let member = |library: &str, list: &str| {
+            let key = match library {
+                "franz-go" => "Balancers",
+                "kafka-python" => "partition_assignment_strategy",
+                _ => ASSIGNORS,
+            };
+            format!("kind = 'group', library = '{library}', properties = {{ group.id = 'x', {key} = '{list}' }}")
+        };
+        let classes = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor,\
+                       org.apache.kafka.clients.consumer.RangeAssignor";
+        for (library, new, advised) in [
+            ("java", "cooperative-sticky", Some(classes)),
+            ("franz-go", "CooperativeStickyBalancer", Some("CooperativeStickyBalancer,RangeBalancer")),
+            ("librdkafka", "roundrobin", Some("roundrobin,range")),
+            ("librdkafka", "cooperative-sticky", None),
+            ("kafka-python", "CooperativeStickyAssignor", None),
+        ] {
+            let old = member(library, "range");
+            let refused = error("", &[&old, &member(library, new)]);
+            assert!(refused.contains("no assignor in common"), "{refused}");
+            assert_eq!(refused.split('"').nth(1), advised, "{refused}");
+            match advised {
+                Some(list) => assert_eq!(error("", &[&old, &member(library, list)]), ""),
+                None => assert!(refused.contains("stop all to change it"), "{refused}"),
+            }
+        }
+
+        let refused = error("", &[&member("librdkafka", "range"), &member("java", "cooperative-sticky")]);
+        assert!(refused.ends_with("to those with java"), "{refused}");
     }
 
     #[test]

@@ -11,12 +11,12 @@ pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::{PropertyMap, TimeSpan, WorkloadKind, error::unknown, properties::is_security_key};
+use crate::{InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown, properties::is_security_key};
 use history::outcomes::OutcomeName;
 use profile::Profile;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-use settings::ClientRole;
+use settings::{ClientRole, NamedAssignor};
 use std::{fmt, ops::RangeInclusive, str::FromStr, sync::OnceLock};
 
 /// A client library, such as `"librdkafka"`. A version may follow, as in `"java 3.6"`.
@@ -208,6 +208,34 @@ impl Library {
             }
         }
         translated
+    }
+
+    /// Rejects what the library refuses in a consumer's own properties, but a run would not see: a key that it drops,
+    /// or a short name of an assignor, which only a scenario may give Java's clients.
+    ///
+    /// # Errors
+    /// The library would not create the consumer. The path is the key.
+    pub fn check_consumer_file(self, properties: &PropertyMap) -> Result<(), InvalidValue> {
+        const STRATEGY: &str = "partition.assignment.strategy";
+        const PROTOCOL_TYPE: &str = "group.protocol.type";
+        if self.is_java()
+            && let Some(list) = properties.get(STRATEGY)
+            && let Ok(assignors) = settings::assignors(list)
+        {
+            let classes = Vec::from_iter(assignors.iter().map(NamedAssignor::qualified_class));
+            if !list.split(',').map(str::trim).eq(classes.iter().map(String::as_str)) {
+                let message = format!("Java's clients load an assignor by its class: write {}", classes.join(","));
+                return Err(InvalidValue::at(&[STRATEGY], message));
+            }
+        }
+
+        let protocol = properties.get("group.protocol");
+        let has_consumer_protocol = protocol.is_some_and(|protocol| protocol.trim().eq_ignore_ascii_case("consumer"));
+        if self == Self::Librdkafka && has_consumer_protocol && properties.contains_key(PROTOCOL_TYPE) {
+            let message = format!("{PROTOCOL_TYPE} cannot be set with group.protocol=consumer: remove one of them");
+            return Err(InvalidValue::at(&[PROTOCOL_TYPE], message));
+        }
+        Ok(())
     }
 
     /// Returns the first library that models this key. A plain word, which any application could use, has none.

@@ -1,6 +1,9 @@
 //! Pure. Pairs the clients of a deployment, so that each run has a producer and a consumer.
 
-use super::{Layout, sifting::Sieve};
+use super::{
+    Layout,
+    sifting::{Sieve, values},
+};
 use crate::model::{Client, ClientRole, Settings};
 use collections::SortedSet;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
@@ -96,14 +99,16 @@ fn pairs(clients: &[Client]) -> Vec<(Option<&Client>, Option<&Client>)> {
     pairs
 }
 
-/// Returns whether a client names no library, and has no key that only Java's clients have. Of the libraries that
-/// take properties from a file, only librdkafka shares keys with them.
+/// Returns whether a client names no library, and has no key or class that only Java's clients have. Of the libraries
+/// that take properties from a file, only librdkafka shares keys with them.
 pub(crate) fn may_use_librdkafka(client: &Client) -> bool {
     let is_only_of_java = |key: &String| {
         JAVA_SECURITY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
             || (Library::Java.key_class(key).is_some() && Library::Librdkafka.key_class(key).is_none())
     };
-    client.library.is_none() && !client.config.keys().any(is_only_of_java)
+    let strategy = client.config.get("partition.assignment.strategy");
+    let names_class = strategy.is_some_and(|setting| setting.value.contains("org.apache.kafka."));
+    client.library.is_none() && !names_class && !client.config.keys().any(is_only_of_java)
 }
 
 /// Returns one producer or consumer, without a topic.
@@ -135,6 +140,10 @@ fn simulate(
     if may_use_librdkafka(client) {
         let remedy = "add --library java, or name yours".into();
         sifted.doubts.push(Doubt { remedy, ..Doubt::unnamed_library(&client.origin.file) });
+    } else if kind.consumes()
+        && let Err(invalid) = library.unwrap_or_default().check_consumer_file(&values(&client.config))
+    {
+        return Err(client.config[&invalid.path[0]].origin.error(invalid.message));
     }
 
     // The name of a group changes nothing, and would keep equal applications apart.

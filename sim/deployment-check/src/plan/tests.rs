@@ -133,6 +133,44 @@ fn doubt_about_library_reaches_the_runs_unless_only_java_has_the_keys() {
 }
 
 #[test]
+fn consumer_file_is_rejected_when_its_library_would_refuse_it() {
+    for (library, lines, expected) in [
+        ("java", "partition.assignment.strategy=range", "write org.apache.kafka.clients.consumer.RangeAssignor"),
+        ("librdkafka", "partition.assignment.strategy=cooperative-sticky,range", "an eager assignor"),
+        ("librdkafka", "group.protocol=consumer\ngroup.protocol.type=consumer", "remove one of them"),
+    ] {
+        let text = format!("group.id=billing\n{lines}");
+        let file = InputFile { path: "consumer.properties".into(), text, role: FileRole::Named };
+        let options = ReadOptions { library: Some(library.into()), ..ReadOptions::default() };
+        let deployment = read(&[file], &options, &|_| None).unwrap().deployment;
+        let error = CheckPlan::new(&deployment, &CheckOptions::default()).err().unwrap();
+        assert!(error.message.contains(expected), "{lines}: {}", error.message);
+    }
+}
+
+#[test]
+fn broker_without_topic_defaults_has_those_of_controller_since_4_3() {
+    let shape = |version: &str, of_broker: &str| {
+        let voters = "controller.quorum.voters=9@c:9093";
+        let controller = "node.id=9\nprocess.roles=controller\ndefault.replication.factor=3\nnum.partitions=12";
+        let mut texts = vec![controller.to_owned()];
+        texts.extend((1..=3).map(|id| format!("node.id={id}\nprocess.roles=broker\n{of_broker}")));
+        let files = Vec::from_iter(texts.iter().enumerate().map(|(index, text)| InputFile {
+            path: format!("{index}.properties"),
+            text: format!("{voters}\n{text}"),
+            role: FileRole::Server,
+        }));
+        let deployment = read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment;
+        let options = CheckOptions { kafka: Some(version.parse().unwrap()), ..CheckOptions::default() };
+        let layout = CheckPlan::new(&deployment, &options).unwrap().layout;
+        (layout.partitions_of("orders").count(), layout.default_replicas())
+    };
+    assert_eq!(shape("4.3", ""), (12, 3));
+    assert_eq!(shape("4.3", "default.replication.factor=2"), (12, 2));
+    assert_eq!(shape("4.2", ""), (3, 1));
+}
+
+#[test]
 fn crash_outlasts_session_of_zookeeper() {
     let scenario = runs(&deployment_in(ZOOKEEPER), "broker-crash").remove(0).scenario.unwrap();
     assert_eq!(scenario.values_of("server.broker.session.timeout.ms"), ["40000"]);

@@ -1,7 +1,14 @@
 //! Pure. Rejects the values and combinations with which a client does not start, in the keys of its library.
 
 use super::{ClientOptions, IDEMPOTENT_IN_FLIGHT_MAX};
-use crate::{InvalidValue, library::profile::Behaviour};
+use crate::{
+    InvalidValue,
+    library::{
+        profile::{Behaviour, CheckedBy, SettingOrder},
+        settings::ClientRole,
+    },
+};
+use client::producer::Acks;
 
 impl ClientOptions {
     /// Returns whether a client starts with these properties.
@@ -13,10 +20,18 @@ impl ClientOptions {
         self.check_values()?;
         self.check_idempotence(is_transactional)?;
         self.check_delivery_timeout()?;
-        self.check_group()
+        self.check_group()?;
+        self.check_assignors()?;
+        // With the short defaults, a library has gregor's settings, to which its own limits do not apply.
+        if self.is_short {
+            return Ok(());
+        }
+        self.check_ranges()?;
+        self.library.profile().orders.iter().try_for_each(|order| self.check_order(order))?;
+        self.check_exclusive_keys()
     }
 
-    fn invalid(&self, setting: &str, message: String) -> InvalidValue {
+    pub(super) fn invalid(&self, setting: &str, message: String) -> InvalidValue {
         InvalidValue::at(&[self.key_name(setting)], message)
     }
 
@@ -36,6 +51,53 @@ impl ClientOptions {
         Ok(())
     }
 
+    fn check_ranges(&self) -> Result<(), InvalidValue> {
+        let profile = self.library.profile();
+        for (name, value) in self.properties.iter() {
+            let Some(key) = profile.key(name) else { continue };
+            let Some(&[least, most]) = profile.ranges.get(&key.name) else { continue };
+            if self.text(&key.sets).parse::<u64>().is_ok_and(|number| !(least..=most).contains(&number)) {
+                let [least, most] = [least, most].map(|limit| key.write(&limit.to_string()));
+                let message =
+                    format!("{} refuses {name} '{value}': write a value from {least} to {most}", self.library);
+                return Err(InvalidValue::at(&[name], message));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_order(&self, order: &SettingOrder) -> Result<(), InvalidValue> {
+        let SettingOrder { lower, higher, .. } = order;
+        let is_checked = match order.checked_by {
+            CheckedBy::All => true,
+            CheckedBy::Consumers => self.role == ClientRole::Consumer,
+            CheckedBy::ClassicMembers => self.joins_consumer_group && self.is("group.protocol", "classic"),
+        };
+        let least = u64::from(self.number(lower)) + u64::from(order.is_strict);
+        let is_adapted = order.adapts_default && !self.is_stated(higher);
+        if !is_checked || is_adapted || u64::from(self.number(higher)) >= least {
+            return Ok(());
+        }
+
+        let message = format!(
+            "{} refuses {} with {}: write {} or more, or lower {}",
+            self.library,
+            self.describe(higher),
+            self.describe(lower),
+            self.assignment(higher, &least.to_string()),
+            self.key_name(lower)
+        );
+        Err(self.invalid(if self.is_stated(higher) { higher } else { lower }, message))
+    }
+
+    fn check_exclusive_keys(&self) -> Result<(), InvalidValue> {
+        let is_true = |name: &&String| self.properties.get(name.as_str()).is_some_and(|value| value.trim() == "true");
+        let mut set = self.library.profile().exclusive.iter().filter(is_true);
+        let (Some(first), Some(second)) = (set.next(), set.next()) else { return Ok(()) };
+        let message = format!("{} refuses {first} together with {second}: remove one of them", self.library);
+        Err(InvalidValue::at(&[second.as_str()], message))
+    }
+
     fn check_idempotence(&self, is_transactional: bool) -> Result<(), InvalidValue> {
         const IDEMPOTENCE: &str = "enable.idempotence";
         let producer = self.producer();
@@ -49,9 +111,17 @@ impl ClientOptions {
             return Err(self.invalid(IDEMPOTENCE, message));
         }
 
-        let most = if self.has(Behaviour::IdempotenceNeedsOneRequest) { 1 } else { IDEMPOTENT_IN_FLIGHT_MAX };
+        let never_yields = self.has(Behaviour::IdempotenceNeverYields);
+        if never_yields && self.is(IDEMPOTENCE, "true") && producer.acks != Acks::All {
+            let acks = self.assignment("acks", "all");
+            let off = self.assignment(IDEMPOTENCE, "false");
+            return Err(self.invalid("acks", format!("idempotence needs {acks}: write that, or {off}")));
+        }
+
+        let setting = "max.in.flight.requests.per.connection";
+        let needs_one = self.has(Behaviour::IdempotenceNeedsOneRequest) || (never_yields && self.is_stated(setting));
+        let most = if needs_one { 1 } else { IDEMPOTENT_IN_FLIGHT_MAX };
         if producer.idempotent && producer.in_flight_max > most {
-            let setting = "max.in.flight.requests.per.connection";
             let fewer = self.assignment(setting, &most.to_string());
             let off = self.assignment(IDEMPOTENCE, "false");
             return Err(

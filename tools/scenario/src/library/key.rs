@@ -20,7 +20,7 @@ pub(crate) struct LibraryKey {
     pub sets: String,
     /// Further settings that get the same value.
     also: Vec<String>,
-    /// The kind of client that has the key, if both have the setting.
+    /// The kinds of client that have the key, if not those that have the setting.
     only: Option<ClientRole>,
     /// The default as the library writes it, if it is not the setting's.
     pub default: Option<String>,
@@ -75,8 +75,11 @@ impl LibraryKey {
         let plain = if is_literal { literal::simplify(value) } else { value.to_owned() };
 
         let meanings: Option<Vec<&str>> = plain.split(',').map(|word| self.meaning_of(word.trim())).collect();
+        let one_of_words = || invalid(&format!("one of {}", Vec::from_iter(self.words.keys().cloned()).join(", ")));
         let converted = match meanings {
             Some(meanings) => meanings.join(","),
+            // The library itself parses the text of a property, and knows only its own words.
+            None if !self.is_set_in_code && !self.words.is_empty() => return Err(one_of_words()),
             None => self.unit.read(&plain).map_err(invalid)?,
         };
         if self.allows_zero && converted == "0" {
@@ -84,17 +87,34 @@ impl LibraryKey {
         }
 
         match valid.check(name, &converted) {
+            Ok(()) if matches!(valid, Values::Assignors) && !self.has_assignors(&plain, &converted) => {
+                Err(one_of_words())
+            }
             Ok(()) => Ok(converted),
             Err(_) if matches!(self.unit, Unit::Duration) => Err(invalid("at least 1ms")),
             Err(message) if self.words.is_empty() => Err(message),
-            Err(_) => Err(invalid(&format!("one of {}", Vec::from_iter(self.words.keys().cloned()).join(", ")))),
+            Err(_) => Err(one_of_words()),
         }
+    }
+
+    /// Returns whether the library has each assignor of a valid list, given as it was written and as the setting has it.
+    fn has_assignors(&self, written: &str, list: &str) -> bool {
+        if self.words.is_empty() {
+            return true;
+        }
+        if !self.is_set_in_code {
+            // Unlike other words, the name of an assignor is case-sensitive.
+            return written.split(',').all(|word| self.words.contains_key(word.trim()));
+        }
+        let is_own = |name: &str| self.words.values().chain(self.synonyms.values()).any(|meaning| meaning == name);
+        settings::assignors(list).is_ok_and(|assignors| assignors.iter().all(|assignor| is_own(assignor.name)))
     }
 
     /// Returns a value of the setting as the library writes it.
     pub fn write(&self, value: &str) -> String {
-        if let Some((word, _)) = self.words.iter().find(|(_, meaning)| *meaning == value) {
-            return word.clone();
+        let words: Option<Vec<&str>> = value.split(',').map(|meaning| self.word_for(meaning)).collect();
+        if let Some(words) = words {
+            return words.join(",");
         }
         match (self.unit, value.parse::<u64>()) {
             (Unit::Duration, Ok(millis)) => TimeSpan::millis(millis).to_string(),
@@ -102,6 +122,10 @@ impl LibraryKey {
             (Unit::Attempts, Ok(retries)) => retries.saturating_add(1).to_string(),
             _ => value.to_owned(),
         }
+    }
+
+    fn word_for(&self, meaning: &str) -> Option<&str> {
+        self.words.iter().find(|(_, own)| *own == meaning).map(|(word, _)| word.as_str())
     }
 
     fn meaning_of(&self, word: &str) -> Option<&str> {

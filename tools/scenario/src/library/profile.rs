@@ -29,11 +29,42 @@ pub(crate) struct Profile {
     pub defaults: PropertyMap,
     /// Those that differ again for a consumer.
     pub consumer_defaults: PropertyMap,
+    /// The lowest and the highest value with which a client starts, for each key that has narrower limits than its
+    /// setting. They are in the unit of the setting.
+    pub ranges: SortedMap<String, [u64; 2]>,
+    /// The pairs of settings that must be in order for a client to start.
+    pub orders: Vec<SettingOrder>,
+    /// The keys of which at most one may be `true`.
+    pub exclusive: Vec<String>,
     /// The keys for addresses, ids, credentials and records, of which a run has its own.
     pub replaced: KeyList,
     pub inert: KeyList,
     pub capacity: KeyList,
     pub unmodelled: SortedMap<String, UnmodelledKey>,
+}
+
+/// Two settings of which a library refuses the first to be higher than the second.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SettingOrder {
+    pub lower: String,
+    pub higher: String,
+    pub checked_by: CheckedBy,
+    /// Whether it also refuses equal values.
+    #[serde(default)]
+    pub is_strict: bool,
+    /// Whether it raises the default of `higher` as far as it must.
+    #[serde(default)]
+    pub adapts_default: bool,
+}
+
+/// The clients that check a [`SettingOrder`].
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum CheckedBy {
+    All,
+    Consumers,
+    ClassicMembers,
 }
 
 /// A way in which a library differs from gregor's own client, whatever its keys say.
@@ -79,6 +110,11 @@ pub(crate) enum Behaviour {
     IdempotenceSetsAcks,
     /// Idempotence with more than one request in flight is an error.
     IdempotenceNeedsOneRequest,
+    /// Idempotence is an error with other `acks`, even if it is only a default, and with a stated number of requests in
+    /// flight other than one.
+    IdempotenceNeverYields,
+    /// A list with a cooperative and an eager assignor is an error, so a group cannot change between them while it runs.
+    RefusesMixedAssignors,
     /// More than five requests in flight are no error, but turn off idempotence that is only a default.
     ManyRequestsDisableIdempotence,
     /// Errors do not make the producer refresh its metadata.
@@ -203,6 +239,9 @@ impl Profile {
         add_missing(&mut self.unmodelled, &parent.unmodelled);
         add_missing(&mut self.defaults, &parent.defaults);
         add_missing(&mut self.consumer_defaults, &parent.consumer_defaults);
+        add_missing(&mut self.ranges, &parent.ranges);
+        self.orders.extend_from_slice(&parent.orders);
+        self.exclusive.extend_from_slice(&parent.exclusive);
         self.behaviours.extend_from_slice(&parent.behaviours);
         self.replaced.0.extend_from_slice(&parent.replaced.0);
         self.inert.0.extend_from_slice(&parent.inert.0);

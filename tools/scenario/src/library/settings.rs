@@ -132,6 +132,19 @@ pub(crate) struct NamedAssignor {
     pub model: Assignor,
 }
 
+impl NamedAssignor {
+    /// Returns the name with which a Java client loads it.
+    pub fn qualified_class(&self) -> String {
+        format!("{JAVA_PACKAGE}{}", self.java_class)
+    }
+
+    pub fn is_cooperative(&self) -> bool {
+        self.model == Assignor::CooperativeSticky
+    }
+}
+
+const JAVA_PACKAGE: &str = "org.apache.kafka.clients.consumer.";
+
 const ASSIGNORS: [NamedAssignor; 4] = [
     NamedAssignor { name: "range", java_class: "RangeAssignor", model: Assignor::Range },
     NamedAssignor { name: "roundrobin", java_class: "RoundRobinAssignor", model: Assignor::RoundRobin },
@@ -145,10 +158,13 @@ const ASSIGNORS: [NamedAssignor; 4] = [
 ];
 
 pub(crate) fn assignors(list: &str) -> Result<Vec<NamedAssignor>, String> {
-    let parse = |name: &str| {
-        let name = name.trim().trim_start_matches("org.apache.kafka.clients.consumer.");
+    let parse = |written: &str| {
+        let name = written.trim().trim_start_matches(JAVA_PACKAGE);
         let found = ASSIGNORS.into_iter().find(|known| known.name == name || known.java_class == name);
-        found.ok_or_else(|| unknown("or unsupported assignor", name, ASSIGNORS.map(|known| known.java_class)))
+        found.ok_or_else(|| {
+            let classes = ASSIGNORS.map(|known| known.qualified_class());
+            unknown("or unsupported assignor", written.trim(), classes.iter().map(String::as_str))
+        })
     };
     list.split(',').map(parse).collect()
 }

@@ -25,6 +25,10 @@ fn every_profile_is_valid_and_gives_each_key_one_class() {
             let value = profile.default_of(&key.sets, key.role());
             assert!(value.is_empty() || key.read(name, &key.write(value)).unwrap() == value, "{library}: {name}");
         }
+        assert!(
+            profile.ranges.keys().chain(&profile.exclusive).all(|name| profile.keys.contains_key(name)),
+            "{library}"
+        );
         for name in library.key_names() {
             assert_eq!(library.key_names().filter(|other| *other == name).count(), 1, "{library}: {name}");
         }
@@ -133,6 +137,10 @@ fn mistake_is_reported_in_the_keys_of_the_library() {
         ("sarama", "Net.ReadTimeout = 5000", "write a time such as"),
         ("sarama", "Producer.Idempotent = true", "needs Producer.RequiredAcks=WaitForAll"),
         ("sarama", "Producer.Idempotent = true, Producer.RequiredAcks = -1", "write Net.MaxOpenRequests=1"),
+        ("franz-go", "RequiredAcks = 'LeaderAck'", "or DisableIdempotentWrite=true"),
+        ("franz-go", "MaxProduceRequestsInflightPerBroker = 5", "write MaxProduceRequestsInflightPerBroker=1"),
+        ("librdkafka", "retry.backoff.ms = 0", "from 1 to 300000"),
+        ("librdkafka", "reconnect.backoff.ms = 20000", "write reconnect.backoff.max.ms=20000 or more"),
         ("kafka-go", "MaxAttempts = 0", "at least 1"),
         ("librdkafka", "acks = 1, request.required.acks = 0", "another name"),
         ("librdkafka", "MessageSendMaxRetries = 0", "did you mean 'message.send.max.retries'"),
@@ -141,6 +149,56 @@ fn mistake_is_reported_in_the_keys_of_the_library() {
     ] {
         let error = scenario(library, producer, "").unwrap_err();
         assert!(error.contains(expected), "{producer}: {error}");
+    }
+}
+
+#[test]
+fn consumer_is_rejected_when_its_library_would_not_create_it() {
+    for (library, consumer, expected) in [
+        ("librdkafka", "partition.assignment.strategy = 'cooperative-sticky,range'", "or \"range\", and stop all"),
+        ("librdkafka", "partition.assignment.strategy = 'sticky'", "one of cooperative-sticky, range, roundrobin"),
+        ("librdkafka", "partition.assignment.strategy = 'RangeAssignor'", "write one of"),
+        ("librdkafka", "partition.assignment.strategy = 'Range'", "write one of"),
+        ("librdkafka", "auto.offset.reset = 'none'", "one of earliest, error, latest"),
+        ("librdkafka", "max.poll.interval.ms = 10000", "write max.poll.interval.ms=45000 or more"),
+        ("librdkafka", "fetch.max.bytes = 5000", "or lower message.max.bytes"),
+        ("librdkafka", "group.protocol = 'consumer', session.timeout.ms = 9000", "remove one of them"),
+        ("kafka-python", "partition_assignment_strategy = 'cooperative-sticky,range'", "an eager assignor"),
+        ("kafka-python", "request_timeout_ms = 500", "write request_timeout_ms=501 or more"),
+        ("kafka-python 2", "partition_assignment_strategy = 'cooperative-sticky'", "write one of"),
+        ("kafka-python 2", "request_timeout_ms = 5000", "or lower session_timeout_ms"),
+        ("kafka-go", "GroupBalancers = 'cooperative-sticky'", "write one of"),
+        ("kafka-go", "MinBytes = 2e6", "write MaxBytes=2000000 or more"),
+        ("kafkajs", "partitionAssigners = 'range'", "write one of roundRobin"),
+        ("franz-go", "DisableAutoCommit = true, AutoCommitMarks = true", "remove one of them"),
+    ] {
+        let error = scenario(library, "", consumer).unwrap_err();
+        assert!(error.contains(expected), "{consumer}: {error}");
+    }
+
+    for (library, consumer) in [
+        ("java", "max.poll.interval.ms = 10000, partition.assignment.strategy = 'cooperative-sticky,range'"),
+        ("librdkafka", "partition.assignment.strategy = 'roundrobin, range'"),
+        ("librdkafka", "max.poll.interval.ms = 10000, group.protocol = 'consumer'"),
+        ("librdkafka", "fetch.max.bytes = 5000, message.max.bytes = 5000"),
+        ("kafka-python", "request_timeout_ms = 5000"),
+    ] {
+        assert_eq!(scenario(library, "", consumer).err(), None);
+    }
+}
+
+#[test]
+fn advice_leaves_out_timeout_that_the_library_refuses() {
+    let mut outcomes = history::outcomes::Outcomes::default();
+    outcomes.set(OutcomeName::WriteOutage, Some(30_000));
+    let goals = [(OutcomeName::WriteOutage, crate::Bounds::exactly(0))];
+    for (library, expected) in [
+        ("kafka-python", "producer.request_timeout_ms=5000 consumer.request_timeout_ms=5000"),
+        ("kafka-python 2", "producer.request_timeout_ms=5000"),
+    ] {
+        let changes = crate::advice::candidates(&scenario(library, "", "").unwrap(), &goals, &outcomes, true);
+        let tried = Vec::from_iter(changes.iter().map(ToString::to_string));
+        assert!(tried.iter().any(|change| change == expected), "{library}: {tried:?}");
     }
 }
 

@@ -5,10 +5,10 @@ use super::{Setbacks, limit, quantity};
 use crate::{
     comparison::pairing::ClientPair,
     model::{Client, ClientRole},
-    plan::{CheckPlan, Weakness, some_names},
+    plan::{CheckPlan, Weakness, may_use_librdkafka, some_names},
 };
 use collections::SortedSet;
-use scenario::Scenario;
+use scenario::{ClientOptions, Scenario};
 
 /// A client, with a scenario that has its library and its properties.
 struct ClientValues<'a> {
@@ -50,6 +50,19 @@ impl<'a> ClientValues<'a> {
         let list =
             list.replace("org.apache.kafka.clients.consumer.", "").replace("assignor", "").replace(['-', ' '], "");
         Some(list.split(',').map(String::from).collect())
+    }
+
+    fn consumer_options(&self) -> Option<ClientOptions> {
+        let consumer = self.scenario.workloads.iter().find(|workload| workload.kind().consumes())?;
+        Some(consumer.options(self.scenario.cluster.defaults))
+    }
+
+    /// Returns a list with the assignors of both, if the library is known, and accepts one.
+    fn assignors_shared_with(&self, new: &ClientValues<'_>) -> Option<String> {
+        if may_use_librdkafka(self.client) && may_use_librdkafka(new.client) {
+            return None;
+        }
+        self.consumer_options()?.assignors_shared_with(&new.consumer_options()?)
     }
 }
 
@@ -167,8 +180,12 @@ impl Setbacks {
                 format!("the group {before} becomes {after}. Unless you copy its offsets first, it {consequence}");
             self.add("group-renamed", what, name);
         } else if old.assignors().zip(new.assignors()).is_some_and(|(before, after)| before.is_disjoint(&after)) {
-            let what = "old and new members share no assignor, so no new one can join while an old one runs. Stop all \
-                        members first, or deploy a list with both assignors in between";
+            let other_way = old.assignors_shared_with(new).map(|list| format!(", or deploy {list} in between"));
+            let what = format!(
+                "old and new members share no assignor, so no new one can join while an old one runs. Stop all members \
+                 first{}",
+                other_way.unwrap_or_default()
+            );
             self.add("no-common-assignor", what, name);
         }
     }
@@ -187,6 +204,10 @@ mod tests {
     };
 
     fn ids(library: &str, old: &str, new: &str) -> Vec<&'static str> {
+        found(library, old, new).iter().map(|weakness| weakness.id).collect()
+    }
+
+    fn found(library: &str, old: &str, new: &str) -> Vec<Weakness> {
         let options = ReadOptions { library: Some(library.into()), ..ReadOptions::default() };
         let [old, new] = [old, new].map(|line| {
             let text = format!("acks=all\ngroup.id=billing\n{line}");
@@ -194,7 +215,7 @@ mod tests {
             let deployment = crate::readers::read(&[file], &options, &|_| None).unwrap().deployment;
             CheckPlan::new(&deployment, &CheckOptions::default()).unwrap()
         });
-        regressions(&old, &new).iter().map(|weakness| weakness.id).collect()
+        regressions(&old, &new)
     }
 
     #[test]
@@ -219,6 +240,16 @@ mod tests {
         assert_eq!(ids("java", "", "group.id=billing-2"), ["group-renamed"]);
         assert_eq!(ids("librdkafka", "", &format!("{key}=cooperative-sticky")), ["no-common-assignor"]);
         assert!(ids("java", "", &format!("{key}={class}")).is_empty());
+    }
+
+    #[test]
+    fn list_with_both_assignors_is_advised_only_if_library_accepts_it() {
+        let advice = |new: &str| {
+            let [old, new] = ["range", new].map(|list| format!("partition.assignment.strategy={list}"));
+            format!("{:?}", found("librdkafka", &old, &new))
+        };
+        assert!(advice("roundrobin").contains("or deploy roundrobin,range in between."));
+        assert!(advice("cooperative-sticky").contains("Stop all members first."));
     }
 
     #[test]
