@@ -91,6 +91,7 @@ impl ShareCoordinator {
         let current_image = || self.partitions.context().image.get();
         let tp = state_partition(&current_image(), key).ok_or(ErrorCode::NotCoordinator)?;
         let shard = self.shards.shard(tp.partition).ok_or(ErrorCode::NotCoordinator)?;
+        runtime::mark!(shard.is_frozen(), "a share coordinator finds its log frozen by a move");
         shard.execute(|hosted, clock| {
             // Under the lock, so that a topic's deletion either shows here or removes this record's state later.
             let image = current_image();

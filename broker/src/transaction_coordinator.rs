@@ -245,6 +245,8 @@ impl TransactionCoordinator {
         let mut allocation = pin!(allocation);
         let mut unused_id = None;
         loop {
+            runtime::mark!(shard.is_frozen(), "a transaction coordinator waits for a log that a move has frozen");
+            shard.wait_until_unfrozen().await;
             let (result, barrier) = shard.execute(|hosted, clock| {
                 let mut effects = Effects::default();
                 let result = operation(&hosted.transactions, unused_id, clock.wall, &mut effects.records);

@@ -10,6 +10,10 @@
 //! operation, the shard is reloaded. A response that depends on other clients, such as that of JoinGroup, is held until
 //! a later operation or a timeout completes it.
 //!
+//! A move between log directories freezes the log for a moment. An operation cannot wait once it has run, so a caller
+//! that may write for a client first awaits [`Shard::wait_until_unfrozen`]. If another thread freezes the log between
+//! the two, the operation fails with `COORDINATOR_NOT_AVAILABLE`, and the client retries.
+//!
 //! Every record repeats names in its key, so a small request with a long name could write a thousand times its size.
 //! Kafka rejects an operation above `max.message.bytes`, and with it large groups. This runtime limits only the keys
 //! ([`check_size`]), and exempts timers and metadata changes, which remove state.
@@ -262,6 +266,7 @@ impl<S: CoordinatorShard> Shard<S> {
     /// Runs the expired timers. They are postponed while their records cannot be appended, as below
     /// `min.insync.replicas`.
     async fn expire(&self) {
+        self.wait_until_unfrozen().await;
         let timers =
             |machine: &mut S, clock| (machine.prune(&self.context, clock), machine.expire(&self.context, clock));
         let Ok((first_needed, barrier)) = self.write(timers, |_| Ok(())) else {
@@ -278,6 +283,22 @@ impl<S: CoordinatorShard> Shard<S> {
         {
             tracing::warn!(partition = %self.context.tp, %error, "{} failed to prune its log", S::NAME);
         }
+    }
+
+    /// Returns whether a move has frozen the log, so that an operation should wait before it writes.
+    pub fn is_frozen(&self) -> bool {
+        self.frozen_partition().is_some()
+    }
+
+    /// Waits until a move has swapped the log, or has stalled. Returns at once if the log is not frozen.
+    pub async fn wait_until_unfrozen(&self) {
+        let Some(partition) = self.frozen_partition() else { return };
+        // Boxed, so that other requests do not allocate room for this future.
+        Box::pin(partition.wait_for_swap()).await;
+    }
+
+    fn frozen_partition(&self) -> Option<Arc<Partition>> {
+        self.context.partitions.get(self.context.tp).filter(|partition| partition.swap_wait().is_some())
     }
 
     /// Runs an operation whose result is available immediately.
@@ -337,6 +358,7 @@ impl<S: CoordinatorShard> Shard<S> {
         commit_timeout: Duration,
         operation: impl FnOnce(&mut S, Ticket, CoordinatorTime) -> ShardEffects<S>,
     ) -> Result<S::Response, ErrorCode> {
+        self.wait_until_unfrozen().await;
         let response = {
             let mut state = self.lock()?;
             let active = self.require_writable(&mut state)?;

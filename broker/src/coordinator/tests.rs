@@ -1,7 +1,7 @@
 //! Tests of the coordinator runtime with a shard that is not a group: a counter.
 
 use super::*;
-use crate::partition::replica::transactions::TransactionMarker;
+use crate::partition::replica::{moving::FreezeGuard, transactions::TransactionMarker};
 use crate::replica_manager::tests::{Fixture, leader_change, run};
 use metadata::{
     delta::Delta,
@@ -187,6 +187,53 @@ fn waiting_request_gets_its_response_from_timer() {
         assert_eq!(waited.await, Ok(1));
         assert!(time::now() - started >= Duration::from_millis(4_999));
         assert_eq!(add(&shard, &[]).await, Ok((1, 0)));
+    });
+}
+
+/// Freezes the shard's log, as the last step of a move does.
+fn freeze(shard: &Shard<Counter>) -> FreezeGuard {
+    let partition = shard.context().partitions.get(shard.context().tp).unwrap();
+    let origin = partition.locked().move_source().unwrap();
+    partition.locked().freeze(&origin).unwrap()
+}
+
+#[test]
+fn request_and_timer_wait_while_log_is_frozen() {
+    run(|| async {
+        let broker = CounterBroker::start().await;
+        let shard = broker.shard();
+        let waited = shard.execute_and_wait(TIMEOUT, |counter, ticket, clock| {
+            counter.waiting = Some((clock.now.plus(10), ticket));
+            Effects::default()
+        });
+        let swap = async {
+            let frozen = freeze(&shard);
+            time::sleep(TIMEOUT).await;
+            drop(frozen);
+        };
+        let request = async {
+            shard.wait_until_unfrozen().await;
+            add(&shard, &[7]).await
+        };
+
+        let (waited, (), added) = futures_util::future::join3(waited, swap, request).await;
+        assert!(waited.is_ok() && added.is_ok(), "{waited:?}, {added:?}");
+        assert_eq!(add(&shard, &[]).await, Ok((8, 0)));
+    });
+}
+
+#[test]
+fn shard_waits_only_once_when_swap_has_stalled() {
+    run(|| async {
+        let broker = CounterBroker::start().await;
+        let shard = broker.shard();
+        let _frozen = freeze(&shard);
+        assert!(shard.is_frozen());
+
+        shard.wait_until_unfrozen().await;
+        assert!(!shard.is_frozen());
+        assert_eq!(add(&shard, &[7]).await, Err(ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(add(&shard, &[]).await, Ok((0, 1)));
     });
 }
 

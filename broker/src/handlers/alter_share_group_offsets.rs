@@ -48,8 +48,9 @@ async fn alter(
 ) -> Result<Vec<TopicResult>, ShareGroupError> {
     require_share_groups(services)?;
     let group = GroupId::from(request.group_id.as_str());
-    let image = services.metadata.image();
     let shard = shard_for_nonempty(services, context, AclOperation::Read, &group)?;
+    shard.wait_until_unfrozen().await;
+    let image = services.metadata.image();
     let mut results = Vec::new();
     let mut offsets = Vec::new();
     for topic in request.topics {

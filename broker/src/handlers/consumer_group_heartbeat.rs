@@ -54,7 +54,8 @@ pub(super) fn handle(
     execute(services, context, group, heartbeat, ResolvedRegexes::new(services.metadata.image()))
 }
 
-/// Passes the heartbeat to its group. If that needs further expressions, resolves them and repeats the heartbeat.
+/// Passes the heartbeat to its group, once its log is not frozen. If the group needs further expressions, resolves them
+/// and repeats the heartbeat.
 fn execute(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -66,6 +67,15 @@ fn execute(
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(error_response(context, error, None)),
     };
+    if shard.is_frozen() {
+        let services = services.clone();
+        let context = context.clone();
+        return HandlerResult::Running(Box::pin(async move {
+            shard.wait_until_unfrozen().await;
+            execute(&services, &context, group, heartbeat, resolved)
+        }));
+    }
+
     let member_uuid = rand::uuid();
     let topics = shard.topics().with_regexes(&resolved);
     let pending =

@@ -1,6 +1,9 @@
 //! Helpers for the handlers of the group coordinator and the transaction coordinator.
 
-use super::{Services, context::RequestContext};
+use super::{
+    Services,
+    context::{HandlerResult, RequestContext},
+};
 use crate::coordinator::{Shard, UncommittedResult};
 use groups::{shard::GroupShard, share::ShareGroupError};
 use protocol::{
@@ -43,6 +46,22 @@ pub(super) fn shard_for(
 ) -> Result<Arc<Shard<GroupShard>>, ErrorCode> {
     context.authorize(operation, Resource::Group(group))?;
     services.coordinator.shard_for(&services.metadata.image(), group)
+}
+
+/// Calls `write` at once, or after the swap if a move has frozen the shard's log. Later requests of the connection wait
+/// too, so they keep their order.
+pub(super) fn when_unfrozen(
+    shard: Arc<Shard<GroupShard>>,
+    write: impl FnOnce(&Shard<GroupShard>) -> HandlerResult + Send + 'static,
+) -> HandlerResult {
+    if !shard.is_frozen() {
+        return write(&shard);
+    }
+    runtime::mark!("a group coordinator waits for a log that a move has frozen");
+    HandlerResult::Running(Box::pin(async move {
+        shard.wait_until_unfrozen().await;
+        write(&shard)
+    }))
 }
 
 /// Waits for the commit barrier of an operation, and returns its result.

@@ -34,6 +34,7 @@ pub(super) fn handle(
 
 async fn delete(services: &Services, context: &RequestContext, group: &GroupId) -> Result<(), ErrorCode> {
     let shard = shard_for(services, context, AclOperation::Delete, group.as_str())?;
+    shard.wait_until_unfrozen().await;
     let pending = shard.execute_write(|groups, _| {
         let (result, effects) = groups.delete(group.as_str());
         (result.map(|()| groups.is_share_group(group.as_str())), effects)

@@ -45,8 +45,9 @@ async fn delete(
 ) -> Result<Vec<TopicResult>, ShareGroupError> {
     require_share_groups(services)?;
     let group = GroupId::from(request.group_id.as_str());
-    let image = services.metadata.image();
     let shard = shard_for_nonempty(services, context, AclOperation::Delete, &group)?;
+    shard.wait_until_unfrozen().await;
+    let image = services.metadata.image();
     let find = |name: &str| TopicRef::Name(name).find_authorized(context, AclOperation::Read, &image).map(|it| it.id);
     let found: Vec<_> = request.topics.iter().map(|topic| find(topic.topic_name.as_str())).collect();
     let ids = found.iter().flatten().copied().collect();

@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    coordination::{committed, owned, shard_for_nonempty},
+    coordination::{committed, owned, shard_for_nonempty, when_unfrozen},
     view::text,
 };
 use groups::{
@@ -36,20 +36,22 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     } else {
         vec![MemberIdentity { member: request.member_id.as_str().into(), instance: None }]
     };
-    let topics = shard.topics();
-    let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving.clone(), &topics, clock));
     let services = services.clone();
     let context = context.clone();
-    HandlerResult::Waiting(Box::pin(async move {
-        let left = match committed(&services, pending).await.flatten() {
-            // A missing group is an error of each member (`GroupCoordinatorService.leaveGroup`).
-            Err(error @ ErrorCode::UnknownMemberId) => {
-                Ok(leaving.into_iter().map(|identity| LeaveResult { identity, error }).collect())
-            }
-            left => left,
-        };
-        respond(&context, left)
-    }))
+    when_unfrozen(shard, move |shard| {
+        let topics = shard.topics();
+        let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving.clone(), &topics, clock));
+        HandlerResult::Waiting(Box::pin(async move {
+            let left = match committed(&services, pending).await.flatten() {
+                // A missing group is an error of each member (`GroupCoordinatorService.leaveGroup`).
+                Err(error @ ErrorCode::UnknownMemberId) => {
+                    Ok(leaving.into_iter().map(|identity| LeaveResult { identity, error }).collect())
+                }
+                left => left,
+            };
+            respond(&context, left)
+        }))
+    })
 }
 
 fn respond(context: &RequestContext, left: Result<Vec<LeaveResult>, ErrorCode>) -> ResponseAction {

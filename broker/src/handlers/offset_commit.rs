@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    coordination::{committed, owned, shard_for},
+    coordination::{committed, owned, shard_for, when_unfrozen},
     locate::{self, TopicRef},
 };
 use groups::{
@@ -116,17 +116,19 @@ pub(super) fn handle(
     let has_retention =
         RETENTION_VERSIONS.contains(&context.api_version) && request.retention_time_ms != RETENTION_DEFAULT;
     let retention_ms = has_retention.then_some(request.retention_time_ms);
-    // The topics are read under the lock: a concurrent topic deletion either rejects the commit or removes it
-    // afterwards.
-    let pending = shard.execute_write(|groups, clock| {
-        groups.commit(&group, &committer, commits.take_valid(), retention_ms, &shard.topics(), clock)
-    });
     let services = services.clone();
     let context = context.clone();
-    HandlerResult::Waiting(Box::pin(async move {
-        let outcome = committed(&services, pending).await.map_err(commit_error).and_then(|outcome| outcome);
-        respond(&context, &request, commits, outcome)
-    }))
+    when_unfrozen(shard, move |shard| {
+        // The topics are read under the lock: a concurrent topic deletion either rejects the commit or removes it
+        // afterwards.
+        let pending = shard.execute_write(|groups, clock| {
+            groups.commit(&group, &committer, commits.take_valid(), retention_ms, &shard.topics(), clock)
+        });
+        HandlerResult::Waiting(Box::pin(async move {
+            let outcome = committed(&services, pending).await.map_err(commit_error).and_then(|outcome| outcome);
+            respond(&context, &request, commits, outcome)
+        }))
+    })
 }
 
 /// Maps a timeout to `COORDINATOR_NOT_AVAILABLE`, which old clients also recognize as retriable.

@@ -43,6 +43,7 @@ async fn delete(
     request: &OffsetDeleteRequest,
 ) -> Result<Vec<OffsetDeleteResponseTopic>, ErrorCode> {
     let shard = shard_for_nonempty(services, context, AclOperation::Delete, request.group_id.as_str())?;
+    shard.wait_until_unfrozen().await;
     let image = services.metadata.image();
     let group = GroupId::from(request.group_id.as_str());
     let mut to_delete: Vec<(TopicName, PartitionIndex)> = Vec::new();

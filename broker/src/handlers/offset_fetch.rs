@@ -201,6 +201,9 @@ async fn fetch(
     let shard = shard_for(services, context, AclOperation::Describe, group.as_str()).map_err(for_client)?;
     let shard_id = (shard.context().tp, shard.context().leader_epoch);
     let probes = mutated!("deposed-coordinator-serves-offsets", require_stable && !probed.contains(&shard_id), false);
+    if probes {
+        shard.wait_until_unfrozen().await;
+    }
     let pending = shard.execute(|groups, _| {
         let checked = groups.check_fetch(group.as_str(), member.as_ref(), epoch);
         let mut fetched = checked.map(|()| collect_offsets(groups.offsets_of(group.as_str()), requested));

@@ -61,6 +61,7 @@ async fn heartbeat(
     let coordinator = &services.coordinator;
     validate_heartbeat(&group, &heartbeat, coordinator.config().groups.consumer.record_bytes_max)?;
     let shard = coordinator.shard_for(&services.metadata.image(), &group)?;
+    shard.wait_until_unfrozen().await;
     let config = coordinator.config().share_membership(&services.metadata.image(), &group);
     let pending = shard
         .execute_write(|groups, clock| groups.share_heartbeat(&group, &heartbeat, &config, &shard.topics(), clock));

@@ -49,6 +49,7 @@ async fn heartbeat(
 
     let group = GroupId::from(request.group_id.as_str());
     let shard = services.coordinator.shard_for(&services.metadata.image(), &group)?;
+    shard.wait_until_unfrozen().await;
     let config = services.coordinator.config().streams_membership(&services.metadata.image(), &group);
     let pending = shard
         .execute_write(|groups, clock| groups.streams_heartbeat(&group, &heartbeat, &config, &shard.topics(), clock));

@@ -92,6 +92,8 @@ async fn append(
         api_version,
         is_transactional: true,
     };
+    runtime::mark!(shard.is_frozen(), "a TxnOffsetCommit waits for a log that a move has frozen");
+    shard.wait_until_unfrozen().await;
     shard.commit_in_transaction(producer, &guard, &request.group_id.as_str().into(), &committer, commits)
 }
 

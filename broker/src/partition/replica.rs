@@ -52,7 +52,7 @@ use protocol::transaction::ProducerIdAndEpoch;
 use runtime::disk::{DiskLock, Patience, Stalled};
 use runtime::sync::{Lock, LockGuard, LockRank, Notify};
 use runtime::{mutated, sometimes};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, atomic::AtomicU64};
 use storage::Log;
 
 /// The handle of one replica on this broker, which all tasks share.
@@ -117,6 +117,8 @@ struct SharedState {
     flush_ended: Notify,
     /// Notified when the log is no longer frozen.
     unfrozen: Notify,
+    /// The monotonic time, in milliseconds, until which a coordinator waits for the frozen log; otherwise zero.
+    frozen_wait_until_ms: AtomicU64,
 }
 
 /// The state of a background prefetch for one follower.
@@ -148,6 +150,7 @@ impl Partition {
             low_watermark_moved: Notify::new(),
             flush_ended: Notify::new(),
             unfrozen: Notify::new(),
+            frozen_wait_until_ms: AtomicU64::new(0),
         });
         Arc::new_cyclic(|partition| {
             let mut replica = Replica {

@@ -337,6 +337,9 @@ impl ReplicaManager {
             copy.converge().await?;
         }
         let held = partition.lock()?.freeze(copy.origin).ok_or(MoveError::Changed)?;
+        if runtime::buggify!("slow-log-swap") {
+            time::sleep(Duration::from_millis(rand::range(1..200))).await;
+        }
         copy.catch_up(true).await?;
         let mut copy = copy.log;
         copy.close()?.await?;

@@ -2,7 +2,15 @@
 //! replica.
 //!
 //! `replica_manager::moving` copies the data. During the final catch-up the log is frozen: appends and truncations
-//! fail. A Produce request waits for the end of that, and the coordinators' requests and the fetcher are retried.
+//! fail. In Kafka they wait for the lock of `Partition.maybeReplaceCurrentWithFutureReplica`, so no client may notice:
+//!
+//! | Writer | While the log is frozen |
+//! |---|---|
+//! | A Produce request, a mirror's copier, a dead letter | Waits in [`Partition::append_when_ready`] |
+//! | A request to a group or transaction coordinator; any coordinator's timer | Waits in [`Partition::wait_for_swap`] |
+//! | A marker, the end of a transaction, a write of share state, a fetcher | Fails, and the broker retries |
+//! | An administrator's marker | Fails with a retriable error |
+//! | DeleteRecords and retention | Go on, and the copy takes over the log start offset |
 
 use super::{Partition, Replica};
 use crate::clock::wall_now;
@@ -13,12 +21,15 @@ use protocol::ids::Offset;
 use protocol::internal::LogDescription;
 use runtime::disk::Stalled;
 use runtime::{mutated, rand, reachable, time};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use storage::{Log, LogConfig, LogError, StrayKind, directory};
 
 /// How long an append waits for a frozen log. A stalled target disk must not block the producer's connection for ever.
 const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long a coordinator waits, from the start of a freeze: the default `offsets.commit.timeout.ms`. After that, a
+/// stalled target disk no longer delays the heartbeats that write nothing.
+const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A snapshot of the source log of a move between log directories.
 #[derive(Clone, Debug)]
@@ -119,6 +130,8 @@ impl Replica {
         if !self.activity.freeze() {
             return None;
         }
+        let wait_until = time::now() + COORDINATOR_WAIT_MAX;
+        self.shared.frozen_wait_until_ms.store(wait_until.as_millis(), Ordering::Release);
         DirectoryAction::Frozen.emit(self.id);
         Some(FreezeGuard(self.partition()))
     }
@@ -173,10 +186,27 @@ impl Partition {
         Ok(())
     }
 
+    /// Returns how much longer a coordinator should wait for the swap, or `None` if the log is not frozen or the swap
+    /// has stalled. It takes no lock.
+    pub fn swap_wait(&self) -> Option<Duration> {
+        let until_ms = self.shared.frozen_wait_until_ms.load(Ordering::Acquire);
+        let now_ms = time::now().as_millis();
+        (now_ms < until_ms).then(|| Duration::from_millis(until_ms - now_ms))
+    }
+
+    /// Waits until the log is no longer frozen, but for at most [`Self::swap_wait`].
+    pub async fn wait_for_swap(&self) {
+        let unfrozen = self.shared.unfrozen.notified();
+        if let Some(wait) = self.swap_wait() {
+            let _ = time::timeout(wait, unfrozen).await;
+        }
+    }
+
     /// Ends a freeze, as dropping its guard does. The task that has the guard may be blocked on the target disk.
     pub fn unfreeze(&self) {
         let Ok(mut replica) = self.lock() else { return };
         if replica.activity.unfreeze() {
+            self.shared.frozen_wait_until_ms.store(0, Ordering::Release);
             self.shared.unfrozen.notify_waiters();
             DirectoryAction::Unfrozen.emit(self.id);
         }

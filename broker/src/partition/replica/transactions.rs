@@ -184,6 +184,7 @@ impl Replica {
                 delayed: Some(self.delay_produce(offset, offset, true)),
             });
         }
+        runtime::mark!(!self.activity.may_modify(), "a marker finds its log frozen by a move");
         let source = AppendSource::Coordinator(version);
         let appended = self.append_from(source, &mut batch, &[header], Acks::All)?;
         self.transactions.invalidate_guards(producer, version);
