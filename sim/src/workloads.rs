@@ -263,7 +263,9 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
     let mut progresses = SortedMap::new();
     let mut positions = 0..;
     for (index, workload) in scenario.workloads.iter().enumerate() {
-        let is_admin = matches!(workload, Workload::Internal(internal) if internal.kind != InternalKind::Reread);
+        // A monitoring tool that is no super user gets responses that omit the internal topics.
+        let unprivileged = [InternalKind::Reread, InternalKind::Inspect];
+        let is_admin = matches!(workload, Workload::Internal(internal) if !unprivileged.contains(&internal.kind));
         let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });
         let mut cluster = login::options(hosts.bootstrap(), user);
         let progress = progresses.entry((workload.group(), workload.topic()));

@@ -4,6 +4,7 @@
 //! response can depend only on what was true during one of the polls. The simulator's reference models use this to
 //! judge a response where it is decided, without any help from the handler. A real node reports nothing.
 
+use crate::authorizer::Principal;
 use crate::context::{ConnectionInfo, HandlerResult, ResponseAction, ResponseFuture};
 use bytes::{Bytes, BytesMut};
 use protocol::{
@@ -40,6 +41,8 @@ pub struct IncomingRequest {
     pub plane: Plane,
     /// The sender's address, whose port identifies the connection.
     pub peer: SocketAddr,
+    /// The identity with which the sender has authenticated.
+    pub principal: Principal,
 }
 
 /// The start or the end of one poll of a request's handler.
@@ -86,7 +89,8 @@ pub(crate) fn report_arrival(connection: &ConnectionInfo, head: &RequestHead) ->
     head.client_id = head.client_id.map(|id| id.as_str().to_owned().into());
 
     let id = RequestId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
-    let request = IncomingRequest { id, head, plane: connection.plane, peer: connection.peer };
+    let principal = connection.principal.clone();
+    let request = IncomingRequest { id, head, plane: connection.plane, peer: connection.peer, principal };
     observe::emit(|| HandlerEvent::Received(request));
     Some(id)
 }

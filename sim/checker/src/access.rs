@@ -11,12 +11,14 @@ use std::net::IpAddr;
 
 /// The super user that creates the topics, runs the admin workloads, and reads all records at the end.
 pub const ADMIN: &str = "admin";
-/// The user of producers, consumers and programs under test. Its permissions never change.
+/// The user of producers, consumers, the `inspect` workload and programs under test. Its permissions never change.
 pub const APPLICATION: &str = "app";
 /// The tenant that logs in with SCRAM, and that an `acls` workload creates and deletes. Other users log in with PLAIN.
 pub const SCRAM_TENANT: &str = "carol";
 /// The tenant that is a super user.
 pub const SUPER_TENANT: &str = "root";
+/// The user of connections without authentication. Only nodes have them, so it is a super user.
+const ANONYMOUS: &str = "ANONYMOUS";
 /// The users of `tenant` workloads.
 pub const TENANTS: [&str; 4] = ["alice", "bob", SCRAM_TENANT, SUPER_TENANT];
 /// The password of every user.
@@ -54,7 +56,7 @@ impl AccessRules {
 
     /// Returns whether `user`, connected from `host`, has a permission.
     pub fn allows(&self, user: &str, host: IpAddr, (operation, kind, name): Permission<'_>) -> bool {
-        if [ADMIN, SUPER_TENANT].contains(&user) {
+        if [ADMIN, SUPER_TENANT, ANONYMOUS].contains(&user) {
             return true;
         }
         let Some(name) = name else {

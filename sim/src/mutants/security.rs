@@ -2,20 +2,29 @@
 
 use super::Mutant;
 
+/// The invariants that notice a broker with the wrong ACLs: by a tenant's response, or by the entries of a list.
+const STALE_ACLS: &[&str] = &[
+    "access_needs_permission",
+    "denials_are_justified",
+    "descriptions_match_metadata",
+    "group_coordinator_matches_model",
+    "transaction_coordinator_matches_model",
+];
+
 /// The mutants that only a secured scenario can reach.
 pub const ALL: &[Mutant] = &[
     Mutant {
         name: "deleted-acl-stays",
         source: "KIP-801",
         about: "a principal's last ACL on a resource survives its deletion",
-        expected: &["access_needs_permission", "denials_are_justified"],
+        expected: STALE_ACLS,
         seeds_max: 1000,
     },
     Mutant {
         name: "connection-caches-acls",
         source: "KIP-801",
         about: "a connection keeps the ACLs with which it first looked up its quotas",
-        expected: &["access_needs_permission", "denials_are_justified"],
+        expected: STALE_ACLS,
         seeds_max: 1000,
     },
     Mutant {
@@ -57,7 +66,7 @@ pub const ALL: &[Mutant] = &[
         name: "metadata-lists-hidden-topics",
         source: "KafkaApis.handleTopicMetadataRequest",
         about: "the list of all topics has those that the client may not describe",
-        expected: &["access_needs_permission"],
+        expected: &["descriptions_match_metadata"],
         seeds_max: 1000,
     },
     Mutant {

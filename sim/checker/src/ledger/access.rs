@@ -2,8 +2,10 @@
 //!
 //! The oldest such version is the one that the authorizing node had applied when the tenant sent the request. A revoked
 //! permission therefore holds from the next request to that node. The newest is the latest committed one.
+//!
+//! A reference model sees a request where the broker receives it, so it knows the one version that applies.
 
-use super::{MetadataHistory, Nodes};
+use super::{MetadataHistory, Nodes, ServedRequest};
 use crate::{
     access::{AccessRules, client_address, requests::AclNeed},
     event::{
@@ -15,7 +17,7 @@ use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::record::Record;
 use protocol::{
-    acl::AclOperation,
+    acl::{AclOperation, ResourceType},
     ids::{BrokerId, MetadataOffset, Offset, TopicPartition},
 };
 use std::net::IpAddr;
@@ -24,6 +26,8 @@ use storage::event::LogEvent;
 /// The history of permissions in a secured run.
 #[derive(Default)]
 pub struct AccessHistory {
+    /// Whether the nodes have an authorizer.
+    pub is_enforced: bool,
     /// `allow.everyone.if.no.acl.found`
     pub allows_unprotected: bool,
     /// The rules, by the first image offset at which they apply.
@@ -61,9 +65,15 @@ impl AccessHistory {
         self.requests.get(&id)
     }
 
-    /// Returns whether a tenant has sent requests from this address.
-    pub fn is_tenant(&self, host: IpAddr) -> bool {
-        self.requests.values().any(|sent| sent.host == host)
+    /// Returns whether the sender of a request to a broker may describe a resource. A response that lists resources
+    /// omits exactly those that it may not.
+    pub fn may_describe(&self, served: &ServedRequest, kind: ResourceType, name: &str) -> bool {
+        if !self.is_enforced {
+            return true;
+        }
+        let without_acls = AccessRules { allows_unprotected: self.allows_unprotected, ..AccessRules::default() };
+        let rules = self.since(served.image_on_arrival).next().unwrap_or(&without_acls);
+        rules.allows(served.principal.name(), served.peer.ip(), (AclOperation::Describe, kind, Some(name)))
     }
 
     /// Returns whether the request's user existed, and had each permission that the reply implies, at some time during

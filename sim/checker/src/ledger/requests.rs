@@ -3,6 +3,7 @@
 //! This is the input of the reference models. It covers every sender: clients, whether well-behaved or not, and other
 //! nodes. Every event between the start and the end of a poll is the work of [`ServedRequests::running`].
 
+use super::MetadataHistory;
 use crate::{
     event::{ClusterEvent, HandlerEvent, IncomingRequest, RequestId},
     time::SimTime,
@@ -12,10 +13,11 @@ use collections::SortedMap;
 use protocol::{
     api::{ApiKey, Plane},
     frame::{RequestHead, decode_body, decode_response},
-    ids::BrokerId,
+    ids::{BrokerId, MetadataOffset},
     messages::{ProduceRequest, Request},
     record_batch::mirroring,
 };
+use socket_server::authorizer::Principal;
 use std::{any::Any, cell::OnceCell, fmt, net::SocketAddr};
 
 /// A message that is decoded when a check first needs it. It is `None` if the bytes are malformed.
@@ -33,22 +35,28 @@ pub struct ServedRequest {
     pub plane: Plane,
     /// The sender's address, whose port identifies the connection.
     pub peer: SocketAddr,
+    /// The identity with which the sender has authenticated.
+    pub principal: Principal,
     /// When the handler was first polled.
     pub received_at: SimTime,
+    /// The next offset of the image that the broker had published then, whose ACLs authorize the whole request.
+    pub image_on_arrival: MetadataOffset,
     response_frame: Option<Bytes>,
     request: DecodedMessage,
     response: DecodedMessage,
 }
 
 impl ServedRequest {
-    fn new(node: BrokerId, incoming: &IncomingRequest, now: SimTime) -> Self {
+    fn new(node: BrokerId, incoming: &IncomingRequest, metadata: &MetadataHistory, now: SimTime) -> Self {
         Self {
             id: incoming.id,
             node,
             head: incoming.head.clone(),
             plane: incoming.plane,
             peer: incoming.peer,
+            principal: incoming.principal.clone(),
             received_at: now,
+            image_on_arrival: metadata.published_by(node).offset(),
             response_frame: None,
             request: OnceCell::new(),
             response: OnceCell::new(),
@@ -124,9 +132,11 @@ impl ServedRequests {
         self.running.as_deref()
     }
 
-    pub(super) fn observe(&mut self, node: BrokerId, event: &HandlerEvent, now: SimTime) {
+    pub(super) fn observe(&mut self, node: BrokerId, event: &HandlerEvent, metadata: &MetadataHistory, now: SimTime) {
         match event {
-            HandlerEvent::Received(incoming) => self.running = Some(Box::new(ServedRequest::new(node, incoming, now))),
+            HandlerEvent::Received(incoming) => {
+                self.running = Some(Box::new(ServedRequest::new(node, incoming, metadata, now)))
+            }
             HandlerEvent::Resumed(id) => self.running = self.suspended.remove(id),
             HandlerEvent::Suspended => self.status = PollStatus::Suspended,
             HandlerEvent::Completed(frame) => {

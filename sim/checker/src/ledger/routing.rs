@@ -18,6 +18,7 @@ impl Ledger {
         self.setup.configure(scenario);
         self.health.configure(scenario);
         self.reads.configure(scenario);
+        self.access.is_enforced = scenario.cluster.secured;
         self.access.allows_unprotected = scenario.cluster.allows_unprotected();
     }
 
@@ -27,7 +28,7 @@ impl Ledger {
         self.now = observed.at;
         self.forget_previous_event();
         if let AnyEvent::Handler(event) = observed.event {
-            return self.requests.observe(node, event, self.now);
+            return self.requests.observe(node, event, &self.metadata, self.now);
         }
         self.metadata.track_offsets(observed);
         self.quorum.forget_abandoned_removals(&self.health, self.now);

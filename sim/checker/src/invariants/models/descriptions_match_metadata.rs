@@ -11,8 +11,8 @@
 //!
 //! The controller in a response may be any unfenced broker, because each of them forwards requests (KIP-590).
 //!
-//! The security invariants judge denials, and which topics a tenant may see. The answers of controllers, the cluster id
-//! and the authorized operations are not checked.
+//! A list of all topics has those that the sender may describe. The security invariants judge denials. The answers of
+//! controllers, the cluster id and the authorized operations are not checked.
 
 mod configs;
 #[cfg(test)]

@@ -34,6 +34,7 @@ use groups::{ids::GroupId, record::Record};
 use members::LoggedAssignments;
 use metadata::image::Image;
 use protocol::{
+    acl::ResourceType,
     api::{self, ApiKey},
     coordinator::partition_for,
     error_code::ErrorCode,
@@ -162,9 +163,9 @@ impl<'a> Decision<'a> {
         self.served.request::<R>().zip(self.served.response::<R>())
     }
 
-    /// Returns whether a list may lack entries, because the sender has limited permissions.
-    fn may_hide(self) -> bool {
-        self.ledger.access.is_tenant(self.served.peer.ip())
+    /// Returns whether the sender may describe a resource. A list omits the others.
+    fn may_describe(self, kind: ResourceType, name: &str) -> bool {
+        self.ledger.access.may_describe(self.served, kind, name)
     }
 
     fn is_undecided(self, error: ErrorCode) -> bool {

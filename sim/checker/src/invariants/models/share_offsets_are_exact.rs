@@ -28,6 +28,7 @@ use collections::SortedMap;
 use group::{GroupCoordinators, LoggedGroup, StateChange};
 use metadata::image::Image;
 use protocol::{
+    acl::ResourceType,
     api::{self, ApiKey},
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, TopicId, TopicPartition},
@@ -179,6 +180,10 @@ impl GroupAnswer<'_> {
         self.seen.images.iter().all(|image| image.partition(tp).is_some()).then_some(tp)
     }
 
+    fn may_describe(&self, topic: &str) -> bool {
+        self.ledger.access.may_describe(self.request, ResourceType::Topic, topic)
+    }
+
     fn was_initialized_throughout(&self, tp: TopicPartition) -> bool {
         self.states.iter().all(|state| state.initialized().any(|initialized| initialized == tp))
     }
@@ -198,8 +203,8 @@ impl GroupAnswer<'_> {
         self.check_complete(described)
     }
 
-    /// Checks that a description has the requested partitions, or else all that the group has. A cluster with ACLs
-    /// leaves out the topics that the sender may not describe.
+    /// Checks that a description has the requested partitions, or else those of the group's topics that the sender may
+    /// describe.
     fn check_complete(&self, described: &DescribedGroup) -> Result<(), String> {
         let mut groups =
             self.request.request::<DescribeShareGroupOffsetsRequest>().into_iter().flat_map(|sent| &sent.groups);
@@ -210,10 +215,14 @@ impl GroupAnswer<'_> {
             required
                 .extend(topic.partitions.iter().filter_map(|index| self.resolve(topic.topic_name.as_str(), *index)));
         }
-        let is_secured = self.ledger.metadata.image.security.user_names().next().is_some();
-        if named.is_none() && !is_secured {
+        if named.is_none() {
+            if let Some(topic) = described.topics.iter().find(|topic| !self.may_describe(topic.topic_name.as_str())) {
+                return Err(format!("describes {}, which its sender may not describe", topic.topic_name.as_str()));
+            }
             required.extend(self.states[0].initialized().filter(|tp| self.was_initialized_throughout(*tp)));
             required.retain(|tp| self.seen.images.iter().all(|image| image.partition(*tp).is_some()));
+            let image = &self.seen.images[0];
+            required.retain(|tp| image.topic(tp.topic_id).is_some_and(|topic| self.may_describe(&topic.name)));
         }
 
         for topic in &described.topics {

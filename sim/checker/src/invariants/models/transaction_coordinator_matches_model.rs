@@ -9,6 +9,9 @@
 //! and [`listing`] judges ListTransactions. A shard starts from what its coordinator has loaded, which
 //! `transaction_state_matches_log` compares with that replica's log. So no loss of data needs an exemption.
 //!
+//! DescribeTransactions omits the topics that its sender may not describe. For most producers, that includes
+//! `__consumer_offsets`.
+//!
 //! The model leaves these things open:
 //!
 //! - A request may fail because the coordinator is unavailable, even after it has written its record. It may also be
@@ -35,13 +38,14 @@ use broker_events::TransactionEvent;
 use collections::SortedSet;
 use listing::Listings;
 use protocol::{
+    acl::ResourceType,
     api::{self, ApiKey},
     error_code::ErrorCode,
-    ids::{BrokerId, ProducerEpoch, ProducerId},
+    ids::{ProducerEpoch, ProducerId},
     messages::InitProducerIdRequest,
     transaction::ProducerIdAndEpoch,
 };
-use rules::{Answer, Decision, Effect, Inputs, Operation};
+use rules::{Answer, Decision, Description, Effect, Inputs, Operation};
 use shards::{LogPosition, Shards, describe, wall_clock};
 use transactions::{metadata::TransactionMetadata, record::TransactionRecord};
 
@@ -125,7 +129,7 @@ impl ReferenceModel for CoordinatorModel {
                 Err(rejection) if !pending.has_written => pending.allow(rejection, None),
                 Err(_) => {}
             }
-            self.allow_present_answer(ledger, request.node, pending, None);
+            self.allow_present_answer(ledger, request, pending, None);
         }
     }
 
@@ -140,13 +144,15 @@ impl ReferenceModel for CoordinatorModel {
 
         if let AnyEvent::Coordinator(TransactionEvent::Written { partition, end, records, .. }) = observed.event {
             let position = LogPosition { node, tp: *partition, end: *end };
-            let operations = cause.map(|(_, pending)| pending.as_mut_slice()).unwrap_or_default();
+            let (request, operations) = cause.unzip();
+            let operations = operations.map(Vec::as_mut_slice).unwrap_or_default();
             for record in records.iter() {
                 if !record.is_no_op() {
                     self.follow_record(ledger, position, record, operations)?;
                 }
+                let Some(request) = request else { continue };
                 for pending in operations.iter_mut() {
-                    self.allow_present_answer(ledger, node, pending, Some(position));
+                    self.allow_present_answer(ledger, request, pending, Some(position));
                 }
             }
         }
@@ -179,14 +185,18 @@ impl CoordinatorModel {
     fn allow_present_answer(
         &self,
         ledger: &Ledger,
-        node: BrokerId,
+        request: &ServedRequest,
         pending: &mut Pending,
         written: Option<LogPosition>,
     ) {
+        let node = request.node;
         let Some(operation) = pending.undecided() else { return };
         let Some((stored, position)) = self.shards.lookup(ledger, node, &pending.id) else { return };
         let inputs = Inputs { stored, now: wall_clock(ledger, node), unused: ProducerIdAndEpoch::NONE };
-        let decision = rules::decide(operation, inputs);
+        let mut decision = rules::decide(operation, inputs);
+        if let Answer::Description(description) = &mut decision.answer {
+            omit_hidden_topics(ledger, request, description);
+        }
 
         let is_confirmed = written.is_some_and(|written| written.tp == position.tp);
         match decision.effect {
@@ -277,6 +287,13 @@ impl CoordinatorModel {
         let expected = if is_valid { "an unused producer id in epoch 0" } else { "INVALID_REQUEST" };
         Err(format!("answers {answer:?} to an idempotent producer, instead of {expected}"))
     }
+}
+
+/// Removes the topics that the sender may not describe (`KafkaApis.handleDescribeTransactionsRequest`).
+fn omit_hidden_topics(ledger: &Ledger, request: &ServedRequest, description: &mut Description) {
+    let count = description.partitions.len();
+    description.partitions.retain(|(topic, _)| ledger.access.may_describe(request, ResourceType::Topic, topic));
+    runtime::mark!(description.partitions.len() < count, "DescribeTransactions omits a hidden topic");
 }
 
 /// Finds the operation that calls for a record, and fixes its answer.

@@ -2,6 +2,7 @@ use super::*;
 use crate::invariants::fixture::{Fixture, assert_violation, messages};
 use broker_events::ReplicaEvent;
 use metadata::record::ConfigResource;
+use protocol::acl::ResourceType;
 use protocol::messages::{
     DescribeConfigsResponse, DescribeTopicPartitionsResponse, WireBrokerId,
     describe_configs_request::DescribeConfigsResource,
@@ -53,6 +54,23 @@ fn model_fails_when_metadata_response_has_other_topics_than_request() {
 fn model_fails_when_page_lacks_topic() {
     let request = DescribeTopicPartitionsRequest::default();
     assert_violation(verdict(0, &request, DescribeTopicPartitionsResponse::default()), "returned the page []");
+}
+
+#[test]
+fn model_fails_when_list_of_all_topics_shows_hidden_one_or_omits_visible_one() {
+    let all = MetadataRequest::default().with_topics(None);
+    let lists = || messages(5, &all, Some(orders_led_by(1)));
+    let omits = || messages(5, &all, Some(orders_led_by(1).with_topics(Vec::new())));
+    let empty_page = || messages(0, &DescribeTopicPartitionsRequest::default(), Some(Default::default()));
+    let hidden = || Fixture::new(INVARIANT).cluster().publish_metadata(1).secured();
+    let visible = || hidden().allow_describe(ResourceType::Topic, "orders");
+
+    assert_eq!(hidden().serve(1, omits()).verdict, Ok(()));
+    assert_eq!(hidden().serve(1, empty_page()).verdict, Ok(()));
+    assert_eq!(visible().serve(1, lists()).verdict, Ok(()));
+    assert_violation(hidden().serve(1, lists()).verdict, "returned the topics");
+    assert_violation(visible().serve(1, omits()).verdict, "returned the topics");
+    assert_violation(visible().serve(1, empty_page()).verdict, "returned the page []");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use metadata::{
     image::{Image, PartitionImage, TopicImage},
 };
 use protocol::{
+    acl::ResourceType,
     error_code::ErrorCode,
     ids::{BrokerId, DirectoryId, TopicId},
     messages::{
@@ -52,10 +53,10 @@ fn find_by_name<'a>(image: &'a Image, name: &str) -> Result<&'a TopicImage, Erro
     image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// Returns whether ACLs may hide some topics from a list of all.
-fn may_hide_topics(ledger: &Ledger, served: &ServedRequest) -> bool {
-    let properties = ledger.setup.node_properties.get(&served.node);
-    properties.is_some_and(|properties| properties.explicit(broker_keys::AUTHORIZER_CLASS_NAME).is_some())
+/// Returns the names in a list of all topics.
+fn visible_topics<'a>(ledger: &Ledger, served: &ServedRequest, image: &'a Image) -> SortedSet<&'a str> {
+    let names = image.topics().map(|topic| &*topic.name);
+    names.filter(|name| ledger.access.may_describe(served, ResourceType::Topic, name)).collect()
 }
 
 pub(super) fn check_metadata(
@@ -86,8 +87,7 @@ pub(super) fn check_metadata(
                 }
             }
         }
-        None if may_hide_topics(ledger, served) => {}
-        None => compare("the topics", &names, &image.topics().map(|topic| &*topic.name).collect())?,
+        None => compare("the topics", &names, &visible_topics(ledger, served, image))?,
     }
 
     for topic in response.topics.iter().filter(|topic| !is_denial(topic.error_code)) {
@@ -161,12 +161,11 @@ pub(super) fn check_page(
 ) -> Result<(), String> {
     let image = ledger.metadata.published_by(served.node);
     let mut names: SortedSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
-    let is_denied = response.topics.iter().any(|topic| is_denial(topic.error_code));
-    if is_denied || (names.is_empty() && may_hide_topics(ledger, served)) {
+    if response.topics.iter().any(|topic| is_denial(topic.error_code)) {
         return Ok(());
     }
     if names.is_empty() {
-        names = image.topics().map(|topic| &*topic.name).collect();
+        names = visible_topics(ledger, served, image);
     }
     let start = request.cursor.as_ref().map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
     let own_limit = ledger.configs().broker_value(served.node, broker_keys::MAX_REQUEST_PARTITION_SIZE_LIMIT);

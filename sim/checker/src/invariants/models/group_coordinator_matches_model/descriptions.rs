@@ -8,6 +8,7 @@ use super::{
 };
 use collections::SortedSet;
 use protocol::{
+    acl::{CLUSTER_NAME, ResourceType},
     error_code::ErrorCode,
     messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest, StrBytes},
 };
@@ -102,7 +103,8 @@ fn passes(filter: &[StrBytes], name: &str) -> bool {
     filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
 }
 
-/// Checks that a ListGroups has the group if, and only if, it exists and passes the filters (KIP-518, KIP-848).
+/// Checks that a ListGroups has the group if, and only if, it exists and passes the filters (KIP-518, KIP-848), and
+/// the sender may describe it or the cluster (`KafkaApis.handleListGroupsRequest`).
 pub(super) fn check_listing(decision: Decision<'_>) -> Result<(), String> {
     let Some((request, response)) = decision.messages::<ListGroupsRequest>() else { return Ok(()) };
     let group = decision.group();
@@ -111,10 +113,17 @@ pub(super) fn check_listing(decision: Decision<'_>) -> Result<(), String> {
         .into_iter()
         .partition(|state| passes(&request.states_filter, state) && passes(&request.types_filter, &group_type));
 
+    let is_visible = decision.may_describe(ResourceType::Cluster, CLUSTER_NAME)
+        || decision.may_describe(ResourceType::Group, decision.group_id);
+    runtime::mark!(!is_visible && group.must_exist(), "ListGroups omits a hidden group");
+
     let Some(listing) = response.groups.iter().find(|listing| listing.group_id.as_str() == decision.group_id) else {
-        let is_due = response.error_code == 0 && group.must_exist() && failing.is_empty() && !decision.may_hide();
+        let is_due = response.error_code == 0 && group.must_exist() && failing.is_empty() && is_visible;
         return if is_due { Err(OMITTED.to_owned()) } else { Ok(()) };
     };
+    if !is_visible {
+        return Err("listed a group that its sender may not describe".to_owned());
+    }
     if !group.must_exist() && !group.may_be_in_memory {
         return Err("listed a group that it does not have".to_owned());
     }

@@ -20,6 +20,7 @@ use metadata::{
     image::{Image, TopicImage},
 };
 use protocol::{
+    acl::ResourceType,
     coordinator::partition_for,
     error_code::ErrorCode,
     ids::{PartitionIndex, TopicId, TopicPartition},
@@ -226,8 +227,8 @@ pub(super) fn check_fetch(decision: Decision<'_>) -> Result<(), String> {
         for ((name, index), records) in &group.offsets {
             let id = image.topic_by_name(name).map_or(TopicId::ZERO, |topic| topic.id);
             let topic = TopicKey::new(fetch.has_topic_ids, name, id.0);
-            let is_hidden = decision.may_hide() && fetch.results.keys().all(|(listed, _)| *listed != topic);
-            if (records[0].pending_in.is_none() || fetch.require_stable) && !is_hidden {
+            let is_visible = decision.may_describe(ResourceType::Topic, name);
+            if (records[0].pending_in.is_none() || fetch.require_stable) && is_visible {
                 asked.insert((topic, index.0));
             }
         }

@@ -13,6 +13,7 @@ use groups::{
     shard::{GroupCoordinatorConfig, GroupShard},
 };
 use protocol::{
+    acl::{CLUSTER_NAME, ResourceType},
     api::Plane,
     error_code::ErrorCode,
     ids::{LeaderEpoch, Offset},
@@ -497,4 +498,35 @@ fn listing_has_exactly_the_groups_that_exist() {
     assert_violation(lists(vec![epoch(1)]), "returned the type");
     assert_violation(lists(vec![]), "a group that it does not have");
     assert_violation(write(consumer().serve(1, list_groups(OK)), vec![]).verdict, "omitted the group");
+}
+
+#[test]
+fn list_has_group_exactly_if_sender_may_describe_it_or_cluster() {
+    let listed = list_groups_response::ListedGroup::default().with_group_id(readers());
+    let listed = listed.with_group_state("Empty".into()).with_group_type("classic".into());
+    let response = ListGroupsResponse::default().with_groups(vec![listed]);
+    let lists = || messages(5, &ListGroupsRequest::default(), Some(response.clone()));
+    let hidden = || group(vec![generation(1)]).secured();
+    // An omission is a violation only once the shard has shown that it still serves.
+    let omits = |fixture: Fixture| write(fixture.serve(1, list_groups(OK)), vec![]).verdict;
+
+    assert_eq!(omits(hidden()), Ok(()));
+    assert_violation(hidden().serve(1, lists()).verdict, "may not describe");
+    for (kind, name) in [(ResourceType::Group, "readers"), (ResourceType::Cluster, CLUSTER_NAME)] {
+        assert_eq!(hidden().allow_describe(kind, name).serve(1, lists()).verdict, Ok(()));
+        assert_violation(omits(hidden().allow_describe(kind, name)), "omitted the group");
+    }
+}
+
+#[test]
+fn fetch_of_all_offsets_has_topic_exactly_if_sender_may_describe_it() {
+    let request = OffsetFetchRequest::default().with_group_id(readers()).with_topics(None);
+    let nothing = || messages(7, &request, Some(OffsetFetchResponse::default()));
+    let hidden = || serve(consumer(), commits("a", 5, OK), vec![offset(7)]).secured();
+    let visible = || hidden().allow_describe(ResourceType::Topic, "orders");
+
+    assert_eq!(hidden().serve(1, nothing()).verdict, Ok(()));
+    assert_eq!(visible().serve(1, fetches(false, 7)).verdict, Ok(()));
+    assert_violation(hidden().serve(1, fetches(false, 7)).verdict, "answered for");
+    assert_violation(visible().serve(1, nothing()).verdict, "answered for");
 }

@@ -164,6 +164,28 @@ fn description_has_stored_start_offset_and_lag() {
 }
 
 #[test]
+fn description_has_topic_exactly_if_sender_may_describe_it() {
+    let describe = |fixture: Fixture, has_orders: bool| {
+        let id = || GroupId("workers".into());
+        let asked = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id()).with_topics(None);
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+        let topic = DescribeShareGroupOffsetsResponseTopic::default().with_topic_name(topic_name("orders"));
+        let topic = topic.with_partitions(vec![DescribedPartition::default().with_start_offset(1).with_lag(2)]);
+        let topics = if has_orders { vec![topic] } else { Vec::new() };
+        let group = DescribedGroup::default().with_group_id(id()).with_topics(topics);
+        let response = DescribeShareGroupOffsetsResponse::default().with_groups(vec![group]);
+        fixture.serve(1, messages(1, &request, Some(response))).verdict
+    };
+    let hidden = || starting_at_1().secured();
+    let visible = || hidden().allow_describe(ResourceType::Topic, "orders");
+
+    assert_eq!(describe(hidden(), false), Ok(()));
+    assert_eq!(describe(visible(), true), Ok(()));
+    assert_violation(describe(hidden(), true), "may not describe");
+    assert_violation(describe(visible(), false), "does not describe");
+}
+
+#[test]
 fn new_share_partition_starts_where_its_config_says() {
     for (strategy, start) in [("earliest", 0), ("latest", 3), ("by_duration:PT10S", 1), ("by_duration:PT1S", 3)] {
         let choose = |offset| {

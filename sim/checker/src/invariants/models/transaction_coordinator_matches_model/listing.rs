@@ -2,7 +2,7 @@
 //! `TransactionStateManager.listTransactionStates`).
 //!
 //! A broker matches a pattern in another task, between two polls of the handler. So the response may show any moment
-//! of the request. It may lack ids if a tenant has asked, who need not have the permission to describe them.
+//! of the request. It omits the ids that the sender may not describe.
 
 use super::{
     UNAVAILABLE,
@@ -15,6 +15,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use protocol::{
+    acl::ResourceType,
     error_code::ErrorCode,
     ids::{BrokerId, TopicPartition, WallMillis},
     messages::{ListTransactionsRequest, ListTransactionsResponse},
@@ -93,12 +94,12 @@ impl Listings {
         for Period { contents, earliest, latest } in &periods {
             let Some(contents) = contents else { continue };
             let listed = listed_rows(response, contents);
-            let required = matching_rows(contents, filters, pattern.as_ref(), *earliest);
-            let allowed = matching_rows(contents, filters, pattern.as_ref(), *latest);
+            let required = visible_rows(ledger, request, matching_rows(contents, filters, pattern.as_ref(), *earliest));
+            let allowed = visible_rows(ledger, request, matching_rows(contents, filters, pattern.as_ref(), *latest));
 
             let has_no_other = allowed.iter().filter(|row| listed.contains(row)).count() == listed.len();
             let is_complete = required.iter().all(|row| listed.contains(row));
-            if has_no_other && (is_complete || ledger.access.is_tenant(request.peer.ip())) {
+            if has_no_other && is_complete {
                 return Ok(());
             }
             violation = format!("lists {listed:?} instead of {required:?} for {filters:?}");
@@ -161,6 +162,13 @@ fn listed_rows<'a>(response: &'a ListTransactionsResponse, contents: &Contents) 
         state: listed.transaction_state.as_str(),
     });
     rows.filter(|row| !contents.offline.contains(row.id)).collect()
+}
+
+fn visible_rows<'a>(ledger: &Ledger, request: &ServedRequest, mut rows: Vec<Row<'a>>) -> Vec<Row<'a>> {
+    let count = rows.len();
+    rows.retain(|row| ledger.access.may_describe(request, ResourceType::TransactionalId, row.id));
+    runtime::mark!(rows.len() < count, "ListTransactions omits a hidden transactional id");
+    rows
 }
 
 fn matching_rows<'a>(

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protocol::{
     api::Plane,
     coordinator::partition_for,
-    ids::{LeaderEpoch, Offset, PartitionIndex, Sequence, TopicPartition, WallMillis},
+    ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Sequence, TopicPartition, WallMillis},
     messages as wire,
     topic_name::OFFSETS_TOPIC,
     transaction::TRANSACTION_STATE_TOPIC,
@@ -197,4 +197,50 @@ fn check_fails_when_list_ignores_filter_or_unloaded_partition() {
     let second = TopicPartition { partition: PartitionIndex(1), ..STATE_PARTITION };
     let loading = publish(coordinator(Ongoing).record(partition_of(second, &[1])));
     assert_violation(loading.serve(1, empty_list(all())).verdict, "before it has loaded all its partitions");
+}
+
+/// Describes the ongoing transaction, with or without its partition `orders-0`.
+fn description(has_orders: bool) -> Messages {
+    use wire::describe_transactions_response::{TopicData, TransactionState as Described};
+    let orders = TopicData::default().with_topic(wire::topic_name("orders")).with_partitions(vec![0]);
+    let described = Described::default()
+        .with_transactional_id(wire_id())
+        .with_transaction_state("Ongoing".into())
+        .with_producer_id(wire::WireProducerId(1))
+        .with_producer_epoch(3)
+        .with_transaction_timeout_ms(5_000)
+        .with_transaction_start_time_ms(-1)
+        .with_topics(if has_orders { vec![orders] } else { Vec::new() });
+    let request = wire::DescribeTransactionsRequest::default().with_transactional_ids(vec![wire_id()]);
+    messages(0, &request, Some(wire::DescribeTransactionsResponse::default().with_transaction_states(vec![described])))
+}
+
+#[test]
+fn check_fails_when_description_shows_hidden_topic_or_omits_visible_one() {
+    let hidden = || coordinator(Ongoing).secured().allow_describe(ResourceType::TransactionalId, ID);
+    let visible = || hidden().allow_describe(ResourceType::Topic, "orders");
+    assert_eq!(hidden().serve(1, description(false)).verdict, Ok(()));
+    assert_eq!(visible().serve(1, description(true)).verdict, Ok(()));
+    assert_violation(hidden().serve(1, description(true)).verdict, "which calls for Description");
+    assert_violation(visible().serve(1, description(false)).verdict, "which calls for Description");
+}
+
+#[test]
+fn check_uses_acls_from_arrival_of_request() {
+    let verdict = |has_orders| {
+        let messages = description(has_orders);
+        let waiting = coordinator(Ongoing).secured().receive(1, 0, Plane::Client, &messages).suspend(1);
+        waiting.allow_describe(ResourceType::Topic, "orders").resume(1, 0).complete(1, &messages).verdict
+    };
+    assert_eq!(verdict(false), Ok(()));
+    assert_violation(verdict(true), "which calls for Description");
+}
+
+#[test]
+fn check_fails_when_list_omits_id_that_sender_may_describe() {
+    let empty_list = || messages(2, &wire::ListTransactionsRequest::default(), Some(Default::default()));
+    let hidden = || coordinator(Ongoing).secured();
+    let visible = hidden().allow_describe(ResourceType::TransactionalId, ID);
+    assert_eq!(hidden().serve(1, empty_list()).verdict, Ok(()));
+    assert_violation(visible.serve(1, empty_list()).verdict, "lists [] instead of");
 }
