@@ -80,6 +80,7 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "cluster": format!("{}; {}", scenario.cluster.describe(), scenario.cluster.describe_defaults()),
         "topics": topics,
         "headline": outcome.headline(),
+        "checked": outcome.checked_sentence(),
         "failure": outcome.failure.as_ref().map(failure),
         "outcomes": outcomes(scenario, outcome),
         "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),

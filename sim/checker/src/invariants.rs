@@ -235,6 +235,11 @@ impl InvariantChecker {
         }
     }
 
+    /// Returns the number of invariants that are not disabled.
+    pub fn enabled_count(&self) -> usize {
+        self.invariants.len()
+    }
+
     /// Disables the invariants for which the predicate returns false.
     pub fn retain(&mut self, is_kept: &dyn Fn(&Invariant) -> bool) {
         self.invariants.retain(|(invariant, _)| is_kept(invariant));

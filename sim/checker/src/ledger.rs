@@ -27,6 +27,7 @@
 //! | [`Guarantees`] | Which partitions may lose committed records |
 //! | [`Losses`] | Which committed batches they have lost |
 //! | [`ExemptionLog`] | How often a failed check was excused, and why |
+//! | [`ChangeCounter`] | How many ISR changes, elections and rebalances the invariants have seen |
 //! | [`SentRecords`], [`GroupReads`] | What producers have sent, and what groups have read |
 //! | [`TransactionHistory`] | The transactions as their clients saw them |
 //! | [`ClientSessions`] | What the requests of clients say about group members |
@@ -52,6 +53,7 @@ use history::transactions::TransactionHistory;
 
 mod access;
 mod batches;
+mod changes;
 mod clocks;
 mod committed;
 mod compaction;
@@ -85,6 +87,7 @@ mod written;
 
 pub use access::{AccessHistory, SentRequest};
 pub use batches::{Batch, Batches};
+pub use changes::{ChangeCounter, ChangeCounts};
 pub use clocks::{ClockError, ClockHistory};
 pub use committed::{CommittedLog, CommittedLogs};
 pub use compaction::{CompactionHistory, Compactions};
@@ -170,6 +173,8 @@ pub struct Ledger {
     pub losses: Losses,
     /// The exemptions that have applied.
     pub exemptions: ExemptionLog,
+    /// The changes that the invariants have checked.
+    pub changes: ChangeCounter,
 
     /// The client history of every produced record.
     pub sent: SentRecords,

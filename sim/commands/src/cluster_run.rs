@@ -214,7 +214,7 @@ impl ClusterRunArgs {
             print!("{}", results::wrap(&format!("{prefix}{}", self.verdict(outcome)), ""));
             print!("{}", results::service_explanation(outcome.service.as_ref(), ""));
             let doubts = results::doubt_paragraphs(outcome.failure.as_ref(), &outcome.doubts);
-            for paragraph in doubts.into_iter().chain(outcome.caveat_sentences()) {
+            for paragraph in outcome.checked_sentence().into_iter().chain(doubts).chain(outcome.caveat_sentences()) {
                 print!("{}", results::wrap(&paragraph, "  "));
             }
             if outcome.is_inconclusive() && outcome.pending().is_none() {
@@ -232,6 +232,8 @@ impl ClusterRunArgs {
                 "passed": outcome.has_passed(),
                 "questions": outcome.doubts,
                 "violations": outcome.violations(),
+                "checked": outcome.checked,
+                "exemptions": outcome.exemptions,
                 "faults_injected": outcome.faults_injected(),
                 "outcomes": outcome.outcomes,
                 "accounting": outcome.fates,

@@ -103,6 +103,7 @@ function renderVerdict() {
     );
   }
   rows.push(...run.open_questions.map((question) => ["Open question", `${question}.`]));
+  if (run.checked && !isViolation) rows.push(["Invariants", run.checked]);
   if (mutant) {
     const name = element("span", "muted", ` Mutant ${mutant.name}`);
     rows.push(["Injected bug", sentence(mutant.about ?? "not described in this build"), name]);

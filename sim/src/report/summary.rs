@@ -41,6 +41,9 @@ pub struct RunSummary {
     pub hash: String,
     /// The result in one sentence.
     pub verdict: String,
+    /// What the invariants have checked, in one sentence.
+    #[serde(default)]
+    pub checked: Option<String>,
     /// The failure, if the run failed.
     pub failure: Option<RunFailure>,
     /// What the clients experienced.
@@ -60,7 +63,7 @@ pub struct RunSummary {
     pub history: String,
     /// The number of injected faults, by kind.
     pub faults: SortedMap<String, u64>,
-    /// The hit count of each coverage point that was reached.
+    /// The hit count of each coverage point and mark that was reached.
     pub reached: SortedMap<String, u64>,
     /// What the user's service did, if the scenario has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,6 +89,7 @@ impl RunSummary {
             scenario_digest: String::new(),
             hash: outcome.hash.clone(),
             verdict: outcome.verdict(),
+            checked: outcome.checked_sentence(),
             failure: outcome.failure.clone(),
             outcomes: outcome.outcomes,
             findings: outcome.findings.clone(),

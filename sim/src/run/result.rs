@@ -2,6 +2,7 @@
 //!
 //! All times in seconds count from the start of the timeline, as the times in a scenario file do.
 
+use super::{CheckedScope, describe_checks};
 use crate::{
     external::ServiceSummary,
     recording::{RecordingEntry, states::ReachedState},
@@ -49,6 +50,8 @@ pub struct RunOutcome {
     /// The partitions that could lose committed records without a bug, because the faults exceeded what they tolerate
     /// or an unclean election was permitted.
     pub unguaranteed_partitions: Vec<String>,
+    /// What the invariants have seen, or `None` if they did not follow the run to its result.
+    pub checked: Option<CheckedScope>,
     /// How often each exemption excused a failed check, by name.
     pub exemptions: SortedMap<String, u64>,
     /// The lines of the event log.
@@ -57,7 +60,7 @@ pub struct RunOutcome {
     pub faults: SortedMap<String, u64>,
     /// The number of leader changes, including those of internal topics.
     pub leader_changes: u64,
-    /// The hit count of each `sometimes!` and `reachable!` that was reached.
+    /// The hit count of each coverage point and mark that was reached.
     pub reached: SortedMap<String, u64>,
     /// The abstract states of a run with a generated timeline.
     pub states: Vec<ReachedState>,
@@ -122,6 +125,11 @@ impl RunOutcome {
     /// Returns the sentence of each caveat.
     pub fn caveat_sentences(&self) -> Vec<String> {
         self.caveats.iter().map(|caveat| caveat.sentence.clone()).collect()
+    }
+
+    /// Returns the sentence on what the invariants have checked, unless that is nothing.
+    pub fn checked_sentence(&self) -> Option<String> {
+        describe_checks(&[self])
     }
 
     /// Returns the sentence of each omitted step.

@@ -1,6 +1,8 @@
 //! Measures a run that has ended, and collects the evidence for its verdict.
 
-use super::{RecordTimes, RunOutcome, Runner, findings::Explainer, guarantee_note, obstacles, situations};
+use super::{
+    CheckedScope, RecordTimes, RunOutcome, Runner, findings::Explainer, guarantee_note, obstacles, situations,
+};
 use crate::{
     clock,
     invariants::{InvariantChecker, RunEnd},
@@ -18,10 +20,11 @@ use scenario::{
 
 impl RunOutcome {
     /// Returns the verdict of a run, simulated or real, whose timeline `began_at` this time. It adds to the `evidence` what
-    /// the checker and the measurements show.
+    /// the checker and the measurements show. `scope` is what the checker was given to see.
     pub fn judged(
         scenario: &Scenario,
         (checker, meter, measured): (&InvariantChecker, &OutcomeMeter, &Measurements),
+        scope: CheckedScope,
         began_at: SimTime,
         evidence: &RunEvidence<'_>,
     ) -> Self {
@@ -47,7 +50,10 @@ impl RunOutcome {
         });
         let outcomes = measured.outcomes;
         let fates = measured.fates.clone();
-        Self { failure, outcomes, fates, missed, omitted_steps, ..Self::default() }
+        // An obstacle takes the place of a violation, so the run cannot say that there was none.
+        let checked = (obstacle.is_none() && checker.enabled_count() > 0).then_some(scope);
+        let exemptions = ledger.excuses().counts();
+        Self { failure, outcomes, fates, missed, omitted_steps, checked, exemptions, ..Self::default() }
     }
 }
 
@@ -114,8 +120,9 @@ impl Runner {
             faults: ledger.faults.counts.values().sum(),
             ..RunEvidence::default()
         };
-        let judged =
-            RunOutcome::judged(scenario, (&shared.checker, &shared.meter, &measured), self.began_at, &evidence);
+        let observers = (&shared.checker, &shared.meter, &measured);
+        let scope = CheckedScope::Cluster(ledger.changes.counts);
+        let judged = RunOutcome::judged(scenario, observers, scope, self.began_at, &evidence);
         let explainer = Explainer { scenario, ledger, causes: &shared.causes, began_at: self.began_at };
         let mut findings = explainer.findings(&measured, self.offline.as_deref().unwrap_or_default());
         findings.sort_by_key(|finding| judged.missed.iter().all(|missed| missed.name != finding.outcome));
@@ -144,7 +151,6 @@ impl Runner {
             faults: ledger.faults.counts.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,
             withheld_faults: self.count_withheld(omitted),
-            exemptions: ledger.excuses().counts(),
             unguaranteed_partitions: ledger.guarantees.unguaranteed_partitions(&ledger.metadata.image),
             history: shared.summary(),
             record_times: RecordTimes {

@@ -17,7 +17,7 @@ use sim::{
         observed::{AnyEvent, ObservedEvent},
     },
     invariants::{self, InvariantChecker, RunEnd},
-    run::RunOutcome,
+    run::{CheckedScope, RunOutcome},
     scenario::{RunEvidence, Scenario},
     time::SimTime,
 };
@@ -104,7 +104,8 @@ pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &Play
     let recovery_time = played.recovery_time;
     let evidence = RunEvidence { omitted, recovery_time, ..RunEvidence::default() };
     let began_at = SimTime::from_nanos(played.began_at);
-    let mut judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), began_at, &evidence);
+    let scope = CheckedScope::ClientHistory { invariants: checker.enabled_count() };
+    let mut judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), scope, began_at, &evidence);
     if played.has_program_failed
         && let Some(failure) = judged.failure.as_mut().filter(|failure| failure.name == invariants::SETTLES.name)
     {

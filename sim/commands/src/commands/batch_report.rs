@@ -9,6 +9,7 @@ use sim::{
     built_in,
     external::ServiceSummary,
     report::advice::{self, AdviceItem},
+    run::describe_checks,
     scenario::{
         advice::{ConfigChange, Trial},
         fault::FaultKind,
@@ -190,6 +191,7 @@ impl FinishedRun<'_> {
             "omitted_steps": outcome.omission_sentences(),
             "withheld_faults": outcome.withheld_faults,
             "unguaranteed_partitions": outcome.unguaranteed_partitions,
+            "checked": outcome.checked,
             "exemptions": outcome.exemptions,
             "hash": outcome.hash,
             "replay": self.replay(),
@@ -429,6 +431,12 @@ impl<'a> BatchReport<'a> {
         runs
     }
 
+    /// Returns the sentence on what the invariants of all runs have checked.
+    fn checks(&self) -> Option<String> {
+        let outcomes: Vec<_> = self.runs.iter().map(|run| &run.done.outcome).collect();
+        describe_checks(&outcomes)
+    }
+
     fn sum(&self, value: impl Fn(&JobResult) -> f64) -> f64 {
         self.runs.iter().map(|run| value(&run.done)).sum()
     }
@@ -503,6 +511,7 @@ impl<'a> BatchReport<'a> {
             let same = self.repeated.saturating_sub(different);
             text += &format!("determinism check (runs executed twice): {same} identical, {different} different\n");
         }
+        text.extend(self.checks().map(|sentence| wrap(&sentence, "")));
         let minutes = self.sum(|done| done.outcome.virtual_seconds) / 60.0;
         let cpu =
             self.sum(|done| done.outcome.cpu_seconds) * (1.0 + self.repeated as f64 / self.runs.len().max(1) as f64);
@@ -546,7 +555,8 @@ impl<'a> BatchReport<'a> {
                 text += &format!("{HOW_TO_WAIVE} `{}`\n\n", runs[0].waivers());
             }
         }
-        let sentences = [self.assumptions(), self.equal_variants(), self.omissions()].concat();
+        let checks = Vec::from_iter(self.checks());
+        let sentences = [checks, self.assumptions(), self.equal_variants(), self.omissions()].concat();
         text.extend(sentences.iter().chain(&self.notes).map(|sentence| escape_markdown(sentence) + "\n\n"));
         text
     }

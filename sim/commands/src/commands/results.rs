@@ -76,7 +76,8 @@ pub fn single_run(run: &RunSummary) -> String {
         .chain(&run.caveats)
         .map(|caveat| wrap(caveat, ""))
         .collect();
-    format!("{}\n{}{findings}{caveats}", outcomes_table("SEED", &[row]), wrap(&run.verdict, ""))
+    let checked = run.checked.as_ref().map(|sentence| wrap(sentence, "")).unwrap_or_default();
+    format!("{}\n{}{findings}{caveats}{checked}", outcomes_table("SEED", &[row]), wrap(&run.verdict, ""))
 }
 
 /// Formats the explanation of a service's failure, with the headings in a column. Each line starts with `indent`.

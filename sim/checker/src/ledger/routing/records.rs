@@ -25,10 +25,17 @@ impl Ledger {
         self.tiering_configured(record);
 
         if let Some(tp) = changed_partition(record) {
+            self.count_partition_change(tp, &before);
             self.partition_changed(tp);
         }
         self.check_guarantees_after(record, &before);
         self.metadata.new_record = Some((offset, record.clone(), before));
+    }
+
+    fn count_partition_change(&mut self, tp: TopicPartition, before: &Image) {
+        let (Some(old), Some(new)) = (before.partition(tp), self.metadata.image.partition(tp)) else { return };
+        self.changes.isr_written(&old.isr, &new.isr);
+        self.changes.leader_written(old.leader, new.leader);
     }
 
     fn partition_changed(&mut self, tp: TopicPartition) {

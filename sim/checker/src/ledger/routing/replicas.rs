@@ -8,6 +8,7 @@ use storage::event::BatchKind;
 
 impl Ledger {
     pub(super) fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent) {
+        self.count_replica_change(broker, event);
         self.nodes.replica_event(broker, event, self.now);
         self.groups.observe(event);
         match event {
@@ -35,6 +36,24 @@ impl Ledger {
             }
             ReplicaEvent::Directory { partition, action } => self.directory_action(broker, *partition, action),
             ReplicaEvent::ErrorInjected => self.faults.error_injected_at = Some(self.now),
+            _ => {}
+        }
+    }
+
+    /// Counts a change before the ledger applies it.
+    fn count_replica_change(&mut self, broker: BrokerId, event: &ReplicaEvent) {
+        match event {
+            ReplicaEvent::HighWatermark { partition, leading: true, high_watermark, .. } => {
+                let replica = self.nodes.replica(broker, *partition);
+                if replica.is_some_and(|replica| replica.high_watermark < *high_watermark) {
+                    self.changes.counts.high_watermark_advances += 1;
+                }
+            }
+            ReplicaEvent::GroupsWritten { records, .. } => {
+                for record in records.iter() {
+                    self.changes.group_record_written(record);
+                }
+            }
             _ => {}
         }
     }
