@@ -13,10 +13,13 @@ use std::path::{Component, Path, PathBuf};
 /// Checks what [`Scenario::check`] cannot know.
 ///
 /// # Errors
-/// A pin names no mutant, a condition names no coverage point, or a node would not start with its properties.
+/// A pin names no mutant, a mark or a coverage point does not exist, or a node would not start with its properties.
 pub fn check(scenario: &Scenario) -> Result<(), InvalidValue> {
     for pin in &scenario.pins {
         mutants::resolve(pin).map_err(|message| InvalidValue::at(&["pins"], message))?;
+    }
+    for mark in &scenario.marks {
+        check_name("mark", mark).map_err(|message| InvalidValue::at(&["marks"], message))?;
     }
     check_coverage_points(scenario)?;
     nodes::check(&scenario.cluster).map_err(|message| InvalidValue::at(&["cluster", "properties"], message))
@@ -26,16 +29,21 @@ fn check_coverage_points(scenario: &Scenario) -> Result<(), InvalidValue> {
     for (index, step) in scenario.timeline.iter().enumerate() {
         for (key, condition) in step.conditions() {
             let Some(AwaitedPoint::Named(name)) = condition.measure.point() else { continue };
-
-            let points = Vec::from_iter(CoverageHits::points());
-            if !points.contains(&name.as_str()) {
-                let advice = "write the text of a sometimes! or reachable! in gregor's source";
-                let message = wording::unknown("coverage point", name, points, advice);
-                return Err(InvalidValue::at(&[key], message).within(index).within("timeline"));
-            }
+            let at_step = |message: String| InvalidValue::at(&[key], message).within(index).within("timeline");
+            check_name("coverage point", name).map_err(at_step)?;
         }
     }
     Ok(())
+}
+
+/// Checks that a coverage point or a mark has this name. `what` is the word for it in the error.
+fn check_name(what: &str, name: &str) -> Result<(), String> {
+    let names = CoverageHits::names();
+    if names.contains(name) {
+        return Ok(());
+    }
+    let advice = "write the text of a mark!, sometimes! or reachable! in gregor's source";
+    Err(wording::unknown(what, name, names.iter().copied(), advice))
 }
 
 /// Loads the text of a scenario file. `name` is its path, to which its properties files are relative.
@@ -106,5 +114,13 @@ mod tests {
         let Err(error) = load_text("t.toml", text) else { panic!("the scenario was accepted") };
         assert_eq!(error.line, Some(4));
         assert!(error.message.ends_with("did you mean 'the ISR shrank'?"), "{error}");
+    }
+
+    #[test]
+    fn misspelled_mark_is_rejected_with_its_line() {
+        let text = "title = 't'\nmarks = ['the ISR shrunk']\nduration = '9s'\ntopic = [{ name = 'a' }]";
+        let Err(error) = load_text("t.toml", text) else { panic!("the scenario was accepted") };
+        assert_eq!(error.line, Some(2));
+        assert_eq!(error.message, "unknown mark 'the ISR shrunk': did you mean 'the ISR shrank'?");
     }
 }

@@ -28,6 +28,7 @@ use std::{
     time::Duration,
 };
 
+mod checked;
 mod disk_space;
 mod ending;
 mod external;
@@ -35,6 +36,7 @@ mod findings;
 #[cfg(test)]
 mod history_edits;
 mod lasting_faults;
+mod marks;
 mod obstacles;
 mod outage_comparison;
 #[cfg(test)]
@@ -47,7 +49,9 @@ mod timeline;
 mod trends;
 mod verdict;
 
+pub use checked::{CheckedScope, describe_checks};
 pub use external::{ServiceHarness, ServiceResult};
+pub use marks::MISSED_MARK;
 pub(crate) use result::guarantee_note;
 pub use result::{Finding, RecordTimes, RunOutcome};
 pub use scenario::{FailureKind, RunFailure};
@@ -86,6 +90,9 @@ pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     let mut outcome = run_once(scenario, seed, options);
     if scenario.compare_outages && outcome.failure.is_none() {
         outcome.failure = outage_comparison::check(scenario, seed, mutant, &outcome);
+    }
+    if outcome.failure.is_none() {
+        outcome.failure = marks::check(scenario, &outcome);
     }
     outcome
 }

@@ -49,9 +49,17 @@ pub fn find_stale(
     }
 }
 
-/// Adds a job's seed to its scenario file. The write is atomic, because other runs may be reading the file.
-pub async fn save_seed(job: &SimJob) -> Result<(), BatchError> {
-    let text = loading::read_text(Path::new(&job.source)).map_err(BatchError::Failed)?;
-    let text = repin::with_seed(&text, job.seed).map_err(BatchError::Failed)?;
-    folder::write(Path::new(&job.source), text.as_bytes()).await
+/// Adds a job's seed to its scenario file, in place of the seed `replaced` if there is one. The write is atomic, because
+/// other runs may be reading the file.
+///
+/// # Errors
+/// The file cannot be read or written, or has changed.
+pub async fn save_seed(job: &SimJob, replaced: Option<u64>) -> Result<(), BatchError> {
+    let path = Path::new(&job.source);
+    let text = loading::read_text(path).map_err(BatchError::Failed)?;
+    let changed = match replaced {
+        Some(old) => repin::with_seed_replaced(&text, old, job.seed),
+        None => repin::with_seed(&text, job.seed),
+    };
+    folder::write(path, changed.map_err(BatchError::Failed)?.as_bytes()).await
 }

@@ -71,7 +71,7 @@ pub async fn needs_first_steps(scenario: &Scenario, failure: &RunFailure) -> Res
 /// # Errors
 /// The process of the run cannot be started.
 pub async fn requiring_its_faults(mut scenario: Scenario) -> Result<Scenario, BatchError> {
-    let tests_gregor = scenario.stress || !scenario.pins.is_empty();
+    let tests_gregor = scenario.stress || !scenario.pins.is_empty() || !scenario.marks.is_empty();
     if !scenario.may_skip_any_step() || tests_gregor || scenario.service().is_some() {
         return Ok(scenario);
     }

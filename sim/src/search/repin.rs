@@ -4,6 +4,8 @@
 //! the mutant and passes without it. The pin that has used the least CPU time runs next, so a pin that few seeds catch
 //! does not hold up the others.
 
+pub mod marks;
+
 use super::token::SimJob;
 use crate::{
     run::{FailureKind, RunFailure, RunOutcome},
@@ -159,6 +161,31 @@ impl RepinScheduler {
     }
 }
 
+/// The keys of a scenario file on which a change of its seeds depends.
+#[derive(Deserialize)]
+struct Positions {
+    seeds: Option<toml::Spanned<Vec<toml::Spanned<u64>>>>,
+    #[serde(default)]
+    pins: Vec<String>,
+}
+
+/// Returns the text of a scenario file with the seed `new` in place of `old`, and everything else as it was.
+///
+/// # Errors
+/// Returns a message if the text is not TOML, or does not have that seed.
+pub fn with_seed_replaced(text: &str, old: u64, new: u64) -> Result<String, String> {
+    let positions: Positions = toml::from_str(text).map_err(|error| error.to_string())?;
+    let Some(list) = positions.seeds else { return Ok(format!("seeds = [{new}]\n{text}")) };
+
+    let mut text = text.to_owned();
+    match list.get_ref().iter().find(|seed| *seed.get_ref() == old) {
+        Some(seed) => text.replace_range(seed.span(), &new.to_string()),
+        None if list.get_ref().is_empty() => text.replace_range(list.span(), &format!("[{new}]")),
+        None => return Err(format!("the file no longer has seed {old}")),
+    }
+    Ok(text)
+}
+
 /// Returns the text of a scenario file with `seed` among its seeds, and everything else as it was.
 ///
 /// The seed replaces the only seed of a scenario with one pin. Otherwise it is appended, because the other seeds may
@@ -167,12 +194,6 @@ impl RepinScheduler {
 /// # Errors
 /// Returns a message if the text is not TOML, or its seeds are not numbers.
 pub fn with_seed(text: &str, seed: u64) -> Result<String, String> {
-    #[derive(Deserialize)]
-    struct Positions {
-        seeds: Option<toml::Spanned<Vec<toml::Spanned<u64>>>>,
-        #[serde(default)]
-        pins: Vec<String>,
-    }
     let positions: Positions = toml::from_str(text).map_err(|error| error.to_string())?;
     let stated = positions.seeds.iter().flat_map(|list| list.get_ref()).map(|seed| *seed.get_ref()).collect();
     let mut seeds = Scenario { seeds: stated, ..Scenario::default() }.seeds_or_default();
@@ -286,5 +307,17 @@ mod tests {
         ] {
             assert_eq!(with_seed(&file(before, pins), 42), Ok(file(after, pins)));
         }
+    }
+
+    #[test]
+    fn replacement_changes_only_the_stale_seed() {
+        for (before, after) in [
+            ("seeds = [7, 1, 11] # Rare.\n", "seeds = [7, 42, 11] # Rare.\n"),
+            ("seeds = []\n", "seeds = [42]\n"),
+            ("", "seeds = [42]\n"),
+        ] {
+            assert_eq!(with_seed_replaced(&file(before, 0), 1, 42), Ok(file(after, 0)));
+        }
+        assert_eq!(with_seed_replaced(&file("seeds = [7]\n", 0), 1, 42), Err("the file no longer has seed 1".into()));
     }
 }

@@ -60,6 +60,8 @@ pub fn for_any_size(mut scenario: Scenario, missed: &[MissedExpectation]) -> Opt
     if missed.first().is_some_and(|first| first.actual.zip(first.expected.max).is_none_or(|(it, max)| it <= max)) {
         return None;
     }
+    // No candidate is tested for the marks, because it fails before they count.
+    scenario.marks.clear();
     for name in OutcomeName::ALL {
         let Some(stated) = scenario.expect.get(name).filter(|stated| *stated != Bounds::exactly(0)) else { continue };
         let min = stated.min.filter(|_| name == OutcomeName::Acknowledged).map(|min| min.min(1));

@@ -1,7 +1,7 @@
 //! Notes which node reaches which coverage point, for the steps that wait for one.
 //!
-//! Only `sometimes!` and `reachable!` count. The runtime also reports each use of a mutant, but a step that waited for
-//! those would know where the bug is.
+//! Only `sometimes!`, `reachable!` and `mark!` count. The runtime also reports each use of a mutant, but a step that
+//! waited for those would know where the bug is.
 
 use super::SimCluster;
 use crate::{clock, event::FIRST_CLIENT, time::SimTime};
@@ -47,14 +47,14 @@ pub struct CoverageHits {
 }
 
 impl CoverageHits {
-    /// Returns the names of the points for which a step can wait.
-    pub fn points() -> SortedSet<&'static str> {
-        let points = sites().into_iter().filter(|site| matches!(site.kind, SiteKind::Sometimes | SiteKind::Reachable));
-        points.map(|site| site.name).collect()
+    /// Returns the names of the coverage points and the marks, which a scenario can wait for or require.
+    pub fn names() -> SortedSet<&'static str> {
+        let is_named = |kind| matches!(kind, SiteKind::Sometimes | SiteKind::Reachable | SiteKind::Mark);
+        sites().into_iter().filter(|site| is_named(site.kind)).map(|site| site.name).collect()
     }
 
     fn new(counted: Vec<AwaitedPoint>) -> Self {
-        Self { counted, unreached: Self::points(), ..Self::default() }
+        Self { counted, unreached: Self::names(), ..Self::default() }
     }
 
     /// Returns how often the nodes have reached a point.

@@ -105,6 +105,11 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-internal" = true))]
     pub pins: Vec<String>,
+    /// The places in gregor's code that this scenario tests, each by the text of its `mark!` or coverage point. A run
+    /// fails if it does not reach all of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-internal" = true))]
+    pub marks: Vec<String>,
     /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read. With a
     /// service it is an upper bound: the timeline ends once no step is left that could happen.
     pub duration: TimeSpan,

@@ -51,6 +51,7 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
     let notes = [
         (has_fault(FaultKind::PowerLoss), "power-loss is injected as a kill, which loses no unsynced bytes"),
         (scenario.stress, "'stress' has no effect on real processes"),
+        (!scenario.marks.is_empty(), "'marks' has no effect on real processes"),
         (scenario.seeds.len() > 1, "'seeds' has no effect on real processes: the scenario runs once"),
         (
             is_kafka && cluster.defaults == Defaults::Gregor,

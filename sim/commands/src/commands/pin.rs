@@ -137,8 +137,8 @@ impl PinArgs {
         if is_builtin {
             println!("Run `make build` to build it into gregor.");
         }
-        if is_builtin && scenario.pins.is_empty() {
-            println!("It pins no mutant, so no check will notice if it stops exercising the bug.");
+        if is_builtin && scenario.pins.is_empty() && scenario.marks.is_empty() {
+            println!("It pins no mutant. Put a mark! into the branch of your fix, and name it in 'marks'.");
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -1,20 +1,27 @@
-//! Runs the first seed of every checked-in scenario, and compares its event log with a snapshot. `make scenarios` runs
-//! all seeds.
+//! Runs the first seed of every checked-in scenario. `make scenarios` runs all seeds.
+//!
+//! A scenario is held by its invariants, expectations, marks and pins. A few also have a snapshot of their event log, which
+//! shows a reader how a cluster behaves.
 
 use collections::SortedMap;
+use history::outcomes::OutcomeName;
 use sim::{
     loading,
     run::{self, RunOptions},
-    scenario::Variant,
+    scenario::{Scenario, Variant},
 };
 use std::{
+    fs,
     num::NonZero,
+    path::Path,
     sync::{
         Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
 };
+
+const SCENARIOS: &str = "../../scenarios";
 
 /// Runs the first seed of a variant, which must pass.
 fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
@@ -36,19 +43,56 @@ fn is_past_failure(name: &str) -> bool {
 }
 
 #[test]
-fn scenarios_pass_and_event_logs_match_snapshots() {
+fn scenarios_pass() {
     check_scenarios(|name| !is_past_failure(name));
+}
+
+#[test]
+fn every_scenario_can_show_that_it_reaches_its_subject() {
+    let mut lacking = Vec::new();
+    for (name, text) in code_version::scenarios(SCENARIOS).expect("the scenarios are readable") {
+        let variants = loading::load_text(&name, &text).expect("a checked-in scenario is valid").variants;
+        if !variants.iter().any(|variant| has_evidence(&variant.scenario)) {
+            lacking.push(name);
+        }
+    }
+    assert!(lacking.is_empty(), "write 'pins', 'marks' or an [expect] with a minimum in {lacking:#?}");
+}
+
+/// Returns whether a scenario would fail if nothing of interest happened in it. Acknowledged records alone do not show that.
+fn has_evidence(scenario: &Scenario) -> bool {
+    let is_required = |name: OutcomeName| scenario.expectation(name).min.is_some_and(|min| min > 0);
+    let expects_effect =
+        OutcomeName::ALL.into_iter().any(|name| name != OutcomeName::Acknowledged && is_required(name));
+    !scenario.pins.is_empty() || !scenario.marks.is_empty() || expects_effect
+}
+
+#[test]
+fn every_snapshot_has_a_scenario() {
+    let scenarios = code_version::scenarios(SCENARIOS).expect("the scenarios are readable");
+    let files = fs::read_dir(Path::new(SCENARIOS).join("snapshots")).expect("the snapshots are readable");
+    let is_snapshot = |file: &fs::DirEntry| file.path().extension().is_some_and(|extension| extension == "snap");
+    let snapshots = files.flatten().filter(is_snapshot).count();
+    assert_eq!(snapshots, scenarios.iter().filter(|(name, _)| has_snapshot(name)).count());
+}
+
+fn snapshot_name(scenario: &str) -> String {
+    scenario.replace('/', "_")
+}
+
+fn has_snapshot(scenario: &str) -> bool {
+    Path::new(SCENARIOS).join(format!("snapshots/{}.snap", snapshot_name(scenario))).exists()
 }
 
 mod slow {
     #[test]
-    fn regressions_and_incidents_pass_and_event_logs_match_snapshots() {
+    fn regressions_and_incidents_pass() {
         super::check_scenarios(super::is_past_failure);
     }
 }
 
 fn check_scenarios(is_selected: fn(&str) -> bool) {
-    let mut scenarios = code_version::scenarios("../../scenarios").expect("the scenarios are readable");
+    let mut scenarios = code_version::scenarios(SCENARIOS).expect("the scenarios are readable");
     scenarios.retain(|(name, _)| is_selected(name));
     let next = AtomicUsize::new(0);
     let event_logs: Mutex<SortedMap<&str, String>> = Mutex::default();
@@ -67,11 +111,10 @@ fn check_scenarios(is_selected: fn(&str) -> bool) {
         }
     });
     let event_logs = event_logs.into_inner().expect("the lock is not poisoned");
-    // An incident is held by its expectations alone.
-    for (name, event_log) in event_logs.into_iter().filter(|(name, _)| !name.starts_with("incidents/")) {
+    for (name, event_log) in event_logs.into_iter().filter(|(name, _)| has_snapshot(name)) {
         let mut settings = insta::Settings::clone_current();
         settings.set_snapshot_path("../../../../scenarios/snapshots");
         settings.set_prepend_module_to_snapshot(false);
-        settings.bind(|| insta::assert_snapshot!(name.replace('/', "_"), event_log));
+        settings.bind(|| insta::assert_snapshot!(snapshot_name(name), event_log));
     }
 }

@@ -69,6 +69,25 @@ fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
 }
 
 #[test]
+fn scenario_fails_when_it_misses_its_mark_and_repin_says_that_no_seed_reaches_it() {
+    let temporary = tempfile::tempdir().unwrap();
+    let path = temporary.path().join("marked.toml");
+    let path = path.to_str().unwrap();
+    let runs = temporary.path().join("runs");
+    let scenario = "title = 'Nothing fails'\nmarks = ['the ISR shrank']\nduration = '1s'\ntopic = [{ name = 'a' }]\n";
+    std::fs::write(path, scenario).unwrap();
+
+    let out = gregor(&["sim", "run", path, "--out", runs.to_str().unwrap()]);
+    assert_eq!(out.status.code(), Some(1), "{out:?}");
+    assert!(text(&out.stdout).contains("it did not reach the mark 'the ISR shrank'"), "{out:?}");
+
+    let out = gregor(&["sim", "selftest", "repin", path, "--seeds", "2"]);
+    assert_eq!(out.status.code(), Some(1), "{out:?}");
+    assert!(text(&out.stdout).contains("marks: 0 ok, 0 repinned, 1 not repaired"), "{out:?}");
+    assert_eq!(std::fs::read_to_string(path).unwrap(), scenario);
+}
+
+#[test]
 fn scenarios_run_twice_and_bisection_skips_a_commit_that_cannot_run_them() {
     let out = gregor(&["sim", "selftest", "scenarios", "outcomes/quota", "--seeds", "1", "--twice", "--hashes"]);
     let output = text(&out.stdout);

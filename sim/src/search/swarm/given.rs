@@ -36,8 +36,14 @@ const DURATION_MS_MIN: u64 = 500;
 pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
     let draws = KeyedRng { seed };
     let generated = Some(Generated { budget: Budget::Within, pinned: false });
-    let mut scenario =
-        Scenario { seeds: vec![seed], pins: Vec::new(), generated, compare_outages: false, ..given.clone() };
+    let mut scenario = Scenario {
+        seeds: vec![seed],
+        pins: Vec::new(),
+        marks: Vec::new(),
+        generated,
+        compare_outages: false,
+        ..given.clone()
+    };
     for name in OutcomeName::ALL {
         scenario.expect.set(name, Some(given.expectation(name)).filter(|bounds| *bounds != scenario::Bounds::ANY));
     }

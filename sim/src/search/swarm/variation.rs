@@ -62,6 +62,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         title: format!("swarm variation of {name} with seed {:x}", draws.seed),
         seeds: vec![draws.seed],
         pins: Vec::new(),
+        marks: Vec::new(),
         generated: Some(Generated { budget, pinned: false }),
         timeline,
         workloads,

@@ -1,7 +1,8 @@
-//! `gregor sim selftest repin`: finds new seeds for the scenarios that no longer catch their pinned mutants.
+//! `gregor sim selftest repin`: finds new seeds for the scenarios that no longer reach their marks, or no longer catch
+//! their pinned mutants.
 
 use crate::{
-    commands::{parallel, seed_number},
+    commands::{parallel, results::counted, seed_number},
     progress::Progress,
 };
 use cli::output::CliError;
@@ -9,10 +10,13 @@ use collections::SortedSet;
 use runtime::{task::block_on_real, time};
 use sim::{
     batch::{folder, pins},
-    scenario::TimeSpan,
+    scenario::{Scenario, TimeSpan},
     search::{
         driver::{self, JobPlan},
-        repin::{PinFinding, PinSearch, RepinScheduler, SeedVerdict},
+        repin::{
+            PinFinding, PinSearch, RepinScheduler, SeedVerdict,
+            marks::{MarkFinding, MarkScheduler, MarkSearch},
+        },
         token::{ReplayToken, SimJob},
     },
 };
@@ -30,7 +34,7 @@ const SCENARIOS: &str = "scenarios";
 pub struct RepinArgs {
     /// Scenarios or scenario groups in the directory `scenarios`, or scenario files (default: the whole directory)
     names: Vec<String>,
-    /// Maximum number of new seeds to try for each stale pin
+    /// Maximum number of new seeds to try for each stale pin or scenario
     #[arg(long, value_name = "COUNT", default_value_t = 1_000)]
     seeds: u64,
     /// First new seed
@@ -45,24 +49,84 @@ pub struct RepinArgs {
 }
 
 impl RepinArgs {
-    /// Checks the pins, and writes each new seed to its file as soon as it is found. Fails if a pin remains stale.
+    /// Checks the marks and the pins, and writes each new seed to its file as soon as it is found. Fails if a scenario
+    /// remains stale.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let mut scheduler = RepinScheduler::default();
-        for path in select_files(&self.names)? {
-            let file = driver::load(&path).map_err(CliError::usage)?;
-            if !file.variants[0].scenario.pins.is_empty() {
-                let scenario = file.into_single().map_err(|error| CliError::usage(format!("{path}: {error}")))?;
-                let source = folder::relative(Path::new(&path)).to_string_lossy().into_owned();
-                scheduler.add(&source, &scenario, self.first_seed..self.first_seed.saturating_add(self.seeds));
-            }
+        let new_seeds = self.first_seed..self.first_seed.saturating_add(self.seeds);
+        let started_at = time::now();
+        let deadline = |share: u32| self.time_limit.map(|limit| started_at + limit.0 / share);
+
+        // The marks come first, because a seed repairs a pin only if its run reaches them. They get half of the time.
+        let marks = Rc::new(RefCell::new(MarkScheduler::default()));
+        for (source, scenario) in self.load()? {
+            marks.borrow_mut().add(&source, &scenario, new_seeds.clone());
         }
-        let scheduler = Rc::new(RefCell::new(scheduler));
-        block_on_real(self.search(&scheduler))?;
-        Ok(print_summary(scheduler.borrow().pins()))
+        block_on_real(self.search_marks(&marks, deadline(2)))?;
+
+        let pins = Rc::new(RefCell::new(RepinScheduler::default()));
+        for (source, scenario) in self.load()? {
+            pins.borrow_mut().add(&source, &scenario, new_seeds.clone());
+        }
+        block_on_real(self.search_pins(&pins, deadline(1)))?;
+
+        let marks_hold = print_marks(marks.borrow().searches());
+        let pins_hold = print_pins(pins.borrow().pins());
+        Ok(if marks_hold && pins_hold { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
-    async fn search(&self, scheduler: &Rc<RefCell<RepinScheduler>>) -> std::io::Result<()> {
-        let deadline = self.time_limit.map(|limit| time::now() + limit.0);
+    /// Returns the selected scenarios that have marks or pins, as their files now are, each with its path.
+    fn load(&self) -> Result<Vec<(String, Scenario)>, CliError> {
+        let mut scenarios = Vec::new();
+        for path in select_files(&self.names)? {
+            let file = driver::load(&path).map_err(CliError::usage)?;
+            let first = &file.variants[0].scenario;
+            if first.marks.is_empty() && first.pins.is_empty() {
+                continue;
+            }
+
+            let scenario = file.into_single().map_err(|error| CliError::usage(format!("{path}: {error}")))?;
+            let source = folder::relative(Path::new(&path)).to_string_lossy().into_owned();
+            scenarios.push((source, scenario));
+        }
+        Ok(scenarios)
+    }
+
+    async fn search_marks(
+        &self,
+        scheduler: &Rc<RefCell<MarkScheduler>>,
+        deadline: Option<time::Instant>,
+    ) -> std::io::Result<()> {
+        let jobs = std::iter::from_fn({
+            let scheduler = Rc::clone(scheduler);
+            move || scheduler.borrow_mut().next_job(deadline.is_none_or(|deadline| time::now() < deadline))
+        });
+        let line = Progress::start("repin");
+        driver::for_each_result(JobPlan::new(jobs, parallel(self.jobs)), async |progress, done| {
+            let finding = scheduler.borrow_mut().record(&done.job, &done.outcome);
+            let stale: usize = scheduler.borrow().searches().iter().map(|search| search.stale.len()).sum();
+            line.set(format!("{} for marks after {} runs", counted(stale, "stale seed"), progress.done));
+
+            let SimJob { source, seed, .. } = &done.job;
+            match finding {
+                Some(MarkFinding::Replaces(old)) => {
+                    save_seed(&done.job, Some(old)).await?;
+                    line.suspend(|| println!("repinned {source}: seed {seed} reaches the marks, in place of {old}"));
+                }
+                Some(MarkFinding::Fails(failure)) => {
+                    line.suspend(|| println!("FAIL     {failure}: gregor sim replay {}", ReplayToken::of(&done.job)));
+                }
+                None => {}
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn search_pins(
+        &self,
+        scheduler: &Rc<RefCell<RepinScheduler>>,
+        deadline: Option<time::Instant>,
+    ) -> std::io::Result<()> {
         let jobs = std::iter::from_fn({
             let scheduler = Rc::clone(scheduler);
             move || scheduler.borrow_mut().next_job(deadline.is_none_or(|deadline| time::now() < deadline))
@@ -71,7 +135,7 @@ impl RepinArgs {
         driver::for_each_result(JobPlan::new(jobs, parallel(self.jobs)), async |progress, done| {
             let finding = scheduler.borrow_mut().record(&done.job, &done.outcome);
             if let Some(PinFinding { job, verdict: SeedVerdict::Repairs, .. }) = &finding {
-                pins::save_seed(job).await.map_err(|error| std::io::Error::other(error.to_string()))?;
+                save_seed(job, None).await?;
             }
             let scheduler = scheduler.borrow();
             let decided = scheduler.pins().iter().filter(|pin| pin.verdict.is_some());
@@ -85,6 +149,10 @@ impl RepinArgs {
         })
         .await
     }
+}
+
+async fn save_seed(job: &SimJob, replaced: Option<u64>) -> std::io::Result<()> {
+    pins::save_seed(job, replaced).await.map_err(|error| std::io::Error::other(error.to_string()))
 }
 
 /// Returns the paths of the named scenarios. The copies that are built into this binary may be out of date.
@@ -128,8 +196,27 @@ fn describe(PinFinding { mut job, verdict, failure }: PinFinding) -> String {
     }
 }
 
-/// Prints the totals and what remains to be done, and returns the exit code.
-fn print_summary(pins: &[PinSearch]) -> ExitCode {
+/// Prints the totals of the marks and what remains to be done. Returns whether that is nothing.
+fn print_marks(searches: &[MarkSearch]) -> bool {
+    let (left, sound): (Vec<_>, Vec<_>) = searches.iter().partition(|one| one.has_failed || !one.stale.is_empty());
+    let repaired = sound.iter().filter(|search| search.replaced > 0).count();
+    let holding = sound.len() - repaired;
+    println!("\nscenarios with marks: {holding} ok, {repaired} repinned, {} not repaired", left.len());
+
+    for MarkSearch { source, stale, untried, has_failed, .. } in &left {
+        if *has_failed {
+            println!("\nFAIL {source} fails with one of its seeds: fix that failure first");
+            continue;
+        }
+        println!("\nSTALE {source}: {} with no replacement", counted(stale.len(), "seed"));
+        println!("     search on:   gregor sim selftest repin {source} --first-seed {}", untried.start);
+        println!("     or let its faults wait for the state that the mark needs, with `when`");
+    }
+    left.is_empty()
+}
+
+/// Prints the totals of the pins and what remains to be done. Returns whether that is nothing.
+fn print_pins(pins: &[PinSearch]) -> bool {
     let with = |verdict: Option<SeedVerdict>| pins.iter().filter(move |pin| pin.verdict == verdict);
     let holding = with(Some(SeedVerdict::Holds)).count();
     let repaired = with(Some(SeedVerdict::Repairs)).count();
@@ -146,5 +233,5 @@ fn print_summary(pins: &[PinSearch]) -> ExitCode {
         println!("     search on:   gregor sim selftest repin {source} --first-seed {}", untried.start);
         println!("     or replace:  gregor sim selftest sweep --mutant {mutant} --for 5m, then shrink and pin it");
     }
-    if left == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    left == 0
 }
