@@ -9,9 +9,10 @@ CARGO ?= cargo
 # The recipes look for the programs here, wherever the user's settings put the output of other projects.
 export CARGO_TARGET_DIR = $(CURDIR)/target
 GREGOR = target/debug/gregor
-# `cluster`, `interop` and `upgrade-test` run the development build, or with RELEASE=1 the optimised server.
+# `cluster`, `interop`, `upgrade-test` and `sweep` run the development build, or with RELEASE=1 an optimised one.
 OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
+SIMULATOR = $(if $(OPTIMISED),target/gregor-sim,$(GREGOR))
 # With PGO=1, `release` and the targets that need it build a profile-guided server.
 PROFILE_GUIDED = $(filter-out 0,$(PGO))
 REFUSE_PGO = $(if $(PROFILE_GUIDED),$(error the static program and the image have no profile-guided build: leave PGO=1 out))
@@ -138,8 +139,8 @@ simulator: ## Build the optimised simulator, at target/gregor-sim
 scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder
 	$(GREGOR) sim selftest scenarios $(if $(ONLY),scenarios/$(ONLY)) --twice
 
-sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 run in 20; SEEDS=2000, FIRST_SEED=1
-	target/gregor-sim sim selftest sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--first-seed $(FIRST_SEED)) --twice-every 20 $(ARGS)
+sweep: $(if $(OPTIMISED),simulator,build) ## Search for bugs with random scenarios; SEEDS=2000, FIRST_SEED=1, RELEASE=1
+	$(SIMULATOR) sim selftest sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--first-seed $(FIRST_SEED)) --twice-every 20 $(ARGS)
 
 mutants: build ## Show which invariant catches each deliberate bug, and after how many seeds
 	$(GREGOR) sim selftest mutants $(ARGS)

@@ -16,7 +16,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
       - name: Search seeds that no earlier night has run
-        run: make sweep SEEDS=30000 ARGS="--for 4h" FIRST_SEED="${GITHUB_RUN_NUMBER}000000"
+        run: make sweep RELEASE=1 SEEDS=30000 ARGS="--for 4h" FIRST_SEED="${GITHUB_RUN_NUMBER}000000"
       - name: Upload the failed runs
         if: failure()
         uses: actions/upload-artifact@v4

@@ -41,11 +41,12 @@ const EXIT_INTERNAL_ERROR: u8 = 8;
 const SEEDS_MAX: u64 = 10_000_000;
 
 /// The headings of `--help`, each with the first variant of [`SimCommand`] that it covers.
-pub const HEADINGS: [(&str, &str); 4] = [
+pub const HEADINGS: [(&str, &str); 5] = [
     ("Run scenarios", "check"),
     ("Test your own program", "service"),
     ("Investigate a run", "replay"),
     ("Look up", "list"),
+    ("Test gregor itself", "selftest"),
 ];
 
 // Not a doc comment, which clap would show as the description of `gregor sim`.
@@ -73,8 +74,7 @@ pub enum SimCommand {
     List(list::ListArgs),
     /// Print the JSON Schema of scenario files, for completion in an editor
     Schema,
-    /// Test gregor itself; the Makefile has a target for each test
-    #[command(hide = true)]
+    /// Search for violations of gregor's invariants, and check that they catch injected bugs
     Selftest(selftest::SelftestArgs),
     #[command(hide = true)]
     One(SingleRunArgs),

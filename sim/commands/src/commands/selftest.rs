@@ -1,4 +1,4 @@
-//! `gregor sim selftest`: everything that tests gregor itself. It is hidden from the help, and the Makefile calls it.
+//! `gregor sim selftest`: everything that tests gregor itself. The Makefile has targets that call it.
 
 mod list;
 mod mutants;
@@ -35,7 +35,7 @@ enum SelftestCommand {
     Mutants(mutants::MutantsArgs),
     /// Measure how many mutants the random search catches within a fixed CPU time
     Score(score::ScoreArgs),
-    /// Find new seeds for the scenarios that no longer catch their pinned mutants, and update their files
+    /// Find new seeds for the scenarios that no longer reach their marks or catch their mutants, and update their files
     Repin(repin::RepinArgs),
     /// List all faults, workloads, built-in scenarios, invariants, canaries and mutants
     List(list::FullListArgs),

@@ -196,7 +196,7 @@ fn reference_of_commands_matches_help() {
 fn reference_has_commands_of_both_programs_but_no_hidden_one() {
     let text = options_and_commands(&gregor());
     assert!(text.contains("### gregor topic create\n") && text.contains("### gregor sim run\n"));
-    assert!(!text.contains("# gregor sim selftest"));
+    assert!(text.contains("# gregor sim selftest sweep\n") && !text.contains("# gregor sim watchdog"));
     assert_eq!(text.matches("| `--log <FILTER>` |").count(), 1);
     assert!(text.contains("(#common-options): `--bootstrap`, `--command-config`, `--output`, `--wait`\n"));
 }

@@ -381,10 +381,12 @@ fn mistakes_exit_with_code_2_and_one_line() {
 }
 
 #[test]
-fn tests_of_gregor_itself_are_in_no_help_and_start_only_by_name() {
+fn tests_of_gregor_itself_are_listed_apart_and_start_only_by_name() {
     let project = Project::new();
-    for command in ["", "check", "init", "run", "sweep", "service", "replay", "show", "shrink", "pin", "list"] {
-        let (help, _) = project.sim(format!("{command} --help").trim_start(), 0);
+    let (help, _) = project.sim("--help", 0);
+    assert!(help.contains("Test gregor itself:\n  selftest"), "{help}");
+    for command in ["check", "init", "run", "sweep", "service", "replay", "show", "shrink", "pin", "list"] {
+        let (help, _) = project.sim(&format!("{command} --help"), 0);
         assert!(!help.contains("mutant") && !help.contains("selftest"), "{help}");
     }
     for command in ["run", "sweep", "service", "selftest"] {

@@ -24,12 +24,12 @@ fn help_completion_and_man_pages_cover_commands_of_simulator() {
     for shell in ["bash", "zsh", "fish"] {
         let (code, script, error) = run(Command::new(gregor_path()).args(["completion", shell]));
         assert!(code == Some(0) && script.contains("rolling-restart"), "{shell}: {error}");
-        assert!(!script.contains("selftest") && !script.contains("watchdog"), "{shell} offers a hidden command");
+        assert!(!script.contains("watchdog"), "{shell} offers a hidden command");
     }
     let pages = tempfile::tempdir().unwrap();
     let (_, _, error) = run(Command::new(gregor_path()).arg("man").arg(pages.path()));
     assert!(pages.path().join("gregor-sim-sweep.1").is_file(), "{error}");
-    assert!(!pages.path().join("gregor-sim-selftest.1").exists());
+    assert!(!pages.path().join("gregor-sim-watchdog.1").exists());
 }
 
 #[test]

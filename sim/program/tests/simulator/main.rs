@@ -10,6 +10,7 @@ mod cures;
 mod delegation;
 mod hashes;
 mod real_clusters;
+mod samples;
 mod scenarios;
 mod search;
 

@@ -9,6 +9,7 @@ use crate::commands::{
     seed_count,
 };
 use cli::output::CliError;
+use sim::{mutants, search::token::SimJob};
 use std::process::ExitCode;
 
 /// The exit code with which `git bisect run` skips a commit.
@@ -27,6 +28,9 @@ pub struct ScenariosArgs {
     /// Run each scenario with seeds 1 to COUNT instead of its own seeds
     #[arg(long, value_name = "COUNT", value_parser = seed_count)]
     seeds: Option<u64>,
+    /// Enable this mutant (an injected bug), or several with commas between them
+    #[arg(long, value_parser = mutants::resolve)]
+    mutant: Option<String>,
     /// Check determinism: execute each run twice in different process environments, and compare the trace hashes. With a
     /// service, the second execution is a replay
     #[arg(long)]
@@ -60,13 +64,19 @@ impl ScenariosArgs {
         eprint!("{}", results::notes(&selection.notes(self.verbose)));
 
         let jobs = ScenarioJobs::new(&selection.scenarios, self.seeds, 1);
+        if self.mutant.is_some() && !jobs.with_services.is_empty() {
+            return Err(CliError::usage("a scenario with a service runs without mutants: remove --mutant"));
+        }
+
         let spec = BatchSpec {
             total: Some(jobs.count()),
             twice_every: self.twice.then_some(1),
             prints_hashes: self.hashes,
             ..BatchSpec::new(BatchCommand::SelftestScenarios, &selection.scenarios, self.jobs)
         };
-        self.batch.run_jobs(&spec, jobs.simulated.into_iter(), jobs.with_services)
+        let mutant = self.mutant.clone();
+        let simulated = jobs.simulated.into_iter().map(move |job| SimJob { mutant: mutant.clone(), ..job });
+        self.batch.run_jobs(&spec, simulated, jobs.with_services)
     }
 }
 

@@ -1,0 +1,72 @@
+//! Compares the samples of the README and the guides with what their commands print. A simulated run is repeatable, so a
+//! reader must get the same lines. `make bless` renews the numbers; other words need an edit by hand.
+
+mod comparison;
+mod page;
+
+mod slow {
+    use super::page::{Page, ROOT, Shell};
+    use std::{fs, path::Path};
+
+    const GUIDE: &str = "docs/scenarios.md";
+    const FIRST_SCENARIO: &str = "Run your first scenario";
+    const SCENARIO: &str = "scenarios/orders.toml";
+    const RUN: &str = "gregor sim run scenarios/orders.toml";
+
+    /// Writes the file that the guide's first scenario names.
+    fn configure_producer(shell: &Shell, acks: &str) {
+        shell.write("producer.properties", &format!("acks={acks}\nrequest.timeout.ms=5000\n"));
+    }
+
+    #[test]
+    fn readme_shows_what_its_commands_print() {
+        let mut page = Page::read("README.md");
+        page.follow("See an invariant catch a bug", &mut Shell::open());
+
+        let mut shell = Shell::open();
+        page.follow("Run failure scenarios in CI", &mut shell);
+        page.follow("Replay a seed", &mut shell);
+
+        let mut shell = Shell::open();
+        let config = "examples/ci/server.properties";
+        shell.write(config, &fs::read_to_string(Path::new(ROOT).join(config)).expect("the example is readable"));
+        page.follow("Check a configuration", &mut shell);
+
+        page.finish(&["Run three nodes, and kill one", "Find the bug in your service"]);
+    }
+
+    #[test]
+    fn guide_to_scenarios_shows_what_its_commands_print() {
+        let mut page = Page::read(GUIDE);
+        let mut shell = Shell::open();
+        let scenario = page.toml(FIRST_SCENARIO);
+        shell.write(SCENARIO, &scenario);
+        configure_producer(&shell, "all");
+        page.follow(FIRST_SCENARIO, &mut shell);
+
+        configure_producer(&shell, "1");
+        page.compare("Read the result", RUN, &mut shell);
+
+        configure_producer(&shell, "all");
+        shell.write(SCENARIO, &format!("{scenario}\n{}", page.toml("Compare settings")));
+        page.compare("Compare settings", RUN, &mut shell);
+
+        page.finish(&[]);
+    }
+
+    #[test]
+    fn guide_to_replays_shows_what_its_commands_print() {
+        let mut shell = Shell::open();
+        shell.write(SCENARIO, &Page::read(GUIDE).toml(FIRST_SCENARIO));
+        configure_producer(&shell, "1");
+        shell.run("gregor sim run scenarios --no-advice");
+        let (is_downloaded, _) = shell.run("mkdir ../failed && mv gregor-runs ../failed");
+        assert!(is_downloaded, "the scenario has not failed");
+
+        let mut page = Page::read("docs/replay.md");
+        for heading in ["2. Replay it", "3. Shrink it", "4. Pin it"] {
+            page.follow(heading, &mut shell);
+        }
+        page.finish(&[]);
+    }
+}
