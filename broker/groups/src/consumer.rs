@@ -7,18 +7,7 @@
 //! records to append. Member timers are not persisted, and restart when the group is loaded. After each request the
 //! broker's coordinator applies the appended records, and then updates the timers.
 //!
-//! # Rebalance
-//!
-//! A rebalance is incremental and has no group-wide barrier. Each member advances through its own heartbeats:
-//!
-//! 1. A change of the members, their subscriptions or the subscribed topics bumps the group epoch
-//!    (`broker/groups/src/consumer/heartbeat.rs`, `broker/groups/src/consumer/leave.rs`).
-//! 2. The coordinator computes a new target assignment (`broker/groups/src/consumer/target.rs`, `broker/groups/src/assignors.rs`).
-//! 3. Each member revokes the partitions that it loses, and receives new ones as their owners release them
-//!    (`broker/groups/src/consumer/reconcile.rs`). A member that does not revoke in time is fenced
-//!    (`broker/groups/src/consumer/timers.rs`).
-//!
-//! For the classic rebalance protocol, see `broker/groups/src/classic/rebalance.rs`.
+//! `broker/groups/src/consumer/rebalance.rs` has the steps of a rebalance.
 
 mod classic;
 mod describe;
@@ -28,6 +17,7 @@ mod heartbeat;
 mod leave;
 mod offsets;
 mod owners;
+mod rebalance;
 mod reconcile;
 mod regexes;
 mod request;

@@ -4,19 +4,16 @@
 //! proposals. The state lasts for one leader epoch, because progress from an earlier epoch must not count in a later
 //! one.
 //!
-//! # High watermark
+//! The leader cannot change the ISR by itself. It *proposes* a new one to the controller, one proposal at a time:
 //!
-//! The high watermark is the offset below which records are committed. Consumers read only below it, and an acks=all
-//! produce completes when it passes the batch. The leader advances it to the lowest log end offset among the current
-//! and proposed ISR members and the caught-up followers that are about to join. It does not advance while the ISR is
-//! smaller than `min.insync.replicas` (KIP-966). A follower learns it from fetch responses.
-//!
-//! - This module computes the bound from the followers' fetch offsets, and `broker/src/partition/state.rs` advances the
-//!   high watermark.
-//! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes.
-//! - `broker/src/partition/purgatory.rs` holds the requests that wait for it.
-//! - `broker/src/replication/isr_updates.rs` sends ISR changes to the controller.
-//! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
+//! 1. [`FollowerProgress::on_fetch`] records how much of the log a follower has, and when it was last caught up.
+//! 2. [`FollowerProgress::propose_shrink`] leaves out the followers that lag, and
+//!    [`FollowerProgress::propose_expansion`] adds those that have caught up.
+//! 3. `broker/src/replication/isr_updates.rs` sends the proposal, and `controller/src/control/partitions/proposals.rs`
+//!    commits or rejects it.
+//! 4. `broker/src/partition/state/committed_isr.rs` learns the result. Until then, the high watermark waits for the
+//!    members of both the old and the proposed ISR, which together are the *maximal ISR*
+//!    ([`FollowerProgress::replicated_to`], `broker/src/partition/state/high_watermark.rs`).
 
 use super::update::PartitionUpdate;
 use collections::SortedSet;
@@ -150,12 +147,14 @@ impl Follower {
 #[derive(Clone, Debug)]
 pub struct FollowerProgress {
     local: BrokerId,
+    /// `replica.lag.time.max.ms`.
     lag_max: Duration,
     /// The start offset of the leader epoch.
     epoch_start: Offset,
     followers: Vec<Follower>,
     /// The committed ISR.
     isr: SortedSet<BrokerId>,
+    /// The proposal whose result the leader does not know yet.
     in_flight: Option<IsrProposal>,
     /// The earliest time at which an ISR expansion may be proposed.
     expand_from: MonotonicMillis,
@@ -349,38 +348,61 @@ impl FollowerProgress {
         }
     }
 
-    /// Returns the upper bound of the high watermark: the lowest log end offset among the maximal ISR and the caught-up
-    /// followers that are eligible to join it (`Partition.maybeIncrementLeaderHW`).
-    ///
-    /// Without the second group, a follower might never catch up with a leader that is alone in the ISR.
-    pub fn replicated_to(&self, log_end_offset: Offset, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Offset {
-        let mut lowest = log_end_offset;
+    /// Returns the offset below which all current, proposed and joining members of the ISR have the leader's records.
+    /// It is the upper bound of the high watermark (`Partition.maybeIncrementLeaderHW`).
+    pub fn replicated_to(&self, leader_end: Offset, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Offset {
+        let mut lowest = leader_end;
         for follower in &self.followers {
-            let reached = follower.log_end_offset();
-            let is_awaited = reached < lowest
-                && (self.is_in_maximal_isr(follower.broker_id)
-                    || self.is_joining(follower, log_end_offset, now, brokers));
+            if follower.log_end_offset() >= lowest {
+                continue;
+            }
+            // A proposed member counts, because the controller may have accepted it already. So does a follower that
+            // is about to join: it might otherwise never reach the high watermark of a leader that is alone in the ISR.
+            let is_awaited =
+                self.is_in_maximal_isr(follower.broker_id) || self.is_joining(follower, leader_end, now, brokers);
             if runtime::mutated!(
                 "no-maximal-isr",
                 is_awaited,
                 is_awaited && (!self.is_in_flight() || self.isr.contains(&follower.broker_id))
             ) {
-                lowest = reached;
+                lowest = follower.log_end_offset();
             }
         }
         lowest
     }
 
+    /// Proposes to remove the lagging followers from the ISR, so that they stop holding back the high watermark
+    /// (`Partition.maybeShrinkIsr`). The leader calls it every half `replica.lag.time.max.ms`.
+    pub fn propose_shrink(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        partition_epoch: PartitionEpoch,
+        leader_end: Offset,
+        now: MonotonicMillis,
+    ) -> Option<IsrProposal> {
+        // The controller has yet to decide on the previous proposal.
+        if self.is_in_flight() {
+            return None;
+        }
+
+        // Lag is a time, not a number of records: a follower stays if it has the leader's whole log, or had it within
+        // the last `replica.lag.time.max.ms`. The leader itself always stays.
+        let mut staying = self.isr.clone();
+        for follower in &self.followers {
+            if !follower.is_caught_up(leader_end, now, self.lag_max) {
+                staying.remove(&follower.broker_id);
+            }
+        }
+        if staying == self.isr {
+            return None;
+        }
+
+        // The others remain in the ISR, and hold back the high watermark, until the controller has committed this.
+        Some(self.propose(leader_epoch, partition_epoch, staying))
+    }
+
     /// Proposes to add every in-sync follower to the ISR, unless a proposal is in flight (`Partition.maybeExpandIsr`).
     /// The maximal ISR includes the new members immediately, before the controller responds.
-    ///
-    /// A follower must have reached the high watermark *and* the start offset of this epoch. A new leader's high
-    /// watermark may be behind the committed records, so a follower without those records could otherwise be elected
-    /// (KAFKA-7128).
-    ///
-    /// The follower must also have fetched recently. Kafka checks for expansion only on a fetch, but gregor checks on
-    /// every change. While the high watermark cannot advance, a follower that stopped fetching would otherwise rejoin
-    /// immediately.
     pub fn propose_expansion(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -389,22 +411,29 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> Option<IsrProposal> {
-        if self.in_flight.is_some() || now < self.expand_from || self.isr.len() > self.followers.len() {
+        let is_backing_off = now < self.expand_from;
+        let has_all_replicas = self.isr.len() > self.followers.len();
+        if self.is_in_flight() || is_backing_off || has_all_replicas {
             return None;
         }
-        let has_enough = |end: Offset| {
+
+        // A member can be elected, so it needs every committed record. A new leader's high watermark may be behind
+        // those, but the start of its epoch is not (KAFKA-7128).
+        let has_all_committed = |end: Offset| {
             runtime::mutated!(
                 "isr-join-below-epoch-start",
                 end >= high_watermark.max(self.epoch_start),
                 end >= high_watermark
             )
         };
+        // The fetch must be recent. Kafka checks for expansion only on a fetch, but gregor checks on every change: while
+        // the high watermark cannot advance, a follower that has stopped fetching would rejoin at once.
         let joins = |follower: &&Follower| {
             !self.isr.contains(&follower.broker_id)
                 && runtime::mutated!(
                     "isr-join-needs-new-record",
-                    has_enough(follower.log_end_offset()),
-                    has_enough(follower.log_end_offset()) && follower.log_end_offset() > self.epoch_start
+                    has_all_committed(follower.log_end_offset()),
+                    has_all_committed(follower.log_end_offset()) && follower.log_end_offset() > self.epoch_start
                 )
                 && self.has_fetched_recently(follower, now)
                 && self.is_eligible(follower, brokers)
@@ -413,18 +442,9 @@ impl FollowerProgress {
         if joining.is_empty() {
             return None;
         }
+
         let proposed = self.isr.iter().copied().chain(joining).collect();
         Some(self.propose(leader_epoch, partition_epoch, proposed))
-    }
-
-    /// Returns the members of the ISR that have been caught up within `replica.lag.time.max.ms`
-    /// (`Partition.maybeShrinkIsr`).
-    pub fn caught_up_members(&self, log_end_offset: Offset, now: MonotonicMillis) -> SortedSet<BrokerId> {
-        let stays = |member: &BrokerId| {
-            let follower = self.follower(*member);
-            follower.is_none_or(|follower| follower.is_caught_up(log_end_offset, now, self.lag_max))
-        };
-        self.isr.iter().copied().filter(stays).collect()
     }
 
     /// Returns the proposal in flight, if any.
@@ -485,6 +505,7 @@ impl FollowerProgress {
         runtime::mutated!("isr-join-on-stale-fetch", follower.progress.is_some_and(is_recent), true)
     }
 
+    /// Returns whether the follower keeps up with the leader, and the controller would accept it into the ISR.
     fn is_joining(
         &self,
         follower: &Follower,

@@ -2,10 +2,14 @@
 //!
 //! It never touches the log. The owner reports appends and truncations, and applies the returned effects. Driven by
 //! [`crate::partition`] under the replica's lock.
+//!
+//! `broker/src/partition/state/high_watermark.rs` advances the high watermark, and `broker/src/partition/isr.rs` decides
+//! when the ISR shrinks or expands.
 
 mod committed_isr;
 mod deletion;
 mod flushed;
+mod high_watermark;
 mod idle;
 mod invariants;
 mod read_replica;
@@ -430,7 +434,7 @@ impl PartitionState {
         progress.on_fetch(fetch, log_end_offset, now);
         let moved = before != Some(fetch.fetch_offset);
         let high_watermark = if moved { self.advance_high_watermark(now, brokers) } else { None };
-        ReplicaEffects { high_watermark, propose: self.propose_expansion(now, brokers) }
+        ReplicaEffects { high_watermark, propose: self.maybe_expand_isr(now, brokers) }
     }
 
     /// Records a follower append and the leader's `high_watermark`. Returns the local high watermark if it advanced
@@ -484,42 +488,20 @@ impl PartitionState {
     /// first reach the new high watermark. The call is cheap if nothing changed.
     pub fn reevaluate(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> ReplicaEffects {
         let high_watermark = runtime::mutated!("hw-advance-unnoticed", self.advance_high_watermark(now, brokers), None);
-        ReplicaEffects { high_watermark, propose: self.propose_expansion(now, brokers) }
+        ReplicaEffects { high_watermark, propose: self.maybe_expand_isr(now, brokers) }
     }
 
-    /// Re-evaluates only ISR expansion.
-    fn propose_expansion(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
+    /// Applies [`FollowerProgress::propose_shrink`] if this replica is the leader. The caller must then call
+    /// [`Self::reevaluate`], because a lagging follower outside the ISR no longer holds back the high watermark.
+    pub fn maybe_shrink_isr(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
+        let ReplicaRole::Leader(progress) = &mut self.role else { return None };
+        progress.propose_shrink(self.leader_epoch, self.partition_epoch, self.log_end_offset, now)
+    }
+
+    /// Applies [`FollowerProgress::propose_expansion`] if this replica is the leader.
+    fn maybe_expand_isr(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
         let ReplicaRole::Leader(progress) = &mut self.role else { return None };
         progress.propose_expansion(self.leader_epoch, self.partition_epoch, self.high_watermark, now, brokers)
-    }
-
-    /// Advances the high watermark to the offset that all current, proposed and joining ISR members have reached,
-    /// unless the ISR is below the minimum size (`Partition.maybeIncrementLeaderHW`, KAFKA-15583).
-    fn advance_high_watermark(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<Offset> {
-        let progress = self.follower_progress()?;
-        if runtime::mutated!(
-            "hw-waits-for-first-append",
-            self.high_watermark >= self.log_end_offset,
-            self.high_watermark.max(progress.epoch_start()) >= self.log_end_offset
-        ) {
-            return None;
-        }
-        let enough = progress.isr().len() >= self.effective_min_isr();
-        if !runtime::mutated!("hw-below-minisr", enough, true) {
-            return None;
-        }
-        let replicated_to = progress.replicated_to(self.log_end_offset, now, brokers);
-        let replicated_to = self.unflushed_from.map_or(replicated_to, |from| replicated_to.min(from));
-        assert!(replicated_to <= self.log_end_offset, "{replicated_to} <= {}", self.log_end_offset);
-        self.raise_high_watermark(replicated_to)
-    }
-
-    fn raise_high_watermark(&mut self, to: Offset) -> Option<Offset> {
-        (to > self.high_watermark).then(|| {
-            self.high_watermark = to;
-            self.assert_invariants();
-            to
-        })
     }
 
     /// Returns the committed ISR, or an empty set unless this replica is the leader.

@@ -1,4 +1,4 @@
-//! Pure. Leader election, ISR and ELR maintenance, and AlterPartition.
+//! Pure. Changes of a partition: its leader, its ISR and its ELR. [`election`] chooses the leader.
 //!
 //! Partition changes go through [`ChangeBuilder`], which enforces the rules of KIP-966. Source: Kafka's
 //! `PartitionChangeBuilder` and `ReplicationControlManager`, with the ELR always enabled. One difference: if no replica
@@ -6,7 +6,8 @@
 //! `broker/src/replication.rs` lists the steps of a leader failover.
 
 mod damaged;
-mod elections;
+mod elect_leaders;
+mod election;
 mod epochs;
 mod last_known_leader;
 mod lost;
@@ -15,7 +16,7 @@ mod reassignment;
 mod recovery;
 mod restore;
 
-pub(super) use elections::{elect, error_response as election_error_response};
+pub(super) use elect_leaders::{elect, error_response as election_error_response};
 pub(super) use lost::{mark_replica_lost, remove_offline_from_elr, reset_replica};
 pub(super) use proposals::alter;
 pub(super) use reassignment::{list as list_reassignments, reassign};
@@ -26,24 +27,12 @@ pub(super) use restore::{
 
 use super::changes::ChangeCause;
 use super::draft::MetadataDraft;
+use election::{Election, ElectionResult};
 use epochs::epoch_bump;
 use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::{ConfigResource, LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-
-/// The type of a leader election, which determines the candidates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Election {
-    /// Elects only a replica that is known to have all committed records.
-    Online,
-    /// Elects any available replica if there is no clean candidate.
-    Unclean,
-    /// Elects this replica, which has the most complete log, if there is no clean candidate.
-    Recovery(BrokerId),
-    /// Like `Online`, but also moves the leadership to the preferred replica.
-    Preferred,
-}
 
 /// Computes the next state of a partition from a target ISR and assignment.
 struct ChangeBuilder<'a> {
@@ -88,7 +77,7 @@ impl<'a> ChangeBuilder<'a> {
     fn build(mut self) -> PartitionImage {
         self.complete_reassignment();
         let mut elr = self.eligible();
-        let elected = self.elect(&elr);
+        let elected = self.choose_leader(&elr);
         let leader = match elected {
             ElectionResult::Clean(leader) => {
                 if self.isr.is_empty() {
@@ -194,51 +183,6 @@ impl<'a> ChangeBuilder<'a> {
         last_known_elr.retain(|replica| !self.isr.contains(replica) && !elr.contains(replica));
         last_known_elr
     }
-
-    fn elect(&self, elr: &[BrokerId]) -> ElectionResult {
-        let leader = self.state.leader;
-        let replicas = &self.replicas;
-        let valid = |replica: BrokerId| {
-            let complete = if self.isr.is_empty() { elr.contains(&replica) } else { self.isr.contains(&replica) };
-            complete && (self.acceptable)(replica)
-        };
-        let preferred = (self.election == Election::Preferred).then(|| replicas.first().copied()).flatten();
-        let first_choices = [preferred, leader];
-        let mut choices = first_choices.into_iter().flatten().chain(replicas.iter().copied());
-        if let Some(leader) = choices.find(|replica| valid(*replica)) {
-            return ElectionResult::Clean(leader);
-        }
-        // A partition with a single replica has no other candidate to wait for.
-        if let ([], [], [only]) = (&*self.isr, elr, &*self.state.replicas)
-            && replicas.contains(only)
-            && (self.acceptable)(*only)
-        {
-            return ElectionResult::Unclean(*only);
-        }
-        if let Some(leader) = self.choose_without_logs(elr) {
-            return ElectionResult::Unclean(leader);
-        }
-        // An adding replica may still be empty, so it is the last choice.
-        let may_lead = replicas.iter().copied().filter(|replica| (self.acceptable)(*replica));
-        let fallback = may_lead.min_by_key(|replica| self.adding_replicas.contains(replica));
-        match (self.election, fallback) {
-            (Election::Unclean, Some(leader)) => ElectionResult::Unclean(leader),
-            (Election::Recovery(leader), _) if replicas.contains(&leader) && (self.acceptable)(leader) => {
-                ElectionResult::Unclean(leader)
-            }
-            _ => ElectionResult::NoLeader,
-        }
-    }
-}
-
-/// The result of a leader election.
-enum ElectionResult {
-    /// The leader has all committed records.
-    Clean(BrokerId),
-    /// The leader may be missing committed records: data loss is possible.
-    Unclean(BrokerId),
-    /// No replica can be elected.
-    NoLeader,
 }
 
 /// Returns the record that changes `old` into `new`, if they differ. Setting the leader field bumps the leader epoch,

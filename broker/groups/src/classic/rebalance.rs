@@ -9,7 +9,8 @@
 //! 3. The group leader computes the assignment and sends it in SyncGroup. Each member receives its part once the
 //!    assignment is committed (`broker/groups/src/classic/sync.rs`).
 //!
-//! `broker/groups/src/classic.rs` shows the states. For the rebalance protocol of KIP-848, see `broker/groups/src/consumer.rs`.
+//! `broker/groups/src/classic.rs` shows the states. For the rebalance protocol of KIP-848, see
+//! `broker/groups/src/consumer/rebalance.rs`.
 
 use super::members::{ExpiredSession, Member};
 use super::messages::{DelayedResponse, SyncResponse};

@@ -5,7 +5,8 @@
 //! partitions. Unlike in a classic group, its JoinGroup and SyncGroup never wait for other members.
 
 use super::draft::GroupDraft;
-use super::heartbeat::{ReconcileResult, SessionRefresh, SubscriptionChange, replace_member, update_member};
+use super::heartbeat::{SessionRefresh, replace_member, update_member};
+use super::rebalance::{ReconcileResult, SubscriptionChange};
 use super::topics::Topics;
 use super::{ConsumerGroup, HeartbeatContext, millis};
 use crate::classic::{
@@ -123,7 +124,7 @@ impl ConsumerGroup {
         draft.remove_unused_regexes();
         let changed = SubscriptionChange { subscription: subscription_changed, topics: false };
         let result = self
-            .assign_and_reconcile(draft, &member, changed, Some(&owned), false, context)
+            .advance_rebalance(draft, &member, changed, Some(&owned), false, context)
             .map_err(|error| error.code())?;
         let ReconcileResult { records, current, refreshed, .. } = result;
         let response = JoinResponse {

@@ -1,18 +1,16 @@
 //! Pure. ConsumerGroupHeartbeat handling. Source: Kafka's `GroupMetadataManager.consumerGroupHeartbeat`.
 //!
-//! A heartbeat has three steps:
-//!
-//! 1. Add or update the member, and bump the group epoch if the assignment may have to change.
-//! 2. Compute a new target assignment if the group epoch was bumped.
-//! 3. Reconcile this member, and no other, with its target assignment.
+//! A heartbeat checks the member's epoch, and adds or updates the member. It then advances the rebalance, in
+//! `broker/groups/src/consumer/rebalance.rs`.
 
 use super::draft::GroupDraft;
-use super::reconcile::{Reconciliation, is_subset};
+use super::rebalance::{ReconcileResult, SubscriptionChange};
+use super::reconcile::is_subset;
 use super::request::{HeartbeatError, HeartbeatRequest};
 use super::state::ReplicatedGroupState;
-use super::{ConsumerGroup, HeartbeatContext, regexes, topics};
+use super::{ConsumerGroup, HeartbeatContext, regexes};
 use crate::ids::{InstanceId, MemberEpoch, MemberId, TopicName};
-use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
+use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberValue, Record, TopicPartitions};
 use collections::SortedSet;
 use std::time::Duration;
 
@@ -174,64 +172,6 @@ pub(super) fn update_member(draft: &mut GroupDraft<'_>, member: &MemberId, after
     changed
 }
 
-/// The inputs of the target assignment that a request changed.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct SubscriptionChange {
-    /// Whether the member's subscription changed.
-    pub subscription: bool,
-    /// Whether a regular expression now resolves to different topics.
-    pub topics: bool,
-}
-
-/// The result of one reconciliation step of a member.
-pub(super) struct ReconcileResult {
-    /// The records to append as one batch and then apply.
-    pub records: Vec<Record>,
-    /// The member's current assignment after the step.
-    pub current: CurrentAssignmentValue,
-    /// Whether the member's assigned partitions changed.
-    pub assignment_changed: bool,
-    /// Whether the metadata hash of the subscribed topics was recomputed.
-    pub refreshed: bool,
-}
-
-/// Returns the member's current assignment after one reconciliation step.
-fn reconcile_member(
-    draft: &GroupDraft<'_>,
-    member: &MemberId,
-    owned: Option<&TopicPartitions>,
-    context: &HeartbeatContext<'_>,
-    subscription_changed: bool,
-) -> Result<CurrentAssignmentValue, HeartbeatError> {
-    if !subscription_changed && draft.is_reconciled(member) {
-        return Ok(draft.current(member));
-    }
-    let value = &draft.members()[member];
-    let resolved = value.regex.as_ref().and_then(|regex| draft.regexes().get(regex));
-    let names = value.topics.iter().chain(resolved.into_iter().flat_map(|resolved| &resolved.topics));
-    let empty = TopicPartitions::new();
-    let reconciliation = Reconciliation {
-        state: draft,
-        member,
-        current: draft.current(member),
-        target_epoch: draft.target_epoch(),
-        target: draft.targets().get(member).unwrap_or(&empty),
-        subscribed: &draft.subscribed_ids(value, &topics::existing(context.topics, names)),
-        subscription_changed,
-        owned,
-    };
-    let next = reconciliation.next()?;
-    match next.state {
-        MemberState::Stable => instrumentation::reachable!("consumer group member reaches its target assignment"),
-        MemberState::UnrevokedPartitions => instrumentation::reachable!("consumer group member must revoke partitions"),
-        MemberState::UnreleasedPartitions => {
-            instrumentation::reachable!("consumer group member waits for unreleased partitions")
-        }
-        MemberState::Unknown => {}
-    }
-    Ok(next)
-}
-
 impl ConsumerGroup {
     /// Handles the heartbeat of a member that joins, stays or leaves.
     ///
@@ -280,7 +220,7 @@ impl ConsumerGroup {
         let changed = SubscriptionChange { subscription: subscription_changed, topics: topics_changed };
         let has_abandoned = request.member_epoch == MemberEpoch::JOIN;
         let ReconcileResult { records, current, assignment_changed, refreshed } =
-            self.assign_and_reconcile(draft, &member, changed, request.owned.as_ref(), has_abandoned, context)?;
+            self.advance_rebalance(draft, &member, changed, request.owned.as_ref(), has_abandoned, context)?;
         let send_assignment = request.is_full() || assignment_changed;
         let response = HeartbeatResponse {
             member: member.clone(),
@@ -289,38 +229,5 @@ impl ConsumerGroup {
             assignment: send_assignment.then_some(current.assigned),
         };
         Ok(HeartbeatResult { response, records, session: Some(SessionRefresh { member, refreshed, joined: false }) })
-    }
-
-    /// Runs the steps that follow adding or updating the member: bumps the group epoch if needed, updates the target
-    /// assignment, and reconciles the member. A member that `has_abandoned` its partitions may get the same ones back,
-    /// but has not kept them: its commits with an earlier epoch are stale.
-    pub(super) fn assign_and_reconcile(
-        &self,
-        mut draft: GroupDraft<'_>,
-        member: &MemberId,
-        changed: SubscriptionChange,
-        owned: Option<&TopicPartitions>,
-        has_abandoned: bool,
-        context: &HeartbeatContext<'_>,
-    ) -> Result<ReconcileResult, HeartbeatError> {
-        // A new group leaves epoch 0 even if its first member has an empty subscription.
-        let is_new = draft.group_epoch().0 == 0;
-        let must_bump = is_new || changed.subscription || changed.topics;
-        let refreshed = must_bump || self.needs_refresh;
-        if refreshed {
-            draft.maybe_bump_epoch(must_bump, context.topics);
-        }
-
-        draft.assign(context);
-
-        let before = draft.current(member);
-        let mut current = reconcile_member(&draft, member, owned, context, changed.subscription)?;
-        if has_abandoned {
-            current.assignment_epochs.clear();
-        }
-        let assignment_changed = current.assigned != before.assigned;
-        let records =
-            if current == before { draft.into_records() } else { draft.into_records_with(member, current.clone()) };
-        Ok(ReconcileResult { records, current, assignment_changed, refreshed })
     }
 }

@@ -186,7 +186,7 @@ impl Replica {
     /// Proposes to remove lagging followers from the ISR. Called every half `replica.lag.time.max.ms` while the
     /// replica is scheduled for it.
     pub fn tick(&mut self) {
-        if let Some(proposal) = self.state.on_tick(monotonic_now()) {
+        if let Some(proposal) = self.state.maybe_shrink_isr(monotonic_now()) {
             self.propose(proposal);
         }
         self.reevaluate();

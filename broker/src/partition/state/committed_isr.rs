@@ -52,15 +52,6 @@ impl PartitionState {
         progress.in_flight() == Some(proposal)
     }
 
-    /// Proposes the ISR without its lagging followers, if there are any. The caller must then call
-    /// [`Self::reevaluate`], because a lagging follower outside the ISR no longer holds back the high watermark.
-    pub fn on_tick(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
-        let ReplicaRole::Leader(progress) = &mut self.role else { return None };
-        let staying = progress.caught_up_members(self.log_end_offset, now);
-        (!progress.is_in_flight() && staying != *progress.isr())
-            .then(|| progress.propose(self.leader_epoch, self.partition_epoch, staying))
-    }
-
     /// Proposes the unchanged ISR if this leader has no follower. Each proposal tells the controller that the leader has
     /// recovered from an unclean election (KIP-704), and one with followers does so when the first of them joins.
     pub fn propose_recovered(&mut self) -> Option<IsrProposal> {

@@ -133,7 +133,7 @@ impl Fixture {
     }
 
     fn tick(mut self) -> Self {
-        let propose = self.state.on_tick(self.now);
+        let propose = self.state.maybe_shrink_isr(self.now);
         self.effects(ReplicaEffects { high_watermark: None, propose });
         let effects = self.state.reevaluate(self.now, &self.cluster);
         self.effects(effects);

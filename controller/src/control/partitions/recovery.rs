@@ -25,7 +25,7 @@
 //!   `gregor.unclean.recovery.enable=false` selects.
 //! - `broker/src/replication/log_info.rs` reports where each log ends, and `controller/src/control/recoveries.rs` holds
 //!   the reports.
-//! - `controller/src/control/partitions/elections.rs` handles an operator's ElectLeaders request.
+//! - `controller/src/control/partitions/elect_leaders.rs` handles an operator's ElectLeaders request.
 //! - `broker/src/partition/replica/quarantine.rs` and `broker/src/replica_manager/removal.rs` preserve the records that the elected
 //!   leader may be missing.
 

@@ -35,7 +35,7 @@ fn leader_proposes_nothing_while_proposal_is_in_flight() {
     let expanding = alone_in_isr().fetched(2, 0);
     assert_eq!(expanding.clone().fetched(3, 0).proposal, expanding.proposal);
     let mut shrinking = leader_of(&[1, 2]).appended(5).at(31).tick();
-    assert_eq!(shrinking.state.on_tick(shrinking.now), None);
+    assert_eq!(shrinking.state.maybe_shrink_isr(shrinking.now), None);
 }
 
 #[test]
