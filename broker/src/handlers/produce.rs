@@ -6,10 +6,13 @@
 //!
 //! A batch for a stalled replica waits for at most two seconds, and is then rejected. If its own write hangs, its
 //! outcome is unknown, and its retry is appended behind it.
+//!
+//! `append_batches` has the steps in their order: `validation`, `appends`, and then the wait in `response`.
 
 mod appends;
 mod failure;
 mod mirror;
+mod response;
 mod validation;
 
 pub(super) use validation::ValidationSlots;
@@ -21,53 +24,36 @@ use super::{
     new_partitions::{self, LeaderRequest},
     view::text,
 };
-use crate::partition::{
-    Partition, STALL_POLL_INTERVAL, STALL_WAIT_MAX,
-    acknowledgement::{AckError, Acks},
-    replica::{
-        appending::{AppendError, LogAppendResult},
-        delayed_produce::DelayedProduce,
-        flushing::PendingFlush,
-    },
-};
+use crate::partition::{acknowledgement::Acks, replica::appending::AppendError};
 use crate::transaction_coordinator::verification::VerificationError;
-use appends::{RequestAppends, ValidBatch};
+use appends::{AppendOutcome, BatchAppender, DeferredBatch, ValidBatch};
 use bytes::{Bytes, BytesMut};
-use failure::BatchFailure;
-use futures_util::{FutureExt, future::join_all};
+use futures_util::FutureExt;
 use metadata::{
     config::share::accepts_dead_letters,
     image::{Image, TopicImage},
 };
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition},
+    ids::{BrokerId, PartitionIndex, TopicId, TopicPartition},
     messages::{
-        ProduceRequest, ProduceResponse, StrBytes, TopicName,
+        ProduceRequest, ProduceResponse, StrBytes,
         produce_request::TopicProduceData,
-        produce_response::{
-            BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
-        },
+        produce_response::{LeaderIdAndEpoch, NodeEndpoint},
     },
-    record_batch::{BatchError, BatchHeader, NAMED_RECORDS_MAX, RecordDefect, mirroring::is_mirror_append},
+    record_batch::{BatchError, BatchHeader, mirroring::is_mirror_append},
     topic_name::is_internal,
 };
-use runtime::{
-    buggify, mutated, rand, sometimes, task,
-    time::{self, Instant},
-};
+use response::ResponseBuilder;
+use runtime::sometimes;
 use socket_server::authorizer::{AclOperation, Resource};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use validation::BatchValidator;
 
 /// The first version that identifies topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 13;
-/// The first version with an error message and per-record errors.
-const RECORD_ERRORS_SINCE: i16 = 8;
 /// The first version that returns the current leader (KIP-951).
 const CURRENT_LEADER_SINCE: i16 = 10;
-/// The wire value for an unknown timestamp.
-const NO_TIMESTAMP: i64 = -1;
 
 /// The batches for one topic of a request. Only the records reference the request buffer, so that a single-batch
 /// request can have its offsets assigned in place.
@@ -80,22 +66,7 @@ struct TopicBatches {
     batches: Vec<(PartitionIndex, Bytes)>,
 }
 
-/// A batch that is appended but not yet acknowledged.
-struct PendingAck {
-    /// The topic index and the partition index in the response.
-    position: (usize, usize),
-    condition: AckCondition,
-}
-
-/// The condition for acknowledging a batch.
-enum AckCondition {
-    /// The high watermark passes the batch (acks=all).
-    Committed(DelayedProduce),
-    /// The leader has flushed the batch to disk (acks=1, if the topic is configured to flush).
-    Flushed(PendingFlush),
-}
-
-/// The reason why a batch is rejected. A step that can wait must fail with a [`BatchFailure`] instead.
+/// The reason why a batch is rejected. A step that can wait must fail with a [`failure::BatchFailure`] instead.
 enum Rejection {
     Code(ErrorCode),
     Batch(BatchError),
@@ -114,7 +85,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         let mut topics = request.topic_data.iter().map(|topic| topic_ref(topic, context.api_version));
         topics.all(|topic| topic.find_authorized(context, AclOperation::Write, &image).is_err())
     });
-    new_partitions::when_ready(services, context, request, produce)
+    new_partitions::when_ready(services, context, request, start_appending)
 }
 
 impl LeaderRequest for ProduceRequest {
@@ -138,19 +109,20 @@ fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
     if version >= TOPIC_IDS_SINCE { TopicRef::Id(TopicId(topic.topic_id)) } else { TopicRef::Name(topic.name.as_str()) }
 }
 
-fn produce(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
+/// Takes the request apart, and runs [`append_batches`] on the connection's task until it first has to wait.
+fn start_appending(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
     if is_mirror_append(&request) {
         return mirror::handle(services, context, request);
     }
     let image = services.metadata.image();
-    let waits = (request.acks, request.timeout_ms);
+    let acks = request.acks;
+    let timeout_ms = request.timeout_ms;
     let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str().to_owned());
     let has_several_directories = services.partitions.has_several_directories();
-    let appends = RequestAppends::new(transactional_id, context.api_version, has_several_directories);
+    let appender = BatchAppender::new(transactional_id, context.api_version, has_several_directories);
     let topics = extract_batches(context, &image, request);
-    let services = services.clone();
-    let context = context.clone();
-    let mut appending = Box::pin(async move { append(services, context, &image, waits, topics, appends).await });
+    let mut appending =
+        Box::pin(append_batches(services.clone(), context.clone(), image, acks, timeout_ms, topics, appender));
     // Nearly every request is appended without a wait, and needs no task.
     appending.as_mut().now_or_never().unwrap_or_else(|| HandlerResult::Running(appending))
 }
@@ -184,7 +156,7 @@ fn authorize_transactional_id(context: &RequestContext, request: &ProduceRequest
     let Some(id) = &request.transactional_id else { return Ok(()) };
     for partition in request.topic_data.iter().flat_map(|topic| &topic.partition_data) {
         let Some(records) = &partition.records else { continue };
-        let may_be_transactional = match protocol::record_batch::BatchHeader::parse(records) {
+        let may_be_transactional = match BatchHeader::parse(records) {
             Ok(header) => header.is_transactional(),
             Err(_) => true,
         };
@@ -209,104 +181,65 @@ fn find_writable<'a>(
     if accepts_dead_letters(image, &topic.name) { Ok(topic) } else { Err(ErrorCode::TopicAuthorizationFailed) }
 }
 
-async fn append(
+/// Validates and appends each batch in turn, and then the deferred ones. Responds once all are acknowledged.
+async fn append_batches(
     services: Arc<Services>,
     context: RequestContext,
-    image: &Arc<Image>,
-    (acks, timeout_ms): (i16, i32),
+    image: Arc<Image>,
+    acks: i16,
+    timeout_ms: i32,
     topics: Vec<TopicBatches>,
-    mut appends: RequestAppends,
+    mut appender: BatchAppender,
 ) -> HandlerResult {
-    let mut pending = Vec::new();
-    let version = context.api_version;
     let mut validator = BatchValidator::new(&services.validation_slots, &context, timeout_ms);
-    let mut response = ProduceResponse::default();
-    let mut named_records = 0;
+    let mut response = ResponseBuilder::new(context.api_version);
+    let mut deferred = Vec::new();
     for topic in topics {
-        let mut partitions = Vec::with_capacity(topic.batches.len());
+        response.add_topic(topic.name, topic.topic_id, topic.batches.len());
         for (partition, records) in topic.batches {
+            let position = response.add_partition(partition);
             let tp = TopicPartition { topic_id: topic.topic_id, partition };
-            let position = (response.responses.len(), partitions.len());
-            let outcome = match (Acks::from_wire(acks), topic.topic_error) {
-                (None, _) => Some(Err(Rejection::Code(ErrorCode::InvalidRequiredAcks))),
-                (Some(_), Some(error)) => Some(Err(Rejection::Code(error))),
-                (Some(acks), None) => match validate(&services, image, tp, records, &mut validator).await {
-                    Ok((replica, bytes, header)) => {
-                        appends.append(ValidBatch { partition: replica, bytes, header, acks, position }).await
-                    }
-                    Err(rejection) => Some(Err(rejection)),
-                },
+            let validated = match (Acks::from_wire(acks), topic.topic_error) {
+                (None, _) => Err(Rejection::Code(ErrorCode::InvalidRequiredAcks)),
+                (Some(_), Some(error)) => Err(Rejection::Code(error)),
+                (Some(acks), None) => locate_and_validate(&services, &image, tp, records, acks, &mut validator).await,
             };
-            let mut result = match outcome {
-                Some(outcome) => append_result(partition, position, outcome, version, &mut pending),
-                None => partition_result(partition),
+            let outcome = match validated {
+                Ok(batch) => appender.check_and_append(batch).await,
+                Err(rejection) => AppendOutcome::Rejected(rejection),
             };
-            // A client takes the records that a partial list omits for valid.
-            if named_records + result.record_errors.len() > NAMED_RECORDS_MAX {
-                result.record_errors = Vec::new();
+            match outcome {
+                AppendOutcome::Appended(appended) => response.set_appended(position, appended),
+                AppendOutcome::Rejected(rejection) => response.set_rejected(position, rejection),
+                AppendOutcome::Unverified { batch, .. } => deferred.push(DeferredBatch { batch, position }),
             }
-            named_records += result.record_errors.len();
-            partitions.push(result);
         }
-        let result = TopicProduceResponse::default()
-            .with_name(TopicName(topic.name))
-            .with_topic_id(topic.topic_id.0)
-            .with_partition_responses(partitions);
-        response.responses.push(result);
     }
-    if appends.awaits_verification() {
+
+    if !deferred.is_empty() {
         // Boxed, so that other requests do not allocate room for this future.
-        for (position, outcome) in Box::pin(appends.verify(&services.verifier)).await {
-            let result = &mut response.responses[position.0].partition_responses[position.1];
-            *result = append_result(PartitionIndex(result.index), position, outcome, version, &mut pending);
-        }
+        Box::pin(appender.verify_and_append(deferred, &services.verifier, &mut response)).await;
     }
-    if pending.is_empty() {
-        return HandlerResult::Done(finish(&services, &context, response, acks));
+
+    if !response.has_pending_acks() {
+        return HandlerResult::Done(respond(&services, &context, response.build(), acks));
     }
     let deadline = context.deadline_within(timeout_ms);
     HandlerResult::Delayed(Box::pin(async move {
-        let failures = await_acks(pending, deadline).await;
-        if !failures.is_empty() {
-            Box::pin(services.metadata.await_publication()).await;
-        }
-        for ((topic, partition), error) in failures {
-            response.responses[topic].partition_responses[partition].error_code = error.code();
-        }
-        finish(&services, &context, response, acks)
+        response.await_acks(&services, deadline).await;
+        respond(&services, &context, response.build(), acks)
     }))
 }
 
-/// Runs an append. Given its replica, isolates it, so that the connection can go on to other log
-/// directories if the write hangs.
-async fn isolate<T: Send + 'static>(
-    replica: Option<&Partition>,
-    append: impl Future<Output = T> + Send + 'static,
-) -> Result<T, BatchFailure> {
-    let Some(replica) = replica else { return Ok(append.await) };
-    Box::pin(async move {
-        let hangs = replica.unresponsive(STALL_WAIT_MAX + 2 * STALL_POLL_INTERVAL);
-        if replica.rejects_appends() {
-            Err(BatchFailure::Stalled)
-        } else if let Some(appended) = task::isolate(append, hangs).await {
-            Ok(appended)
-        } else if replica.disk().has_timed_out() {
-            Err(BatchFailure::DiskTimedOut)
-        } else {
-            Err(BatchFailure::AppendHangs)
-        }
-    })
-    .await
-}
-
 /// Finds the replica of one batch, and validates the batch.
-async fn validate(
+async fn locate_and_validate(
     services: &Services,
     image: &Arc<Image>,
     tp: TopicPartition,
     records: Bytes,
+    acks: Acks,
     validator: &mut BatchValidator<'_>,
-) -> Result<(Arc<Partition>, BytesMut, BatchHeader), Rejection> {
+) -> Result<ValidBatch, Rejection> {
     let topic = image.topic(tp.topic_id).ok_or(Rejection::Code(ErrorCode::UnknownTopicOrPartition))?;
     let replica = locate::replica_even_if_stalled(services, topic, tp.partition).map_err(Rejection::Code)?;
     let config = services.topic_configs.get(image, &topic.name);
@@ -315,90 +248,12 @@ async fn validate(
     let (records, header) = validated.map_err(|failure| failure.reject(&replica, sent.as_ref()))?;
     // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a
     // copy.
-    Ok((replica, records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])), header))
+    let bytes = records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+    Ok(ValidBatch { partition: replica, bytes, header, acks })
 }
 
-/// Returns the response for one batch, and adds the batch to `pending` if it is not acknowledged yet.
-fn append_result(
-    partition: PartitionIndex,
-    position: (usize, usize),
-    outcome: Result<LogAppendResult, Rejection>,
-    version: i16,
-    pending: &mut Vec<PendingAck>,
-) -> PartitionProduceResponse {
-    let appended = match outcome {
-        Ok(appended) => appended,
-        Err(rejection) => return error_result(partition, rejection, version),
-    };
-    let condition = appended.delayed.map(AckCondition::Committed).or(appended.flush.map(AckCondition::Flushed));
-    if let Some(condition) = condition {
-        pending.push(PendingAck { position, condition });
-    }
-    partition_result(partition)
-        .with_base_offset(mutated!("ack-with-wrong-offset", appended.base_offset, appended.log_start_offset).0)
-        .with_log_append_time_ms(appended.log_append_time.map_or(NO_TIMESTAMP, |time| time.0))
-        .with_log_start_offset(appended.log_start_offset.0)
-}
-
-/// Waits for every pending batch, and returns the response position and error code of each one that failed.
-async fn await_acks(pending: Vec<PendingAck>, deadline: Instant) -> Vec<((usize, usize), ErrorCode)> {
-    if buggify!("late-produce-completion") {
-        time::sleep(Duration::from_millis(rand::range(1..300))).await;
-    }
-    let await_one = |pending: PendingAck| async move {
-        let position = pending.position;
-        pending.outcome(deadline).await.err().map(|error| (position, error))
-    };
-    join_all(pending.into_iter().map(await_one)).await.into_iter().flatten().collect()
-}
-
-impl PendingAck {
-    async fn outcome(self, deadline: Instant) -> Result<(), ErrorCode> {
-        let outcome = match self.condition {
-            AckCondition::Committed(ticket) => ticket.wait_until(deadline).await,
-            AckCondition::Flushed(flushing) => {
-                time::timeout_at(deadline, flushing.finish()).await.unwrap_or(Err(AckError::TimedOut))
-            }
-        };
-        outcome.map_err(AckError::error_code)
-    }
-}
-
-/// Returns a partition response with unknown offsets and timestamp.
-fn partition_result(partition: PartitionIndex) -> PartitionProduceResponse {
-    PartitionProduceResponse::default()
-        .with_index(partition.0)
-        .with_base_offset(Offset::UNKNOWN.0)
-        .with_log_append_time_ms(NO_TIMESTAMP)
-        .with_log_start_offset(Offset::UNKNOWN.0)
-}
-
-fn error_result(partition: PartitionIndex, rejection: Rejection, version: i16) -> PartitionProduceResponse {
-    let (code, message) = match &rejection {
-        Rejection::Code(code) => (*code, None),
-        Rejection::Batch(error) => (error.error_code(), Some(error.to_string())),
-        Rejection::Append(error) => (error.error_code(), Some(error.to_string())),
-        Rejection::Unverified(code, error) => (*code, Some(error.to_string())),
-    };
-    let mut result = partition_result(partition).with_error_code(code.code());
-    if version < RECORD_ERRORS_SINCE {
-        return result;
-    }
-
-    if let Rejection::Batch(BatchError::InvalidRecords(invalid)) = &rejection {
-        let named =
-            mutated!("names-first-invalid-record", invalid.named(), invalid.named().get(..1).unwrap_or_default());
-        result.record_errors = named.iter().map(|&(index, defect)| record_error(index, defect)).collect();
-    }
-    result.with_error_message(message.map(StrBytes::from_string))
-}
-
-fn record_error(index: i32, defect: RecordDefect) -> BatchIndexAndErrorMessage {
-    let message = StrBytes::from_static_str(defect.message());
-    BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(Some(message))
-}
-
-fn finish(services: &Services, context: &RequestContext, mut response: ProduceResponse, acks: i16) -> ResponseAction {
+/// Adds the throttle time, and the current leader of each partition that has moved. With acks=0, sends nothing.
+fn respond(services: &Services, context: &RequestContext, mut response: ProduceResponse, acks: i16) -> ResponseAction {
     response.throttle_time_ms = context.throttle_time_ms();
     sometimes!(response.throttle_time_ms > 0, "quota throttles a producer");
     let topics = response.responses.iter_mut();

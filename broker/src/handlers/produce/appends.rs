@@ -1,12 +1,26 @@
 //! Appends the validated batches of a Produce request.
 //!
-//! A batch outside transactions, or one that continues an open transaction, is appended at once. The others wait until
-//! the end of the request, and are verified with the coordinator together.
+//! A batch outside transactions, or one that continues an open transaction, is appended at once. The others are
+//! deferred until the end of the request, and are verified with the coordinator together.
+//!
+//! Each step on the way to the replica adds one thing, and calls the next:
+//!
+//! | Step | Adds |
+//! |---|---|
+//! | [`BatchAppender::check_and_append`] | The check of a transaction's producer |
+//! | Or, for deferred batches, [`BatchAppender::verify_and_append`] | A guard from the coordinator's verification |
+//! | [`BatchAppender::append_isolated`] | Protection from a write that hangs |
+//! | [`ValidBatch::append_with_epoch_retry`] | A second attempt if the leader is between two of its epochs |
+//! | [`ValidBatch::append_under_lock`] | The replica's lock |
 
-use super::{Rejection, failure::BatchFailure, isolate};
+use super::{
+    Rejection,
+    failure::BatchFailure,
+    response::{ResponseBuilder, ResponsePosition},
+};
 use crate::{
     partition::{
-        Partition, Replica,
+        Partition, Replica, STALL_POLL_INTERVAL, STALL_WAIT_MAX,
         acknowledgement::Acks,
         rejection::AppendRejection,
         replica::{
@@ -24,7 +38,7 @@ use protocol::{
     record_batch::BatchHeader,
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
-use runtime::{buggify, mutated, rand, time};
+use runtime::{buggify, mutated, rand, task, time};
 use std::{sync::Arc, time::Duration};
 
 /// A validated batch with its leader replica.
@@ -33,50 +47,49 @@ pub(super) struct ValidBatch {
     pub bytes: BytesMut,
     pub header: BatchHeader,
     pub acks: Acks,
-    /// The topic index and the partition index in the response.
-    pub position: (usize, usize),
 }
 
-/// The outcome of a batch, or `None` if it awaits verification.
-pub(super) type Outcome = Option<Result<LogAppendResult, Rejection>>;
+/// A transactional batch that waits for the coordinator's verification, while the request's other batches go ahead.
+pub(super) struct DeferredBatch {
+    pub batch: ValidBatch,
+    pub position: ResponsePosition,
+}
+
+/// How an attempt to append a batch has ended.
+pub(super) enum AppendOutcome {
+    /// The batch is in the log. It may not be acknowledged yet.
+    Appended(LogAppendResult),
+    Rejected(Rejection),
+    /// The batch would open a transaction, and has no valid guard. If it `had_guard`, a marker has invalidated that.
+    Unverified {
+        batch: ValidBatch,
+        had_guard: bool,
+    },
+}
 
 /// Appends the batches of one request.
-pub(super) struct RequestAppends {
+pub(super) struct BatchAppender {
     transactional_id: Option<String>,
     operation: SupportedOperation,
     /// The producer of the first transactional batch. A request has one transactional id, and so one producer.
     producer: Option<ProducerIdAndEpoch>,
-    unverified: Vec<ValidBatch>,
-    /// The batches whose guards a marker has invalidated.
-    overtaken: Vec<ValidBatch>,
     has_several_directories: bool,
 }
 
-impl RequestAppends {
+impl BatchAppender {
     pub fn new(transactional_id: Option<String>, api_version: i16, has_several_directories: bool) -> Self {
         let operation = SupportedOperation::of_produce(api_version);
-        Self {
-            transactional_id,
-            operation,
-            producer: None,
-            unverified: Vec::new(),
-            overtaken: Vec::new(),
-            has_several_directories,
-        }
+        Self { transactional_id, operation, producer: None, has_several_directories }
     }
 
-    pub fn awaits_verification(&self) -> bool {
-        !self.unverified.is_empty()
-    }
-
-    /// Appends a batch, or keeps it for [`Self::verify`].
-    pub async fn append(&mut self, batch: ValidBatch) -> Outcome {
+    /// Checks the producer of a transactional batch, and tries to append the batch without a verification.
+    pub async fn check_and_append(&mut self, batch: ValidBatch) -> AppendOutcome {
         if batch.header.is_transactional()
             && let Err(error) = self.check_producer(&batch.header)
         {
-            return Some(Err(Rejection::Code(error)));
+            return AppendOutcome::Rejected(Rejection::Code(error));
         }
-        self.try_append(batch, None).await
+        self.append_isolated(batch, None).await
     }
 
     fn check_producer(&mut self, header: &BatchHeader) -> Result<(), ErrorCode> {
@@ -92,70 +105,85 @@ impl RequestAppends {
         }
     }
 
-    /// Verifies and appends the batches that were kept, and returns their outcomes by position.
-    pub async fn verify(
-        mut self,
+    /// Verifies the deferred batches with the coordinator, appends them, and fills in their results.
+    pub async fn verify_and_append(
+        &self,
+        mut deferred: Vec<DeferredBatch>,
         verifier: &TransactionVerifier,
-    ) -> Vec<((usize, usize), Result<LogAppendResult, Rejection>)> {
-        let (Some(id), Some(producer)) = (self.transactional_id.take(), self.producer) else { return Vec::new() };
-        let transaction = ClientTransaction { id: &id, producer, operation: self.operation };
-        let mut batches = std::mem::take(&mut self.unverified);
+        response: &mut ResponseBuilder,
+    ) {
+        let id = self.transactional_id.as_deref().expect("a deferred batch has passed `check_producer`");
+        let producer = self.producer.expect("a deferred batch has passed `check_producer`");
+        let transaction = ClientTransaction { id, producer, operation: self.operation };
         // A broker that does not know yet that it is the leader remembers nothing of the batches that it rejects, so
         // the producer's pipelined batches overtake their retries.
         if buggify!("not-leader-at-transaction-start") {
             runtime::observe::emit(|| crate::event::ReplicaEvent::ErrorInjected);
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
-            let not_leader = || Err(Rejection::Code(ErrorCode::NotLeaderOrFollower));
-            return batches.iter().map(|batch| (batch.position, not_leader())).collect();
-        }
-        let mut outcomes = Vec::new();
-        while !batches.is_empty() {
-            let replicas: Vec<_> = batches.iter().map(|batch| batch.partition.clone()).collect();
-            for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {
-                let position = batch.position;
-                let outcome = match guard {
-                    // The append waits if the same leader is starting its next epoch.
-                    Err(VerificationError::Replica(AppendRejection::NotLeader)) => self.try_append(batch, None).await,
-                    Ok(guard) => self.try_append(batch, Some(guard)).await,
-                    Err(error) => Some(Err(self.reject(&batch, error))),
-                };
-                outcomes.extend(outcome.map(|outcome| (position, outcome)));
+            for DeferredBatch { position, .. } in deferred {
+                response.set_rejected(position, Rejection::Code(ErrorCode::NotLeaderOrFollower));
             }
-            batches = std::mem::take(&mut self.unverified);
+            return;
         }
+
+        let mut overtaken = Vec::new();
+        while !deferred.is_empty() {
+            let batches = std::mem::take(&mut deferred);
+            let replicas: Vec<_> = batches.iter().map(|waiting| waiting.batch.partition.clone()).collect();
+            let guards = verifier.verify(transaction, &replicas).await;
+            for (DeferredBatch { batch, position }, guard) in batches.into_iter().zip(guards) {
+                let outcome = match guard {
+                    Ok(guard) => self.append_isolated(batch, Some(guard)).await,
+                    // The append waits if the same leader is starting its next epoch.
+                    Err(VerificationError::Replica(AppendRejection::NotLeader)) => {
+                        self.append_isolated(batch, None).await
+                    }
+                    Err(error) => AppendOutcome::Rejected(self.reject_unverified(&batch, error)),
+                };
+                match outcome {
+                    AppendOutcome::Appended(appended) => response.set_appended(position, appended),
+                    AppendOutcome::Rejected(rejection) => response.set_rejected(position, rejection),
+                    AppendOutcome::Unverified { batch, had_guard } => {
+                        let queue = if had_guard { &mut overtaken } else { &mut deferred };
+                        queue.push(DeferredBatch { batch, position });
+                    }
+                }
+            }
+        }
+
         // A marker has overtaken these guards. It ended the batch's own transaction, unless the producer relies on the
         // leader to add partitions: it may then have changed protocols without waiting for its last markers.
-        let overtaken = VerificationError::Coordinator(match self.operation {
+        let error = VerificationError::Coordinator(match self.operation {
             SupportedOperation::AddPartition => ErrorCode::ConcurrentTransactions,
             SupportedOperation::Verify | SupportedOperation::VerifyAbortable => ErrorCode::TransactionAbortable,
         });
-        outcomes.extend(self.overtaken.iter().map(|batch| (batch.position, Err(self.reject(batch, overtaken)))));
-        outcomes
+        for DeferredBatch { batch, position } in &overtaken {
+            response.set_rejected(*position, self.reject_unverified(batch, error));
+        }
     }
 
-    async fn try_append(&mut self, mut batch: ValidBatch, mut guard: Option<VerificationGuard>) -> Outcome {
+    /// Appends a batch, and gives up if its write hangs on one of several log directories.
+    async fn append_isolated(&self, mut batch: ValidBatch, mut guard: Option<VerificationGuard>) -> AppendOutcome {
         let version = self.operation.version();
         let header = batch.header;
         let partition = batch.partition.clone();
         let isolated_from = self.has_several_directories.then_some(&*partition);
         let append = async move {
-            let appended = batch.append(version, &mut guard).await;
+            let appended = batch.append_with_epoch_retry(version, &mut guard).await;
             (batch, appended, guard.is_some())
         };
 
         let failure = match isolate(isolated_from, append).await {
-            Ok((_, Ok(appended), _)) => return Some(Ok(appended)),
-            Ok((batch, Err(BatchFailure::Append(AppendError::Rejected(AppendRejection::Unverified))), has_guard)) => {
-                let kept = if has_guard { &mut self.overtaken } else { &mut self.unverified };
-                kept.push(batch);
-                return None;
+            Ok((_, Ok(appended), _)) => return AppendOutcome::Appended(appended),
+            Ok((batch, Err(BatchFailure::Append(AppendError::Rejected(AppendRejection::Unverified))), had_guard)) => {
+                return AppendOutcome::Unverified { batch, had_guard };
             }
             Ok((_, Err(failure), _)) | Err(failure) => failure,
         };
-        Some(Err(failure.reject(&partition, Some(&header))))
+        AppendOutcome::Rejected(failure.reject(&partition, Some(&header)))
     }
 
-    fn reject(&self, batch: &ValidBatch, error: VerificationError) -> Rejection {
+    fn reject_unverified(&self, batch: &ValidBatch, error: VerificationError) -> Rejection {
         let code = error.produce_error(self.operation);
         BatchFailure::Unverified(code, error).reject(&batch.partition, Some(&batch.header))
     }
@@ -165,12 +193,12 @@ impl ValidBatch {
     /// Appends the batch. If the same leader is starting its next leader epoch, waits for that and tries again.
     ///
     /// Only a transactional batch needs `version` and `guard`.
-    async fn append(
+    async fn append_with_epoch_retry(
         &mut self,
         version: TransactionVersion,
         guard: &mut Option<VerificationGuard>,
     ) -> Result<LogAppendResult, BatchFailure> {
-        let mut appended = self.append_once(version, guard.as_ref()).await;
+        let mut appended = self.append_under_lock(version, guard.as_ref()).await;
         let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
         // Boxed, so that other appends do not allocate room for this future.
         let wait = if is_not_leader { Some(Box::pin(self.partition.wait_for_next_epoch()).await) } else { None };
@@ -178,7 +206,7 @@ impl ValidBatch {
         if mutated!("new-epoch-rejects-produce", wait == Some(EpochWait::Leads), false) {
             // A guard holds for one leader epoch, so the batch may need another verification.
             *guard = None;
-            appended = self.append_once(version, None).await;
+            appended = self.append_under_lock(version, None).await;
         }
         if wait == Some(EpochWait::TimedOut) {
             return Err(BatchFailure::NextEpochTimedOut);
@@ -186,7 +214,8 @@ impl ValidBatch {
         appended.map_err(BatchFailure::Append)
     }
 
-    async fn append_once(
+    /// Waits for the replica's lock, and appends the batch by the rules for its kind.
+    async fn append_under_lock(
         &mut self,
         version: TransactionVersion,
         guard: Option<&VerificationGuard>,
@@ -203,6 +232,28 @@ impl ValidBatch {
     }
 }
 
+/// Runs an append. Given its replica, isolates it, so that the connection can go on to other log directories if the
+/// write hangs.
+pub(super) async fn isolate<T: Send + 'static>(
+    replica: Option<&Partition>,
+    append: impl Future<Output = T> + Send + 'static,
+) -> Result<T, BatchFailure> {
+    let Some(replica) = replica else { return Ok(append.await) };
+    Box::pin(async move {
+        let hangs = replica.unresponsive(STALL_WAIT_MAX + 2 * STALL_POLL_INTERVAL);
+        if replica.rejects_appends() {
+            Err(BatchFailure::Stalled)
+        } else if let Some(appended) = task::isolate(append, hangs).await {
+            Ok(appended)
+        } else if replica.disk().has_timed_out() {
+            Err(BatchFailure::DiskTimedOut)
+        } else {
+            Err(BatchFailure::AppendHangs)
+        }
+    })
+    .await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -217,13 +268,15 @@ mod tests {
         builder.push(WallMillis(0), None, Some(b"value"), &[]);
         let bytes = BytesMut::from(builder.finish(ProducerId(7), ProducerEpoch(0), Sequence(sequence)));
         let header = BatchHeader::parse(&bytes).unwrap();
-        let batch = ValidBatch { partition: partition.clone(), bytes, header, acks: Acks::Leader, position: (0, 0) };
+        let batch = ValidBatch { partition: partition.clone(), bytes, header, acks: Acks::Leader };
 
-        let outcome = RequestAppends::new(None, 9, false).append(batch).await;
+        let outcome = BatchAppender::new(None, 9, false).check_and_append(batch).await;
         match outcome {
-            Some(Ok(_)) => None,
-            Some(Err(Rejection::Append(error))) => Some(error.error_code()),
-            Some(Err(_)) | None => panic!("the batch has not reached the replica"),
+            AppendOutcome::Appended(_) => None,
+            AppendOutcome::Rejected(Rejection::Append(error)) => Some(error.error_code()),
+            AppendOutcome::Rejected(_) | AppendOutcome::Unverified { .. } => {
+                panic!("the batch has not reached the replica")
+            }
         }
     }
 

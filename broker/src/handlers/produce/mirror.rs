@@ -4,8 +4,10 @@
 //! topic as well as `WRITE`.
 
 use super::{
-    PendingAck, Rejection, TopicBatches, append_result, await_acks, error_result, extract_batches, finish, isolate,
-    partition_result,
+    Rejection, TopicBatches,
+    appends::isolate,
+    extract_batches, respond,
+    response::{ResponseBuilder, ResponsePosition},
 };
 use crate::handlers::{
     Services,
@@ -16,13 +18,7 @@ use crate::partition::{Partition, acknowledgement::Acks, replica::appending::Log
 use bytes::{Bytes, BytesMut};
 use metadata::image::Image;
 use protocol::{
-    error_code::ErrorCode,
-    ids::PartitionIndex,
-    messages::{
-        ProduceRequest, ProduceResponse, TopicName,
-        produce_response::{PartitionProduceResponse, TopicProduceResponse},
-    },
-    record_batch::mirroring::validate_mirrored,
+    error_code::ErrorCode, ids::PartitionIndex, messages::ProduceRequest, record_batch::mirroring::validate_mirrored,
 };
 use runtime::{
     task,
@@ -54,36 +50,29 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 
 impl MirrorAppend {
     async fn run(self, topics: Vec<TopicBatches>) -> HandlerResult {
-        let version = self.context.api_version;
-        let mut pending: Vec<PendingAck> = Vec::new();
-        let mut response = ProduceResponse::default();
+        let mut response = ResponseBuilder::new(self.context.api_version);
         for mut topic in topics {
-            let mut results = Vec::new();
+            response.add_topic(topic.name.clone(), topic.topic_id, topic.batches.len());
             for (index, records) in std::mem::take(&mut topic.batches) {
-                let position = (response.responses.len(), results.len());
-                let result = match self.find_replica(&topic, index) {
+                let position = response.add_partition(index);
+                let outcome = match self.find_replica(&topic, index) {
                     Err(code) => Err(Rejection::Code(code)),
-                    Ok(replica) if records.is_empty() => describe_end(&replica, index),
-                    Ok(replica) => self.append(replica, records).await.map(|appended| {
+                    Ok(replica) if records.is_empty() => describe_end(&replica, &mut response, position),
+                    Ok(replica) => self.validate_and_append(replica, records).await.map(|appended| {
                         let end = appended.last_offset.plus(1);
-                        append_result(index, position, Ok(appended), version, &mut pending).with_base_offset(end.0)
+                        response.set_appended(position, appended);
+                        response.result_at(position).base_offset = end.0;
                     }),
                 };
-                results.push(result.unwrap_or_else(|rejection| error_result(index, rejection, version)));
+                if let Err(rejection) = outcome {
+                    response.set_rejected(position, rejection);
+                }
             }
-            let result = TopicProduceResponse::default().with_name(TopicName(topic.name));
-            response.responses.push(result.with_topic_id(topic.topic_id.0).with_partition_responses(results));
         }
 
         HandlerResult::Delayed(Box::pin(async move {
-            let failures = await_acks(pending, self.deadline).await;
-            if !failures.is_empty() {
-                Box::pin(self.services.metadata.await_publication()).await;
-            }
-            for ((topic, partition), error) in failures {
-                response.responses[topic].partition_responses[partition].error_code = error.code();
-            }
-            finish(&self.services, &self.context, response, self.acks)
+            response.await_acks(&self.services, self.deadline).await;
+            respond(&self.services, &self.context, response.build(), self.acks)
         }))
     }
 
@@ -99,7 +88,7 @@ impl MirrorAppend {
         locate::replica_even_if_stalled(&self.services, found, index)
     }
 
-    async fn append(&self, replica: Arc<Partition>, records: Bytes) -> Result<LogAppendResult, Rejection> {
+    async fn validate_and_append(&self, replica: Arc<Partition>, records: Bytes) -> Result<LogAppendResult, Rejection> {
         let slots = self.services.validation_slots.of_slowest_batches();
         let slot = time::timeout_at(self.deadline, slots.acquire_owned()).await;
         // The deadline also bounds the work of a request that never waits for a slot.
@@ -125,8 +114,15 @@ impl MirrorAppend {
     }
 }
 
-fn describe_end(replica: &Partition, index: PartitionIndex) -> Result<PartitionProduceResponse, Rejection> {
+fn describe_end(
+    replica: &Partition,
+    response: &mut ResponseBuilder,
+    position: ResponsePosition,
+) -> Result<(), Rejection> {
     let leader = replica.lock_unless_stalled().map_err(|stalled| Rejection::Append(stalled.into()))?;
     let offsets = leader.mirrored_offsets().map_err(|rejection| Rejection::Append(rejection.into()))?;
-    Ok(partition_result(index).with_log_start_offset(offsets.start.0).with_base_offset(offsets.end.0))
+    let result = response.result_at(position);
+    result.log_start_offset = offsets.start.0;
+    result.base_offset = offsets.end.0;
+    Ok(())
 }

@@ -175,7 +175,7 @@ impl Replica {
             self.record_stalled_batches();
             self.check_tentative_sequence(first).map_err(storage::AppendError::from)?;
         }
-        self.append_from(NOT_TRANSACTIONAL, batches, headers, acks)
+        self.append_to_log(NOT_TRANSACTIONAL, batches, headers, acks)
     }
 
     /// Checks that this replica leads with enough in-sync replicas for `acks`, and returns its leader epoch.
@@ -183,8 +183,9 @@ impl Replica {
         self.state.check_append(mutated!("rejected-after-append", acks == Acks::All, false))
     }
 
-    /// The part of an append that is the same for clients, coordinators and markers.
-    pub(super) fn append_from(
+    /// Checks that this replica may append, writes the batches to the log, and decides what their acknowledgement waits
+    /// for. This part of an append is the same for clients, coordinators and markers.
+    pub(super) fn append_to_log(
         &mut self,
         source: AppendSource,
         batches: &mut [u8],

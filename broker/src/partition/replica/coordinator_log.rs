@@ -53,7 +53,7 @@ impl Replica {
         header: BatchHeader,
     ) -> Result<LogAppendResult, AppendError> {
         self.check_append_in_epoch(leader_epoch)?;
-        self.append_from(NOT_TRANSACTIONAL, batch, &[header], Acks::All)
+        self.append_to_log(NOT_TRANSACTIONAL, batch, &[header], Acks::All)
     }
 
     /// Reads batches from `from` as the leader of `leader_epoch`, including uncommitted ones, and at least one if any

@@ -45,7 +45,7 @@ impl Replica {
         let mut bytes: Range<usize> = 0..0;
         for (index, header) in headers.iter().enumerate() {
             if index > first && (bytes.len() + header.size()) as u64 > self.log.config().segment_bytes {
-                self.append_from(
+                self.append_to_log(
                     AppendSource::Mirror,
                     &mut batches[bytes.clone()],
                     &headers[first..index],
@@ -56,7 +56,7 @@ impl Replica {
             }
             bytes.end += header.size();
         }
-        let appended = self.append_from(AppendSource::Mirror, &mut batches[bytes], &headers[first..], Acks::All)?;
+        let appended = self.append_to_log(AppendSource::Mirror, &mut batches[bytes], &headers[first..], Acks::All)?;
 
         let last = &headers[headers.len() - 1];
         if last.is_control() && mutated!("mirror-starts-after-any-marker", source_epoch(last).is_none(), true) {

@@ -105,7 +105,7 @@ impl Replica {
         self.check_verified(source, &header, guard)?;
         self.record_stalled_batches();
         self.check_tentative_sequence(&header).map_err(storage::AppendError::from)?;
-        self.append_from(source, batch, &[header], acks)
+        self.append_to_log(source, batch, &[header], acks)
     }
 
     /// Records that a transactional batch was rejected with a retriable error. If the producer has no state, the log
@@ -131,7 +131,7 @@ impl Replica {
         self.check_append_in_epoch(leader_epoch)?;
         self.check_guard(&header, Some(guard))?;
         let source = AppendSource::Coordinator(TransactionVersion::V0);
-        self.append_from(source, batch, &[header], Acks::All)
+        self.append_to_log(source, batch, &[header], Acks::All)
     }
 
     /// Like [`Self::append_marker`], but returns only what to wait for. A mirror takes no marker: it has rejected the
@@ -186,7 +186,7 @@ impl Replica {
         }
         runtime::mark!(!self.activity.may_modify(), "a marker finds its log frozen by a move");
         let source = AppendSource::Coordinator(version);
-        let appended = self.append_from(source, &mut batch, &[header], Acks::All)?;
+        let appended = self.append_to_log(source, &mut batch, &[header], Acks::All)?;
         self.transactions.invalidate_guards(producer, version);
         if let Some(order) = order {
             self.transactions.on_decision(producer.id, order, appended.last_offset, monotonic_now());
