@@ -7,8 +7,8 @@
 //!
 //! 1. The leader is fenced, shuts down or loses its log directory (`controller/src/control/brokers.rs`).
 //! 2. The controller elects a replica from the ISR, or from the ELR if the ISR is empty, and bumps the leader epoch
-//!    (`controller/src/control/partitions/election.rs`). If there is none, the partition has no leader until one returns
-//!    or an unclean leader election takes place (`controller/src/control/partitions/recovery.rs`).
+//!    (`controller/src/control/partitions/election.rs`). If there is none, the partition has no leader until one
+//!    returns or an unclean leader election takes place (`controller/src/control/partitions/recovery.rs`).
 //! 3. Each broker fetches the change (`broker/src/metadata_cache.rs`) and applies it to its replica
 //!    (`broker/src/replica_manager.rs`).
 //! 4. The old leader fails its delayed produces. The new leader records the start offset of its epoch, and then

@@ -426,8 +426,8 @@ impl FollowerProgress {
                 end >= high_watermark
             )
         };
-        // The fetch must be recent. Kafka checks for expansion only on a fetch, but gregor checks on every change: while
-        // the high watermark cannot advance, a follower that has stopped fetching would rejoin at once.
+        // The fetch must be recent. Kafka checks for expansion only on a fetch, but gregor checks on every change:
+        // while the high watermark cannot advance, a follower that has stopped fetching would rejoin at once.
         let joins = |follower: &&Follower| {
             !self.isr.contains(&follower.broker_id)
                 && runtime::mutated!(

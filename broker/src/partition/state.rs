@@ -3,8 +3,8 @@
 //! It never touches the log. The owner reports appends and truncations, and applies the returned effects. Driven by
 //! [`crate::partition`] under the replica's lock.
 //!
-//! `broker/src/partition/state/high_watermark.rs` advances the high watermark, and `broker/src/partition/isr.rs` decides
-//! when the ISR shrinks or expands.
+//! `broker/src/partition/state/high_watermark.rs` advances the high watermark, and `broker/src/partition/isr.rs`
+//! decides when the ISR shrinks or expands.
 
 mod committed_isr;
 mod deletion;

@@ -23,6 +23,7 @@ use protocol::ids::Offset;
 /// If it is a lower epoch, the next fetch sends that epoch and a second truncation may follow. In each round the leader
 /// returns an older epoch, so there are no more rounds than epochs.
 pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Offset) -> Offset {
+    // One leader wrote all records of an epoch, so both logs can share that epoch only up to the lower of its two ends.
     let shared = local.map_or(leader.end_offset, |local| local.end_offset.min(leader.end_offset));
     let to = shared.min(log_end_offset);
     runtime::mutated!("one-step-back", to, to.max(log_end_offset.plus(-1).max(Offset::ZERO)))

@@ -15,6 +15,7 @@ mod repository;
 mod audit;
 mod build_graph;
 mod config_table;
+mod core_rules;
 mod dependencies;
 mod determinism;
 mod folders;

@@ -160,12 +160,14 @@ impl ClassicGroup {
         self.clear_pending_sync();
         let timeout = self.members.rebalance_timeout();
         if self.state == ClassicGroupState::Empty {
+            // Members tend to start together, so the first one waits for the others (KIP-134).
             let delay = millis(self.config.initial_rebalance_delay_ms);
             let remaining = timeout.saturating_sub(delay);
             let deadline = at.now.plus(delay);
             self.join_phase = Some(JoinPhase::Initial { deadline, delay, remaining, member_added: false });
             self.transition(ClassicGroupState::PreparingRebalance, at.wall);
         } else {
+            // Every member must join again. Its next heartbeat learns of that from the new state.
             self.join_phase = Some(JoinPhase::Until(at.now.plus(timeout)));
             self.transition(ClassicGroupState::PreparingRebalance, at.wall);
             self.complete_join_if_all_joined(at, out);

@@ -3,8 +3,9 @@
 //! A rebalance is incremental and has no group-wide barrier. Each member advances through its own heartbeats:
 //!
 //! 1. A change of the members, their subscriptions or the subscribed topics bumps the group epoch
-//!    (`broker/groups/src/consumer/heartbeat.rs`, `broker/groups/src/consumer/leave.rs`).
-//! 2. The coordinator computes a new target assignment (`broker/groups/src/consumer/target.rs`, `broker/groups/src/assignors.rs`).
+//!    ([`ConsumerGroup::advance_rebalance`], `broker/groups/src/consumer/leave.rs`).
+//! 2. The coordinator computes a new target assignment (`broker/groups/src/consumer/target.rs`,
+//!    `broker/groups/src/assignors.rs`).
 //! 3. Each member revokes the partitions that it loses, and receives new ones as their owners release them
 //!    (`broker/groups/src/consumer/reconcile.rs`). A member that does not revoke in time is fenced
 //!    (`broker/groups/src/consumer/timers.rs`).

@@ -1,8 +1,8 @@
 //! Pure. The high watermark: the offset below which records are committed.
 //!
-//! Consumers read only below it, and an acks=all produce completes when it passes the batch. The leader tries to advance
-//! it after an append, a follower's fetch, a flush and a change of the ISR. A follower learns it from fetch responses
-//! ([`PartitionState::on_follower_append`]).
+//! Consumers read only below it, and an acks=all produce completes when it passes the batch. The leader tries to
+//! advance it after an append, a follower's fetch, a flush and a change of the ISR. A follower learns it from fetch
+//! responses ([`PartitionState::on_follower_append`]).
 //!
 //! - `broker/src/partition/isr.rs` knows how much of the log each follower has.
 //! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes.

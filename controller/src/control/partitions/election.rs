@@ -1,7 +1,8 @@
 //! Pure. Leader election: which replica leads a partition (`PartitionChangeBuilder.electLeader`).
 //!
-//! Each change of a partition includes an election, which usually keeps the leader. An election is *clean* if the leader
-//! is from the ISR or the ELR: the *eligible leader replicas* have left the ISR, but have all committed records (KIP-966).
+//! Each change of a partition includes an election, which usually keeps the leader. An election is *clean* if the
+//! leader is from the ISR or the ELR: the *eligible leader replicas* have left the ISR, but have all committed records
+//! (KIP-966).
 //!
 //! - `controller/src/control/partitions.rs` starts the change, for example when a broker is fenced.
 //! - `controller/src/control/partitions/elect_leaders.rs` starts one at an operator's request.
